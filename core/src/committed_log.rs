@@ -4,17 +4,64 @@
 //! Neither knows more of the other than this page. Whatever yields [`Update`]s, be it a log that is
 //! replayed, an import or another ensemble, can stand in the place of replication.
 
-use crate::base::{DataId, Epoch, LinkId, Mono, ServerId, Zxid};
+use crate::base::limits::EPOCH_ENDS_MAX;
+use crate::base::{Epoch, Incarnation, LinkId, Mono, ServerId, SessionId, Zxid};
 use crate::members::Configuration;
+use crate::txn::{self, Txn, TxnError, TxnHeader};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-/// A transaction at its place in the log.
+/// A transaction or a configuration at its place in the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     pub zxid: Zxid,
-    /// The encoded transaction. Replication looks into it only for [`Configuration::of_txn`].
+    /// A header that states the kind of the entry, and a body. Replication decodes only configurations.
     pub payload: Bytes,
+}
+
+impl Entry {
+    /// The entry of a configuration that no client requested.
+    pub fn of_configuration(configuration: Configuration, time_ms: i64) -> Entry {
+        let zxid = configuration.zxid;
+        let header = TxnHeader {
+            session: SessionId::NONE,
+            cxid: 0,
+            zxid,
+            time_ms,
+        };
+        let payload = txn::encode(&header, &Txn::Configuration(configuration.into()));
+        Entry { zxid, payload }
+    }
+
+    /// Decodes a configuration entry. Returns `None` for every other kind.
+    ///
+    /// # Errors
+    /// If it is a configuration entry and does not parse.
+    pub fn configuration(&self) -> Result<Option<Arc<Configuration>>, TxnError> {
+        txn::decode_configuration(&self.payload)
+    }
+}
+
+/// What replication needs to know about the entries that a snapshot replaces.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Lineage {
+    /// The last configuration, if there was one.
+    pub configuration: Option<Arc<Configuration>>,
+    /// The last zxid of each earlier epoch, ascending; at most [`EPOCH_ENDS_MAX`] of them.
+    pub epoch_ends: Vec<Zxid>,
+}
+
+impl Lineage {
+    /// Records that the entry `next` follows the entry `last`.
+    pub fn advance(&mut self, last: Zxid, next: Zxid) {
+        if last.epoch() != next.epoch() {
+            if self.epoch_ends.len() >= EPOCH_ENDS_MAX {
+                self.epoch_ends.remove(0);
+            }
+            self.epoch_ends.push(last);
+        }
+    }
 }
 
 /// What the service has to know, in this order.
@@ -32,7 +79,12 @@ pub enum Update {
     /// This server leads: proposals are accepted, beginning with the first zxid of this epoch.
     Lead {
         epoch: Epoch,
+        /// A draft that has to be the first proposal; see [`Update::Configure`].
+        configuration: Option<Configuration>,
     },
+    /// Give this draft the next zxid and propose it. Drop it if another configuration was proposed after the
+    /// one that it replaces.
+    Configure(Configuration),
     /// This server is up to date and serves clients. Their writes go to this leader.
     Follow {
         leader: ServerId,
@@ -55,9 +107,9 @@ pub enum Update {
     /// A quorum still followed this leader at this time.
     Followed {
         at: Mono,
-        /// The servers that have everything, this one included.
-        synced: BTreeMap<ServerId, DataId>,
     },
+    /// The replicas that are caught up with this leader, the leader included.
+    Synced(BTreeMap<ServerId, Incarnation>),
     /// Open a snapshot of the state, which is at this zxid.
     SnapshotBegin {
         reader: SnapshotReader,
@@ -95,8 +147,7 @@ pub enum Command {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Loaded {
     pub digest: u64,
-    /// The members of the ensemble, if there are any in it.
-    pub members: Option<Configuration>,
+    pub lineage: Lineage,
 }
 
 /// For whom a snapshot is read.

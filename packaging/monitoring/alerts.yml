@@ -17,6 +17,11 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $value }} voters follow the leader {{ $labels.instance }}: one is missing or has no vote yet"
+      - alert: GamekeeperMembershipProblem
+        expr: membership_problems{job="gamekeeper"} > 0
+        for: 15m
+        annotations:
+          summary: "{{ $labels.instance }} reports a membership problem: run gamekeeper status"
       - alert: GamekeeperElections
         expr: increase(looking_count{job="gamekeeper"}[1h]) > 5
         annotations:

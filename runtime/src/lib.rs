@@ -38,6 +38,18 @@ pub trait Runtime: Clone + Send + Sync + 'static {
 
     fn listen(&self, addr: SocketAddr) -> impl Future<Output = io::Result<Self::Listener>> + Send;
 
+    /// Moves a listener to another address. After an error it still listens on the old one.
+    fn rebind(
+        &self,
+        listener: &mut Self::Listener,
+        addr: SocketAddr,
+    ) -> impl Future<Output = io::Result<()>> + Send {
+        async move {
+            *listener = self.listen(addr).await?;
+            Ok(())
+        }
+    }
+
     /// The addresses of `host:port`, resolved anew each time.
     fn resolve(&self, name: &str) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
 

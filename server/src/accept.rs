@@ -8,12 +8,13 @@ use crate::dial::{check_certificate, within};
 use crate::hello::{HELLO_BYTES, Hello, LinkError};
 use crate::log::Repeated;
 use crate::pending_links::PendingLinks;
+use crate::port::{Port, PortKind};
 use crate::read_control::permit;
 use crate::reader::{read_client, read_link};
 use crate::shared::{IoEvent, Shared};
 use gamekeeper_core::base::{ConnId, LinkId, ServerId};
 use gamekeeper_core::replication::zab::LinkKind;
-use gamekeeper_runtime::{Either, Listener, Runtime, race};
+use gamekeeper_runtime::{Either, Runtime, race};
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -23,19 +24,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot};
 use tracing::debug;
 
-/// Wait after a failed accept, ms. If the process is out of file descriptors, an immediate retry
-/// would fail, too.
-const ACCEPT_RETRY_MS: u64 = 50;
-
 /// Clients that were refused because of a limit. The process is one server.
 pub static CONNECTIONS_REJECTED: AtomicU64 = AtomicU64::new(0);
 
 /// Accepts clients until the driver has ended.
-pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::Listener) {
+pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, listener: R::Listener) {
+    let mut port = Port::new(&shared, listener, PortKind::Clients);
     let mut slots = ClientSlots::default();
     let mut repeated = Repeated::default();
     let mut accepted = 0;
-    while let Some((read, write, addr)) = accept(&shared, &mut listener).await {
+    while let Some((read, write, addr)) = port.accept(&shared).await {
         let slot = match slots.take(addr.ip(), &shared.config) {
             Ok(slot) => slot,
             Err(reason) => {
@@ -63,11 +61,12 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R:
 }
 
 /// Accepts other servers until the driver has ended.
-pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::Listener) {
+pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, listener: R::Listener) {
+    let mut port = Port::new(&shared, listener, PortKind::Quorum);
     let free_slots = Arc::new(Semaphore::new(shared.config.links_accepted_max));
     let mut pending = PendingLinks::default();
     let mut accepted = 0;
-    while let Some((read, write, addr)) = accept(&shared, &mut listener).await {
+    while let Some((read, write, addr)) = port.accept(&shared).await {
         accepted += 1;
         let link = LinkId(accepted);
         assert!(!link.is_dialled(), "accepted links have their own numbers");
@@ -76,25 +75,6 @@ pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut listener: R::L
         let slots = free_slots.clone();
         let task = introduce(shared.clone(), link, read, write, addr, closed, slots);
         shared.runtime.spawn("link", task);
-    }
-}
-
-/// The next connection, `None` once the driver has ended.
-async fn accept<R: Runtime>(
-    shared: &Shared<R>,
-    listener: &mut R::Listener,
-) -> Option<(R::Read, R::Write, SocketAddr)> {
-    loop {
-        match race(shared.link_events.closed(), listener.accept()).await {
-            Either::First(()) => return None,
-            Either::Second(Ok(accepted)) => return Some(accepted),
-            Either::Second(Err(error)) => {
-                let now = shared.runtime.now();
-                shared.link_log().not_accepted(now, &error);
-                let at = now.mono.plus_ms(ACCEPT_RETRY_MS);
-                race(shared.link_events.closed(), shared.runtime.sleep_until(at)).await;
-            }
-        }
     }
 }
 
@@ -155,8 +135,9 @@ async fn greet<R: Runtime>(
     let mut bytes = [0; HELLO_BYTES];
     read.read_exact(&mut bytes).await?;
     let hello = Hello::decode(&bytes)?;
-    hello.check_dialled(config.cluster_id, config.me)?;
-    check_certificate::<R>(config, write, hello.from)?;
+    hello.check_dialled(config.me)?;
+    let addresses = shared.peers().get(&hello.from).cloned();
+    check_certificate::<R>(write, hello.from, &addresses.unwrap_or_default())?;
     write.write_all(&hello.answer().encode()).await?;
     write.flush().await?;
     Ok((hello.from, hello.kind))

@@ -96,7 +96,7 @@ mod tests {
     fn config() -> HostConfig {
         let nowhere = ([127, 0, 0, 1], 0).into();
         let peers = BTreeMap::<ServerId, String>::new();
-        HostConfig::new(ServerId(1), nowhere, nowhere, peers, "", 1)
+        HostConfig::new(ServerId(1), nowhere, None, "")
     }
 
     #[test]

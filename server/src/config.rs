@@ -1,28 +1,20 @@
 //! Addresses and limits of a server's connections.
 
 use gamekeeper_core::base::{ServerId, limits};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HostConfig {
     pub me: ServerId,
     pub client_addr: SocketAddr,
-    /// The port for other servers. Not opened when `peers` has no others.
-    pub peer_addr: SocketAddr,
-    /// Peer addresses of all servers as `host:port`, resolved for each attempt to connect. The
-    /// entry of this server is not used.
-    pub peers: BTreeMap<ServerId, String>,
-    /// Others may become members later.
-    pub may_get_peers: bool,
+    /// The quorum port; `None` on a standalone server.
+    pub peer_addr: Option<SocketAddr>,
     pub data_dir: String,
     /// `dataLogDir`.
     pub log_dir: Option<String>,
     /// Longest wait for the lock of the directory, ms. A killed server holds it until the kernel
     /// has freed its memory.
     pub lock_ms_max: u64,
-    /// Servers with another cluster id are refused.
-    pub cluster_id: u64,
     /// Most batches, and most disk completions, handled before other tasks run; at least 1. The
     /// simulator varies it, because its crashes fall between two such runs.
     pub drain_max: usize,
@@ -58,23 +50,16 @@ impl HostConfig {
     pub fn new(
         me: ServerId,
         client_addr: SocketAddr,
-        peer_addr: SocketAddr,
-        peers: BTreeMap<ServerId, impl ToString>,
+        peer_addr: Option<SocketAddr>,
         data_dir: impl Into<String>,
-        cluster_id: u64,
     ) -> HostConfig {
         HostConfig {
             me,
             client_addr,
             peer_addr,
-            peers: (peers.into_iter())
-                .map(|(id, peer)| (id, peer.to_string()))
-                .collect(),
-            may_get_peers: false,
             data_dir: data_dir.into(),
             log_dir: None,
             lock_ms_max: 10_000,
-            cluster_id,
             drain_max: 256,
             client_frame_bytes_max: limits::FRAME_BYTES_MAX,
             peer_frame_bytes_max: limits::PEER_FRAME_BYTES_MAX,
@@ -89,10 +74,5 @@ impl HostConfig {
             hello_ms_max: 5_000,
             linger_ms_max: 10_000,
         }
-    }
-
-    /// True when the ensemble has other servers, or can get some.
-    pub fn has_peers(&self) -> bool {
-        self.may_get_peers || self.peers.keys().any(|&id| id != self.me)
     }
 }

@@ -6,7 +6,10 @@ use crate::hello::{HELLO_BYTES, Hello, LinkError};
 use crate::read_control::ReadPermit;
 use crate::reader::read_link;
 use crate::shared::{IoEvent, Shared};
-use gamekeeper_core::base::{LinkId, ServerId};
+use crate::wire::PEER_HEADER_BYTES;
+use bytes::Buf;
+use gamekeeper_core::base::{LinkId, LinkKind, ServerId};
+use gamekeeper_core::replication::zab::{message::Message, status::Status, wire};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::future::Future;
 use std::io;
@@ -14,18 +17,25 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Checks that the certificate of the other side is that of `peer`, where there are certificates.
+/// Checks that the other side's certificate, if there are certificates, names `peer` or the host of one of its
+/// `addresses`.
 pub(crate) fn check_certificate<R: Runtime>(
-    config: &HostConfig,
     write: &R::Write,
     peer: ServerId,
+    addresses: &[Arc<str>],
 ) -> Result<(), LinkError> {
-    let name = config.peers.get(&peer).map_or("", String::as_str);
-    let (host, _port) = name.rsplit_once(':').unwrap_or_default();
-    let checked = R::check_host(write, &[host, &format!("server.{peer}")]);
+    let hosts = addresses
+        .iter()
+        .filter_map(|address| address.rsplit_once(':'));
+    let hosts: Vec<&str> = hosts.map(|(host, _port)| host).collect();
+    let by_id = format!("server.{peer}");
+    let checked = R::check_host(write, &[&hosts[..], &[&by_id]].concat());
     checked.map_err(|named| LinkError::Certificate {
         peer,
-        host: host.to_string(),
+        host: hosts
+            .first()
+            .unwrap_or(&"the host in its server line")
+            .to_string(),
         named,
     })
 }
@@ -49,10 +59,15 @@ pub(crate) async fn dial<R: Runtime>(
     permit: ReadPermit,
     link: LinkId,
     hello: Hello,
-    name: String,
+    name: Arc<str>,
 ) {
     let peer = hello.to;
-    let (read, write) = match race(permit.closed(), connect(&shared, hello, &name)).await {
+    let (read, write) = match race(
+        permit.closed(),
+        connect(&shared.runtime, &shared.config, hello, &name),
+    )
+    .await
+    {
         Either::First(()) => return,
         Either::Second(Ok(halves)) => halves,
         Either::Second(Err((place, error))) => {
@@ -74,20 +89,54 @@ pub(crate) async fn dial<R: Runtime>(
     }
 }
 
+/// Asks a server for its status, without taking part in its election.
+///
+/// # Errors
+/// Why there is no status.
+pub async fn probe<R: Runtime>(
+    runtime: &R,
+    config: &HostConfig,
+    to: ServerId,
+    address: &Arc<str>,
+) -> Result<Arc<Status>, String> {
+    let hello = Hello {
+        dialled: true,
+        from: config.me,
+        to,
+        kind: LinkKind::Election,
+    };
+    let connected = connect(runtime, config, hello, address).await;
+    let (mut read, _write) = connected.map_err(|(_, error)| error.to_string())?;
+    let first_message = async {
+        let mut frame = vec![0; PEER_HEADER_BYTES];
+        read.read_exact(&mut frame).await?;
+        let length = (&frame[..]).get_u32() as usize;
+        let mut body = vec![0; length.min(config.peer_frame_bytes_max)];
+        read.read_exact(&mut body).await?;
+        Ok(wire::decode(&body.into()))
+    };
+    match within(runtime, config.hello_ms_max, first_message).await {
+        Ok(Ok(Message::Status(status))) => Ok(status),
+        Ok(_) => Err("it sent no status".into()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
 /// Tries the addresses of `name` one after the other. An error comes with the place that it is about.
 async fn connect<R: Runtime>(
-    shared: &Shared<R>,
+    runtime: &R,
+    config: &HostConfig,
     hello: Hello,
-    name: &str,
+    name: &Arc<str>,
 ) -> Result<(R::Read, R::Write), (String, LinkError)> {
-    let resolve = async { Ok(shared.runtime.resolve(name).await?) };
-    let addrs = within(&shared.runtime, shared.config.connect_ms_max, resolve).await;
+    let resolve = async { Ok(runtime.resolve(name).await?) };
+    let addrs = within(runtime, config.connect_ms_max, resolve).await;
     let failed = |error| (name.to_string(), error);
     let mut last = failed(LinkError::Io(io::ErrorKind::AddrNotAvailable.into()));
     for addr in addrs.map_err(failed)? {
-        match introduce(shared, hello, addr).await {
+        match introduce(runtime, config, hello, name, addr).await {
             Ok(halves) => return Ok(halves),
-            Err(error) if addr.to_string() == name => last = failed(error),
+            Err(error) if addr.to_string() == **name => last = failed(error),
             Err(error) => last = (format!("{name} ({})", addr.ip()), error),
         }
     }
@@ -95,14 +144,15 @@ async fn connect<R: Runtime>(
 }
 
 async fn introduce<R: Runtime>(
-    shared: &Shared<R>,
+    runtime: &R,
+    config: &HostConfig,
     hello: Hello,
+    name: &Arc<str>,
     addr: SocketAddr,
 ) -> Result<(R::Read, R::Write), LinkError> {
-    let (runtime, config) = (&shared.runtime, &shared.config);
     let connect = async { Ok(runtime.connect(addr).await?) };
     let (mut read, mut write) = within(runtime, config.connect_ms_max, connect).await?;
-    check_certificate::<R>(config, &write, hello.to)?;
+    check_certificate::<R>(&write, hello.to, std::slice::from_ref(name))?;
     let introduce = async {
         write.write_all(&hello.encode()).await?;
         write.flush().await?;

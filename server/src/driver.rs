@@ -565,8 +565,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 link,
                 to,
                 kind,
-                name,
-            } => self.dial(link, to, kind, name),
+                address,
+            } => self.dial(link, to, kind, address),
+            Output::PeerAddresses(addresses) => *self.shared.peers() = addresses,
+            Output::Listen(line) => drop(self.shared.own_line.send_replace(Some(line))),
             Output::LinkSend { link, message } => self.send_link(link, &message),
             Output::LinkClose { link } => {
                 // The machine closes the link itself, so it need not be told that it has ended.
@@ -623,19 +625,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    fn dial(&mut self, link: LinkId, to: ServerId, kind: LinkKind, name: Option<Arc<str>>) {
+    fn dial(&mut self, link: LinkId, to: ServerId, kind: LinkKind, address: Arc<str>) {
         assert!(link.is_dialled(), "accepted links have their own numbers");
         let config = &self.shared.config;
-        let name = name.map(|name| name.to_string());
-        let name = name.or_else(|| config.peers.get(&to).cloned());
-        let Some(name) = name.filter(|_| to != config.me) else {
-            debug!("server {to} has no address");
-            self.reports.push(Input::LinkDown { link });
-            return;
-        };
         let hello = Hello {
             dialled: true,
-            cluster_id: config.cluster_id,
             from: config.me,
             to,
             kind,
@@ -645,7 +639,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.dialling.insert(link, control).is_none() && !self.links.contains_key(&link),
             "{link:?} dialled twice"
         );
-        let task = dial::dial(self.shared.clone(), permit, link, hello, name);
+        let task = dial::dial(self.shared.clone(), permit, link, hello, address);
         self.shared.runtime.spawn("dial", task);
     }
 

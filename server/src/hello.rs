@@ -1,7 +1,7 @@
 //! The hello: the first message in either direction of a connection between servers.
 //!
-//! It detects mistakes, such as a wrong address, two ensembles on the same ports, or two
-//! versions. It does not protect against attackers. The layout is in `docs/FORMATS.md`.
+//! It detects mistakes, such as a wrong address or two versions. The status that follows
+//! it names the ensemble. It does not protect against attackers. The layout is in `docs/FORMATS.md`.
 
 use bytes::{Buf, BufMut};
 use gamekeeper_core::base::ServerId;
@@ -16,7 +16,7 @@ pub const HELLO_MAGIC: u32 = u32::from_be_bytes(*b"GKPW");
 const TLS_BEGIN: u32 = 0x16_03_01;
 
 /// Version of the protocol between servers. Servers with different versions do not connect.
-pub const PEER_WIRE_VERSION: u16 = 6;
+pub const PEER_WIRE_VERSION: u16 = 7;
 
 /// Bytes.
 pub const HELLO_BYTES: usize = 24;
@@ -25,7 +25,6 @@ pub const HELLO_BYTES: usize = 24;
 pub struct Hello {
     /// True in the hello of the server that dialled, false in the answer.
     pub dialled: bool,
-    pub cluster_id: u64,
     pub from: ServerId,
     pub to: ServerId,
     /// What the link is for.
@@ -51,8 +50,6 @@ pub enum HelloError {
     /// The `dialled` flag is wrong.
     #[error("it confuses the two ends of the connection")]
     Side,
-    #[error("it belongs to cluster {theirs:#x} and this server to {ours:#x}")]
-    Cluster { theirs: u64, ours: u64 },
     #[error("it wants server {to} and this is server {me}")]
     Addressee { to: ServerId, me: ServerId },
     /// This server itself, or not the one that was dialled.
@@ -118,7 +115,7 @@ impl Hello {
         out.put_u8(u8::from(self.dialled));
         out.put_u16(self.from.0);
         out.put_u16(self.to.0);
-        out.put_u64(self.cluster_id);
+        out.put_u64(0);
         let crc = crc32fast::hash(&bytes[..HELLO_BYTES - 4]);
         bytes[HELLO_BYTES - 4..].copy_from_slice(&crc.to_be_bytes());
         bytes
@@ -139,7 +136,7 @@ impl Hello {
         }
         let (kind, side) = (input.get_u8(), input.get_u8());
         let (from, to) = (ServerId(input.get_u16()), ServerId(input.get_u16()));
-        let cluster_id = input.get_u64();
+        let _reserved = input.get_u64();
         if input.get_u32() != crc32fast::hash(&bytes[..HELLO_BYTES - 4]) {
             return Err(HelloError::Checksum);
         }
@@ -148,7 +145,6 @@ impl Hello {
         }
         Ok(Hello {
             dialled: side == 1,
-            cluster_id,
             from,
             to,
             kind: kind_of(kind)?,
@@ -156,14 +152,9 @@ impl Hello {
     }
 
     /// Checks the hello of a server that has dialled this one. It need not be a member.
-    pub fn check_dialled(&self, cluster_id: u64, me: ServerId) -> Result<(), HelloError> {
+    pub fn check_dialled(&self, me: ServerId) -> Result<(), HelloError> {
         if !self.dialled {
             Err(HelloError::Side)
-        } else if self.cluster_id != cluster_id {
-            Err(HelloError::Cluster {
-                theirs: self.cluster_id,
-                ours: cluster_id,
-            })
         } else if self.to != me {
             Err(HelloError::Addressee { to: self.to, me })
         } else if self.from == me {
@@ -177,7 +168,6 @@ impl Hello {
     pub fn answer(&self) -> Hello {
         Hello {
             dialled: false,
-            cluster_id: self.cluster_id,
             from: self.to,
             to: self.from,
             kind: self.kind,
@@ -188,11 +178,6 @@ impl Hello {
         let wanted = self.answer();
         if answer.dialled {
             Err(HelloError::Side)
-        } else if answer.cluster_id != wanted.cluster_id {
-            Err(HelloError::Cluster {
-                theirs: answer.cluster_id,
-                ours: wanted.cluster_id,
-            })
         } else if answer.from != wanted.from {
             Err(HelloError::Stranger(answer.from))
         } else if answer.to != wanted.to {
@@ -232,7 +217,6 @@ mod tests {
     fn hello() -> Hello {
         Hello {
             dialled: true,
-            cluster_id: 7,
             from: ServerId(1),
             to: ME,
             kind: LinkKind::Learner,
@@ -267,19 +251,11 @@ mod tests {
 
     #[test]
     fn only_another_server_that_wants_this_one_is_let_in() {
-        let check = |hello: Hello| hello.check_dialled(7, ME);
-        let (theirs, ours) = (8, 7);
+        let check = |hello: Hello| hello.check_dialled(ME);
         let (to, me) = (ServerId(3), ME);
         for (said, expected) in [
             (hello(), Ok(())),
             (hello().answer(), Err(HelloError::Side)),
-            (
-                Hello {
-                    cluster_id: 8,
-                    ..hello()
-                },
-                Err(HelloError::Cluster { theirs, ours }),
-            ),
             (
                 Hello { to, ..hello() },
                 Err(HelloError::Addressee { to, me }),
@@ -303,10 +279,6 @@ mod tests {
         assert_eq!(hello().check_answer(&good), Ok(()));
         for bad in [
             hello(),
-            Hello {
-                cluster_id: 8,
-                ..good
-            },
             Hello {
                 from: ServerId(3),
                 ..good

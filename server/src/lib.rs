@@ -22,6 +22,7 @@
 //! | `read_control` | lets the driver pause or end the reading of a connection |
 //! | `reader` | turns what a socket receives into batches of frames |
 //! | `accept`, `dial` | how connections are established |
+//! | `port` | a listener that follows reconfigurations |
 //! | `pending_links` | limits the connections of servers that have not introduced themselves |
 //! | `client_slots` | limits clients' connections, and the memory for what they do not read |
 //! | `write_buffer`, `client_socket` | the writing side of a connection; what the driver knows of a client's |
@@ -37,6 +38,7 @@ pub mod hello;
 pub mod log;
 pub mod monitor;
 mod pending_links;
+mod port;
 mod read_control;
 mod reader;
 mod serve;
@@ -46,6 +48,8 @@ mod write_buffer;
 
 pub use accept::CONNECTIONS_REJECTED;
 pub use config::HostConfig;
+pub use dial::probe;
 pub use driver::Halted;
 pub use monitor::{Flow, Monitor, Question};
+pub use port::quorum_addr;
 pub use serve::{ServeError, serve};

@@ -4,7 +4,8 @@
 
 use crate::hello::LinkError;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{Event, Mono, Now, ServerId};
+use gamekeeper_core::base::{Event, Mono, Now, Problem, ServerId};
+use gamekeeper_core::members::{Seats, id_list};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
@@ -90,39 +91,13 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
         Event::Notice(Notice::ClientRefused { addr, reason }) => {
             repeated.refused(now, *addr, reason)
         }
-        Event::Notice(Notice::VotersMissing(missing)) => {
-            let missing = servers(missing);
-            info!("first start of this ensemble: waiting until {missing} can be reached");
+        Event::Notice(Notice::Problem(
+            problem @ (Problem::BootstrapWaits(_) | Problem::BootstrapListens),
+        )) => {
+            info!("{problem}");
         }
-        Event::Notice(Notice::VotesMissing(missing)) => {
-            let missing = servers(missing);
-            warn!(
-                "no leader: there are no votes from {missing}. Their logs say why, if they run. If their data \
-                 is lost for ever, go on with what is left as OPERATING says under `Back up and recover`"
-            );
-        }
+        Event::Notice(Notice::Problem(problem)) => warn!("{problem}"),
         Event::Notice(Notice::LearnerUp(server)) => info!("server {server} has joined"),
-        Event::Notice(Notice::NoMember(server)) => {
-            if repeated.allow(now, "strangers refused") {
-                warn!(
-                    "server {server} has the data of another ensemble, or was removed from this one: it gets \
-                     nothing, so that nothing of that is lost. Add it with `zkcli reconfig` if it was removed. \
-                     If it is to have the data of this ensemble, empty its dataDir, or import there too"
-                );
-            }
-        }
-        Event::Notice(Notice::NumberTaken(server)) => {
-            if repeated.allow(now, "numbers taken") {
-                warn!(
-                    "two machines have the number {server} in their file myid: the one that came second gets \
-                     nothing as long as the other is there"
-                );
-            }
-        }
-        Event::Notice(Notice::OtherMembers) => info!(
-            "the ensemble has other members than zoo.cfg names. Those of the ensemble count: `zkcli config` \
-             shows them, `zkcli reconfig` changes them"
-        ),
         Event::Notice(Notice::LearnerDown(server)) => warn!("lost server {server}"),
         Event::Notice(Notice::EpochRefused {
             server,
@@ -135,14 +110,6 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
                      majority can have accepted that: its files are damaged, or it is no server of yours"
                 );
             }
-        }
-        Event::Notice(Notice::DataMissing(missing)) => {
-            let missing = servers(missing);
-            warn!(
-                "no leader, and waiting does not help: {missing} had no data, or only an import that the \
-                 others lack, and the rest is no majority. Stop all servers. Then import the same backup on \
-                 each; `gamekeeper export` makes one of the data that is right"
-            );
         }
         Event::Notice(Notice::QuotaExceeded(path)) => {
             if repeated.allow(now, "quotas exceeded") {
@@ -209,31 +176,33 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
         Event::SnapshotTaken { zxid } => info!("wrote a snapshot at {zxid}"),
         Event::Halted { reason } => error!("stopped: {reason}"),
         Event::Probe(what) => info!("{what}"),
-        Event::Members { majorities, .. } => {
-            let sets = majorities.iter().map(|voters| {
-                let voters: Vec<ServerId> = voters.iter().copied().collect();
-                format!("most of {}", servers(&voters))
-            });
-            let sets: Vec<String> = sets.collect();
-            info!("a quorum is {}", sets.join(" and "));
+        Event::Configuration(configuration) => {
+            let voters = |seats: &Seats| {
+                id_list(
+                    seats
+                        .iter()
+                        .filter_map(|(id, seat)| seat.incarnation.map(|_| id)),
+                )
+            };
+            let (zxid, ensemble) = (configuration.zxid, configuration.ensemble);
+            let (new, old) = (
+                voters(&configuration.members),
+                configuration.outgoing.as_ref(),
+            );
+            match old.map(voters) {
+                Some(old) => info!(%zxid, %ensemble, %old, %new, "entering joint configuration"),
+                None => info!(%zxid, %ensemble, voters = %new, "using configuration"),
+            }
         }
-        Event::EpochAccepted(_)
+        // The binary rewrites the files.
+        Event::RewriteFile { .. }
+        | Event::EpochAccepted(_)
         | Event::EpochCurrent(_)
         | Event::Established { .. }
         | Event::Proposed { .. }
         | Event::Acked { .. }
         | Event::Delivered { .. }
         | Event::Applied { .. } => {}
-    }
-}
-
-/// For example "server 2", or "servers 2, 3 and 4".
-pub fn servers(ids: &[ServerId]) -> String {
-    let names: Vec<String> = ids.iter().map(ServerId::to_string).collect();
-    match names.as_slice() {
-        [one] => format!("server {one}"),
-        [most @ .., last] => format!("servers {} and {last}", most.join(", ")),
-        [] => "nobody".to_string(),
     }
 }
 
@@ -251,13 +220,5 @@ mod tests {
         assert!(log.is_new(one, "refused") && !log.is_new(two, "refused"));
         let new = (0..100).filter(|n| log.is_new(one, &n.to_string()));
         assert_eq!(new.count(), FAILURES_MAX - 1);
-    }
-
-    #[test]
-    fn servers_are_listed_with_commas_and_and() {
-        let list = |ids: &[u16]| servers(&ids.iter().copied().map(ServerId).collect::<Vec<_>>());
-        assert_eq!(list(&[2]), "server 2");
-        assert_eq!(list(&[2, 3]), "servers 2 and 3");
-        assert_eq!(list(&[2, 3, 4]), "servers 2, 3 and 4");
     }
 }

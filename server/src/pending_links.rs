@@ -68,7 +68,11 @@ impl PendingLinks {
             return;
         }
         self.resolved_at = Some(now);
-        for (&member, name) in &shared.config.peers {
+        let peers = shared.peers().clone();
+        for (&member, name) in peers
+            .iter()
+            .filter_map(|(id, names)| Some((id, names.first()?)))
+        {
             let (runtime, name, members) =
                 (shared.runtime.clone(), name.clone(), self.members.clone());
             shared.runtime.spawn("resolve", async move {

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use thiserror::Error;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tracing::info;
 
 /// Most batches of frames that wait for the driver. When it is reached, connections are not read.
@@ -53,9 +53,9 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         Either::Second(disk) => disk?,
     };
     let (client_addr, clients) = listen(&runtime, config.client_addr).await?;
-    let links = match config.has_peers() {
-        true => Some(listen(&runtime, config.peer_addr).await?),
-        false => None,
+    let links = match config.peer_addr {
+        Some(addr) => Some(listen(&runtime, addr).await?),
+        None => None,
     };
     monitor.listening(client_addr, links.as_ref().map(|(addr, _)| *addr));
 
@@ -68,6 +68,8 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         link_events,
         client_events,
         link_log: Mutex::default(),
+        peers: Mutex::default(),
+        own_line: watch::Sender::new(None),
         _alive: alive,
     });
     let runtime = shared.runtime.clone();

@@ -6,7 +6,8 @@ use crate::log::LinkLog;
 use crate::read_control::ReadControl;
 use crate::wire::FrameError;
 use bytes::Bytes;
-use gamekeeper_core::base::{ConnId, LinkId, Mono, ServerId};
+use gamekeeper_core::base::{Addresses, ConnId, LinkId, Mono, ServerId};
+use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::Runtime;
 use std::convert::Infallible;
@@ -14,7 +15,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thiserror::Error;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// Events from the tasks that accept and read connections.
 pub(crate) enum IoEvent<W> {
@@ -71,11 +72,19 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) link_events: mpsc::Sender<IoEvent<R::Write>>,
     pub(crate) client_events: mpsc::Sender<IoEvent<R::Write>>,
     pub(crate) link_log: Mutex<LinkLog>,
+    /// See [`Output::PeerAddresses`](gamekeeper_core::base::Output::PeerAddresses).
+    pub(crate) peers: Mutex<Addresses>,
+    /// This server's line, once a reconfiguration has changed it.
+    pub(crate) own_line: watch::Sender<Option<Member>>,
     /// `serve` returns when this is dropped, with the last reference.
     pub(crate) _alive: mpsc::Sender<Infallible>,
 }
 
 impl<R: Runtime> Shared<R> {
+    pub(crate) fn peers(&self) -> MutexGuard<'_, Addresses> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn link_log(&self) -> MutexGuard<'_, LinkLog> {
         self.link_log.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -3,8 +3,9 @@
 //! Events change nothing, and may be ignored. The simulator checks its invariants against
 //! them, so each is emitted at the moment it becomes true, not before.
 
-use super::ids::{DataId, Epoch, ServerId, SessionId, Zxid};
-use std::collections::BTreeSet;
+use super::Problem;
+use super::ids::{EnsembleId, Epoch, Incarnation, ServerId, SessionId, Zxid};
+use crate::members::{Configuration, Members};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -53,8 +54,8 @@ pub enum DiskCondition {
     /// The directory is empty, or only holds imported data: first start, or a wiped disk (rows D15,
     /// D16).
     Empty,
-    /// A record that was durable is damaged (rows D10, D11, D13, D14). The server has no vote until a leader
-    /// has sent it everything again, and has made it a member anew.
+    /// A record that was durable is corrupt (rows D10, D11, D13, D14). The server has a new incarnation, and
+    /// cannot vote until a reconfiguration admits it.
     Damaged {
         /// The greatest zxid this server is known to have logged.
         mark: Zxid,
@@ -82,24 +83,12 @@ pub enum Notice {
         /// Completes the sentence "refused a client: …".
         reason: &'static str,
     },
-    /// The ensemble starts for the first time and waits for these voters.
-    VotersMissing(Vec<ServerId>),
-    /// There is no leader, because no votes come from these voters: they cannot be reached, or may
-    /// not vote.
-    VotesMissing(Vec<ServerId>),
-    /// There will be no leader, because these voters are empty, or hold only imported data, and those
-    /// that have the ensemble's data are too few.
-    DataMissing(Vec<ServerId>),
+    /// Reported when it appears, and again from time to time while it lasts.
+    Problem(Problem),
     /// On a leader: this learner is up to date and serves clients.
     LearnerUp(ServerId),
     /// On a leader: the connection with this learner has ended.
     LearnerDown(ServerId),
-    /// On a leader: this server wants to follow, has data, and is no member.
-    NoMember(ServerId),
-    /// On a leader: two machines run with this number.
-    NumberTaken(ServerId),
-    /// The ensemble has other members than this server's configuration names.
-    OtherMembers,
     /// This server claims an epoch that no majority can have accepted.
     EpochRefused {
         server: ServerId,
@@ -127,7 +116,9 @@ pub enum Event {
         last: Zxid,
         accepted: Epoch,
         current: Epoch,
-        data: DataId,
+        incarnation: Incarnation,
+        /// `None` if the directory belongs to no ensemble yet.
+        ensemble: Option<EnsembleId>,
         condition: DiskCondition,
     },
     Role(Role),
@@ -135,11 +126,13 @@ pub enum Event {
     EpochAccepted(Epoch),
     /// The current epoch is durable.
     EpochCurrent(Epoch),
-    /// From this place in the log on, a quorum is more than half of the voters; while the members change, of
-    /// both sets.
-    Members {
-        since: Zxid,
-        majorities: Vec<BTreeSet<ServerId>>,
+    /// The last configuration in this server's log: after recovery, and whenever it changes.
+    Configuration(Arc<Configuration>),
+    /// With `reconfigEnabled`: this server's files should list these members. The answer is
+    /// [`Input::FileRewritten`](super::Input::FileRewritten), if the files can be written.
+    RewriteFile {
+        members: Members,
+        version: Zxid,
     },
     /// A quorum has acknowledged this leader's NEWLEADER.
     Established {

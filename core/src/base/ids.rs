@@ -1,6 +1,8 @@
 //! Identifiers. Each is a type of its own, so that they cannot be confused.
 
+use crate::jute::{JuteError, Reader};
 use std::fmt;
+use std::num::NonZeroU64;
 
 /// A transaction's position in the total order: the epoch in the upper 32 bits, a counter in the
 /// lower 32 bits. Counter 0 marks the start of an epoch and belongs to no transaction.
@@ -53,20 +55,67 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// Tells the data directories that a server has had apart. Whoever has lost something that it promised or
-/// acknowledged goes on as another one, and gets its vote as a new member does.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash)]
-pub struct DataId(pub u32);
+macro_rules! random_id {
+    ($(#[$doc:meta])* $name:ident) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(NonZeroU64);
 
-impl DataId {
-    /// Not known.
-    pub const NONE: DataId = DataId(0);
-    /// That of all who took part in the first start of the ensemble.
-    pub const FOUNDER: DataId = DataId(1);
+        impl $name {
+            /// Makes an id from random bits. Zero is reserved for "none" in encodings.
+            pub fn new(random: u64) -> $name {
+                $name(NonZeroU64::new(random).unwrap_or(NonZeroU64::MAX))
+            }
 
-    /// That of a new directory.
-    pub fn new(random: u32) -> DataId {
-        DataId(random.max(2))
+            pub fn to_wire(self) -> i64 {
+                self.0.get() as i64
+            }
+
+            pub fn from_wire(wire: i64) -> Option<$name> {
+                NonZeroU64::new(wire as u64).map($name)
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                write!(f, "{:x}", self.0)
+            }
+        }
+
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(self, f)
+            }
+        }
+    };
+}
+
+random_id! {
+    /// Identifies a data directory for as long as it has lost nothing. A server that finds its directory empty
+    /// or corrupt takes a new incarnation.
+    Incarnation
+}
+
+random_id! {
+    /// Identifies an ensemble and its history. It is chosen at bootstrap and by `gamekeeper recover`.
+    EnsembleId
+}
+
+random_id! {
+    /// Identifies one run of the server binary, so that peers can tell a copy from the original.
+    ProcessId
+}
+
+/// The key of every vote, promise and acknowledgement.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ReplicaId {
+    pub server: ServerId,
+    pub incarnation: Incarnation,
+}
+
+impl fmt::Debug for ReplicaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "s{}/{}", self.server, self.incarnation)
     }
 }
 
@@ -103,16 +152,13 @@ impl fmt::Display for Epoch {
 pub struct ServerId(pub u16);
 
 impl ServerId {
-    /// The greatest number of a server.
-    pub const MAX: ServerId = ServerId(u16::MAX / 2);
+    /// The greatest server id that `zoo.cfg` and `reconfig` accept.
+    pub const MAX: ServerId = ServerId(32_767);
 
-    /// Stands for this server among the voters as long as it has no data directory whose votes count.
-    pub fn without_data(self) -> ServerId {
-        ServerId(self.0 | !ServerId::MAX.0)
-    }
-
-    pub fn has_data(self) -> bool {
-        self <= ServerId::MAX
+    pub(crate) fn read(from: &mut Reader<'_>) -> Result<ServerId, JuteError> {
+        let wire = from.int()?;
+        let id = u16::try_from(wire).map_err(|_| JuteError::BadValue(wire.into(), "server id"));
+        id.map(ServerId)
     }
 }
 
@@ -124,12 +170,7 @@ impl fmt::Debug for ServerId {
 
 impl fmt::Display for ServerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0 & ServerId::MAX.0)?;
-        f.write_str(if self.has_data() {
-            ""
-        } else {
-            " (without a vote so far)"
-        })
+        write!(f, "{}", self.0)
     }
 }
 

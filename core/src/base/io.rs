@@ -7,15 +7,19 @@ use super::disk::{DiskDone, DiskRequest};
 use super::event::Event;
 use super::ids::{ConnId, LinkId, ServerId};
 use super::time::Mono;
+use crate::members::{Member, Members};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+
+/// The quorum addresses of servers as `host:port`, in the order in which they are tried.
+pub type Addresses = BTreeMap<ServerId, Vec<Arc<str>>>;
 
 /// What a link between two servers carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkKind {
-    /// Notifications of the leader election. There is one between every two servers, dialled by the
-    /// larger id, and after a while by the smaller one too.
+    /// Carries the status of both servers. Every server dials one to each peer.
     Election,
     /// Between a learner and its leader. The learner dials it; it is closed when either role ends.
     Learner,
@@ -68,6 +72,8 @@ pub enum Input {
         link: LinkId,
     },
     Disk(DiskDone),
+    /// The files now list the members of an [`Event::RewriteFile`].
+    FileRewritten(Members),
     /// The operator lets the server's counts of requests begin anew.
     ResetServerStats,
     /// The same for the counts of each connection.
@@ -104,9 +110,13 @@ pub enum Output {
         link: LinkId,
         to: ServerId,
         kind: LinkKind,
-        /// `host:port`. `None`: the address in the configuration.
-        name: Option<Arc<str>>,
+        /// `host:port`.
+        address: Arc<str>,
     },
+    /// The addresses at which the peers are expected from now on, for checking their certificates.
+    PeerAddresses(Addresses),
+    /// A reconfiguration has changed this server's line: move the listeners to its ports.
+    Listen(Member),
     /// Send a message on a link.
     LinkSend {
         link: LinkId,

@@ -102,6 +102,12 @@ pub const fn peer_frame_bytes_max(frame_bytes_max: usize) -> usize {
 /// Most bytes that a reconfig may have. Anybody can send one, and it is read before his rights are checked.
 pub const RECONFIG_BYTES_MAX: usize = 64 << 10;
 
+/// Most members that a `reconfig` may produce.
+pub const MEMBERS_MAX: usize = 255;
+
+/// Most epochs whose last zxid a snapshot remembers.
+pub const EPOCH_ENDS_MAX: usize = 256;
+
 /// [`peer_frame_bytes_max`] for the default frame size.
 pub const PEER_FRAME_BYTES_MAX: usize = peer_frame_bytes_max(FRAME_BYTES_MAX);
 

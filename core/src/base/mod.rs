@@ -5,6 +5,7 @@ pub mod event;
 pub mod ids;
 pub mod io;
 pub mod limits;
+pub mod problem;
 pub mod turns;
 
 pub use gamekeeper_io::{
@@ -13,5 +14,9 @@ pub use gamekeeper_io::{
 pub use gamekeeper_io::{disk, time};
 
 pub use event::Event;
-pub use ids::{ConnId, DataId, Epoch, LinkId, ServerId, SessionId, SessionOwner, Xid, Zxid};
-pub use io::{Input, LinkKind, Outbox, Output};
+pub use ids::{
+    ConnId, EnsembleId, Epoch, Incarnation, LinkId, ProcessId, ReplicaId, ServerId, SessionId,
+    SessionOwner, Xid, Zxid,
+};
+pub use io::{Addresses, Input, LinkKind, Outbox, Output};
+pub use problem::Problem;

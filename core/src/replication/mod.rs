@@ -11,15 +11,17 @@ pub mod zab;
 
 use crate::base::event::{DiskCondition, Notice, Role};
 use crate::base::{
-    DiskDone, Event, LinkId, LinkKind, Mono, Now, Outbox, Output, ServerId, Zxid, earlier,
+    DiskDone, Event, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output, ServerId, Zxid,
+    earlier,
 };
-use crate::committed_log::{Command, Loaded, SnapshotReader, Update};
-use crate::members::Configuration;
+use crate::committed_log::{Command, Lineage, Loaded, SnapshotReader, Update};
+use crate::members::Members;
 use crate::replication::log::{
-    LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent, StoreOut,
+    EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent,
+    StoreOut,
 };
 use crate::replication::zab::message::Message;
-use crate::replication::zab::{Boot, Membership, Zab, ZabConfig, ZabInput, ZabOutput, wire};
+use crate::replication::zab::{Boot, Zab, ZabConfig, ZabInput, ZabOutput, wire};
 use bytes::{Bytes, BytesMut};
 use snapshot_schedule::SnapshotSchedule;
 use std::mem::{swap, take};
@@ -43,6 +45,9 @@ pub struct Replication {
     zab: Option<Zab>,
     /// What recovery has found, while the service loads the snapshot in it.
     recovered: Option<Recovered>,
+    /// What the directory will hold once an unused first configuration is removed from it.
+    emptied: Option<Recovered>,
+    new_incarnation: Incarnation,
     incoming: Option<IncomingSnapshot>,
     schedule: SnapshotSchedule,
     /// The service was asked for the chunk of this step.
@@ -66,10 +71,7 @@ impl Replication {
     ) -> Replication {
         let mut store_out = StoreOut::default();
         let store = StoreConfig {
-            voters: match config.members.is_voter(config.me) {
-                true => config.members.voters().len() as u32,
-                false => 0,
-            },
+            is_sole_voter: !config.file.lists_other_voters(),
             ..store
         };
         Replication {
@@ -77,6 +79,8 @@ impl Replication {
             config,
             zab: None,
             recovered: None,
+            emptied: None,
+            new_incarnation: store.new_incarnation,
             incoming: None,
             schedule: SnapshotSchedule::new(snapshot_txns, snapshot_log_bytes, store.segment_bytes),
             chunk_asked: false,
@@ -143,6 +147,10 @@ impl Replication {
         self.step(now, ZabInput::LinkDown { link });
     }
 
+    pub fn file_rewritten(&mut self, now: Now, members: Members) {
+        self.step(now, ZabInput::FileRewritten(members));
+    }
+
     /// The operator stops this server: see [`Zab::leave`].
     pub fn leave(&mut self) {
         if let Some(zab) = &mut self.zab {
@@ -153,6 +161,7 @@ impl Replication {
     fn step(&mut self, now: Now, input: ZabInput) {
         if let Some(zab) = &mut self.zab {
             zab.step(now, input, &mut self.outputs);
+            self.store.set_committed(zab.committed(), now.mono);
         }
     }
 
@@ -304,7 +313,7 @@ impl Replication {
         match (self.recovered.take(), result) {
             (Some(found), Ok(loaded)) => {
                 self.outputs.push(Update::Restore.into());
-                self.recover(now, found, loaded.members);
+                self.recover(now, found, loaded.lineage);
             }
             (Some(found), Err(reason)) => {
                 let zxid = found.snapshot.map_or(Zxid::ZERO, |(zxid, _)| zxid);
@@ -331,53 +340,64 @@ impl Replication {
     }
 
     /// Begins to take part in the ensemble with the data on disk.
-    fn recover(&mut self, now: Now, found: Recovered, members: Option<Configuration>) {
-        let snapshot = found.snapshot.map_or(Zxid::ZERO, |(zxid, _)| zxid);
-        let last = found.tail.last().map_or(snapshot, |entry| entry.zxid);
-        let epochs = found.epochs;
+    fn recover(&mut self, now: Now, found: Recovered, lineage: Lineage) {
+        let (condition, is_unrepaired) = (found.condition, found.unrepaired);
+        let emptied = Recovered {
+            epochs: EpochRecord::default(),
+            snapshot: found.snapshot.clone(),
+            tail: Vec::new(),
+            committed: Zxid::ZERO,
+            condition: DiskCondition::Empty,
+            unrepaired: false,
+        };
+        let boot = match Boot::new(self.config.me, self.new_incarnation, found, lineage) {
+            Ok(boot) => boot,
+            Err(error) => return self.halt(error.to_string()),
+        };
+        if !is_unrepaired && boot.is_unused(&self.config) {
+            self.emptied = Some(emptied);
+            self.outputs
+                .push(Event::Probe("unused first configuration discarded").into());
+            return self.write(StoreCommand::SaveEpochs(EpochRecord::default()));
+        }
         let recovered = Event::Recovered {
-            snapshot,
-            last,
-            accepted: epochs.accepted,
-            current: epochs.current,
-            data: epochs.data,
-            condition: found.condition,
+            snapshot: boot.snapshot,
+            last: boot.last(),
+            accepted: boot.epochs.accepted,
+            current: boot.epochs.current,
+            incarnation: boot.replica.incarnation,
+            ensemble: boot.ensemble(),
+            condition,
         };
         self.outputs.push(recovered.into());
-        let in_log = found.tail.iter().rev();
-        let mut in_log = in_log.filter_map(|entry| Configuration::of_txn(&entry.payload));
-        let last_members = in_log.next().or_else(|| members.clone());
-        let configured = &self.config.members;
-        let voters = |members: &Configuration| Membership::of(members).voters().clone();
-        let voters = last_members.as_ref().map(voters);
-        let voters = voters.unwrap_or_else(|| configured.voters().clone());
-        let is_only_voter = voters.iter().eq([&self.config.me]);
-        if found.unrepaired || is_only_voter && found.condition.lacks_data() {
+        if is_unrepaired {
             let reason = "its files are damaged, and no other voter has the data. They were left as \
                           they are. Export from an observer if there is one; else `gamekeeper export \
                           --accept-loss` saves what can be read";
             return self.halt(reason.to_string());
         }
-        // A server that has others in its configuration, or can get some, knows the names of members.
-        let is_alone = configured.voters().len() == 1 && configured.name(self.config.me).is_none();
-        let voters = voters.len().max(epochs.voters as usize);
-        if is_alone && voters > 2 {
-            return self.halt(format!(
-                "these are the files of one of {voters} voters, but zoo.cfg names no other: alone it would \
-                 undo what they commit. Add the lines server.N; or export these files and import \
-                 them into a new dataDir"
-            ));
+        if let Err(error) = boot.check(&self.config) {
+            return self.halt(error.to_string());
         }
-        let boot = Boot {
-            epochs: found.epochs,
-            snapshot,
-            tail: found.tail,
-            is_empty: found.condition == DiskCondition::Empty,
-            members,
-        };
         let zab = Zab::new(self.config.clone(), boot, now, &mut self.outputs);
         self.zab = Some(zab);
         self.outputs.push(Update::Stop.into());
+    }
+
+    /// Continues to empty the directory: first the epoch record, then the log.
+    fn empty_directory(&mut self, now: Now, event: &LogEvent) {
+        if let (LogEvent::EpochsDurable(_), Some(emptied)) = (event, &self.emptied) {
+            let after = emptied
+                .snapshot
+                .as_ref()
+                .map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+            self.store
+                .log(LogCommand::Truncate { after }, &mut self.store_out);
+        } else if let LogEvent::Truncated { .. } = event
+            && let Some(emptied) = self.emptied.take()
+        {
+            self.recover(now, emptied, Lineage::default());
+        }
     }
 
     fn stored(&mut self, now: Now, event: StoreEvent, out: &mut Outbox) -> Result<(), String> {
@@ -388,11 +408,15 @@ impl Replication {
                     self.recovered = Some(found);
                     self.outputs.push(Update::Load { zxid, snapshot }.into());
                 }
-                None => self.recover(now, found, None),
+                None => self.recover(now, found, Lineage::default()),
             },
             StoreEvent::Log(event) => {
                 self.logged(&event, out);
-                self.step(now, ZabInput::Log(event));
+                if self.emptied.is_some() {
+                    self.empty_directory(now, &event);
+                } else {
+                    self.step(now, ZabInput::Log(event));
+                }
             }
             StoreEvent::SnapshotDurable { zxid } => {
                 out.push(Output::Event(Event::SnapshotTaken { zxid }));
@@ -420,7 +444,7 @@ impl Replication {
                 let loaded = incoming.loaded.expect("it was loaded first");
                 let (zxid, digest) = (*zxid, loaded.digest);
                 if let Some(zab) = &mut self.zab {
-                    zab.loaded(loaded.members);
+                    zab.loaded(loaded.lineage);
                 }
                 self.outputs
                     .push(Event::SnapshotInstalled { zxid, digest }.into());

@@ -1,9 +1,10 @@
 //! The configuration of one server.
 
 use crate::base::limits::{FRAME_BYTES_MAX, Limits};
-use crate::base::{DataId, ServerId};
+use crate::base::{EnsembleId, Incarnation, ProcessId, ServerId};
+use crate::members::Members;
 use crate::replication::log::StoreConfig;
-use crate::replication::zab::{Membership, ZabConfig};
+use crate::replication::zab::{ServerFile, ZabConfig};
 use crate::service::auth::Accounts;
 use crate::service::reconfig::MemberConfig;
 use crate::service::{ServiceConfig, TimeoutBounds};
@@ -20,17 +21,20 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// ZooKeeper's defaults where it has them.
-    pub fn new(me: ServerId, members: Membership, tick_ms: u32, session_seed: u64) -> ServerConfig {
+    /// ZooKeeper's defaults where it has them. `members` are the server lines, none for a standalone server.
+    /// `session_seed` must differ in every process; the random ids are derived from it until
+    /// [`ServerConfig::set_random_ids`] is called.
+    pub fn new(me: ServerId, members: Members, tick_ms: u32, session_seed: u64) -> ServerConfig {
         ServerConfig {
             zab: ZabConfig {
                 me,
-                members,
+                file: ServerFile::new(me, members),
+                process: ProcessId::new(session_seed),
+                new_ensemble: EnsembleId::new(session_seed),
                 tick_ms: u64::from(tick_ms),
                 init_limit: 10,
                 sync_limit: 5,
                 finalize_wait_ms: 200,
-                notify_wait_ms: (200, 10_000),
                 redial_wait_ms: (100, 2_000),
                 history_entries_max: 100_000,
                 history_bytes_max: 64 << 20,
@@ -42,8 +46,9 @@ impl ServerConfig {
                 batch_bytes_max: 1 << 20,
                 snapshots_kept: 3,
                 read_bytes: 1 << 20,
-                voters: 0,
-                new_data: DataId::new(session_seed as u32),
+                is_sole_voter: false,
+                new_incarnation: Incarnation::new(session_seed),
+                reads_format_1: false,
             },
             snapshot_txns: 100_000,
             snapshot_log_bytes: 4 << 30,
@@ -64,5 +69,12 @@ impl ServerConfig {
                 hash_key: 0,
             },
         }
+    }
+
+    /// Sets the ids of the process, of a new incarnation and of a new ensemble.
+    pub fn set_random_ids(&mut self, [process, incarnation, ensemble]: [u64; 3]) {
+        self.zab.process = ProcessId::new(process);
+        self.store.new_incarnation = Incarnation::new(incarnation);
+        self.zab.new_ensemble = EnsembleId::new(ensemble);
     }
 }

@@ -3,6 +3,7 @@
 //! What one of them emits goes to the other until nothing is left. Nothing is decided here.
 
 pub mod config;
+pub mod recover;
 pub mod statistics;
 
 pub use crate::base::{Input, Outbox, Output};
@@ -11,10 +12,11 @@ pub use statistics::Statistics;
 
 use crate::base::event::Role;
 use crate::base::limits::STOP_MS_MAX;
-use crate::base::{Event, Mono, Now, earlier};
+use crate::base::{Event, Mono, Now, Problem, earlier};
 use crate::committed_log::Update;
+use crate::members::{Members, Roles};
 use crate::replication::Replication;
-use crate::replication::zab::{Membership, Zab};
+use crate::replication::zab::Zab;
 use crate::service::Service;
 use crate::service::clients::ClientConnections;
 use crate::service::database::Database;
@@ -52,7 +54,9 @@ pub struct Server {
 impl Server {
     /// A server that has not read its disk yet; [`Machine::start`] does that.
     pub fn new(config: ServerConfig) -> Server {
-        let (zab, service) = (&config.zab, config.service.clone());
+        let (zab, mut service) = (&config.zab, config.service.clone());
+        service.members.may_change = zab.file.reconfig_enabled;
+        service.members.file = Some(zab.file.members().fingerprint());
         Server {
             service: Service::new(zab.me, zab.tick_ms, zab.limits, service),
             replication: Replication::new(
@@ -92,9 +96,22 @@ impl Server {
         self.replication.zab()
     }
 
-    /// The members as this server's log has them. Those of the configuration only found the ensemble.
-    pub fn members(&self) -> &Membership {
-        self.zab().map_or(&self.config.zab.members, Zab::members)
+    /// The voters and observers of the last configuration, or of the file while there is none.
+    pub fn roles(&self) -> Roles {
+        let configuration = self.zab().and_then(Zab::configuration);
+        configuration.map_or_else(|| self.config.zab.file.roles(), |last| last.roles())
+    }
+
+    /// The lines of those members, with the addresses that this server may use.
+    pub fn members(&self) -> Members {
+        let view = |zab: &Zab| Some(zab.file().view(zab.configuration()?));
+        let view = self.zab().and_then(view);
+        view.unwrap_or_else(|| self.config.zab.file.members().clone())
+    }
+
+    /// See [`Zab::problems`].
+    pub fn problems(&self, now: Now) -> Vec<Problem> {
+        self.zab().map_or_else(Vec::new, |zab| zab.problems(now))
     }
 
     pub fn service(&self) -> &Service {
@@ -199,6 +216,7 @@ impl Machine for Server {
                 self.statistics.disk_done(now, &done);
                 replication.disk_done(now, done);
             }
+            Input::FileRewritten(members) => replication.file_rewritten(now, members),
             Input::ResetServerStats => service.reset_server_stats(),
             Input::ResetConnectionStats => service.reset_connection_stats(),
             Input::Stop => {

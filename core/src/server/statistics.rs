@@ -4,7 +4,7 @@
 
 use crate::base::event::{Notice, Role};
 use crate::base::{
-    DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, Event, Mono, Now, Output, ServerId, Zxid,
+    DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, Event, Mono, Now, Output, Zxid,
 };
 use crate::committed_log::SnapshotReader;
 use crate::service::traffic::Durations;
@@ -45,8 +45,6 @@ pub struct Statistics {
     pub commits: u64,
     /// The digest of tree and sessions at every 128th zxid, oldest first. Equal on all servers.
     pub digests: VecDeque<(Zxid, u64)>,
-    /// The voters without which there is no leader, as last reported.
-    pub missing: Vec<ServerId>,
     pub disk_full: bool,
     /// Learners that got a snapshot.
     pub snapshots_sent: u64,
@@ -93,11 +91,6 @@ impl Statistics {
                     self.quorum_acks.add(since, now.mono);
                 }
             }
-            Event::Notice(
-                Notice::VotersMissing(missing)
-                | Notice::VotesMissing(missing)
-                | Notice::DataMissing(missing),
-            ) => self.missing.clone_from(missing),
             Event::Notice(Notice::DiskFull(full)) => self.disk_full = *full,
             Event::SessionExpiring(_) => self.sessions_expired += 1,
             Event::Applied { zxid, digest } => {
@@ -122,7 +115,6 @@ impl Statistics {
     }
 
     fn role(&mut self, now: Mono, role: Role) {
-        self.missing.clear();
         if role == Role::Looking {
             self.looking_count += 1;
             self.looking_since.get_or_insert(now);

@@ -29,6 +29,7 @@ use crate::base::limits::{FRESH_CONN_MS_MAX, LEADER_WAIT_MS_MAX, Limits};
 use crate::base::turns::Turns;
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
+use crate::members::Fingerprint;
 use crate::proto::Id;
 use crate::service::auth::{self, Accounts};
 use crate::service::session::SessionIds;
@@ -63,6 +64,8 @@ pub struct ClientConnections {
     wait_ends: Option<Mono>,
     leads: bool,
     leader_serves: bool,
+    /// The fingerprint of the server lines in `zoo.cfg`.
+    file: Option<Fingerprint>,
     /// The leader knows which clients of this server were alive until then. As leader: when a quorum last
     /// followed.
     heard: Mono,
@@ -109,6 +112,7 @@ impl ClientConnections {
             wait_ends: None,
             leads: false,
             leader_serves: config.leader_serves,
+            file: config.members.file,
             heard: Mono(0),
             read_only_wait_ms: config.read_only_wait_ms,
             reads_from: None,
@@ -313,7 +317,9 @@ impl ClientConnections {
     pub fn opened(&mut self, now: Now, conn: ConnId, addr: SocketAddr) {
         let deadline = now.mono.plus_ms(FRESH_CONN_MS_MAX);
         self.fresh.push_back((deadline, conn));
-        self.conns.insert(conn, Conn::new(addr, now));
+        let mut c = Conn::new(addr, now);
+        auth::promote(&mut c.identities, &self.accounts);
+        self.conns.insert(conn, c);
         self.watches.add_conn(conn, addr.ip());
     }
 

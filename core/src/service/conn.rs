@@ -56,6 +56,8 @@ pub enum Waiting {
     Write(Arc<ForwardedWrite>),
     /// A write whose transaction is applied: the reply.
     Written(Bytes),
+    /// A `reconfig` whose joint configuration is applied. It is answered with the final configuration.
+    Reconfigured,
     Sync {
         id: RequestId,
         path: Arc<str>,
@@ -73,7 +75,7 @@ impl PendingRequest {
     /// Can it be answered, if everything before it is and this server has applied so much?
     pub fn is_ready(&self, applied: Zxid) -> bool {
         match self.waiting {
-            Waiting::Write(_) => false,
+            Waiting::Write(_) | Waiting::Reconfigured => false,
             Waiting::Sync { upto, .. } => upto.is_some_and(|upto| upto <= applied),
             Waiting::Read(_)
             | Waiting::SetWatches { .. }
@@ -88,6 +90,7 @@ impl PendingRequest {
     fn delays_writes(&self) -> bool {
         let changes_members = match &self.waiting {
             Waiting::Write(write) => matches!(write.request, WriteRequest::Reconfig(_)),
+            Waiting::Reconfigured => true,
             _ => false,
         };
         changes_members || matches!(self.waiting, Waiting::Sync { .. }) || self.is_long_read()
@@ -107,6 +110,7 @@ impl PendingRequest {
             Waiting::SetWatches { .. } => true,
             Waiting::Write(_)
             | Waiting::Written(_)
+            | Waiting::Reconfigured
             | Waiting::Sync { .. }
             | Waiting::Code(_)
             | Waiting::Refused => false,
@@ -124,6 +128,7 @@ impl PendingRequest {
             | Waiting::Read(_)
             | Waiting::SetWatches { .. }
             | Waiting::Written(_)
+            | Waiting::Reconfigured
             | Waiting::Code(_)
             | Waiting::Refused => None,
         }
@@ -247,6 +252,7 @@ impl Conn {
                 | Waiting::Read(_)
                 | Waiting::SetWatches { .. }
                 | Waiting::Written(_)
+                | Waiting::Reconfigured
                 | Waiting::Code(_)
                 | Waiting::Refused => {}
             }

@@ -12,6 +12,8 @@
 
 use super::snapshot_body::BodyWriter;
 use crate::base::{SessionId, SessionOwner, Zxid};
+use crate::committed_log::Lineage;
+use crate::members::Configuration;
 use crate::proto::{Acl, ErrorCode, OpCode, Response};
 use crate::service::session::SessionTable;
 use crate::service::tree::point_in_time::LoadError;
@@ -58,6 +60,7 @@ pub struct AppliedTxn {
 pub struct Database {
     tree: DataTree,
     sessions: SessionTable,
+    lineage: Lineage,
     snapshots: BTreeMap<SnapshotId, BodyWriter>,
     snapshots_begun: u64,
 }
@@ -69,13 +72,18 @@ impl Database {
 
     /// `hash_key` is that of the configuration.
     pub fn keyed(hash_key: u64) -> Database {
-        Database::of_parts(DataTree::keyed(hash_key), SessionTable::default())
+        Database::of_parts(
+            DataTree::keyed(hash_key),
+            SessionTable::default(),
+            Lineage::default(),
+        )
     }
 
-    pub(super) fn of_parts(tree: DataTree, sessions: SessionTable) -> Database {
+    pub(super) fn of_parts(tree: DataTree, sessions: SessionTable, lineage: Lineage) -> Database {
         Database {
             tree,
             sessions,
+            lineage,
             ..Database::default()
         }
     }
@@ -93,7 +101,11 @@ impl Database {
         for (session, timeout_ms) in sessions {
             table.open(session, timeout_ms, None);
         }
-        Ok(Database::of_parts(DataTree::of_nodes(zxid, nodes)?, table))
+        Ok(Database::of_parts(
+            DataTree::of_nodes(zxid, nodes)?,
+            table,
+            Lineage::default(),
+        ))
     }
 
     pub fn tree(&self) -> &DataTree {
@@ -103,6 +115,15 @@ impl Database {
     /// The open sessions.
     pub fn sessions(&self) -> &SessionTable {
         &self.sessions
+    }
+
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// The last configuration that was applied.
+    pub fn configuration(&self) -> Option<&Configuration> {
+        self.lineage.configuration.as_deref()
     }
 
     pub fn last_zxid(&self) -> Zxid {
@@ -143,6 +164,7 @@ impl Database {
                 header_zxid: header.zxid,
             });
         }
+        self.lineage.advance(self.last_zxid(), zxid);
         let done = self.tree.apply(&header, &txn)?;
         let mut applied = AppliedTxn {
             header,
@@ -168,6 +190,7 @@ impl Database {
                 self.sessions.close(header.session);
                 applied.closed_session = Some(header.session);
             }
+            Txn::Configuration(configuration) => self.lineage.configuration = Some(configuration),
             Txn::Error { .. }
             | Txn::Create(_)
             | Txn::Delete { .. }
@@ -184,8 +207,10 @@ impl Database {
     pub fn snapshot_begin(&mut self) -> SnapshotId {
         self.snapshots_begun += 1;
         let id = SnapshotId(self.snapshots_begun);
-        self.snapshots
-            .insert(id, BodyWriter::begin(&self.tree, &self.sessions));
+        self.snapshots.insert(
+            id,
+            BodyWriter::begin(&self.tree, &self.sessions, &self.lineage),
+        );
         self.tree.snapshot_open(id);
         id
     }
@@ -230,7 +255,7 @@ impl Database {
 /// Open snapshots are not compared.
 impl PartialEq for Database {
     fn eq(&self, other: &Database) -> bool {
-        self.tree == other.tree && self.sessions == other.sessions
+        self.tree == other.tree && self.sessions == other.sessions && self.lineage == other.lineage
     }
 }
 

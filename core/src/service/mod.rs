@@ -36,11 +36,9 @@ pub mod traffic;
 pub mod tree;
 pub mod watch;
 
-use crate::base::event::Notice;
 use crate::base::limits::Limits;
 use crate::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, earlier};
 use crate::committed_log::{Command, Entry, Loaded, SnapshotReader, Update};
-use crate::members::{self, Configuration};
 use crate::service::auth::Accounts;
 use bytes::Bytes;
 use clients::ClientConnections;
@@ -129,8 +127,6 @@ pub struct Service {
     pub commands: Vec<Command>,
     /// On a leader: sessions whose clients reconnected to another server.
     pub attach_requests: u64,
-    /// Since the start, the members were compared with those of the operator's configuration.
-    members_compared: bool,
 }
 
 impl Service {
@@ -150,7 +146,6 @@ impl Service {
             replies: Vec::new(),
             commands: Vec::new(),
             attach_requests: 0,
-            members_compared: false,
         }
     }
 
@@ -289,10 +284,9 @@ impl Service {
                 let fed = loader.feed(&snapshot);
                 let loaded = match fed.and_then(|()| loader.finish()) {
                     Ok(database) if database.last_zxid() == zxid => {
-                        let node = database.tree().get(members::CONFIG);
-                        let members = node.and_then(|node| Configuration::parse(node.data()?));
+                        let lineage = database.lineage().clone();
                         let digest = self.loaded.insert(database).digest();
-                        Ok(Loaded { digest, members })
+                        Ok(Loaded { digest, lineage })
                     }
                     Ok(_) => Err("it holds another state".to_string()),
                     Err(error) => Err(error.to_string()),
@@ -304,7 +298,10 @@ impl Service {
                 self.snapshots.clear();
                 self.clients.close_all(out);
             }
-            Update::Lead { epoch } => {
+            Update::Lead {
+                epoch,
+                configuration,
+            } => {
                 let proposer = Proposer::new(
                     self.me,
                     epoch,
@@ -315,16 +312,19 @@ impl Service {
                     &self.database,
                 );
                 self.leader = Leader::This(Box::new(proposer));
-                self.compare_members(out);
                 let (clients, leader, mut context) = self.parts(now, out);
-                if let Leader::This(proposer) = leader {
-                    proposer.settle_members(&mut context);
+                if let (Leader::This(proposer), Some(draft)) = (leader, configuration) {
+                    proposer.configure(draft, &mut context);
                 }
                 clients.leader_found(true, &mut context);
             }
+            Update::Configure(draft) => {
+                if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
+                    proposer.configure(draft, &mut context);
+                }
+            }
             Update::Follow { leader, .. } => {
                 self.leader = Leader::Other(leader);
-                self.compare_members(out);
                 let (clients, _, mut context) = self.parts(now, out);
                 clients.leader_found(false, &mut context);
             }
@@ -339,14 +339,10 @@ impl Service {
                     self.replies.extend(proposer.confirmed(committed));
                 }
             }
-            Update::Followed { at, synced } => {
-                self.clients.heard(at);
-                let (_, leader, mut context) = self.parts(now, out);
-                if let Leader::This(proposer) = leader
-                    && proposer.synced != synced
-                {
+            Update::Followed { at } => self.clients.heard(at),
+            Update::Synced(synced) => {
+                if let Leader::This(proposer) = &mut self.leader {
                     proposer.synced = synced;
-                    proposer.settle_members(&mut context);
                 }
             }
             Update::Pinged => {
@@ -406,9 +402,7 @@ impl Service {
         let (clients, leader, mut context) = self.parts(now, out);
         clients.applied(zxid, &applied, &mut context);
         if let Leader::This(proposer) = leader {
-            if proposer.applied(entry, applied.closed_session) {
-                proposer.settle_members(&mut context);
-            }
+            proposer.applied(entry, applied.closed_session);
             proposer.process_backlog(&mut context);
         }
         Ok(())
@@ -479,13 +473,6 @@ impl Service {
             let message = request.encode();
             self.commands.push(Command::Send { to, message });
         }
-    }
-
-    fn compare_members(&mut self, out: &mut Outbox) {
-        if !self.members_compared && self.config.members.is_outdated(&self.database) {
-            out.push(Output::Event(Event::Notice(Notice::OtherMembers)));
-        }
-        self.members_compared = true;
     }
 
     fn parts<'a>(

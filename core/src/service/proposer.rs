@@ -23,12 +23,12 @@ use crate::base::limits::{
     CHANGES_BYTES_MAX, COUNTABLE_NODES_MAX, COUNTABLE_NODES_PER_MS, Limits, txn_bytes_max,
 };
 use crate::base::{
-    DataId, Epoch, Event, Mono, Now, Output, ServerId, SessionId, SessionOwner, Zxid,
+    Epoch, Event, Incarnation, Mono, Now, Output, ServerId, SessionId, SessionOwner, Zxid,
 };
 use crate::committed_log::{Command, Entry};
-use crate::members::{self, Change, Configuration, Members};
-use crate::proto::{ErrorCode, Password, ReconfigRequest, WriteRequest};
-use crate::service::auth::Identities;
+use crate::members::{CONFIG, Configuration};
+use crate::proto::{ErrorCode, Password, ReconfigRequest, WriteRequest, perms};
+use crate::service::auth::{self, Identities};
 use crate::service::session::{SessionCheck, SessionTracker};
 use crate::txn::{HEADER_BYTES, Txn, TxnHeader, encode};
 use bytes::Bytes;
@@ -65,10 +65,10 @@ pub struct Proposer {
     stopping: bool,
     enforces_quotas: bool,
     members: MemberConfig,
-    /// The last proposal that writes the members.
-    members_at: Zxid,
-    /// The servers that have everything, as far as this one has heard, and their directories.
-    pub synced: BTreeMap<ServerId, DataId>,
+    /// The last configuration that is proposed or applied.
+    configuration: Option<Arc<Configuration>>,
+    /// The replicas that are caught up.
+    pub synced: BTreeMap<ServerId, Incarnation>,
     /// Nodes that may be counted for new quotas, as of that time.
     countable: (Mono, usize),
     proposal_bytes: Option<[usize; 3]>,
@@ -106,7 +106,7 @@ impl Proposer {
             stopping: false,
             enforces_quotas: config.enforces_quotas,
             members: config.members.clone(),
-            members_at: Zxid::ZERO,
+            configuration: database.lineage().configuration.clone(),
             synced: BTreeMap::new(),
             countable: (now.mono, COUNTABLE_NODES_MAX),
             proposal_bytes: None,
@@ -327,15 +327,15 @@ impl Proposer {
                 self.tracker.set_closing(session);
             }
             match &write.request {
-                WriteRequest::Reconfig(request) => self.change_members(write, request, context),
-                _ => Some(self.prepare(write, context)),
+                WriteRequest::Reconfig(request) => {
+                    let joint = self.reconfig(write, request, context.database);
+                    joint.unwrap_or_else(|code| Txn::Error {
+                        code: code.to_wire(),
+                    })
+                }
+                _ => self.prepare(write, context),
             }
         });
-        // It is answered once the members have changed.
-        let txn = match txn {
-            Some(None) => return,
-            txn => txn.flatten(),
-        };
         match txn {
             // The session has too many nodes for one transaction. The rest is the leader's own work.
             Some(txn @ Txn::CreateSession { .. }) => self.propose(session, 0, txn, context),
@@ -352,72 +352,54 @@ impl Proposer {
         self.backlog.push_back((self.me, rest));
     }
 
-    /// Begins to change the members. Returns a transaction only if that is refused.
-    fn change_members(
+    /// The joint configuration that a `reconfig` request asks for. Replication proposes the final one.
+    fn reconfig(
         &mut self,
         write: &ForwardedWrite,
         request: &ReconfigRequest,
-        context: &mut StepContext<'_>,
-    ) -> Option<Txn> {
-        let node = context.database.tree().get(members::CONFIG)?;
-        let change = match self.members_at > context.database.last_zxid() {
-            true => Err(ErrorCode::ReconfigInProgress),
-            false => reconfig::check(&self.members, write, request, node, &self.synced),
-        };
-        match change {
-            Ok(change) => {
-                let data = members::unfinished(node.data().unwrap_or_default(), &change);
-                self.write_members(SessionId::NONE, 0, data, context);
-                None
-            }
-            Err(code) => {
-                let code = code.to_wire();
-                Some(Txn::Error { code })
-            }
+        database: &Database,
+    ) -> Result<Txn, ErrorCode> {
+        if !self.members.may_change {
+            return Err(ErrorCode::ReconfigDisabled);
+        }
+        let current = self.configuration.as_deref();
+        let current = current
+            .filter(|_| !self.members.is_standalone())
+            .ok_or(ErrorCode::Unimplemented)?;
+        if current.is_joint()
+            || database
+                .configuration()
+                .is_some_and(Configuration::is_joint)
+        {
+            return Err(ErrorCode::ReconfigInProgress);
+        }
+        let joint = reconfig::draft(&self.members, request, current, &self.synced)?;
+        let node = database.tree().get(CONFIG).expect("the node always exists");
+        auth::check(node.acl(), perms::WRITE, &write.identities)?;
+        Ok(self
+            .number(joint)
+            .expect("it replaces the last configuration"))
+    }
+
+    /// Proposes a configuration that replication has drafted; see
+    /// [`Update::Configure`](crate::committed_log::Update::Configure).
+    pub fn configure(&mut self, draft: Configuration, context: &mut StepContext<'_>) {
+        if self.counter(self.last_proposed) < self.limits.epoch_txns
+            && let Some(txn) = self.number(draft)
+        {
+            self.propose(SessionId::NONE, 0, txn, context);
         }
     }
 
-    /// Proposes what the members lack: those of the file when there are none yet, or the next step of a change
-    /// ([`Configuration::next_step`]).
-    pub fn settle_members(&mut self, context: &mut StepContext<'_>) {
-        if self.members_at > context.database.last_zxid() {
-            return;
-        }
-        let node = context.database.tree().get(members::CONFIG);
-        let data = node.and_then(|node| node.data()).unwrap_or_default();
-        let founding = Configuration {
-            members: Members::default(),
-            version: Zxid::ZERO,
-            ensemble: self.members.ensemble,
-            next: Some(Change {
-                session: SessionId::NONE,
-                cxid: 0,
-                members: self.members.founding.clone(),
-            }),
-        };
-        let present = match Configuration::parse(data) {
-            None if self.members.founding.0.is_empty() => return,
-            present => present.unwrap_or(founding),
-        };
-        if let Some((session, cxid, data)) = present.next_step(self.next_zxid(), &self.synced) {
-            self.write_members(session, cxid, data, context);
-        }
-    }
-
-    fn write_members(
-        &mut self,
-        session: SessionId,
-        cxid: i32,
-        data: String,
-        context: &mut StepContext<'_>,
-    ) {
-        let txn = Txn::SetData {
-            path: members::CONFIG.into(),
-            data: Some(data.into()),
-            version: -1,
-        };
-        self.propose(session, cxid, txn, context);
-        self.members_at = self.last_proposed;
+    /// Gives a draft the next zxid, unless another configuration has overtaken it. The caller must propose it.
+    fn number(&mut self, draft: Configuration) -> Option<Txn> {
+        let last = self
+            .configuration
+            .as_ref()
+            .filter(|last| last.zxid == draft.zxid)?;
+        let next = Arc::new(draft.numbered(self.next_zxid(), last));
+        self.configuration = Some(next.clone());
+        Some(Txn::Configuration(next))
     }
 
     /// Proposes the transaction of a request, or tells that there is none.
@@ -469,14 +451,12 @@ impl Proposer {
         self.proposed.pop_front()
     }
 
-    /// True if the members have changed.
-    pub fn applied(&mut self, entry: &Entry, closed: Option<SessionId>) -> bool {
+    pub fn applied(&mut self, entry: &Entry, closed: Option<SessionId>) {
         self.outstanding_bytes -= entry.payload.len();
         self.outstanding.applied(entry.zxid);
         if let Some(session) = closed {
             self.tracker.remove(session);
         }
-        entry.zxid == self.members_at
     }
 
     /// The transaction for a request, which may be that it has failed.

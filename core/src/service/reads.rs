@@ -62,6 +62,8 @@ pub struct ReadContext<'a> {
     pub conn: ConnId,
     pub session: SessionId,
     pub identities: &'a Identities,
+    /// `/zookeeper/config` may hold the addresses of the ensemble from which this server's data was copied.
+    pub hides_config: bool,
 }
 
 /// Registers the next part of a reconnected client's watches. Returns the events that it has missed;
@@ -145,7 +147,7 @@ fn read(
             let node = readable(tree, &r.path, perms::READ, context.identities)?;
             context.check_room(node.data().map_or(0, <[u8]>::len))?;
             context.watch(r, WatchKind::Data)?;
-            reply.buffer(data_of(node));
+            reply.buffer(data_of(node, context.hides_config));
             node.stat().write(reply);
             return Ok(());
         }
@@ -189,7 +191,7 @@ fn read(
         ReadRequest::MultiRead(ops) => {
             let (mut results, mut bytes) = (Vec::new(), 0);
             for op in ops {
-                let result = read_one(tree, op, context.identities);
+                let result = read_one(tree, op, context);
                 bytes += size_of::<Stat>()
                     + match &result {
                         MultiResult::GetData { data, .. } => data.as_ref().map_or(0, Bytes::len),
@@ -240,14 +242,15 @@ fn found(is_there: bool) -> Result<Response, ErrorCode> {
 }
 
 /// One read of a multiRead. All of them see the same state.
-fn read_one(tree: &DataTree, op: &ReadOp, identities: &Identities) -> MultiResult {
+fn read_one(tree: &DataTree, op: &ReadOp, context: &ReadContext<'_>) -> MultiResult {
+    let identities = context.identities;
     let (ReadOp::GetData { path } | ReadOp::GetChildren { path }) = op;
     match (readable(tree, path, perms::READ, identities), op) {
         (Err(code), _) => MultiResult::Error {
             err: code.to_wire(),
         },
         (Ok(node), ReadOp::GetData { .. }) => MultiResult::GetData {
-            data: data_of(node).map(Bytes::copy_from_slice),
+            data: data_of(node, context.hides_config).map(Bytes::copy_from_slice),
             stat: node.stat(),
         },
         (Ok(node), ReadOp::GetChildren { .. }) => MultiResult::GetChildren {
@@ -261,11 +264,11 @@ fn read_one(tree: &DataTree, op: &ReadOp, identities: &Identities) -> MultiResul
 }
 
 /// What clients see of a node's data.
-fn data_of(node: &Node) -> Option<&[u8]> {
-    match node.path() {
-        members::CONFIG => node.data().map(members::visible),
-        _ => node.data(),
+fn data_of(node: &Node, hides_config: bool) -> Option<&[u8]> {
+    if hides_config && node.path() == members::CONFIG {
+        return Some(&[]);
     }
+    node.data()
 }
 
 fn without_secret(id: &Id) -> Id {

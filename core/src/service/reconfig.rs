@@ -2,115 +2,103 @@
 //!
 //! In ZooKeeper: `PrepRequestProcessor` (case `OpCode.reconfig`) and `ReconfigCommand`.
 
-use crate::base::limits::RECONFIG_BYTES_MAX;
-use crate::base::{DataId, ServerId, Zxid};
-use crate::members::{self, Change, Configuration, Member, Members};
-use crate::proto::{ErrorCode, ReconfigRequest, perms};
-use crate::service::auth;
-use crate::service::database::Database;
-use crate::service::forwarding::ForwardedWrite;
-use crate::service::tree::Node;
+use crate::base::limits::{MEMBERS_MAX, RECONFIG_BYTES_MAX};
+use crate::base::{Incarnation, ServerId, Zxid};
+use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
+use crate::proto::{ErrorCode, ReconfigRequest};
 use std::collections::BTreeMap;
 
 /// What the operator's configuration says of members.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberConfig {
-    /// The first leader writes them to the log. Empty: this server is alone, and stays so.
-    pub founding: Members,
-    /// A random number for a new ensemble.
-    pub ensemble: u64,
-    /// Clients may change the members (`reconfigEnabled`).
-    pub may_change: bool,
-    /// Fewest voters: 2, or 1 without `standaloneEnabled`.
+    /// Fewest voters that a `reconfig` may leave: 2, or 1 without `standaloneEnabled`.
     pub voters_min: usize,
+    /// `reconfigEnabled`. Set by [`Server::new`](crate::server::Server::new), like the next field.
+    pub(crate) may_change: bool,
+    /// The fingerprint of the server lines at the start of the process.
+    pub(crate) file: Option<Fingerprint>,
 }
 
 impl MemberConfig {
-    /// True when the ensemble has other members than the operator's configuration.
-    pub fn is_outdated(&self, database: &Database) -> bool {
-        let data = database.tree().get(members::CONFIG).and_then(Node::data);
-        let present = data.and_then(Configuration::parse);
-        let roles = |members: &Members| (members.voters(), members.observers());
-        present.is_some_and(|present| roles(&present.members) != roles(&self.founding))
+    pub(super) fn is_standalone(&self) -> bool {
+        self.file == Some(Members::default().fingerprint())
     }
 }
 
-/// The change that a request asks for. `synced` are the servers that have everything, and their directories.
+/// Drafts the joint configuration that a request asks for. `current` must be committed or differ from the committed
+/// one in addresses only. `synced` are the replicas that are caught up.
 ///
 /// # Errors
-/// Why it is refused.
-pub fn check(
+/// Why the request is rejected.
+pub fn draft(
     config: &MemberConfig,
-    write: &ForwardedWrite,
     request: &ReconfigRequest,
-    node: &Node,
-    synced: &BTreeMap<ServerId, DataId>,
-) -> Result<Change, ErrorCode> {
-    if !config.may_change {
-        return Err(ErrorCode::ReconfigDisabled);
-    }
-    let present = Configuration::parse(node.data().unwrap_or_default());
-    let Some(present) = present else {
-        return Err(ErrorCode::Unimplemented);
-    };
-    if present.next.is_some() {
-        return Err(ErrorCode::ReconfigInProgress);
-    }
-    if request.version != -1 && Zxid::from_wire(request.version) != present.version {
+    current: &Configuration,
+    synced: &BTreeMap<ServerId, Incarnation>,
+) -> Result<Configuration, ErrorCode> {
+    if request.version != -1 && Zxid::from_wire(request.version) != current.version {
         return Err(ErrorCode::BadVersion);
     }
     let texts = [&request.joining, &request.leaving, &request.members];
     if texts.into_iter().flatten().map(String::len).sum::<usize>() > RECONFIG_BYTES_MAX {
         return Err(ErrorCode::BadArguments);
     }
-    let members = &present.members;
-    let mut next = next_members(members.clone(), request).ok_or(ErrorCode::BadArguments)?;
-    for (id, member) in &mut next.0 {
-        // Who gets a vote has the directory with which it follows, or gets the vote once it does.
-        let voter = members.0.get(id).filter(|member| !member.observes);
-        let known = synced.get(id).copied().unwrap_or_default();
-        member.data = voter.map_or(known, |voter| voter.data);
-    }
-    let voters = next.voters();
-    if voters.len() < config.voters_min {
+    let (roles, mut given) = parse(current, request).ok_or(ErrorCode::BadArguments)?;
+    let count = roles.voters.len() + roles.observers.len();
+    if roles.voters.len() < config.voters_min.max(1) || count > MEMBERS_MAX {
         return Err(ErrorCode::BadArguments);
     }
-    let is_synced = |id: &&ServerId| synced.get(id) == Some(&next.0[id].data);
-    if voters.iter().filter(is_synced).count() <= voters.len() / 2 {
+    let mut joint = current.joint(&roles, synced);
+    for (id, line) in &mut given.0 {
+        let seat = joint.members.get_mut(id).expect("it has a role");
+        // A script may copy the line with which a member names itself in its own file.
+        if let Some(old) = seat.line.as_ref().filter(|_| line.is_wildcard()) {
+            line.host.clone_from(&old.host);
+        }
+        let has_no_port =
+            line.port == 0 || line.client.as_ref().is_some_and(|(_, port)| *port == 0);
+        if has_no_port || line.is_wildcard() && !line.observes {
+            return Err(ErrorCode::BadArguments);
+        }
+        seat.line = Some(line.clone());
+    }
+    let lines = joint.members.iter();
+    let lines = Members(
+        lines
+            .filter_map(|(id, seat)| Some((*id, seat.line.clone()?)))
+            .collect(),
+    );
+    if lines.conflicts().iter().any(|id| given.0.contains_key(id)) {
+        return Err(ErrorCode::BadArguments);
+    }
+    if !roles.has_majority(|voter| synced.contains_key(&voter)) {
         return Err(ErrorCode::NewConfigNoQuorum);
     }
-    auth::check(node.acl(), perms::WRITE, &write.identities)?;
-    Ok(Change {
-        session: write.session,
-        cxid: write.cxid,
-        members: next,
-    })
+    Ok(joint)
 }
 
-/// `None` if the request is malformed.
-fn next_members(mut members: Members, request: &ReconfigRequest) -> Option<Members> {
-    let parts = |text: &Option<String>| {
-        let text = text.clone().unwrap_or_default();
-        text.split([',', '\n'])
-            .map(str::to_string)
-            .collect::<Vec<_>>()
-    };
+/// The roles that a request asks for, and the lines that it gives. `None` if it is malformed.
+fn parse(current: &Configuration, request: &ReconfigRequest) -> Option<(Roles, Members)> {
+    fn parts(text: &Option<String>) -> impl Iterator<Item = &str> {
+        text.as_deref().unwrap_or_default().split([',', '\n'])
+    }
     if request.members.is_some() {
-        let all = parts(&request.members);
-        return Members::parse(all.iter().map(String::as_str));
+        let all = Members::parse(parts(&request.members))?;
+        return Some((all.roles(), all));
     }
-    for leaving in parts(&request.leaving) {
-        match leaving.trim() {
-            "" => {}
-            id => drop(members.0.remove(&ServerId(id.parse().ok()?))),
-        }
+    let seats = current.members.iter();
+    let mut observes: BTreeMap<_, _> = seats.map(|(id, seat)| (*id, seat.observes)).collect();
+    for leaving in parts(&request.leaving)
+        .map(str::trim)
+        .filter(|id| !id.is_empty())
+    {
+        observes.remove(&ServerId(leaving.parse().ok()?));
     }
-    let joining = parts(&request.joining);
-    let joining = Members::parse(joining.iter().map(String::as_str))?;
+    let joining = Members::parse(parts(&request.joining))?;
     let names_client = |member: &Member| member.client.is_some();
     if !joining.0.values().all(names_client) {
         return None;
     }
-    members.0.extend(joining.0);
-    Some(members)
+    observes.extend(joining.0.iter().map(|(id, line)| (*id, line.observes)));
+    Some((observes.into_iter().collect(), joining))
 }

@@ -1,6 +1,6 @@
 //! The content of a snapshot: writing a database to bytes, and loading it.
 //!
-//! It is a sequence of framed records (`docs/FORMATS.md`): Begin, every session, every node, End. A
+//! It is a sequence of framed records (`docs/FORMATS.md`): Begin, Lineage, every session, every node, End. A
 //! snapshot on disk and one sent to a learner have the same content; the file and the link add
 //! checksums. A Pad record is written when a step would otherwise return no bytes.
 //!
@@ -11,7 +11,9 @@
 use super::database::Database;
 use crate::base::limits::SNAPSHOT_RECORD_BYTES_MAX;
 use crate::base::{SessionId, Zxid};
+use crate::committed_log::Lineage;
 use crate::jute::{JuteError, Reader, Writer};
+use crate::members::Configuration;
 use crate::proto::Password;
 use crate::service::session::SessionTable;
 use crate::service::tree::point_in_time::LoadError;
@@ -19,14 +21,15 @@ use crate::service::tree::{DataTree, SnapshotId, TreeLoader};
 use bytes::Bytes;
 
 const MAGIC: i32 = 0x474b_5342;
-/// Version 1 had the nodes in the order of their paths.
-const VERSION: i32 = 2;
+/// Version 1 had the nodes in the order of their paths, and version 2 had no lineage.
+const VERSION: i32 = 3;
 
 const TAG_PAD: u8 = 0;
 const TAG_BEGIN: u8 = 1;
 const TAG_SESSION: u8 = 2;
 const TAG_NODE: u8 = 3;
 const TAG_END: u8 = 4;
+const TAG_LINEAGE: u8 = 5;
 
 /// Why a snapshot cannot be loaded.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -60,7 +63,7 @@ pub(super) struct BodyWriter {
 
 impl BodyWriter {
     /// Starts a snapshot with all sessions. The caller opens that of the tree in the same step.
-    pub fn begin(tree: &DataTree, sessions: &SessionTable) -> BodyWriter {
+    pub fn begin(tree: &DataTree, sessions: &SessionTable, lineage: &Lineage) -> BodyWriter {
         let digest = tree.digest().wrapping_add(sessions.digest());
         let mut out = Writer::new();
         out.framed(|out| {
@@ -72,6 +75,14 @@ impl BodyWriter {
             out.long(sessions.digest() as i64);
             out.long(wire_count(tree.node_count()));
             out.long(tree.digest() as i64);
+        });
+        out.framed(|out| {
+            out.byte(TAG_LINEAGE);
+            out.vector(&lineage.epoch_ends, |out, end| out.long(end.to_wire()));
+            out.bool(lineage.configuration.is_some());
+            if let Some(configuration) = &lineage.configuration {
+                configuration.write(out);
+            }
         });
         for (session, timeout_ms, password) in sessions.stored() {
             out.framed(|out| {
@@ -138,6 +149,7 @@ pub struct DatabaseLoader {
     started: Option<(BodyHeader, TreeLoader)>,
     sessions: SessionTable,
     last_session: Option<SessionId>,
+    lineage: Lineage,
     ended: bool,
     hash_key: u64,
 }
@@ -194,6 +206,14 @@ impl DatabaseLoader {
         match tag {
             TAG_PAD => {}
             TAG_BEGIN => return Err(unexpected("again")),
+            TAG_LINEAGE => {
+                let ends = from.vector(|from| from.long().map(Zxid::from_wire))?;
+                let configuration = from.bool()?.then(|| Configuration::read(from));
+                self.lineage = Lineage {
+                    configuration: configuration.transpose()?.map(Into::into),
+                    epoch_ends: ends.unwrap_or_default(),
+                };
+            }
             TAG_SESSION => {
                 let session = SessionId(from.long()?);
                 let timeout_ms = from.int()? as u32;
@@ -242,7 +262,7 @@ impl DatabaseLoader {
         if wire_count(tree.node_count()) != header.nodes {
             return Err(LoadError::Incomplete.into());
         }
-        Ok(Database::of_parts(tree.finish()?, sessions))
+        Ok(Database::of_parts(tree.finish()?, sessions, self.lineage))
     }
 }
 

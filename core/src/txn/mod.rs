@@ -11,6 +11,7 @@
 
 use crate::base::{ConnId, ServerId, SessionId, SessionOwner, Zxid};
 use crate::jute::{JuteError, Reader, Writer};
+use crate::members::Configuration;
 use crate::proto::{Acl, CreateOp, OpCode, Password};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 pub enum TxnError {
     #[error("malformed transaction: {0}")]
     Malformed(#[from] JuteError),
-    /// Reconfiguration, or an unknown type.
+    /// ZooKeeper's own reconfiguration record, or an unknown type.
     #[error("transaction type {0} is not supported")]
     Unsupported(i32),
 }
@@ -96,7 +97,12 @@ pub enum Txn {
     },
     /// If the multi failed, every part is an [`Txn::Error`].
     Multi(Vec<Txn>),
+    /// A configuration entry. The header names a session only if a `reconfig` request caused it.
+    Configuration(Arc<Configuration>),
 }
+
+/// The kind of a configuration entry. ZooKeeper has no transaction of this type.
+const CONFIGURATION: i32 = 1000;
 
 const OWNER_BYTES: usize = 10;
 
@@ -124,6 +130,7 @@ impl Txn {
             Txn::SetAcl { .. } => OpCode::SetAcl,
             Txn::Check { .. } => OpCode::Check,
             Txn::Multi(_) => OpCode::Multi,
+            Txn::Configuration(_) => OpCode::Reconfig,
         }
     }
 
@@ -158,6 +165,11 @@ impl Txn {
             } => text(path) + data(new) + 4,
             Txn::SetAcl { path, acl, .. } => text(path) + list(acl) + 4,
             Txn::Check { path, .. } => text(path) + 4,
+            Txn::Configuration(configuration) => {
+                let mut out = Writer::new();
+                configuration.write(&mut out);
+                out.len()
+            }
             Txn::Multi(txns) => {
                 4 + txns
                     .iter()
@@ -215,6 +227,7 @@ impl Txn {
                 out.string(path);
                 out.int(*version);
             }
+            Txn::Configuration(configuration) => configuration.write(out),
             Txn::Multi(txns) => out.vector(txns, |out, txn| {
                 assert!(
                     !matches!(txn, Txn::Multi(_)),
@@ -340,9 +353,22 @@ pub fn encode(header: &TxnHeader, txn: &Txn) -> Bytes {
     out.int(header.cxid);
     out.long(header.zxid.to_wire());
     out.long(header.time_ms);
-    out.int(txn.kind().to_wire());
+    out.int(match txn {
+        Txn::Configuration(_) => CONFIGURATION,
+        other => other.kind().to_wire(),
+    });
     txn.write(&mut out);
     out.finish()
+}
+
+/// Decodes the body of a configuration entry. Reads only the kind of any other entry, and returns `None`.
+pub fn decode_configuration(bytes: &[u8]) -> Result<Option<Arc<Configuration>>, TxnError> {
+    match bytes.split_at_checked(HEADER_BYTES) {
+        Some((header, body)) if header.ends_with(&CONFIGURATION.to_be_bytes()) => {
+            Ok(Some(Configuration::read(&mut Reader::new(body))?.into()))
+        }
+        Some(_) | None => Ok(None),
+    }
 }
 
 /// Trailing bytes are ignored: ZooKeeper appends a digest of its tree.
@@ -355,5 +381,9 @@ pub fn decode(bytes: &[u8]) -> Result<(TxnHeader, Txn), TxnError> {
         time_ms: from.long()?,
     };
     let kind = from.int()?;
-    Ok((header, Txn::read(kind, &mut from)?))
+    let txn = match decode_configuration(bytes)? {
+        Some(configuration) => Txn::Configuration(configuration),
+        None => Txn::read(kind, &mut from)?,
+    };
+    Ok((header, txn))
 }

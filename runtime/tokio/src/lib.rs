@@ -145,6 +145,12 @@ impl Runtime for TokioRuntime {
         })
     }
 
+    /// The socket keeps its encryption, and further sockets of the listener stay where they are.
+    async fn rebind(&self, listener: &mut TokioListener, addr: SocketAddr) -> io::Result<()> {
+        listener.sockets[0].0 = bind(addr).await?;
+        Ok(())
+    }
+
     async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         Ok(lookup_host(name).await?.collect())
     }

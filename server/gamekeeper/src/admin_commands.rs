@@ -168,8 +168,8 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
                 .collect()
         }
         "voting_view" => {
-            let voters = server.members().voters().iter();
-            let views = voters.filter_map(|id| {
+            let voters = server.roles().voters;
+            let views = voters.iter().filter_map(|id| {
                 let address = cfg.member(*id)?.name();
                 let view = json!({
                     "server_addresses": [address],

@@ -18,6 +18,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::{Duration, UNIX_EPOCH};
 
+/// The prefix of the lines at the end of `srvr` that report a membership problem.
+pub const PROBLEM: &str = "Warning: ";
+
 /// The answer, and what the machine must be told. `None` for an unknown word.
 pub fn answer(
     word: [u8; 4],
@@ -73,6 +76,10 @@ pub fn answer(
         _ => unreachable!("every word is above"),
     };
     written.expect("writing to a string succeeds");
+    if word == "srvr" {
+        let problems = server.problems(now).into_iter();
+        out.extend(problems.map(|problem| format!("{PROBLEM}{problem}\n")));
+    }
     Some((out, input))
 }
 

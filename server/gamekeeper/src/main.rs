@@ -9,6 +9,7 @@ mod data;
 mod environment;
 mod four_letter_commands;
 mod metrics;
+mod recover;
 mod server_stats;
 mod status;
 mod zoo_cfg;
@@ -20,11 +21,10 @@ use data::own_dir;
 use environment::{ENVIRONMENT, user};
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::limits::{CLIENTS_MAX, FRAME_BYTES_CEILING, peer_frame_bytes_max};
-use gamekeeper_core::base::{Event, Input, Now};
-use gamekeeper_core::members::Member;
+use gamekeeper_core::base::{Event, Input, Now, Zxid};
+use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
-use gamekeeper_core::service::reconfig::MemberConfig;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::{HostConfig, Monitor, Question, serve};
 use gamekeeper_tokio::tls::Tls;
@@ -40,7 +40,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::block_in_place;
 use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
 use zoo_cfg::{AuditTarget, Notes, ZooCfg};
@@ -48,9 +49,6 @@ use zoo_cfg::{AuditTarget, Notes, ZooCfg};
 /// A write allocates a few dozen times, and takes a sixth less time with this one than with glibc's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// The cluster id in hellos, until it can be configured.
-const CLUSTER_ID: u64 = 0;
 
 /// Most questions of operators that wait for the driver.
 const QUESTIONS_MAX: usize = 16;
@@ -113,11 +111,23 @@ enum Command {
         #[arg(long)]
         accept_loss: bool,
     },
+    /// Create a new ensemble from this stopped server after a majority is lost for good
+    ///
+    /// Without --accept-loss, only report what would be kept and what may be lost, and exit with 1.
+    Recover {
+        /// The configuration file of the surviving server
+        #[arg(value_name = "ZOO.CFG")]
+        config: PathBuf,
+        /// Carry it out: writes that this server lacks are lost, and all sessions end
+        #[arg(long)]
+        accept_loss: bool,
+    },
     /// Print a log or snapshot file as JSON lines, of this server or of Apache ZooKeeper
     Dump { file: PathBuf },
     /// Ask every member of an ensemble what it does: who leads, who lags, who has no vote
     ///
-    /// The exit code is 1 if one of them does not serve clients, or has no vote yet.
+    /// The exit code is 1 if one of them does not serve clients, has no vote yet, or reports a problem
+    /// with the membership, such as a zoo.cfg that lists other servers.
     Status {
         /// The configuration file of any member
         #[arg(value_name = "ZOO.CFG")]
@@ -180,6 +190,15 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
             let cfg = read(config)?;
             let to = to.as_ref().unwrap_or(&cfg.data_dir);
             say(&data::export(&cfg, store(&cfg), to, *accept_loss).await?);
+        }
+        Command::Recover {
+            config,
+            accept_loss,
+        } => {
+            let cfg = read(config)?;
+            let runtime = TokioRuntime::with_tls(encrypted(&cfg)?);
+            recover::recover(&cfg, store(&cfg), &runtime, *accept_loss).await?;
+            return Ok(ExitCode::from(u8::from(!accept_loss)));
         }
         Command::Dump { file } => data::dump(file, &mut io::stdout().lock())?,
         Command::Status { config } => {
@@ -332,6 +351,8 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     let for_clients = usize::try_from(files / 2).unwrap_or(usize::MAX);
     config.clients_max = config.clients_max.min(for_clients);
     let (questions, asked) = mpsc::channel(QUESTIONS_MAX);
+    let (rewrites, wanted) = watch::channel(None);
+    operators.spawn(rewrite_files(cfg.clone(), wanted, questions.clone()));
     let admin = Admin {
         questions,
         cfg: Arc::new(cfg.clone()),
@@ -354,6 +375,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         cfg: Arc::clone(&admin.cfg),
         clients: None,
         questions: asked,
+        rewrites,
         audit: audit.clone(),
     };
     let halted = serve(runtime, config, peer, operator, stop).await;
@@ -367,6 +389,31 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
             Ok(ExitCode::SUCCESS)
         }
         Some(_logged) => Ok(ExitCode::FAILURE),
+    }
+}
+
+/// Rewrites the files whenever the server asks for it, and tells the server about each success.
+async fn rewrite_files(
+    cfg: ZooCfg,
+    mut wanted: watch::Receiver<Option<(Members, Zxid)>>,
+    questions: mpsc::Sender<Question>,
+) {
+    let mut listed = cfg.members();
+    while wanted.changed().await.is_ok() {
+        let latest = wanted.borrow_and_update().clone();
+        let (Some(path), Some((members, version))) = (&cfg.path, latest) else {
+            continue;
+        };
+        let file = path.display();
+        match block_in_place(|| zoo_cfg::rewrite::rewrite(path, &listed, &members, version)) {
+            Ok(()) => {
+                info!(%file, %version, "rewrote the server lines");
+                listed.clone_from(&members);
+                let told = questions.send(Box::new(|_, _| Some(Input::FileRewritten(members))));
+                let _stopped = told.await;
+            }
+            Err(error) => warn!(%file, %version, %error, "cannot rewrite the server lines"),
+        }
     }
 }
 
@@ -422,29 +469,19 @@ fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.service.read_only_wait_ms = cfg.read_only_mode.then_some(wait_ms);
     config.service.frame_bytes_max = cfg.frame_bytes_max;
     config.service.accounts = cfg.accounts.clone();
-    config.service.members = MemberConfig {
-        founding: cfg.founding(),
-        ensemble: rand::random(),
-        may_change: cfg.may_reconfigure,
-        voters_min: if cfg.standalone { 2 } else { 1 },
-    };
+    config.service.members.voters_min = if cfg.standalone { 2 } else { 1 };
+    config.zab.file.reconfig_enabled = cfg.may_reconfigure;
+    config.zab.file.may_bootstrap = cfg.may_bootstrap;
+    config.set_random_ids(rand::random());
     config.service.audit = cfg.audit.as_ref().map(|_| user());
     config
 }
 
 fn host_config(cfg: &ZooCfg) -> HostConfig {
-    let peers = cfg.servers.iter().map(|(id, server)| (*id, server.name()));
     let dir = |dir: &PathBuf| own_dir(dir).display().to_string();
-    let mut config = HostConfig::new(
-        cfg.me,
-        cfg.client_addr,
-        cfg.peer_addr,
-        peers.collect(),
-        dir(&cfg.data_dir),
-        CLUSTER_ID,
-    );
+    let peer_addr = (!cfg.members().0.is_empty()).then_some(cfg.peer_addr);
+    let mut config = HostConfig::new(cfg.me, cfg.client_addr, peer_addr, dir(&cfg.data_dir));
     config.log_dir = cfg.log_dir.as_ref().map(dir);
-    config.may_get_peers = !cfg.founding().0.is_empty();
     config.client_frame_bytes_max = cfg.frame_bytes_max;
     // Others may have, or may have had, a greater `jute.maxbuffer`.
     config.peer_frame_bytes_max = peer_frame_bytes_max(FRAME_BYTES_CEILING);
@@ -468,6 +505,7 @@ struct Operator {
     cfg: Arc<ZooCfg>,
     clients: Option<SocketAddr>,
     questions: mpsc::Receiver<Question>,
+    rewrites: watch::Sender<Option<(Members, Zxid)>>,
     audit: AuditLog,
 }
 
@@ -496,6 +534,10 @@ impl Monitor for Operator {
     fn event(&mut self, _now: Now, event: &Event) {
         if let Event::Notice(Notice::Audited(line)) = event {
             self.audit.write(line);
+        }
+        if let Event::RewriteFile { members, version } = event {
+            self.rewrites
+                .send_replace(Some((members.clone(), *version)));
         }
         if *event == Event::Role(Role::Looking) && self.clients.is_some() {
             tokio::spawn(async {

@@ -4,7 +4,7 @@
 //! In ZooKeeper: `ZooKeeperServer.registerMetrics`, `ServerMetrics`, `PrometheusMetricsProvider`.
 
 use crate::server_stats::{
-    VERSION, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
+    VERSION, is_alone, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
 };
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::proto::OpCode;
@@ -42,6 +42,7 @@ looking_count: how often this server looked for a leader
 max_file_descriptor_count: most files and sockets that this process may open
 max_latency: longest ms from a request's arrival to its answer
 max_proposal_size: bytes of this leader's largest transaction
+membership_problems: membership conditions that need an operator; `gamekeeper status` lists them
 min_latency: shortest ms from a request's arrival to its answer
 min_proposal_size: bytes of this leader's smallest transaction
 num_alive_connections: clients connected
@@ -81,7 +82,6 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
     let (clients, database, measured) = (server.clients(), server.database(), server.statistics());
     let (traffic, tree) = (clients.traffic(), database.tree());
     let latency = &traffic.all.latency;
-    let members = server.members();
     let mut gauges = vec![
         ("avg_latency", json!(mean_ms(latency))),
         ("max_latency", json!(ms(latency.max_ns))),
@@ -98,7 +98,8 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("approximate_data_size", json!(tree.data_bytes())),
         ("global_sessions", json!(database.sessions().len())),
         ("local_sessions", json!(0)),
-        ("quorum_size", json!(members.voters().len())),
+        ("quorum_size", json!(server.roles().voters.len())),
+        ("membership_problems", json!(server.problems(now).len())),
     ];
     if let Some((open, max)) = file_descriptors(now) {
         gauges.push(("open_file_descriptor_count", json!(open)));
@@ -209,7 +210,7 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
         ("version".to_string(), version),
         ("server_state".to_string(), json!(mode(server))),
     ];
-    if server.members().servers().count() > 1 {
+    if !is_alone(server) {
         rows.push(("peer_state".to_string(), json!(peer_state(server))));
     }
     for (name, metric) in metrics(server, now) {

@@ -3,11 +3,10 @@
 use crate::data::own_dir;
 use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Now, SessionId};
+use gamekeeper_core::base::{Now, Problem, SessionId};
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::traffic::Latency;
-use gamekeeper_server::log::servers;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
@@ -18,13 +17,19 @@ pub const VERSION: &str = concat!("3.9.4-gamekeeper-", env!("CARGO_PKG_VERSION")
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
 fn observes(server: &Server) -> bool {
-    !server.members().is_voter(server.config().zab.me)
+    !server.roles().voters.contains(&server.config().zab.me)
+}
+
+/// True if the ensemble has one member.
+pub fn is_alone(server: &Server) -> bool {
+    let roles = server.roles();
+    roles.voters.len() + roles.observers.len() == 1
 }
 
 /// The server's role in ZooKeeper's terms.
 pub fn mode(server: &Server) -> &'static str {
     match server.role() {
-        Role::Leading { .. } if server.members().servers().count() == 1 => "standalone",
+        Role::Leading { .. } if is_alone(server) => "standalone",
         Role::Leading { .. } => "leader",
         Role::Observing { .. } if observes(server) => "observer",
         Role::Following { .. } | Role::Observing { .. } => "follower",
@@ -64,15 +69,17 @@ pub fn votes(server: &Server) -> bool {
 pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
     let measured = server.statistics();
     let zab = server.zab().filter(|_| server.role().serves());
+    let is_fatal = |problem: &Problem| zab.is_none() || *problem == Problem::Removed;
     let why = if measured.disk_full {
         "the disk is full: this server waits until there is space"
     } else if server.role() == Role::Recovering {
         "this server is reading its data"
-    } else if !measured.missing.is_empty() {
-        return Err(format!(
-            "this server waits for {}",
-            servers(&measured.missing)
-        ));
+    } else if let Some(problem) = server
+        .problems(now)
+        .iter()
+        .find(|problem| is_fatal(problem))
+    {
+        return Err(problem.to_string());
     } else if !zab.is_some_and(|zab| zab.hears_quorum(now)) {
         "this server is not in contact with a quorum"
     } else if mode(server) == "follower" && !votes(server) {
@@ -172,12 +179,12 @@ mod tests {
     use gamekeeper_core::base::{
         DiskDone, DiskError, DiskOp, DiskRequest, DiskValue, Input, ServerId,
     };
-    use gamekeeper_core::replication::zab::Membership;
+    use gamekeeper_core::members::Members;
     use gamekeeper_core::server::{Machine, Outbox, Output, ServerConfig};
 
     #[test]
     fn a_server_with_a_full_disk_says_so_instead_of_being_ready() {
-        let members = Membership::new([ServerId(1)], []);
+        let members = Members::default();
         let mut server = Server::new(ServerConfig::new(ServerId(1), members, 1000, 1));
         let (now, mut out) = (Now::default(), Outbox::new());
         server.start(now, &mut out);

@@ -1,7 +1,8 @@
 //! `gamekeeper status`: who leads, who lags and who has no vote, as every member says of itself.
 
+use crate::four_letter_commands::PROBLEM;
 use crate::zoo_cfg::{MEMBERSHIP, ZooCfg};
-use gamekeeper_core::base::{ServerId, Zxid};
+use gamekeeper_core::base::{Problem, ServerId, Zxid};
 use gamekeeper_core::members::{Member, Members};
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -10,7 +11,7 @@ use std::time::Duration;
 /// Longest wait for a member.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// One line for each member, and whether all of them serve clients and have their vote.
+/// One line for each member, and whether all of them serve clients, have their vote and report no problem.
 ///
 /// The members are those that a server names (`conf`), or else those of `zoo.cfg`.
 ///
@@ -26,7 +27,20 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
         let conf = ask(&client_address(*id, line, cfg), "conf").ok()?;
         Members::parse(conf.split_once(MEMBERSHIP)?.1.lines())
     });
-    let servers = present.map_or_else(|| cfg.servers.clone(), |members| members.0);
+    let mut servers = present.map_or_else(|| cfg.servers.clone(), |members| members.0);
+    let mut problems = Vec::new();
+    if !cfg.may_reconfigure && !cfg.members().0.is_empty() {
+        let (file, ensemble) = (cfg.members().roles(), Members(servers.clone()).roles());
+        if file != ensemble {
+            problems.push((
+                "this file".to_string(),
+                Problem::MembershipDiffers { file, ensemble }.to_string(),
+            ));
+        }
+        // The file has the addresses that are valid here, and the servers that wait to be added.
+        let listed = cfg.servers.iter().filter(|(_, line)| !line.is_wildcard());
+        servers.extend(listed.map(|(id, line)| (*id, line.clone())));
+    }
     let members = servers.iter();
     let members = members.map(|(id, line)| (id.to_string(), client_address(*id, line, cfg)));
     let mut members: Vec<_> = members.collect();
@@ -39,7 +53,11 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
         members.push((cfg.me.to_string(), (host, port)));
     }
     let answers = members.into_iter().map(|(id, at)| {
-        let answer = ask(&at, "srvr").and_then(|srvr| state(&srvr, &ask(&at, "mntr")?));
+        let answer = ask(&at, "srvr").and_then(|srvr| {
+            let reported = srvr.lines().filter_map(|line| line.strip_prefix(PROBLEM));
+            problems.extend(reported.map(|problem| (format!("server {id}"), problem.to_string())));
+            state(&srvr, &ask(&at, "mntr")?)
+        });
         (id, at, answer)
     });
     let answers: Vec<_> = answers.collect();
@@ -60,11 +78,14 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
         };
         text += &format!("server {id} at {host}:{port}: {state}\n");
     }
+    for (who, problem) in &problems {
+        text += &format!("warning: {who}: {problem}\n");
+    }
     let sound = |(role, _): &(String, Zxid)| !role.ends_with("without a vote");
     let all = answers
         .iter()
         .all(|(_, _, state)| state.as_ref().is_ok_and(sound));
-    Ok((text, all))
+    Ok((text, all && problems.is_empty()))
 }
 
 /// Where a member serves clients: on the same port as this server, unless its line says another one.
@@ -95,7 +116,7 @@ fn state(srvr: &str, mntr: &str) -> io::Result<(String, Zxid)> {
     let value = |key| srvr.lines().find_map(|line| line.strip_prefix(key));
     let zxid = value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok());
     let (Some(mode), Some(zxid)) = (value("Mode: "), zxid) else {
-        return Err(io::Error::other(srvr.trim().to_string()));
+        return Err(io::Error::other(srvr.lines().next().unwrap_or_default()));
     };
     let lost = mode == "follower" && mntr.contains("\tobserving - ");
     let vote = if lost { " without a vote" } else { "" };

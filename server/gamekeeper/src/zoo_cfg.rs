@@ -10,19 +10,20 @@ mod file;
 mod jaas;
 mod keys;
 mod properties;
+pub mod rewrite;
 
 use crate::data::own_dir;
 use file::File;
+use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::WatchLimits;
-use gamekeeper_core::base::{ServerId, Zxid};
-use gamekeeper_core::members::{self, Configuration, Member, Members};
-use gamekeeper_core::replication::zab::Membership;
+use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::Accounts;
+use gamekeeper_server::quorum_addr;
 use gamekeeper_tokio::tls::TlsFiles;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::{self, Path, PathBuf};
 
 /// All four-letter commands.
@@ -94,6 +95,8 @@ pub const MEMBERSHIP: &str = "membership: \n";
 /// The configuration, with ZooKeeper's defaults.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ZooCfg {
+    /// The file, if there is one.
+    pub path: Option<PathBuf>,
     pub me: ServerId,
     /// Empty for a single server.
     pub servers: BTreeMap<ServerId, Member>,
@@ -132,6 +135,8 @@ pub struct ZooCfg {
     pub read_only_mode: bool,
     /// Clients may change the members (`reconfigEnabled`).
     pub may_reconfigure: bool,
+    /// `gamekeeper.bootstrap`: empty servers may create a new ensemble.
+    pub may_bootstrap: bool,
     /// A single member needs no others, and gets none (`standaloneEnabled`).
     pub standalone: bool,
     pub snapshots_kept: usize,
@@ -160,10 +165,12 @@ impl ZooCfg {
         let shown = path.display();
         let text =
             fs::read(path).map_err(|error| ConfigError(format!("cannot read {shown}: {error}")))?;
-        ZooCfg::parse(&text, notes).map_err(|ConfigError(errors)| {
+        let cfg = ZooCfg::parse(&text, notes).map_err(|ConfigError(errors)| {
             let errors = errors.lines().map(|error| format!("{shown}: {error}"));
             ConfigError(errors.collect::<Vec<_>>().join("\n"))
-        })
+        })?;
+        let path = Some(path.to_path_buf());
+        Ok(ZooCfg { path, ..cfg })
     }
 
     fn parse(text: impl AsRef<[u8]>, notes: &mut Notes) -> Result<ZooCfg> {
@@ -175,9 +182,14 @@ impl ZooCfg {
         };
         let data_dir = PathBuf::from(data_dir);
         let servers = file.servers()?;
+        let standalone = file.text("standaloneEnabled");
+        let standalone = standalone.is_none_or(|text| !text.eq_ignore_ascii_case("false"));
         let me = match servers.len() {
-            0 => ServerId(1),
-            1 => *servers.keys().next().expect("one"),
+            0 => standalone_id(&data_dir),
+            // A new pod with a stale file must not take the identity of the one server that the file lists.
+            1 if standalone || !data_dir.join("myid").exists() => {
+                *servers.keys().next().expect("one")
+            }
             _ => my_id(&data_dir, &servers)?,
         };
         let this_server = servers.get(&me);
@@ -206,6 +218,7 @@ impl ZooCfg {
         };
         let (init_limit, sync_limit) = (limit("initLimit", 10)?, limit("syncLimit", 5)?);
         let cfg = ZooCfg {
+            path: None,
             me,
             client_addr: file.client_addr(this_server, secure_addr)?,
             client_tls,
@@ -243,9 +256,8 @@ impl ZooCfg {
             leader_serves: file.text("leaderServes").is_none_or(|text| text != "no"),
             read_only_mode,
             may_reconfigure: file.switch("reconfigEnabled"),
-            standalone: file
-                .text("standaloneEnabled")
-                .is_none_or(|text| !text.eq_ignore_ascii_case("false")),
+            may_bootstrap: file.flag_or("gamekeeper.bootstrap", true)?,
+            standalone,
             snapshots_kept: file
                 .number("autopurge.snapRetainCount", 3, i32::MIN..=i32::MAX)?
                 .clamp(3, 1_000_000) as usize,
@@ -262,6 +274,7 @@ impl ZooCfg {
             accounts: Accounts {
                 super_digest: file.super_digest(),
                 super_subject: file.text("X509AuthenticationProvider.superUser"),
+                skips_acls: file.skips_acls(),
                 passwords,
                 required_schemes,
                 secret: rand::random(),
@@ -275,43 +288,33 @@ impl ZooCfg {
         Ok(cfg)
     }
 
-    /// The members until there are some in the log.
-    pub fn members(&self) -> Membership {
-        let members = self.founding();
-        match members.0.is_empty() {
-            true => Membership::new([self.me], []),
-            false => Membership::of(&Configuration {
-                members,
-                version: Zxid::ZERO,
-                ensemble: 0,
-                next: None,
-            }),
+    /// The server lines that count. A standalone server has none.
+    pub fn members(&self) -> Members {
+        if self.standalone && self.servers.len() == 1 {
+            return Members::default();
         }
+        Members(self.servers.clone())
     }
 
-    /// The members that the first leader writes to the log. A server that is and stays alone has none.
-    pub fn founding(&self) -> Members {
-        match self.servers.len() {
-            0 => Members::default(),
-            1 if self.standalone => Members::default(),
-            _ => Members(self.servers.clone()),
-        }
-    }
-
-    /// With the present members, which may have changed since the file was written.
+    /// This configuration with the current members, which may differ from those in the file.
     pub fn now(&self, server: &Server) -> ZooCfg {
         let mut cfg = self.clone();
-        let node = server.database().tree().get(members::CONFIG);
-        let data = node.and_then(|node| node.data());
-        if let Some(present) = data.and_then(Configuration::parse) {
-            cfg.servers = present.members.0;
+        cfg.servers = server.members().0;
+        let own = cfg
+            .servers
+            .get(&cfg.me)
+            .and_then(|line| line.client.as_ref());
+        if let Some((_, port)) = own {
+            cfg.client_addr.set_port(*port);
         }
         cfg
     }
 
-    /// A member of the ensemble. A single server has none.
+    /// The line of a member. A standalone server has none.
     pub fn member(&self, id: ServerId) -> Option<&Member> {
-        self.servers.get(&id).filter(|_| self.servers.len() > 1)
+        self.servers
+            .get(&id)
+            .filter(|_| self.servers.len() > 1 || !self.standalone)
     }
 
     /// The answer to `conf`, with the bytes in the directories for data and for the log.
@@ -377,16 +380,21 @@ fn unbounded(number: i64) -> usize {
     }
 }
 
-/// Listens on the address if one is given. For a host name, which may resolve differently later,
-/// listens on all addresses.
+/// The address of the quorum port. `everywhere` is `quorumListenOnAllIPs`.
 fn peer_addr(this_server: Option<&Member>, everywhere: bool) -> SocketAddr {
-    let host = this_server.map_or("", |line| &line.host);
-    let ip = match host {
-        _ if everywhere => Ipv6Addr::UNSPECIFIED.into(),
-        "localhost" => IpAddr::from([127, 0, 0, 1]),
-        _ => host.parse().unwrap_or(Ipv6Addr::UNSPECIFIED.into()),
-    };
-    SocketAddr::new(ip, this_server.map_or(0, |line| line.port))
+    match this_server {
+        Some(line) if !everywhere => quorum_addr(line),
+        line => SocketAddr::new(
+            Ipv6Addr::UNSPECIFIED.into(),
+            line.map_or(0, |line| line.port),
+        ),
+    }
+}
+
+/// The id in `myid`, which a standalone server need not have.
+fn standalone_id(data_dir: &Path) -> ServerId {
+    let text = fs::read_to_string(data_dir.join("myid")).unwrap_or_default();
+    ServerId(text.trim().parse().unwrap_or(1))
 }
 
 fn my_id(data_dir: &Path, servers: &BTreeMap<ServerId, Member>) -> Result<ServerId> {
@@ -460,8 +468,8 @@ mod tests {
                 line("::1", 1, false, Some((None, 2181))),
             ),
             (
-                "a:1:2;0.0.0.0:3",
-                line("a", 1, false, Some((Some("0.0.0.0".into()), 3))),
+                "a:1:2;10.0.0.1:3",
+                line("a", 1, false, Some((Some("10.0.0.1".into()), 3))),
             ),
             ("a:1", None),
             ("a:1:2:voter", None),

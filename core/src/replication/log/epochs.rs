@@ -12,18 +12,29 @@ use super::names::{self, EPOCH_A, EPOCH_B, NUMBER_END};
 use super::record::{u32_at, u64_at};
 use super::{EpochRecord, LogEvent, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
-use crate::base::ids::{DataId, Epoch};
+use crate::base::ids::{EnsembleId, Epoch, Incarnation};
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 
-/// Length of a copy, bytes.
-pub(super) const COPY_BYTES: u64 = 40;
+/// Longest copy of any format, bytes.
+pub(super) const COPY_BYTES_MAX: u64 = 512;
 
+const COPY_BYTES: usize = 52;
 const MAGIC: u64 = 0x0031_4f50_454b_4700;
-const VERSION: u32 = 1;
-const CRC_AT: usize = 36;
+/// The format of the whole data directory.
+pub(super) const FORMAT: u32 = 2;
+
+/// The format of an intact copy. In every format a copy begins with the magic number and the format, and ends
+/// with a checksum.
+pub(super) fn format_of(bytes: &[u8]) -> Option<u32> {
+    let (body, crc) = bytes.split_last_chunk::<4>()?;
+    let is_intact = body.len() >= 12
+        && u64_at(body, 0) == MAGIC
+        && u32::from_le_bytes(*crc) == crc32fast::hash(body);
+    is_intact.then(|| u32_at(body, 8))
+}
 
 /// One copy: a record and its sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,33 +45,43 @@ pub(super) struct EpochCopy {
 
 impl EpochCopy {
     pub fn encode(&self) -> Bytes {
-        let mut buf = BytesMut::with_capacity(COPY_BYTES as usize);
+        let record = &self.record;
+        let flags = [
+            record.is_sole_voter,
+            record.was_member,
+            record.is_claimed,
+            record.is_retired,
+        ];
+        let mut buf = BytesMut::with_capacity(COPY_BYTES);
         buf.put_u64_le(MAGIC);
-        buf.put_u32_le(VERSION);
-        buf.put_u32_le(self.record.data.0);
+        buf.put_u32_le(FORMAT);
+        buf.put_slice(&flags.map(u8::from));
         buf.put_u64_le(self.seq);
-        buf.put_u32_le(self.record.accepted.0);
-        buf.put_u32_le(self.record.current.0);
-        buf.put_u32_le(self.record.voters);
+        buf.put_u32_le(record.accepted.0);
+        buf.put_u32_le(record.current.0);
+        buf.put_i64_le(record.incarnation.map_or(0, Incarnation::to_wire));
+        buf.put_i64_le(record.ensemble.map_or(0, EnsembleId::to_wire));
         let crc = crc32fast::hash(&buf);
         buf.put_u32_le(crc);
         buf.freeze()
     }
 
-    /// `None` when it is damaged.
+    /// `None` if the copy is corrupt or has another format.
     pub fn decode(bytes: &[u8]) -> Option<EpochCopy> {
-        let bytes = bytes.get(..COPY_BYTES as usize)?;
-        let good = u64_at(bytes, 0) == MAGIC
-            && u32_at(bytes, 8) == VERSION
-            && u64_at(bytes, 16) < NUMBER_END
-            && u32_at(bytes, CRC_AT) == crc32fast::hash(&bytes[..CRC_AT]);
-        good.then(|| EpochCopy {
+        let is_good = bytes.len() == COPY_BYTES
+            && format_of(bytes) == Some(FORMAT)
+            && u64_at(bytes, 16) < NUMBER_END;
+        is_good.then(|| EpochCopy {
             seq: u64_at(bytes, 16),
             record: EpochRecord {
                 accepted: Epoch(u32_at(bytes, 24)),
                 current: Epoch(u32_at(bytes, 28)),
-                data: DataId(u32_at(bytes, 12)),
-                voters: u32_at(bytes, 32),
+                incarnation: Incarnation::from_wire(u64_at(bytes, 32) as i64),
+                ensemble: EnsembleId::from_wire(u64_at(bytes, 40) as i64),
+                is_sole_voter: bytes[12] != 0,
+                was_member: bytes[13] != 0,
+                is_claimed: bytes[14] != 0,
+                is_retired: bytes[15] != 0,
             },
         })
     }
@@ -224,8 +245,10 @@ mod tests {
             record: EpochRecord {
                 accepted: Epoch(9),
                 current: Epoch(8),
-                data: DataId::FOUNDER,
-                voters: 0,
+                incarnation: Some(Incarnation::new(7)),
+                ensemble: Some(EnsembleId::new(6)),
+                is_claimed: true,
+                ..EpochRecord::default()
             },
         }
     }
@@ -233,7 +256,7 @@ mod tests {
     #[test]
     fn every_flipped_bit_of_a_copy_is_noticed() {
         let bytes = copy(3).encode();
-        assert_eq!(bytes.len() as u64, COPY_BYTES);
+        assert_eq!(bytes.len(), COPY_BYTES);
         assert_eq!(EpochCopy::decode(&bytes), Some(copy(3)));
         for bit in 0..bytes.len() * 8 {
             let mut bad = bytes.to_vec();

@@ -31,6 +31,8 @@ pub(super) struct HighWaterMark {
     pub position: LogPosition,
     /// The last zxid before that position.
     pub zxid: Zxid,
+    /// Everything up to here was known to be committed.
+    pub committed: Zxid,
 }
 
 impl HighWaterMark {
@@ -42,7 +44,7 @@ impl HighWaterMark {
         buf.put_u64_le(self.position.segment);
         buf.put_u64_le(self.position.offset);
         buf.put_u64_le(self.zxid.0);
-        buf.put_u64_le(0);
+        buf.put_u64_le(self.committed.0);
         let crc = crc32fast::hash(&buf[begin..]);
         buf.put_u32_le(crc);
     }
@@ -60,7 +62,6 @@ impl HighWaterMark {
         let bytes = bytes.get(..SLOT_BYTES as usize)?;
         let good = u64_at(bytes, 0) == MAGIC
             && u32_at(bytes, 8) == VERSION
-            && u64_at(bytes, 44) == 0
             && u32_at(bytes, CRC_AT) == crc32fast::hash(&bytes[..CRC_AT]);
         let mark = HighWaterMark {
             seq: u64_at(bytes, 12),
@@ -69,6 +70,7 @@ impl HighWaterMark {
                 offset: u64_at(bytes, 28),
             },
             zxid: Zxid(u64_at(bytes, 36)),
+            committed: Zxid(u64_at(bytes, 44)),
         };
         (good && mark.seq.max(mark.position.segment) < NUMBER_END).then_some(mark)
     }
@@ -86,6 +88,8 @@ impl HighWaterMark {
 #[derive(Clone, Debug)]
 pub(super) struct HighWaterMarkWriter {
     written: HighWaterMark,
+    /// The commit index for the next mark.
+    pub committed: Zxid,
     due: Option<Mono>,
     job: Option<(JobId, HighWaterMark)>,
 }
@@ -95,6 +99,7 @@ impl HighWaterMarkWriter {
     pub fn new(written: HighWaterMark) -> HighWaterMarkWriter {
         HighWaterMarkWriter {
             written,
+            committed: written.committed,
             due: None,
             job: None,
         }
@@ -102,7 +107,8 @@ impl HighWaterMarkWriter {
 
     /// Notes that the log is durable up to `position`.
     pub fn durable(&mut self, position: LogPosition, now: Mono) {
-        if self.written.position != position && self.due.is_none() {
+        let written = (self.written.position, self.written.committed);
+        if written != (position, self.committed) && self.due.is_none() {
             self.due = Some(now.plus_ms(LOG_MARK_MS));
         }
     }
@@ -128,6 +134,7 @@ impl HighWaterMarkWriter {
             seq: self.written.seq + 1,
             position,
             zxid,
+            committed: self.committed,
         };
         let mut data = BytesMut::with_capacity(SLOT_BYTES as usize);
         mark.encode(&mut data);
@@ -177,6 +184,7 @@ mod tests {
                 offset: 96,
             },
             zxid: Zxid(5),
+            committed: Zxid(4),
         }
     }
 

@@ -54,20 +54,29 @@ pub use store::Store;
 
 use crate::base::disk::DiskRequest;
 use crate::base::event::DiskCondition;
-use crate::base::ids::{DataId, Epoch, Zxid};
+use crate::base::ids::{EnsembleId, Epoch, Incarnation, Zxid};
 use crate::committed_log::Entry;
 use bytes::Bytes;
 
-/// The epochs that a server has promised. Stored in two files with checksums.
+/// The identity of a replica and the epochs that it has promised. Stored in two files with checksums.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct EpochRecord {
     /// The greatest accepted epoch (`acceptedEpoch`).
     pub accepted: Epoch,
     /// The epoch of the last leader whose NEWLEADER was acknowledged (`currentEpoch`).
     pub current: Epoch,
-    pub data: DataId,
-    /// The number of voters when this was written; 0 if it is not known.
-    pub voters: u32,
+    /// `None` until a server has run on this directory, for example after an import.
+    pub incarnation: Option<Incarnation>,
+    /// Stored once a configuration is committed, so that it survives the loss of the log.
+    pub ensemble: Option<EnsembleId>,
+    /// No other voter has this replica's data.
+    pub is_sole_voter: bool,
+    /// This server has been a member of the ensemble.
+    pub was_member: bool,
+    /// Another ensemble listed this server while it was the sole voter of its own.
+    pub is_claimed: bool,
+    /// `gamekeeper recover` has replaced the ensemble on another server.
+    pub is_retired: bool,
 }
 
 /// Limits of the store. The simulator uses small ones.
@@ -81,20 +90,22 @@ pub struct StoreConfig {
     pub snapshots_kept: usize,
     /// Bytes per read during recovery.
     pub read_bytes: u64,
-    /// Number of voters if the files do not tell; 0 if this server has no vote.
-    pub voters: u32,
-    /// What the directory becomes if it is empty or has lost something.
-    pub new_data: DataId,
+    /// True if `zoo.cfg` lists no other voter. Used if the files do not tell.
+    pub is_sole_voter: bool,
+    /// The incarnation that the directory gets if it is empty or has lost something.
+    pub new_incarnation: Incarnation,
+    /// Open a directory in format 1 instead of rejecting it. Only an export does that, on a copy.
+    pub reads_format_1: bool,
 }
 
 impl StoreConfig {
-    /// True when no other server has the data. Damaged files stay as they are then, and the store must not
-    /// be used after it has reported them.
+    /// True if no other voter has the data. Recovery then leaves corrupt files as they are, and the store must
+    /// not be used.
     pub fn is_sole_copy(&self, epochs: Option<EpochRecord>) -> bool {
-        let known = epochs
-            .map(|record| record.voters)
-            .filter(|&voters| voters > 0);
-        self.voters > 0 && known.unwrap_or(self.voters) == 1
+        match epochs.filter(|record| record.ensemble.is_some()) {
+            Some(record) => record.is_sole_voter,
+            None => self.is_sole_voter,
+        }
     }
 }
 
@@ -108,6 +119,8 @@ pub struct Recovered {
     pub snapshot: Option<(Zxid, Bytes)>,
     /// The log after that snapshot, without a gap. It was synced again before this is reported.
     pub tail: Vec<Entry>,
+    /// A lower bound for what was committed; see [`Store::set_committed`].
+    pub committed: Zxid,
     pub condition: DiskCondition,
     /// Damaged files were left as they are, because no other server has the data.
     pub unrepaired: bool,

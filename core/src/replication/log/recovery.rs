@@ -5,7 +5,7 @@
 //! `recovery_plan` decides what that means and `repair` writes what is necessary.
 //! [`StoreEvent::Recovered`] is reported at the end. Nothing is written before everything is read.
 
-use super::epochs::{COPY_BYTES, EpochCopy};
+use super::epochs::{COPY_BYTES_MAX, EpochCopy, FORMAT, format_of};
 use super::high_water_mark::{self, HighWaterMark};
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs};
 use super::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
@@ -16,7 +16,6 @@ use super::segment::{self, HEADER_BYTES, SegmentHeader};
 use super::snapshot_files;
 use super::{Recovered, StoreConfig, StoreEvent, StoreOut};
 use crate::base::disk::{DiskError, DiskLane, DiskOp, DiskValue};
-use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
@@ -69,6 +68,8 @@ pub(super) struct Recovery {
     listing: Listing,
     contents: DiskContents,
     targets: VecDeque<ReadTarget>,
+    /// The format that an intact epoch copy states.
+    format: Option<u32>,
     stage: RecoveryStage,
     work: RecoveryWork,
     /// True from the first time the disk was full on.
@@ -85,6 +86,7 @@ impl Recovery {
             listing: Listing::default(),
             contents: DiskContents::default(),
             targets: VecDeque::new(),
+            format: None,
             stage: RecoveryStage::SmallFilesAndHeaders,
             work: RecoveryWork::Listing(job),
             full: false,
@@ -159,6 +161,7 @@ impl Recovery {
                     return Ok(None);
                 }
                 self.read(target, *reader);
+                self.check_format()?;
             }
             RecoveryWork::Repairing(_, plan, repair) => match result {
                 Ok(_) => return Ok(Some(self.finish(*plan, *repair, out))),
@@ -173,6 +176,25 @@ impl Recovery {
         }
         self.read_next(jobs, out);
         Ok(None)
+    }
+
+    /// Rejects a directory in another format before anything is written to it.
+    fn check_format(&self) -> Result<(), String> {
+        match self.format {
+            None | Some(FORMAT) => Ok(()),
+            Some(1) if self.config.reads_format_1 => Ok(()),
+            Some(1) => Err(
+                "the data directory has format 1, which lacks replica and ensemble ids; nothing was changed. \
+                 To convert it, stop all servers, the leader last. Run `gamekeeper export ZOO.CFG --to DIR` on \
+                 that leader. Then, on every server, move the directory `gamekeeper` out of dataDir and \
+                 dataLogDir, and run `gamekeeper import ZOO.CFG --from DIR`"
+                    .into(),
+            ),
+            Some(format) => Err(format!(
+                "the data directory has format {format}, and this version reads format {FORMAT}; nothing was \
+                 changed. Start the version that wrote it"
+            )),
+        }
     }
 
     /// Reads the next file, or starts the next stage.
@@ -220,7 +242,7 @@ impl Recovery {
         };
         let plan = Box::new(
             self.contents
-                .plan_recovery(moved_bytes_max, self.config.new_data),
+                .plan_recovery(moved_bytes_max, self.config.new_incarnation),
         );
         let mut repair = repair::plan_repair(&mut self.listing, &self.contents, &plan);
         let mut steps = std::mem::take(&mut repair.steps);
@@ -247,10 +269,8 @@ impl Recovery {
             out.events.push(StoreEvent::Probe(probe));
         }
         let unrepaired = self.is_unrepaired(&plan);
-        let mut epochs = plan.epochs.unwrap_or_default().record;
-        if plan.condition == DiskCondition::Empty {
-            epochs.data = self.config.new_data;
-        }
+        let epochs = plan.epochs.unwrap_or_default().record;
+        let committed = repair.mark.committed.min(plan.last());
         Box::new(RecoveredStore {
             next_generation: self.contents.next_generation.max(plan.generation + 1),
             next_serial: self.listing.next_serial,
@@ -260,6 +280,7 @@ impl Recovery {
                 epochs,
                 snapshot: plan.snapshot,
                 tail: plan.tail,
+                committed,
                 condition: plan.condition,
                 unrepaired,
             },
@@ -324,8 +345,8 @@ impl Recovery {
 
     fn reader(&self, target: ReadTarget) -> FileReader {
         let (file, limit) = match target {
-            ReadTarget::EpochCopy(0) => (EPOCH_A.to_owned(), COPY_BYTES),
-            ReadTarget::EpochCopy(_) => (EPOCH_B.to_owned(), COPY_BYTES),
+            ReadTarget::EpochCopy(0) => (EPOCH_A.to_owned(), COPY_BYTES_MAX),
+            ReadTarget::EpochCopy(_) => (EPOCH_B.to_owned(), COPY_BYTES_MAX),
             ReadTarget::HighWaterMark => (MARK.to_owned(), high_water_mark::FILE_BYTES),
             ReadTarget::Header(id) => (names::segment(id), HEADER_BYTES),
             ReadTarget::Snapshot(generation, zxid) => (names::snapshot(generation, zxid), u64::MAX),
@@ -339,7 +360,10 @@ impl Recovery {
     fn read(&mut self, target: ReadTarget, reader: FileReader) {
         let (bytes, unreadable_end) = reader.finish();
         match target {
-            ReadTarget::EpochCopy(n) => self.contents.copies[n] = EpochCopy::decode(&bytes),
+            ReadTarget::EpochCopy(n) => {
+                self.format = format_of(&bytes).or(self.format);
+                self.contents.copies[n] = EpochCopy::decode(&bytes);
+            }
             ReadTarget::HighWaterMark => {
                 self.contents.mark = HighWaterMark::read(&bytes);
                 let segment = self.contents.mark.unwrap_or_default().position.segment;

@@ -26,7 +26,7 @@ use super::segment::{FoundRecord, HEADER_BYTES, Scan, SegmentHeader};
 use super::writer::{Closed, Indexed};
 use super::{Entry, EpochRecord};
 use crate::base::event::DiskCondition;
-use crate::base::ids::{DataId, Epoch, Zxid};
+use crate::base::ids::{Epoch, Incarnation, Zxid};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -254,8 +254,8 @@ impl DiskContents {
 
     /// Makes the plan. All segments of [`DiskContents::to_scan`] must have been read. If the last one has
     /// at most `moved_bytes_max`, the new one replaces it, so that restarts do not add files. A directory that
-    /// has lost something becomes `new_data`.
-    pub fn plan_recovery(&self, moved_bytes_max: u64, new_data: DataId) -> RecoveryPlan {
+    /// has lost something gets the new `incarnation`.
+    pub fn plan_recovery(&self, moved_bytes_max: u64, incarnation: Incarnation) -> RecoveryPlan {
         let segments = self.needed();
         let lost_segment = match self.active_segment() {
             Some((id, _)) => self.mark.is_none_or(|m| m.position.segment > id),
@@ -274,15 +274,13 @@ impl DiskContents {
         plan.condition = self.condition(&plan, damaged || lost_segment);
         if plan.condition.lacks_data() {
             plan.probes.push("log: damage found");
-        }
-        let is_unknown = plan.epochs.is_some_and(|c| c.record.data == DataId::NONE);
-        if plan.condition.lacks_data() || is_unknown && plan.condition == DiskCondition::Whole {
             let last = plan.last().epoch();
             let copy = plan.epochs.get_or_insert_default();
             copy.seq += 1;
-            copy.record.data = new_data;
+            copy.record.incarnation = Some(incarnation);
             copy.record.accepted = copy.record.accepted.max(last);
-            copy.record.current = copy.record.current.max(last);
+            // The log may lack the history of the old current epoch.
+            copy.record.current = Epoch::ZERO;
         }
         plan
     }

@@ -7,8 +7,8 @@
 //!
 //! 1. Delete temporary files of earlier processes, and the zeroes at the end of the log: on a full disk
 //!    they may have the space that the other steps need.
-//! 2. Replace both epoch files. If something is lost, the directory is another one from here on, see
-//!    [`DataId`](crate::base::DataId).
+//! 2. Replace both epoch files. If something is lost, the directory has a new
+//!    [`Incarnation`](crate::base::Incarnation) from here on.
 //! 3. Replace the mark.
 //! 4. Create the new segment. From here on any later start makes the same decision.
 //! 5. Delete what is void.
@@ -68,6 +68,7 @@ pub(super) fn plan_repair(
     let before = contents.mark.unwrap_or_default();
     let mark = HighWaterMark {
         seq: before.seq + 1,
+        committed: before.committed.min(plan.last()),
         ..before
     };
 

@@ -150,6 +150,14 @@ impl Store {
         });
     }
 
+    /// Sets the commit index, which is stored with the next high-water mark. No event follows.
+    pub fn set_committed(&mut self, zxid: Zxid, now: Mono) {
+        self.with(|running, _| {
+            running.mark.committed = zxid;
+            running.mark.durable(running.log.durable_end().0, now);
+        });
+    }
+
     /// Starts a snapshot of this server's state at `zxid`. Only one may be written at a time
     /// ([`Store::snapshot_busy`]).
     pub fn snapshot_begin(&mut self, zxid: Zxid, out: &mut StoreOut) {

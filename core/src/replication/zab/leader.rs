@@ -16,6 +16,7 @@
 //! | [`learner_progress`] | one learner |
 //! | [`sync`] | from the accepted epochs of a quorum to an established epoch |
 //! | [`broadcast`] | proposals, acknowledgements, commits |
+//! | [`membership`] | when the leader begins to serve, and when it proposes a configuration |
 //! | [`heartbeat`] | pings, and when the leader gives up |
 //!
 //! In ZooKeeper: `Leader` and `LearnerHandler`.
@@ -23,13 +24,15 @@
 mod broadcast;
 mod heartbeat;
 mod learner_progress;
+mod membership;
 mod sync;
 
+use super::ZabOutput;
 use super::local_state::{LocalState, Transition};
-use super::message::{Message, ServerState, Vote};
-use super::{Membership, ZabOutput};
+use super::message::{LearnerInfo, Message};
+use super::status::{PeerState, Status};
 use crate::base::event::Notice;
-use crate::base::{DataId, Epoch, Event, LinkId, Mono, Now, ServerId, Zxid};
+use crate::base::{Epoch, Event, LinkId, Mono, Now, ReplicaId, ServerId, Zxid};
 use crate::committed_log::{SnapshotReader, Update};
 use learner_progress::{LearnerProgress, SyncStage};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,7 +53,7 @@ enum LeaderPhase {
 pub struct SyncedLearner {
     pub server: ServerId,
     pub observer: bool,
-    /// False for observers, and for voters whose disk is a new one.
+    /// False for observers, and for voters whose incarnation is not admitted yet.
     pub voting: bool,
     pub since: Mono,
     /// The last entry that was sent to it.
@@ -62,14 +65,14 @@ pub struct Leader {
     phase: LeaderPhase,
     epoch: Epoch,
     learners: BTreeMap<LinkId, LearnerProgress>,
-    /// Voters that say that they follow another leader.
-    elsewhere: BTreeSet<ServerId>,
-    /// The accepted epochs of servers that may vote, including this one.
-    accepted: BTreeMap<ServerId, Epoch>,
     /// The highest epoch that any learner has accepted, also of learners without a vote.
     highest: Epoch,
-    promised: BTreeSet<ServerId>,
-    synced: BTreeSet<ServerId>,
+    /// The replicas that have promised the epoch to this leader.
+    promised: BTreeSet<ReplicaId>,
+    /// The replicas that have stored the epoch and its history.
+    synced: BTreeSet<ReplicaId>,
+    /// The service has been told to lead. A sole voter may be established long before that.
+    serves: bool,
     committed: Zxid,
     next_counter: u32,
     ping_at: Mono,
@@ -88,11 +91,10 @@ impl Leader {
             phase: LeaderPhase::Discovery,
             epoch: Epoch::ZERO,
             learners: BTreeMap::new(),
-            elsewhere: BTreeSet::new(),
-            accepted: BTreeMap::from([(local.me(), local.epochs.accepted)]),
             highest: local.epochs.accepted,
             promised: BTreeSet::new(),
             synced: BTreeSet::new(),
+            serves: false,
             committed: local.log.delivered(),
             next_counter: 1,
             ping_at: now.mono.plus_ms(local.config.ping_ms()),
@@ -115,38 +117,82 @@ impl Leader {
         self.phase == LeaderPhase::Broadcast
     }
 
-    /// Handles a notification. True once a quorum follows another leader: the votes that elected this
-    /// one have changed since, and it would wait for learners in vain.
-    pub(super) fn quorum_is_elsewhere(
-        &mut self,
-        local: &LocalState,
-        from: ServerId,
-        state: ServerState,
-        vote: Option<Vote>,
-    ) -> bool {
-        let follows_another = vote.is_some_and(|vote| vote.leader != local.me());
-        if state != ServerState::Looking && follows_another {
-            self.elsewhere.insert(from);
-        } else {
-            self.elsewhere.remove(&from);
-        }
-        local.members().is_quorum(&self.elsewhere)
+    pub(super) fn serves(&self) -> bool {
+        self.serves
     }
 
-    pub(super) fn links(&self) -> impl Iterator<Item = LinkId> + '_ {
-        self.learners.keys().copied()
+    /// Reacts to a change among the peers, the learners or the configuration.
+    pub(super) fn review(
+        &mut self,
+        local: &mut LocalState,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) -> Transition {
+        for (link, server, info) in local.links.take_learners() {
+            let next = self.admit(local, link, server, info, now, out);
+            if next != Transition::None {
+                return next;
+            }
+        }
+        if !self.is_established() {
+            self.choose_epoch(local, out);
+            if !local
+                .voters()
+                .is_quorum(|voter| self.may_count_on(local, voter))
+            {
+                return Transition::Elect("the votes have changed");
+            }
+            return Transition::None;
+        }
+        let is_elsewhere = |peer: &Status| match peer.state {
+            PeerState::Following { leader } => leader != local.me(),
+            PeerState::Elected { .. } | PeerState::Leading { .. } => true,
+            PeerState::Unavailable | PeerState::Looking { .. } => false,
+        };
+        if local
+            .voters()
+            .is_quorum(|voter| local.peer(voter).is_some_and(is_elsewhere))
+        {
+            return Transition::Elect("a quorum follows another leader");
+        }
+        self.reconfigure(local, now, out)
+    }
+
+    /// True if a replica is this leader or its learner, or is going to connect to it.
+    fn may_count_on(&self, local: &LocalState, replica: ReplicaId) -> bool {
+        let is_coming = |peer: &Status| match peer.state {
+            PeerState::Looking { position, vote } => {
+                let is_behind = peer.ensemble.is_none() || position <= local.position();
+                vote == Some(local.replica()) || is_behind && local.links.is_dialled_by(peer)
+            }
+            _ => false,
+        };
+        replica == local.replica()
+            || self.learner(replica).is_some()
+            || local.peer(replica).is_some_and(is_coming)
+    }
+
+    /// A server has at most one admitted link.
+    fn learner(&self, replica: ReplicaId) -> Option<&LearnerProgress> {
+        let mut learners = self.learners.values();
+        learners.find(|learner| learner.replica == replica)
+    }
+
+    pub(super) fn has_link(&self, link: LinkId) -> bool {
+        self.learners.contains_key(&link)
     }
 
     pub(super) fn synced_learners(
         &self,
-        members: &Membership,
+        local: &LocalState,
     ) -> impl Iterator<Item = SyncedLearner> {
-        let learners = self.learners.values();
-        learners.filter_map(|learner| {
+        let configuration = local.voters();
+        self.learners.values().filter_map(|learner| {
+            let server = learner.replica.server;
             Some(SyncedLearner {
-                server: learner.server,
-                observer: !members.is_voter(learner.server),
-                voting: learner.voting,
+                server,
+                observer: configuration.seat(server).is_none_or(|seat| seat.observes),
+                voting: configuration.is_voter(learner.replica),
                 since: learner.up_to_date_at?,
                 sent: learner.sent,
             })
@@ -161,45 +207,43 @@ impl Leader {
         learners.map(|(link, _)| *link).collect()
     }
 
-    pub(super) fn notification(&self, local: &LocalState) -> Message {
-        let epoch = self.epoch.max(local.epochs.current);
-        let vote = Vote {
-            leader: local.me(),
-            zxid: local.log.last(),
-            epoch,
-        };
-        Message::Notification {
-            state: ServerState::Leading,
-            vote: Some(vote),
-            round: local.round,
-            bootstrap: local.bootstrap,
-            data: local.epochs.data,
+    pub(super) fn state(&self, local: &LocalState) -> PeerState {
+        if self.is_established() {
+            return PeerState::Leading { epoch: self.epoch };
         }
+        let position = local.position();
+        PeerState::Elected { position }
     }
 
     // --- learners connect and disconnect ------------------------------------------------
 
-    pub(super) fn link_up(&mut self, link: LinkId, server: ServerId, now: Now) {
+    /// Admits a learner, in place of an older link of the same server. A rejected learner gets no response, so
+    /// it tries again only after `initLimit`.
+    fn admit(
+        &mut self,
+        local: &mut LocalState,
+        link: LinkId,
+        server: ServerId,
+        info: LearnerInfo,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) -> Transition {
+        let is_foreign = info.ensemble.is_some() && info.ensemble != local.ensemble();
+        if is_foreign || !local.believes(server, info.accepted, now, out) {
+            return Transition::None;
+        }
+        let mut learners = self.learners.iter();
+        if let Some((&older, _)) = learners.find(|(_, l)| l.replica.server == server) {
+            self.drop_learner(local, older, now, out);
+        }
+        let incarnation = info.incarnation;
+        let replica = ReplicaId {
+            server,
+            incarnation,
+        };
         self.learners
-            .insert(link, LearnerProgress::new(server, now.mono));
-    }
-
-    /// The other links of the same server.
-    fn others_of(&self, link: LinkId) -> Vec<LinkId> {
-        let server = self.learners[&link].server;
-        let others = self.learners.iter();
-        let others = others.filter(|(other, l)| **other != link && l.server == server);
-        others.map(|(other, _)| *other).collect()
-    }
-
-    /// True if another machine with the same number follows, and is alive.
-    fn is_taken(&self, local: &LocalState, link: LinkId, data: DataId, now: Now) -> bool {
-        let silence_ms = local.config.leader_silence_ms_max();
-        self.others_of(link).iter().any(|other| {
-            let other = &self.learners[other];
-            let is_alive = other.heard_at.plus_ms(silence_ms) > now.mono;
-            other.stage != SyncStage::Linked && other.data != data && is_alive
-        })
+            .insert(link, LearnerProgress::new(replica, now.mono));
+        self.info_received(local, link, info.accepted, out)
     }
 
     /// Forgets a learner whose link has ended.
@@ -215,23 +259,27 @@ impl Leader {
                 .into(),
             );
         }
-        if self.phase == LeaderPhase::Discovery {
-            self.accepted.remove(&learner.server);
-        }
         if learner.stage == SyncStage::UpToDate {
-            let notice = Notice::LearnerDown(learner.server);
+            let notice = Notice::LearnerDown(learner.replica.server);
             out.push(Event::Notice(notice).into());
         }
     }
 
-    fn drop_learner(&mut self, local: &mut LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
-        local.links.close(link, out);
+    fn drop_learner(
+        &mut self,
+        local: &mut LocalState,
+        link: LinkId,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) {
+        local.links.close(link, now.mono, out);
+        local.is_changed = true;
         self.link_down(link, out);
     }
 
-    pub(super) fn end(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
-        for link in self.links().collect::<Vec<_>>() {
-            self.drop_learner(local, link, out);
+    pub(super) fn end(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        while let Some((&link, _)) = self.learners.first_key_value() {
+            self.drop_learner(local, link, now, out);
         }
     }
 
@@ -253,52 +301,7 @@ impl Leader {
         if learner.stage == SyncStage::Resetting && self.phase != LeaderPhase::Broadcast {
             self.progress_at = now.mono;
         }
-        if let Message::LearnerInfo { accepted, .. } = message
-            && !local.believes(learner.server, accepted, now, out)
-        {
-            self.drop_learner(local, link, out);
-            return Transition::None;
-        }
-        let server = learner.server;
-        if let Message::LearnerInfo {
-            accepted,
-            ensemble,
-            data,
-            ..
-        } = message
-        {
-            let refusal = match local.takes(server, accepted, ensemble) {
-                false => Some(Notice::NoMember(server)),
-                true => self
-                    .is_taken(local, link, data, now)
-                    .then_some(Notice::NumberTaken(server)),
-            };
-            if let Some(refusal) = refusal {
-                // It waits in vain.
-                out.push(Event::Notice(refusal).into());
-                return Transition::None;
-            }
-            for older in self.others_of(link) {
-                self.drop_learner(local, older, out);
-            }
-        }
-        let learner = self.learners.get_mut(&link).expect("just seen");
         match (message, learner.stage) {
-            (
-                Message::LearnerInfo {
-                    accepted,
-                    data,
-                    needs_snapshot,
-                    ensemble: _,
-                },
-                SyncStage::Linked,
-            ) => {
-                learner.stage = SyncStage::InfoReceived;
-                learner.data = data;
-                learner.voting = local.members().counts(learner.server, data);
-                learner.needs_snapshot = needs_snapshot;
-                self.info_received(local, link, accepted, out)
-            }
             (
                 Message::AckEpoch {
                     promised,
@@ -319,10 +322,7 @@ impl Leader {
             }
             (Message::AckNewLeader { epoch }, SyncStage::NewLeaderSent) if epoch == self.epoch => {
                 learner.stage = SyncStage::NewLeaderAcked;
-                let (server, voting) = (learner.server, learner.voting);
-                if voting {
-                    self.synced.insert(server);
-                }
+                self.synced.insert(learner.replica);
                 self.newleader_acked(local, link, now, out)
             }
             (Message::Ack { zxid }, stage) if stage >= SyncStage::Resetting => {
@@ -343,7 +343,7 @@ impl Leader {
             (Message::App(message), SyncStage::UpToDate) => {
                 out.push(
                     Update::Message {
-                        from: learner.server,
+                        from: learner.replica.server,
                         message,
                     }
                     .into(),
@@ -352,7 +352,7 @@ impl Leader {
             }
             (_, _) => {
                 out.push(Event::Probe("learner spoke out of its turn").into());
-                self.drop_learner(local, link, out);
+                self.drop_learner(local, link, now, out);
                 Transition::None
             }
         }
@@ -362,7 +362,9 @@ impl Leader {
     pub(super) fn app_link(&self, server: ServerId) -> Option<LinkId> {
         self.learners
             .iter()
-            .find(|(_, learner)| learner.server == server && learner.stage == SyncStage::UpToDate)
+            .find(|(_, learner)| {
+                learner.replica.server == server && learner.stage == SyncStage::UpToDate
+            })
             .map(|(link, _)| *link)
     }
 }

@@ -14,12 +14,16 @@
 //!
 //! In ZooKeeper: `Learner`, `Follower`, `Observer`.
 
+use super::election::may_follow;
 use super::local_state::{LocalState, Transition};
-use super::message::{Message, ServerState, Vote};
-use super::{LinkKind, ZabConfig, ZabOutput};
-use crate::base::{Epoch, Event, LinkId, Mono, Now, ServerId, Zxid};
-use crate::committed_log::Update;
-use crate::members::Configuration;
+use super::message::{LeaderInfo, LearnerInfo, Message};
+use super::status::{PeerState, Status};
+use super::{ZabConfig, ZabOutput};
+use crate::base::limits::EPOCH_ENDS_MAX;
+use crate::base::{
+    EnsembleId, Epoch, Event, LinkId, Mono, Now, ProcessId, ReplicaId, ServerId, Zxid,
+};
+use crate::committed_log::{Lineage, Update};
 use crate::replication::log::{LogCommand, StoreCommand};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,12 +62,17 @@ enum LearnerStage {
 
 #[derive(Clone, Debug)]
 pub struct Learner {
-    leader: ServerId,
+    leader: ReplicaId,
+    /// The process and the ensemble that the leader reported in the election.
+    process: ProcessId,
+    ensemble: Option<EnsembleId>,
     link: LinkId,
     stage: LearnerStage,
     epoch: Epoch,
     committed: Zxid,
     dials: u32,
+    /// This server has committed entries that the leader lacks.
+    is_ahead: bool,
     /// When the learner gives up: first a limit for discovery as a whole, later for the leader's
     /// silence.
     give_up_at: Mono,
@@ -74,20 +83,28 @@ pub struct Learner {
 const DIALS_MAX: u32 = 5;
 
 impl Learner {
+    /// Dials the leader that the election has chosen.
     pub(super) fn new(
         local: &mut LocalState,
-        leader: ServerId,
+        leader: ReplicaId,
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Learner {
-        let link = local.links.dial(leader, LinkKind::Learner, out);
+        let &Status {
+            process, ensemble, ..
+        } = local.peer(leader).expect("it was just chosen");
+        let link = local.links.dial_leader(leader.server, now.mono, out);
+        let link = link.expect("only a server that can be dialled is chosen");
         Learner {
             leader,
+            process,
+            ensemble,
             link,
             stage: LearnerStage::Dialling { again_at: None },
             epoch: Epoch::ZERO,
             committed: Zxid::ZERO,
             dials: 1,
+            is_ahead: false,
             give_up_at: local.after_ticks(now.mono, local.config.init_limit),
             snapshot: Zxid::ZERO,
             snapshot_crc: crc32fast::Hasher::new(),
@@ -95,7 +112,7 @@ impl Learner {
     }
 
     pub(super) fn leader(&self) -> ServerId {
-        self.leader
+        self.leader.server
     }
 
     pub(super) fn link(&self) -> LinkId {
@@ -115,25 +132,34 @@ impl Learner {
         self.stage == LearnerStage::Serving
     }
 
-    /// What it answers to servers that look for a leader. Observers name their leader too but are not
-    /// counted.
-    pub(super) fn notification(&self, local: &LocalState) -> Message {
-        let state = match local.is_voter() {
-            true => ServerState::Following,
-            false => ServerState::Observing,
-        };
-        let vote = Vote {
-            leader: self.leader,
-            zxid: local.log.last(),
-            epoch: self.epoch.max(local.epochs.current),
-        };
-        Message::Notification {
-            state,
-            vote: Some(vote),
-            round: local.round,
-            bootstrap: local.bootstrap,
-            data: local.epochs.data,
+    fn is_connecting(&self) -> bool {
+        matches!(
+            self.stage,
+            LearnerStage::Dialling { .. } | LearnerStage::InfoSent
+        )
+    }
+
+    /// Until the leader has sent its epoch, this server's vote may still be needed.
+    pub(super) fn state(&self, local: &LocalState) -> PeerState {
+        if self.is_connecting() {
+            let (position, vote) = (local.position(), Some(self.leader));
+            return PeerState::Looking { position, vote };
         }
+        let leader = self.leader.server;
+        PeerState::Following { leader }
+    }
+
+    /// Gives up on a leader that has withdrawn before it has sent its epoch.
+    pub(super) fn review(&self, local: &mut LocalState) -> Transition {
+        let stands = |peer: &Status| peer.process == self.process && may_follow(local, peer);
+        if self.is_connecting() && !local.peer(self.leader).is_some_and(stands) {
+            return Transition::Elect("the chosen leader has withdrawn");
+        }
+        let is_established = |peer: &Status| matches!(peer.state, PeerState::Leading { .. });
+        if self.is_ahead && local.peer(self.leader).is_some_and(is_established) {
+            return self.reject_leader(local);
+        }
+        Transition::None
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
@@ -150,26 +176,27 @@ impl Learner {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         if self.give_up_at <= now.mono {
-            local.silent = Some(self.leader);
             return Transition::Elect("no word from the leader");
         }
         if let LearnerStage::Dialling { again_at: Some(at) } = self.stage
             && at <= now.mono
         {
-            self.dials += 1;
-            self.link = local.links.dial(self.leader, LinkKind::Learner, out);
+            let Some(link) = local.links.dial_leader(self.leader(), now.mono, out) else {
+                return Transition::Elect("lost the leader");
+            };
+            (self.link, self.dials) = (link, self.dials + 1);
             self.stage = LearnerStage::Dialling { again_at: None };
         }
         Transition::None
     }
 
     pub(super) fn link_up(&mut self, local: &LocalState, out: &mut Vec<ZabOutput>) -> Transition {
-        let info = Message::LearnerInfo {
+        let info = Message::LearnerInfo(LearnerInfo {
+            process: local.config.process,
+            incarnation: local.replica().incarnation,
+            ensemble: local.ensemble(),
             accepted: local.epochs.accepted,
-            data: local.epochs.data,
-            needs_snapshot: local.needs_snapshot,
-            ensemble: local.members().ensemble,
-        };
+        });
         local.send(self.link, info, out);
         self.stage = LearnerStage::InfoSent;
         Transition::None
@@ -179,7 +206,7 @@ impl Learner {
     /// the election link to it is up.
     pub(super) fn link_down(&mut self, local: &LocalState, now: Now) -> Transition {
         let dialling = matches!(self.stage, LearnerStage::Dialling { .. });
-        if dialling && self.dials < DIALS_MAX && local.links.election(self.leader).is_some() {
+        if dialling && self.dials < DIALS_MAX && local.links.can_dial(self.leader()) {
             let again_at = now
                 .mono
                 .plus_ms(local.config.tick_ms / 4 * u64::from(self.dials));
@@ -221,31 +248,16 @@ impl Learner {
         if let Some(ms) = self.stage.silence_ms_max(&local.config) {
             self.give_up_at = now.mono.plus_ms(ms);
         }
-        if let Message::LeaderInfo { epoch } = message
-            && !local.believes(self.leader, epoch, now, out)
-        {
-            return Transition::Elect("the leader's epoch cannot be right");
-        }
-        self.handle(local, message, now, out)
-    }
-
-    fn handle(
-        &mut self,
-        local: &mut LocalState,
-        message: Message,
-        now: Now,
-        out: &mut Vec<ZabOutput>,
-    ) -> Transition {
         match (message, self.stage) {
-            (Message::LeaderInfo { epoch }, LearnerStage::InfoSent) => {
-                self.leader_info(local, epoch, out)
+            (Message::LeaderInfo(info), LearnerStage::InfoSent) => {
+                self.leader_info(local, &info, now, out)
             }
             (Message::Diff { from }, LearnerStage::EpochAcked) if from == local.log.last() => {
                 self.stage = LearnerStage::Syncing;
                 Transition::None
             }
             (Message::Trunc { after }, LearnerStage::EpochAcked) => {
-                self.truncate(local, after, now, out)
+                self.truncate(local, after, out)
             }
             (Message::SnapBegin { zxid }, LearnerStage::EpochAcked) => {
                 self.snap_begin(local, zxid, out)
@@ -276,7 +288,9 @@ impl Learner {
                     if !local.log.accepts(entry.zxid) {
                         return Transition::Elect("a gap in the leader's proposals");
                     }
-                    local.append(entry, now, out);
+                    if !local.append(entry, out) {
+                        break;
+                    }
                 }
                 Transition::None
             }
@@ -308,7 +322,7 @@ impl Learner {
             (Message::App(message), LearnerStage::CatchingUp { .. } | LearnerStage::Serving) => {
                 out.push(
                     Update::Message {
-                        from: self.leader,
+                        from: self.leader(),
                         message,
                     }
                     .into(),
@@ -322,9 +336,25 @@ impl Learner {
     fn leader_info(
         &mut self,
         local: &mut LocalState,
-        epoch: Epoch,
+        info: &LeaderInfo,
+        now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
+        let epoch = info.epoch;
+        if !local.believes(self.leader(), epoch, now, out) {
+            return Transition::Elect("the leader's epoch cannot be right");
+        }
+        if Some(info.ensemble) != self.ensemble {
+            return Transition::Elect("another ensemble answers at the leader's address");
+        }
+        if local.configuration().is_some() && !contains(&info.epoch_ends, local.committed()) {
+            // The leader may merely be stale. Then it finds no quorum and withdraws.
+            self.is_ahead = true;
+            if info.current < local.epochs.accepted {
+                return Transition::None;
+            }
+            return self.reject_leader(local);
+        }
         self.epoch = epoch;
         if epoch < local.epochs.accepted {
             return Transition::Elect("the leader's epoch is older than a promise");
@@ -338,8 +368,18 @@ impl Learner {
         Transition::None
     }
 
+    /// Keeps this server's data from a leader whose history lacks something that is committed here.
+    fn reject_leader(&self, local: &mut LocalState) -> Transition {
+        local.contradicting.insert(self.leader(), self.process);
+        Transition::Elect("the leader contradicts the committed history")
+    }
+
     fn ack_epoch(&mut self, local: &LocalState, promised: bool, out: &mut Vec<ZabOutput>) {
-        let history = local.log.history_undelivered();
+        let mut history = local.log.history_undelivered();
+        if local.configuration().is_none() && local.log.last() > Zxid::ZERO {
+            // Equal zxids of two imports do not mean equal data.
+            history.clear();
+        }
         let current = local.epochs.current;
         local.send(
             self.link,
@@ -357,20 +397,13 @@ impl Learner {
         &mut self,
         local: &mut LocalState,
         after: Zxid,
-        now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        if after < local.log.delivered() {
-            let reason = format!(
-                "server {} wants the log cut after {after} below the delivered {}",
-                self.leader,
-                local.log.delivered()
-            );
-            out.push(ZabOutput::Halt { reason });
-            return Transition::None;
+        if after < local.committed() {
+            return self.reject_leader(local);
         }
         out.push(Event::Probe("log cut by the leader").into());
-        local.truncate(after, now, out);
+        local.truncate(after, out);
         out.push(LogCommand::Truncate { after }.into());
         self.stage = LearnerStage::Truncating;
         Transition::None
@@ -378,19 +411,13 @@ impl Learner {
 
     fn snap_begin(
         &mut self,
-        local: &LocalState,
+        local: &mut LocalState,
         zxid: Zxid,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        // Before its first leader a server can only hold imported data, which is not the ensemble's.
-        if zxid < local.log.delivered() && local.epochs.current > Epoch::ZERO {
-            let reason = format!(
-                "server {} sends a snapshot at {zxid} below the delivered {}",
-                self.leader,
-                local.log.delivered()
-            );
-            out.push(ZabOutput::Halt { reason });
-            return Transition::None;
+        // Without a configuration a server holds at most an import, which is not the ensemble's.
+        if zxid < local.committed() && local.configuration().is_some() {
+            return self.reject_leader(local);
         }
         out.push(Event::Probe("snapshot from the leader").into());
         out.push(StoreCommand::InstallBegin { zxid }.into());
@@ -412,7 +439,8 @@ impl Learner {
             && local.log.delivered() >= upto
         {
             self.stage = LearnerStage::Serving;
-            let (leader, epoch) = (self.leader, self.epoch);
+            local.is_changed = true;
+            let (leader, epoch) = (self.leader(), self.epoch);
             out.push(Update::Follow { leader, epoch }.into());
         }
     }
@@ -446,8 +474,7 @@ impl Learner {
         }
         self.stage = LearnerStage::SavingCurrentEpoch;
         let epoch = self.epoch;
-        let voters = local.members().voters().len() as u32;
-        if (local.epochs.current, local.epochs.voters) == (epoch, voters) {
+        if local.epochs.current == epoch {
             return self.current_epoch_saved(local, out);
         }
         local.save(|record| record.current = epoch, out);
@@ -469,7 +496,6 @@ impl Learner {
         }
         local.send(self.link, Message::AckNewLeader { epoch: self.epoch }, out);
         self.stage = LearnerStage::NewLeaderAcked;
-        local.needs_snapshot = false;
         Transition::None
     }
 
@@ -522,17 +548,23 @@ impl Learner {
         &mut self,
         local: &mut LocalState,
         zxid: Zxid,
-        members: Option<&Configuration>,
-        now: Now,
+        lineage: Lineage,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         assert_eq!(zxid, self.snapshot, "another snapshot was asked for");
-        local.reset(zxid, members, now, out);
+        local.reset(zxid, lineage, out);
         self.committed = self.committed.max(zxid);
         self.stage = LearnerStage::Syncing;
         self.acknowledge(local, out);
         Transition::None
     }
+}
+
+/// True if a log with these epoch ends contains `zxid`, or if the list does not reach back far enough to tell.
+fn contains(epoch_ends: &[Zxid], zxid: Zxid) -> bool {
+    let is_forgotten = epoch_ends.len() > EPOCH_ENDS_MAX && zxid.epoch() < epoch_ends[0].epoch();
+    let covers = |end: &Zxid| end.epoch() == zxid.epoch() && *end >= zxid;
+    zxid == Zxid::ZERO || is_forgotten || epoch_ends.iter().any(covers)
 }
 
 impl LearnerStage {

@@ -1,295 +1,525 @@
-//! The links of one server: which are up, to whom, and when to dial again.
+//! The links of one server, and the peers behind them.
 //!
-//! There is an election link between every two servers. The larger id dials at once, the smaller
-//! one only after a while: a restarted server has no link, although the other side may still see
-//! the old one. The newer of two links counts. Both sides send notifications periodically and close
-//! a link on which nothing arrives, because a link whose other end is gone may look healthy for
-//! ever.
+//! Every server dials an election link to every peer, and both ends send their [`Status`] on it. The process
+//! that answers at a peer's address is that peer. A process that only dials in is trusted after a dial to the
+//! peer's address has failed, and is a duplicate if a later dial reaches another process. A link on which nothing
+//! arrives is closed, because a link whose other end is gone may look healthy forever.
 //!
-//! Learner links are only counted here; `learner` and `leader` use them. Dialling one server never
-//! delays another (ZOOKEEPER-822).
-//!
-//! In ZooKeeper: `QuorumCnxManager`.
+//! Dialling one server never delays another (ZOOKEEPER-822). In ZooKeeper: `QuorumCnxManager`.
 
-use super::{LinkKind, Membership, ZabConfig, ZabOutput};
-use crate::base::{LinkId, Mono, Output, ServerId, earlier};
-use std::collections::BTreeMap;
+use super::message::{LearnerInfo, Message};
+use super::status::Status;
+use super::{LinkKind, ZabConfig, ZabOutput};
+use crate::base::{Addresses, EnsembleId, LinkId, Mono, Output, ProcessId, ServerId};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-#[derive(Clone, Copy, Debug)]
-enum ElectionLinkState {
-    /// Not up. `dial_at` is `None` while the other side has to dial.
-    Down {
-        dial_at: Option<Mono>,
-    },
-    Dialling(LinkId),
-    Up(LinkId),
+/// How many duplicate processes are remembered.
+const DUPLICATES_MAX: usize = 64;
+
+/// Most addresses that are tried for one peer.
+const ADDRESSES_MAX: usize = 4;
+
+/// Whether the process at the other end of an election link is the server that it claims to be.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Trust {
+    Unverified,
+    Trusted,
+    /// Another process answered at the server's address, so this one is dead or a duplicate.
+    Displaced,
+    /// The process spoke after it was displaced.
+    Duplicate,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct ElectionLink {
-    state: ElectionLinkState,
-    wait_ms: u64,
+#[derive(Clone, Debug)]
+struct Link {
+    peer: ServerId,
+    kind: LinkKind,
+    /// Orders the links by when they were dialled or accepted.
+    serial: u64,
+    is_up: bool,
+    opened_at: Mono,
     heard_at: Mono,
+    trust: Trust,
+    status: Option<Arc<Status>>,
+    /// The other end takes this process for a duplicate.
+    rejects: bool,
+    /// The first message of a learner that no leader has admitted yet.
+    waiting: Option<LearnerInfo>,
+}
+
+/// How this server dials one peer.
+#[derive(Clone, Debug)]
+struct Dialler {
+    /// The addresses to try, in order. Never empty.
+    addresses: Vec<Arc<str>>,
+    /// Dials that have failed in a row.
+    failures: usize,
+    /// The election link that is up or being dialled, and its address.
+    link: Option<(LinkId, Arc<str>)>,
+    /// When to dial if there is no link.
+    dial_at: Mono,
+    /// A dial has failed or has returned a status.
+    was_tried: bool,
+    /// The last process whose arrival restarted a dial.
+    called_back: Option<ProcessId>,
 }
 
 #[derive(Clone, Debug)]
 pub struct Links {
     me: ServerId,
-    dialled: u64,
+    /// First and longest wait before a redial, ms.
     wait_ms: (u64, u64),
-    /// Time between two notifications on an election link, ms.
-    keepalive_ms: u64,
-    keepalive_at: Mono,
-    election: BTreeMap<ServerId, ElectionLink>,
-    /// When the next election link has to be dialled.
+    /// How long a process that dials in waits for the verification of its address, ms.
+    verify_ms: u64,
+    serial: u64,
+    ensemble: Option<EnsembleId>,
+    /// The addresses from the file and the log.
+    configured: Addresses,
+    diallers: BTreeMap<ServerId, Dialler>,
+    links: BTreeMap<LinkId, Link>,
+    /// The latest status of each peer that is empty or belongs to this server's ensemble.
+    peers: BTreeMap<ServerId, Arc<Status>>,
+    /// Processes that ran on a copy of a live replica's directory. They are never trusted again.
+    duplicates: VecDeque<ProcessId>,
+    /// The earliest `dial_at`, which is read far more often than it changes.
     dial_at: Option<Mono>,
-    /// Server and kind of every link that is up or being dialled.
-    ends: BTreeMap<LinkId, (ServerId, LinkKind)>,
-    names: BTreeMap<ServerId, Arc<str>>,
 }
 
 impl Links {
-    /// No link is up yet. The election links that this server has to dial are due at once.
-    pub fn new(config: &ZabConfig, members: &Membership, now: Mono) -> Links {
-        let keepalive_ms = config.tick_ms;
-        let mut links = Links {
+    pub fn new(config: &ZabConfig) -> Links {
+        // An empty server that listens for `syncLimit` has to be dialled within that time.
+        let (first_ms, longest_ms) = config.redial_wait_ms;
+        let longest_ms = longest_ms.min(config.sync_limit * config.tick_ms / 2);
+        Links {
             me: config.me,
-            dialled: 0,
-            wait_ms: config.redial_wait_ms,
-            keepalive_ms,
-            keepalive_at: now.plus_ms(keepalive_ms),
-            election: BTreeMap::new(),
+            wait_ms: (first_ms.min(longest_ms).max(1), longest_ms.max(1)),
+            verify_ms: config.leader_silence_ms_max(),
+            serial: 0,
+            ensemble: None,
+            configured: Addresses::new(),
+            diallers: BTreeMap::new(),
+            links: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            duplicates: VecDeque::new(),
             dial_at: None,
-            ends: BTreeMap::new(),
-            names: BTreeMap::new(),
-        };
-        links.set_members(members, now);
-        links
+        }
     }
 
-    /// The members have changed. Links to servers that are none any more stay open until they end.
-    pub fn set_members(&mut self, members: &Membership, now: Mono) {
-        self.election.retain(|peer, _| members.contains(*peer));
-        for peer in members.servers().filter(|peer| *peer != self.me) {
-            let delay = dial_delay_ms(self.me, peer, self.wait_ms.0);
-            let of_peer =
-                |(_, end): &(&LinkId, &(ServerId, LinkKind))| *end == &(peer, LinkKind::Election);
-            let state = match self.ends.iter().find(of_peer) {
-                Some((link, _)) => ElectionLinkState::Up(*link),
-                None => ElectionLinkState::Down {
-                    dial_at: Some(now.plus_ms(delay)),
-                },
-            };
-            self.election.entry(peer).or_insert(ElectionLink {
-                state,
-                wait_ms: self.wait_ms.0,
-                heard_at: now,
-            });
-            if let Some(name) = members.name(peer) {
-                self.names.insert(peer, name);
+    /// Sets this server's ensemble, and the addresses from its file and its log.
+    pub fn configure(&mut self, ensemble: Option<EnsembleId>, addresses: Addresses) {
+        (self.ensemble, self.configured) = (ensemble, addresses);
+    }
+
+    // --- what the peers say -------------------------------------------------------------------
+
+    /// The status of a peer that is empty or belongs to this server's ensemble.
+    pub fn peer(&self, server: ServerId) -> Option<&Status> {
+        self.peers.get(&server).map(Arc::as_ref)
+    }
+
+    pub fn peers(&self) -> impl Iterator<Item = &Status> {
+        self.peers.values().map(Arc::as_ref)
+    }
+
+    /// The trusted servers of other ensembles, each with whether it has dialled this server.
+    pub fn foreigners(&self) -> impl Iterator<Item = (&Status, bool)> {
+        self.links.iter().filter_map(|(id, link)| {
+            let status = link.status.as_deref()?;
+            let counts = link.trust == Trust::Trusted && status.is_foreign_to(self.ensemble);
+            counts.then_some((status, !id.is_dialled()))
+        })
+    }
+
+    /// True if this server has dialled the peer, so it can also open a learner link.
+    pub fn can_dial(&self, server: ServerId) -> bool {
+        self.dialled_peer(server).is_some()
+    }
+
+    /// True if the peer has dialled this server, so it can also open a learner link.
+    pub fn is_dialled_by(&self, peer: &Status) -> bool {
+        let accepted = self.accepted(peer.replica.server);
+        let mut statuses = accepted.filter_map(|(_, link)| link.status.as_ref());
+        statuses.any(|status| status.process == peer.process)
+    }
+
+    /// True once every known server has answered or has failed to answer.
+    pub fn has_tried_all(&self) -> bool {
+        self.diallers.values().all(|dialler| dialler.was_tried)
+    }
+
+    /// The servers of which a duplicate is connected.
+    pub fn duplicated(&self) -> impl Iterator<Item = ServerId> {
+        let links = self.links.values();
+        links.filter_map(|link| (link.trust == Trust::Duplicate).then_some(link.peer))
+    }
+
+    /// The servers that take this process for a duplicate.
+    pub fn rejecting(&self) -> impl Iterator<Item = ServerId> {
+        let links = self.links.values();
+        links.filter_map(|link| link.rejects.then_some(link.peer))
+    }
+
+    /// The election links that a server has dialled.
+    fn accepted(&self, server: ServerId) -> impl Iterator<Item = (&LinkId, &Link)> {
+        self.links.iter().filter(move |(id, link)| {
+            !id.is_dialled() && link.peer == server && link.kind == LinkKind::Election
+        })
+    }
+
+    /// The serial of the link to the server's address and the status on it, unless a foreigner answers there.
+    fn dialled_peer(&self, server: ServerId) -> Option<(u64, &Arc<Status>)> {
+        let (id, _) = self.diallers.get(&server)?.link.as_ref()?;
+        let link = &self.links[id];
+        let status = link.status.as_ref()?;
+        (!status.is_foreign_to(self.ensemble)).then_some((link.serial, status))
+    }
+
+    // --- inputs ---------------------------------------------------------------------------------
+
+    /// A link is up. Returns false if it was closed while it was being dialled.
+    pub fn up(&mut self, id: LinkId, peer: ServerId, kind: LinkKind, now: Mono) -> bool {
+        if !id.is_dialled() {
+            self.insert(id, peer, kind, now);
+        }
+        let Some(link) = self.links.get_mut(&id) else {
+            return false;
+        };
+        (link.is_up, link.heard_at) = (true, now);
+        true
+    }
+
+    /// A link has ended. Returns its kind if it was open.
+    pub fn down(&mut self, id: LinkId, now: Mono) -> Option<LinkKind> {
+        let link = self.links.remove(&id)?;
+        if let Some(dialler) = self.diallers.get_mut(&link.peer)
+            && dialler.link.take_if(|(own, _)| *own == id).is_some()
+        {
+            let rounds = dialler.failures / dialler.addresses.len();
+            let wait_ms = self.wait_ms.0.saturating_mul(1 << rounds.min(16));
+            dialler.dial_at = now.plus_ms(wait_ms.min(self.wait_ms.1));
+            if link.status.is_none() && !link.rejects {
+                self.dial_failed(link.peer);
             }
         }
-        self.update_next_dial();
+        Some(link.kind)
     }
 
-    /// Updates `dial_at`. Called when an election link changes, because the deadline is read far
-    /// more often than links change.
-    fn update_next_dial(&mut self) {
-        let dials = self.election.values().filter_map(|link| match link.state {
-            ElectionLinkState::Down { dial_at } => dial_at,
-            ElectionLinkState::Dialling(_) | ElectionLinkState::Up(_) => None,
-        });
-        self.dial_at = dials.min();
+    /// The peer is not at the address that was dialled, so a process that dials in may take its place.
+    fn dial_failed(&mut self, server: ServerId) {
+        if let Some(dialler) = self.diallers.get_mut(&server) {
+            dialler.failures += 1;
+            dialler.was_tried = true;
+        }
+        for link in self.links.values_mut().filter(|link| link.peer == server) {
+            let process = link.status.as_ref().map(|status| status.process);
+            if process.is_some_and(|process| !self.duplicates.contains(&process)) {
+                link.trust = Trust::Trusted;
+            }
+        }
     }
 
-    /// Dials a server.
-    pub fn dial(&mut self, to: ServerId, kind: LinkKind, out: &mut Vec<ZabOutput>) -> LinkId {
-        self.dialled += 1;
-        let link = LinkId::dialled(self.dialled);
-        self.ends.insert(link, (to, kind));
-        let name = self.names.get(&to).cloned();
+    /// A status has arrived on an election link.
+    pub fn received(
+        &mut self,
+        id: LinkId,
+        status: Arc<Status>,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) {
+        let link = self.links.get_mut(&id).expect("the link is open");
+        let (server, process) = (link.peer, status.process);
+        let is_foreign = status.is_foreign_to(self.ensemble);
+        let is_first = link.status.replace(status).is_none();
+        (link.heard_at, link.rejects) = (now, false);
+        let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
+        let dialler = self.diallers.get_mut(&server);
+        link.trust = match link.trust {
+            _ if id.is_dialled() => Trust::Trusted,
+            Trust::Displaced => Trust::Duplicate,
+            Trust::Unverified if self.duplicates.contains(&process) => Trust::Displaced,
+            Trust::Unverified if dialler.is_none() || is_overdue => Trust::Trusted,
+            trust @ (Trust::Unverified | Trust::Trusted | Trust::Duplicate) => trust,
+        };
+        let Some(dialler) = dialler else { return };
+        if id.is_dialled() {
+            dialler.was_tried = true;
+            if is_foreign {
+                let has_other_addresses = dialler.addresses.len() > 1;
+                self.dial_failed(server);
+                if has_other_addresses && !is_first {
+                    self.close(id, now, out);
+                }
+            } else {
+                dialler.failures = 0;
+            }
+        } else if is_first && !is_foreign {
+            // A dial that began before the peer was up may take seconds to time out.
+            let is_new = dialler.called_back.replace(process) != Some(process);
+            let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
+            if pending.is_none_or(|link| is_new && !link.is_up) {
+                self.redial(server, now, out);
+            }
+        }
+    }
+
+    /// The other end of an election link takes this process for a duplicate.
+    pub fn rejected(&mut self, id: LinkId, now: Mono) {
+        let link = self.links.get_mut(&id).expect("the link is open");
+        (link.status, link.heard_at, link.rejects) = (None, now, true);
+    }
+
+    /// Keeps a learner's first message until [`Links::take_learners`].
+    pub fn introduced(&mut self, id: LinkId, info: LearnerInfo) {
+        self.links.get_mut(&id).expect("the link is open").waiting = Some(info);
+    }
+
+    /// Takes the waiting learners whose process is the trusted one of their server.
+    pub fn take_learners(&mut self) -> Vec<(LinkId, ServerId, LearnerInfo)> {
+        let mut learners = Vec::new();
+        for (id, link) in &mut self.links {
+            let trusted = self.peers.get(&link.peer).map(|status| status.process);
+            let info = link.waiting.take_if(|info| Some(info.process) == trusted);
+            learners.extend(info.map(|info| (*id, link.peer, info)));
+        }
+        learners
+    }
+
+    // --- verifying and dialling -------------------------------------------------------------------
+
+    /// Decides which process is each peer, learns addresses, and dials what is due. Called after every change.
+    pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        for server in self.diallers.keys().copied().collect::<Vec<_>>() {
+            self.verify(server, now, out);
+        }
+        self.select_peers();
+        self.update_diallers(now, out);
+        for (server, dialler) in self.diallers.clone() {
+            if dialler.link.is_none() && dialler.dial_at <= now {
+                let address = dialler.addresses[dialler.failures % dialler.addresses.len()].clone();
+                let link = self.dial(server, LinkKind::Election, address.clone(), now, out);
+                self.diallers.get_mut(&server).expect("just seen").link = Some((link, address));
+            }
+        }
+        let idle = self.diallers.values().filter(|d| d.link.is_none());
+        self.dial_at = idle.map(|dialler| dialler.dial_at).min();
+    }
+
+    /// Compares the processes that have dialled in as `server` with the one that answers at its address.
+    fn verify(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
+        let Some((serial, dialled)) = self.dialled_peer(server) else {
+            return;
+        };
+        let dialled = dialled.clone();
+        let accepted: Vec<LinkId> = self.accepted(server).map(|(id, _)| *id).collect();
+        for id in accepted {
+            let link = self.links.get_mut(&id).expect("just seen");
+            let Some(status) = &link.status else { continue };
+            if status.process == dialled.process {
+                link.trust = Trust::Trusted;
+                self.duplicates.retain(|process| *process != status.process);
+            } else if status.is_foreign_to(self.ensemble) {
+                link.trust = Trust::Unverified;
+            } else if matches!(link.trust, Trust::Displaced | Trust::Duplicate) {
+                continue;
+            } else if link.serial > serial {
+                // The peer may have restarted, and the dialled link may be dead.
+                link.trust = Trust::Unverified;
+                return self.redial(server, now, out);
+            } else {
+                link.trust = Trust::Displaced;
+                if status.replica == dialled.replica {
+                    if self.duplicates.len() == DUPLICATES_MAX {
+                        self.duplicates.pop_front();
+                    }
+                    self.duplicates.push_back(status.process);
+                }
+                let message = Message::Duplicate;
+                out.push(ZabOutput::Send { link: id, message });
+            }
+        }
+    }
+
+    /// Takes each peer's status from the process on the dialled link, or else on the newest trusted link.
+    fn select_peers(&mut self) {
+        let mut trusted: Vec<(bool, u64, &Arc<Status>)> = Vec::new();
+        for (id, link) in &self.links {
+            if let Some(status) = &link.status
+                && link.trust == Trust::Trusted
+                && !status.is_foreign_to(self.ensemble)
+            {
+                trusted.push((id.is_dialled(), link.serial, status));
+            }
+        }
+        trusted.sort_by_key(|(is_dialled, serial, _)| (*is_dialled, *serial));
+        let chosen = trusted.iter();
+        let chosen = chosen.map(|(.., status)| (status.replica.server, Arc::clone(status)));
+        let mut peers: BTreeMap<_, _> = chosen.collect();
+        let all = self.links.values().filter_map(|link| link.status.as_ref());
+        for status in all.chain(self.peers.values()) {
+            if let Some(chosen) = peers.get_mut(&status.replica.server)
+                && chosen.process == status.process
+                && chosen.sequence < status.sequence
+            {
+                *chosen = status.clone();
+            }
+        }
+        peers.retain(|_, status| !status.is_foreign_to(self.ensemble));
+        self.peers = peers;
+    }
+
+    /// Dials the configured addresses first, then those that the peer states, then those that others relay.
+    fn update_diallers(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        let mut all = self.configured.clone();
+        let peers = self.peers.iter();
+        let stated = peers.filter_map(|(id, status)| status.addresses.get_key_value(id));
+        let relayed = self.peers.values().flat_map(|status| &status.addresses);
+        for (server, addresses) in stated.chain(relayed) {
+            for address in addresses {
+                let known = all.entry(*server).or_default();
+                if known.len() < ADDRESSES_MAX && !known.contains(address) {
+                    known.push(address.clone());
+                }
+            }
+        }
+        all.remove(&self.me);
+        let mut is_changed = false;
+        for (server, addresses) in &all {
+            let dialler = self.diallers.entry(*server).or_insert_with(|| Dialler {
+                addresses: Vec::new(),
+                failures: 0,
+                link: None,
+                dial_at: now,
+                was_tried: false,
+                called_back: None,
+            });
+            if dialler.addresses != *addresses {
+                dialler.addresses.clone_from(addresses);
+                is_changed = true;
+            }
+        }
+        // A link that works stays open even if its address is no longer known.
+        let count = self.diallers.len();
+        (self.diallers)
+            .retain(|server, dialler| all.contains_key(server) || dialler.link.is_some());
+        if is_changed || self.diallers.len() != count {
+            out.push(Output::PeerAddresses(all).into());
+        }
+    }
+
+    /// Gives up the link to a server's address, so that the next dial begins now with the first address.
+    fn redial(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
+        let dialler = self.diallers.get_mut(&server).expect("it has an address");
+        (dialler.failures, dialler.dial_at) = (0, now);
+        if let Some((link, _)) = dialler.link.take() {
+            self.close(link, now, out);
+        }
+    }
+
+    /// Opens a learner link at the address of the election link. `None` if there is no such link.
+    pub fn dial_leader(
+        &mut self,
+        leader: ServerId,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) -> Option<LinkId> {
+        self.dialled_peer(leader)?;
+        let (_, address) = self.diallers[&leader].link.clone()?;
+        Some(self.dial(leader, LinkKind::Learner, address, now, out))
+    }
+
+    fn dial(
+        &mut self,
+        to: ServerId,
+        kind: LinkKind,
+        address: Arc<str>,
+        now: Mono,
+        out: &mut Vec<ZabOutput>,
+    ) -> LinkId {
+        let link = LinkId::dialled(self.serial + 1);
+        self.insert(link, to, kind, now);
         let dial = Output::Dial {
             link,
             to,
             kind,
-            name,
+            address,
         };
         out.push(dial.into());
         link
     }
 
-    /// Dials every election link that is due.
-    pub fn timer(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        if self.dial_at.is_none_or(|at| at > now) {
-            return;
-        }
-        let due: Vec<ServerId> = self
-            .election
-            .iter()
-            .filter(
-                |(_, link)| matches!(link.state, ElectionLinkState::Down { dial_at: Some(at) } if at <= now),
-            )
-            .map(|(peer, _)| *peer)
-            .collect();
-        for peer in due {
-            let link = self.dial(peer, LinkKind::Election, out);
-            self.election
-                .get_mut(&peer)
-                .expect("a member of the ensemble")
-                .state = ElectionLinkState::Dialling(link);
-        }
-        self.update_next_dial();
-    }
-
-    /// True once per period: time to send a notification on every election link.
-    pub fn keepalive(&mut self, now: Mono) -> bool {
-        let due = self.keepalive_at <= now;
-        if due {
-            self.keepalive_at = now.plus_ms(self.keepalive_ms);
-        }
-        due
-    }
-
-    /// A notification has arrived.
-    pub fn received(&mut self, peer: ServerId, now: Mono) {
-        if let Some(known) = self.election.get_mut(&peer) {
-            known.heard_at = now;
-        }
-    }
-
-    /// Election links on which nothing has arrived for three periods.
-    pub fn silent_links(&self, now: Mono) -> Vec<LinkId> {
-        self.election
-            .values()
-            .filter(|known| known.heard_at.plus_ms(3 * self.keepalive_ms) <= now)
-            .filter_map(|known| match known.state {
-                ElectionLinkState::Up(link) => Some(link),
-                ElectionLinkState::Dialling(_) | ElectionLinkState::Down { .. } => None,
-            })
-            .collect()
-    }
-
-    /// When [`Links::timer`] or [`Links::keepalive`] is needed next.
-    pub fn deadline(&self) -> Option<Mono> {
-        let keepalive = (!self.election.is_empty()).then_some(self.keepalive_at);
-        earlier(self.dial_at, keepalive)
-    }
-
-    /// A link is up. If there were two election links to the same server, the older one is closed.
-    pub fn up(
-        &mut self,
-        link: LinkId,
-        peer: ServerId,
-        kind: LinkKind,
-        now: Mono,
-        out: &mut Vec<ZabOutput>,
-    ) {
-        self.ends.insert(link, (peer, kind));
-        if kind != LinkKind::Election {
-            return;
-        }
-        let Some(known) = self.election.get_mut(&peer) else {
-            let older = self.of_strangers().filter(|(other, _)| *other == peer);
-            let older: Vec<LinkId> = older.map(|(_, older)| older).collect();
-            for older in older.into_iter().filter(|older| *older != link) {
-                self.close(older, out);
-            }
-            return;
-        };
-        let older = match known.state {
-            ElectionLinkState::Up(older) | ElectionLinkState::Dialling(older) if older != link => {
-                Some(older)
-            }
-            ElectionLinkState::Up(_)
-            | ElectionLinkState::Dialling(_)
-            | ElectionLinkState::Down { .. } => None,
-        };
-        *known = ElectionLink {
-            state: ElectionLinkState::Up(link),
-            wait_ms: self.wait_ms.0,
+    fn insert(&mut self, id: LinkId, peer: ServerId, kind: LinkKind, now: Mono) {
+        self.serial += 1;
+        let link = Link {
+            peer,
+            kind,
+            serial: self.serial,
+            is_up: false,
+            opened_at: now,
             heard_at: now,
+            trust: Trust::Unverified,
+            status: None,
+            rejects: false,
+            waiting: None,
         };
-        self.update_next_dial();
-        if let Some(older) = older {
-            self.ends.remove(&older);
-            out.push(Output::LinkClose { link: older }.into());
-        }
+        self.links.insert(id, link);
     }
 
-    /// A link has ended. Returns its server and kind, unless a newer link had replaced it.
-    pub fn down(&mut self, link: LinkId, now: Mono) -> Option<(ServerId, LinkKind)> {
-        let (peer, kind) = self.ends.remove(&link)?;
-        if kind == LinkKind::Election
-            && let Some(known) = self.election.get_mut(&peer)
-        {
-            let current = match known.state {
-                ElectionLinkState::Up(current) | ElectionLinkState::Dialling(current) => {
-                    current == link
-                }
-                ElectionLinkState::Down { .. } => false,
-            };
-            if !current {
-                return None;
+    /// When [`Links::reconcile`] has a link to dial.
+    pub fn deadline(&self) -> Option<Mono> {
+        self.dial_at
+    }
+
+    // --- sending and closing ----------------------------------------------------------------------
+
+    /// Sends this server's status on every election link that is up, and a rejection to duplicates.
+    pub fn broadcast(&self, status: &Arc<Status>, out: &mut Vec<ZabOutput>) {
+        for (id, link) in &self.links {
+            if link.kind == LinkKind::Election && link.is_up {
+                let message = match link.trust {
+                    Trust::Unverified | Trust::Trusted => Message::Status(status.clone()),
+                    Trust::Displaced | Trust::Duplicate => Message::Duplicate,
+                };
+                out.push(ZabOutput::Send { link: *id, message });
             }
-            let delay = dial_delay_ms(self.me, peer, known.wait_ms);
-            known.state = ElectionLinkState::Down {
-                dial_at: Some(now.plus_ms(known.wait_ms + delay)),
-            };
-            known.wait_ms = (known.wait_ms * 2).min(self.wait_ms.1);
-            self.update_next_dial();
         }
-        Some((peer, kind))
     }
 
-    /// Closes a link.
-    pub fn close(&mut self, link: LinkId, out: &mut Vec<ZabOutput>) {
-        if self.ends.remove(&link).is_some() {
+    /// The server and the kind of an open link.
+    pub fn end(&self, id: LinkId) -> Option<(ServerId, LinkKind)> {
+        self.links.get(&id).map(|link| (link.peer, link.kind))
+    }
+
+    /// The election links on which nothing has arrived for `silence_ms`.
+    pub fn silent(&self, now: Mono, silence_ms: u64) -> Vec<LinkId> {
+        let is_silent = |link: &Link| link.is_up && link.heard_at.plus_ms(silence_ms) <= now;
+        self.ids(|_, link| link.kind == LinkKind::Election && is_silent(link))
+    }
+
+    /// The learner links that other servers opened at `before` or earlier.
+    pub fn learners_since(&self, before: Mono) -> Vec<LinkId> {
+        self.ids(|id, link| {
+            link.kind == LinkKind::Learner && !id.is_dialled() && link.opened_at <= before
+        })
+    }
+
+    fn ids(&self, is_wanted: impl Fn(LinkId, &Link) -> bool) -> Vec<LinkId> {
+        let links = self.links.iter();
+        let wanted = links.filter(|(id, link)| is_wanted(**id, link));
+        wanted.map(|(id, _)| *id).collect()
+    }
+
+    pub fn close(&mut self, link: LinkId, now: Mono, out: &mut Vec<ZabOutput>) {
+        if self.down(link, now).is_some() {
             out.push(Output::LinkClose { link }.into());
         }
     }
 
     pub fn close_all(&mut self, out: &mut Vec<ZabOutput>) {
-        for link in std::mem::take(&mut self.ends).into_keys() {
+        self.diallers.clear();
+        self.peers.clear();
+        for link in std::mem::take(&mut self.links).into_keys() {
             out.push(Output::LinkClose { link }.into());
         }
     }
-
-    /// Server and kind of a link.
-    pub fn end(&self, link: LinkId) -> Option<(ServerId, LinkKind)> {
-        self.ends.get(&link).copied()
-    }
-
-    /// The election link to a server, when it is up.
-    pub fn election(&self, peer: ServerId) -> Option<LinkId> {
-        match self.election.get(&peer)?.state {
-            ElectionLinkState::Up(link) => Some(link),
-            ElectionLinkState::Dialling(_) | ElectionLinkState::Down { .. } => None,
-        }
-    }
-
-    /// Every election link that is up.
-    pub fn elections(&self) -> impl Iterator<Item = (ServerId, LinkId)> + '_ {
-        let members = self.election.iter();
-        let members = members.filter_map(|(peer, link)| match link.state {
-            ElectionLinkState::Up(link) => Some((*peer, link)),
-            ElectionLinkState::Dialling(_) | ElectionLinkState::Down { .. } => None,
-        });
-        members.chain(self.of_strangers())
-    }
-
-    /// Those that servers have dialled that are no members here. One of the two does not know the latest
-    /// members.
-    fn of_strangers(&self) -> impl Iterator<Item = (ServerId, LinkId)> + '_ {
-        let ends = self.ends.iter();
-        let ends = ends.filter(|(_, (peer, kind))| {
-            *kind == LinkKind::Election && !self.election.contains_key(peer)
-        });
-        ends.map(|(link, (peer, _))| (*peer, *link))
-    }
-}
-
-/// How long a server waits for the other side to dial, ms.
-fn dial_delay_ms(me: ServerId, peer: ServerId, wait_ms: u64) -> u64 {
-    if me > peer { 0 } else { 3 * wait_ms }
 }

@@ -1,20 +1,27 @@
-//! The state that a server keeps across its roles: promised epochs, the end of the log, links,
-//! damage.
+//! The state that a server keeps across its roles: identity, promised epochs, the end of the log, the
+//! configuration and the links.
 //!
-//! What always holds: `epochs` and `durable` only change when the disk has confirmed it
-//! (ZOOKEEPER-2307); the accepted epoch never decreases.
+//! Invariants: `epochs` and `durable` change only after the disk has confirmed the write (ZOOKEEPER-2307); the
+//! epochs never decrease; the configuration is the last one in the log.
 
 use super::links::Links;
-use super::message::{Bootstrap, Message};
+use super::message::Message;
 use super::recent_log::{HistoryLimits, RecentLog};
-use super::{Boot, Membership, ZabConfig, ZabOutput};
+use super::status::{PeerState, Position, Status};
+use super::{Boot, ZabConfig, ZabOutput};
 use crate::base::event::{Event, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
-use crate::base::{DataId, Epoch, LinkId, Mono, Now, ServerId, Zxid};
-use crate::committed_log::{Entry, Update};
-use crate::members::Configuration;
+use crate::base::{
+    EnsembleId, Epoch, LinkId, Mono, Now, Output, ProcessId, ReplicaId, ServerId, Zxid,
+};
+use crate::committed_log::{Entry, Lineage, Update};
+use crate::members::{Configuration, Members};
 use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+pub(super) const RETIRED: &str = "`gamekeeper recover` has replaced this server's ensemble on another server. Move \
+    the directory `gamekeeper` out of dataDir and dataLogDir, then start this server to join the new ensemble";
 
 /// The change of role that an input has caused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -22,19 +29,22 @@ pub enum Transition {
     None,
     Elect(&'static str),
     Lead,
-    Follow(ServerId),
+    Follow(ReplicaId),
 }
 
 #[derive(Clone, Debug)]
 pub struct LocalState {
     pub(super) config: ZabConfig,
+    replica: ReplicaId,
+    pub(super) started_at: Mono,
     pub(super) links: Links,
     pub(super) log: RecentLog,
-    /// The members after what is delivered, and after each later entry that changes them. The last ones count,
-    /// committed or not.
-    members: Vec<(Zxid, Membership)>,
-    /// Those in a snapshot that is being installed.
-    pub(super) loaded_members: Option<Configuration>,
+    /// The configuration and the epoch ends of what is delivered.
+    delivered: Lineage,
+    /// The configurations in the log that are not delivered yet, oldest first.
+    undelivered: VecDeque<Arc<Configuration>>,
+    /// The commit index that recovery found.
+    recovered_commit: Zxid,
     /// The last durable zxid.
     pub(super) durable: Zxid,
     /// Entries after `durable` wait for space.
@@ -44,164 +54,248 @@ pub struct LocalState {
     /// The record being written. The next one waits in `next_record`.
     saving: Option<EpochRecord>,
     next_record: Option<EpochRecord>,
-    pub(super) bootstrap: Bootstrap,
-    /// The last known [`Bootstrap`] of every other server.
-    pub(super) bootstraps: BTreeMap<ServerId, Bootstrap>,
-    /// The first epoch record of an empty server is being written.
-    pub(super) first_record_requested: bool,
-    /// The leader that fell silent. Until it speaks again, no election waits for its vote.
-    pub(super) silent: Option<ServerId>,
-    /// The election round.
-    pub(super) round: u64,
-    /// What it has is not the ensemble's: a snapshot is needed.
-    pub(super) needs_snapshot: bool,
-}
-
-/// The members from this entry on, if it changes them.
-fn members_in(entry: &Entry) -> Option<(Zxid, Membership)> {
-    let configuration = Configuration::of_txn(&entry.payload)?;
-    Some((entry.zxid, Membership::of(&configuration)))
-}
-
-/// That of a server with this record on its disk.
-fn bootstrap_of(record: EpochRecord) -> Bootstrap {
-    match record.accepted == Epoch::ZERO && record.data == DataId::FOUNDER {
-        true => Bootstrap::Bootstrapping,
-        false => Bootstrap::Done,
-    }
+    /// The leader that this server has left. Its last status is ignored until a new one arrives.
+    pub(super) suspect: Option<ServerId>,
+    /// Processes that led with a history that lacks entries committed here.
+    pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
+    /// This process has served as a member.
+    has_served_as_member: bool,
+    /// The lines that the file should have, and that the listeners follow.
+    wanted_lines: Members,
+    /// A peer, a learner, the configuration or the record has changed since the last review.
+    pub(super) is_changed: bool,
 }
 
 impl LocalState {
-    pub(super) fn new(config: ZabConfig, boot: Boot, now: Now) -> LocalState {
-        let bootstrap = match boot.is_empty {
-            true => Bootstrap::Empty,
-            false => bootstrap_of(boot.epochs),
-        };
+    pub(super) fn new(
+        config: ZabConfig,
+        boot: Boot,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) -> LocalState {
         let limits = HistoryLimits {
             entries: config.history_entries_max,
             bytes: config.history_bytes_max,
             bytes_for_learners: config.limits.sync_backlog_bytes,
         };
-        let founding = boot.members.as_ref();
-        let founding = founding.map_or_else(|| config.members.clone(), Membership::of);
-        let mut members = vec![(boot.snapshot, founding)];
-        members.extend(boot.tail.iter().filter_map(members_in));
         let log = RecentLog::new(boot.snapshot, boot.tail, limits);
-        LocalState {
-            links: Links::new(&config, &members[members.len() - 1].1, now.mono),
-            members,
-            loaded_members: None,
+        let mut local = LocalState {
+            replica: boot.replica,
+            started_at: now.mono,
+            links: Links::new(&config),
+            delivered: boot.lineage,
+            undelivered: boot.configurations.into(),
+            recovered_commit: boot.committed,
             durable: log.last(),
             disk_full: false,
             log,
             epochs: boot.epochs,
             saving: None,
             next_record: None,
-            bootstrap,
-            bootstraps: BTreeMap::new(),
-            first_record_requested: false,
-            silent: None,
-            round: 0,
-            needs_snapshot: false,
+            suspect: None,
+            contradicting: BTreeMap::new(),
+            has_served_as_member: false,
+            wanted_lines: config.file.members().clone(),
+            is_changed: true,
             config,
-        }
+        };
+        local.save(
+            |record| record.incarnation = Some(boot.replica.incarnation),
+            out,
+        );
+        local.configuration_changed(out);
+        local
     }
+
+    // --- identity and membership --------------------------------------------------------------
 
     pub(super) fn me(&self) -> ServerId {
-        self.config.me
+        self.replica.server
     }
 
-    pub(super) fn members(&self) -> &Membership {
-        &self.members.last().expect("there are always some").1
+    pub(super) fn replica(&self) -> ReplicaId {
+        self.replica
     }
 
-    /// When the members last changed, in the log.
-    pub(super) fn members_since(&self) -> Zxid {
-        self.members.last().expect("there are always some").0
+    /// `None` while this server is empty.
+    pub(super) fn ensemble(&self) -> Option<EnsembleId> {
+        let in_log = self.configuration().map(|last| last.ensemble);
+        in_log.or(self.epochs.ensemble)
     }
 
-    /// True if its votes and acknowledgements count, as far as it knows.
+    /// The configurations from the last one back to the delivered one.
+    fn configurations(&self) -> impl Iterator<Item = &Arc<Configuration>> {
+        let delivered = &self.delivered.configuration;
+        self.undelivered.iter().rev().chain(delivered)
+    }
+
+    /// The last configuration in the log, committed or not.
+    pub(super) fn configuration(&self) -> Option<&Configuration> {
+        self.configurations().next().map(Arc::as_ref)
+    }
+
+    /// The last configuration in the log, if it is delivered.
+    pub(super) fn delivered_configuration(&self) -> Option<&Configuration> {
+        self.configuration().filter(|_| self.undelivered.is_empty())
+    }
+
+    /// The configuration of a leader, which always has one.
+    pub(super) fn voters(&self) -> &Configuration {
+        self.configuration().expect("a leader has a configuration")
+    }
+
+    /// True if this replica counts in the last configuration.
     pub(super) fn is_voter(&self) -> bool {
-        self.members().counts(self.config.me, self.epochs.data)
+        (self.configuration()).is_some_and(|last| last.is_voter(self.replica))
     }
 
-    /// True if it is one also when no change of the members is under way.
+    /// True if this replica votes on every side of the delivered configuration.
     pub(super) fn is_settled_voter(&self) -> bool {
-        let (me, (_, committed)) = (self.config.me, &self.members[0]);
-        let mut majorities = committed.majorities().iter();
-        committed.counts(me, self.epochs.data) && majorities.all(|voters| voters.contains(&me))
+        let delivered = self.delivered.configuration.as_ref();
+        delivered.is_some_and(|delivered| delivered.is_settled_voter(self.replica))
     }
 
-    /// True when everything appended is durable.
-    pub(super) fn is_log_durable(&self) -> bool {
-        self.durable == self.log.last()
+    /// True if this replica is a voter, or the configuration that removes it is not known to be committed. In that
+    /// case this log may be the only one with the entry, and no other server can win (Raft thesis, section 4.2.2).
+    pub(super) fn may_lead(&self) -> bool {
+        let mut configurations = self.configurations();
+        configurations.next().is_some_and(|last| {
+            let was_voter = configurations
+                .next()
+                .is_some_and(|c| c.is_voter(self.replica));
+            last.is_voter(self.replica) || was_voter && last.zxid > self.committed()
+        })
     }
 
-    pub(super) fn after_ticks(&self, now: Mono, after_ticks: u64) -> Mono {
-        now.plus_ms(after_ticks * self.config.tick_ms)
+    /// True if this server was a member and is not one any more. Without `reconfigEnabled`, a restarted server
+    /// that lists itself is a request to add it again.
+    pub(super) fn is_removed(&self) -> bool {
+        let was_member = self.has_served_as_member
+            || self.config.file.reconfig_enabled && self.epochs.was_member;
+        let last = self.delivered.configuration.as_ref();
+        was_member && last.is_some_and(|last| last.seat(self.me()).is_none())
     }
 
-    pub(super) fn send(&self, link: LinkId, message: Message, out: &mut Vec<ZabOutput>) {
-        out.push(ZabOutput::Send { link, message });
+    pub(super) fn is_claimed(&self) -> bool {
+        self.newest_record().is_claimed && !self.config.file.is_standalone()
     }
 
-    /// Appends an entry to the log on disk and in memory.
-    pub(super) fn append(&mut self, entry: Entry, now: Now, out: &mut Vec<ZabOutput>) {
-        if let Some(changed) = members_in(&entry) {
-            self.members.push(changed);
-            self.update_members(now, out);
+    /// True if another ensemble has made this server stop taking part in its own.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.is_claimed() || self.newest_record().is_retired
+    }
+
+    /// Fences this server if another ensemble has retired its ensemble, or claims it while it is the sole voter.
+    pub(super) fn check_foreigners(&mut self, out: &mut Vec<ZabOutput>) {
+        let (mut is_retired, mut is_claimed) = (false, false);
+        for (peer, has_dialled) in self.links.foreigners() {
+            is_retired |= self
+                .ensemble()
+                .is_some_and(|own| peer.retired.contains(&own));
+            let is_alone = |own: &Configuration| {
+                own.is_sole_voter(self.replica)
+                    && peer.ensemble.is_some_and(|id| !own.retired.contains(&id))
+            };
+            is_claimed |= has_dialled
+                && peer.members.contains(&self.me())
+                && self.configuration().is_some_and(is_alone);
         }
-        self.log.push(entry.clone());
-        out.push(LogCommand::Append(entry).into());
-    }
-
-    /// Removes everything after `after` from the log in memory.
-    pub(super) fn truncate(&mut self, after: Zxid, now: Now, out: &mut Vec<ZabOutput>) {
-        self.log.truncate(after);
-        self.durable = self.durable.min(after);
-        let count = self.members.len();
-        self.members.retain(|(since, _)| *since <= after);
-        if self.members.len() < count {
-            self.update_members(now, out);
-        }
-    }
-
-    /// The leader's snapshot has replaced everything.
-    pub(super) fn reset(
-        &mut self,
-        zxid: Zxid,
-        members: Option<&Configuration>,
-        now: Now,
-        out: &mut Vec<ZabOutput>,
-    ) {
-        self.log.reset(zxid);
-        self.durable = zxid;
-        let founding = || self.config.members.clone();
-        self.members = vec![(zxid, members.map_or_else(founding, Membership::of))];
-        self.update_members(now, out);
-    }
-
-    fn update_members(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
-        let (since, members) = self.members.last().expect("there are always some");
-        self.links.set_members(members, now.mono);
-        let event = Event::Members {
-            since: *since,
-            majorities: members.majorities().to_vec(),
+        let fence = |record: &mut EpochRecord| {
+            record.is_retired |= is_retired;
+            record.is_claimed |= is_claimed;
         };
-        out.push(event.into());
+        self.save(fence, out);
     }
 
-    /// True if this server may get the data of the ensemble. It could have that of another one, which would be
-    /// lost.
-    pub(super) fn takes(&self, server: ServerId, accepted: Epoch, ensemble: u64) -> bool {
-        let own = self.members().ensemble;
-        let is_member = self.members().contains(server);
-        let is_known = ensemble == own || ensemble == 0 && is_member;
-        accepted == Epoch::ZERO || own == 0 || is_known
+    fn configuration_changed(&mut self, out: &mut Vec<ZabOutput>) {
+        self.configure_links();
+        let last = self.configurations().next().cloned();
+        out.extend(last.map(|last| Event::Configuration(last).into()));
     }
 
-    /// True if another server may be in this epoch. One that claims more has damaged files, or is
-    /// hostile. A server that has had no leader yet has to believe the others.
+    fn configure_links(&mut self) {
+        let addresses = self.config.file.addresses(self.configuration());
+        self.links.configure(self.ensemble(), addresses);
+        self.is_changed = true;
+    }
+
+    /// Acts on the committed configuration. Called while this server serves, so the configuration is current.
+    pub(super) fn follow_configuration(&mut self, out: &mut Vec<ZabOutput>) {
+        let Some(last) = self.delivered_configuration() else {
+            return;
+        };
+        if last.is_joint() || last.seat(self.me()).is_none() {
+            return;
+        }
+        let file = &self.config.file;
+        let (lines, version) = (file.view(last), last.version);
+        if file.reconfig_enabled && file.trusts(last) && lines != self.wanted_lines {
+            let own = lines.0.get(&self.me());
+            if own != self.wanted_lines.0.get(&self.me()) {
+                out.extend(own.map(|own| Output::Listen(own.clone()).into()));
+            }
+            self.wanted_lines = lines.clone();
+            let members = lines;
+            out.push(Event::RewriteFile { members, version }.into());
+        }
+        self.has_served_as_member = true;
+        self.save(|record| record.was_member = true, out);
+    }
+
+    pub(super) fn file_rewritten(&mut self, members: Members) {
+        self.config.file.set_members(members);
+        self.configure_links();
+    }
+
+    pub(super) fn is_file_outdated(&self) -> bool {
+        self.wanted_lines != *self.config.file.members()
+    }
+
+    // --- peers ----------------------------------------------------------------------------------
+
+    /// The peers that take part in this server's elections.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &Status> {
+        self.links.peers().filter(|peer| self.is_heeded(peer))
+    }
+
+    /// The status of a replica that takes part in this server's elections.
+    pub(super) fn peer(&self, replica: ReplicaId) -> Option<&Status> {
+        let peer = self.links.peer(replica.server)?;
+        (peer.replica == replica && self.is_heeded(peer)).then_some(peer)
+    }
+
+    fn is_heeded(&self, peer: &Status) -> bool {
+        let leads = matches!(
+            peer.state,
+            PeerState::Elected { .. } | PeerState::Leading { .. }
+        );
+        let is_stale = leads && self.suspect == Some(peer.replica.server);
+        !is_stale && !self.is_contradicted_by(peer)
+    }
+
+    pub(super) fn is_contradicted_by(&self, peer: &Status) -> bool {
+        self.contradicting.get(&peer.replica.server) == Some(&peer.process)
+    }
+
+    pub(super) fn status(&self, state: PeerState, sequence: u64) -> Status {
+        let (file, configuration) = (&self.config.file, self.configuration());
+        let seats = configuration.into_iter().flat_map(Configuration::sides);
+        Status {
+            process: self.config.process,
+            sequence,
+            replica: self.replica,
+            ensemble: self.ensemble(),
+            retired: configuration.map_or_else(Vec::new, |last| last.retired.clone()),
+            state,
+            members: seats.flat_map(|seats| seats.keys().copied()).collect(),
+            file: file.members().clone(),
+            fingerprints: file.fingerprints().to_vec(),
+            addresses: file.relayed_addresses(configuration),
+        }
+    }
+
+    /// True if another server may be in this epoch. One that claims more has corrupt files or is hostile. A server
+    /// that has never had a leader has to believe the others.
     pub(super) fn believes(
         &self,
         server: ServerId,
@@ -226,18 +320,143 @@ impl LocalState {
         epoch.0 <= most
     }
 
+    pub(super) fn after_ticks(&self, now: Mono, after_ticks: u64) -> Mono {
+        now.plus_ms(after_ticks * self.config.tick_ms)
+    }
+
+    pub(super) fn send(&self, link: LinkId, message: Message, out: &mut Vec<ZabOutput>) {
+        out.push(ZabOutput::Send { link, message });
+    }
+
+    // --- the log ----------------------------------------------------------------------------------
+
+    pub(super) fn position(&self) -> Position {
+        Position {
+            current: self.epochs.current,
+            last: self.log.last(),
+        }
+    }
+
+    /// The last zxid in the log that is known to be committed.
+    pub(super) fn committed(&self) -> Zxid {
+        self.log.delivered().max(self.recovered_commit)
+    }
+
+    /// The last zxid of each recent epoch in the log, ascending.
+    pub(super) fn epoch_ends(&self) -> Vec<Zxid> {
+        let mut lineage = self.delivered.clone();
+        for pair in self.log.history_from(self.log.delivered()).windows(2) {
+            lineage.advance(pair[0], pair[1]);
+        }
+        lineage.epoch_ends.push(self.log.last());
+        lineage.epoch_ends
+    }
+
+    /// True when everything appended is durable.
+    pub(super) fn is_log_durable(&self) -> bool {
+        self.durable == self.log.last()
+    }
+
+    /// True if this server may vote, lead or follow: nothing waits for its disk, and it is not fenced.
+    pub(super) fn is_available(&self) -> bool {
+        self.is_log_durable() && self.saving.is_none() && !self.is_fenced()
+    }
+
+    /// Appends an entry to the log on disk and in memory. A configuration that does not parse stops the server
+    /// instead, and the result is false.
+    pub(super) fn append(&mut self, entry: Entry, out: &mut Vec<ZabOutput>) -> bool {
+        match entry.configuration() {
+            Ok(None) => {}
+            Ok(Some(configuration)) => {
+                self.undelivered.push_back(configuration);
+                self.configuration_changed(out);
+            }
+            Err(error) => {
+                let reason = format!("the configuration at zxid {}: {error}", entry.zxid);
+                out.push(ZabOutput::Halt { reason });
+                return false;
+            }
+        }
+        self.log.push(entry.clone());
+        out.push(LogCommand::Append(entry).into());
+        true
+    }
+
+    /// Removes everything after `after` from the log in memory.
+    pub(super) fn truncate(&mut self, after: Zxid, out: &mut Vec<ZabOutput>) {
+        self.log.truncate(after);
+        self.durable = self.durable.min(after);
+        if self
+            .undelivered
+            .back()
+            .is_some_and(|last| last.zxid > after)
+        {
+            self.undelivered
+                .retain(|configuration| configuration.zxid <= after);
+            self.configuration_changed(out);
+        }
+    }
+
+    /// The leader's snapshot has replaced everything.
+    pub(super) fn reset(&mut self, zxid: Zxid, lineage: Lineage, out: &mut Vec<ZabOutput>) {
+        self.log.reset(zxid);
+        (self.durable, self.recovered_commit) = (zxid, zxid);
+        self.delivered = lineage;
+        self.undelivered.clear();
+        self.configuration_changed(out);
+        self.save_membership(out);
+    }
+
+    /// Delivers what is committed and also durable on this server, in order. A connected learner lacks what is
+    /// after `needed`.
+    pub(super) fn deliver(&mut self, committed: Zxid, needed: Zxid, out: &mut Vec<ZabOutput>) {
+        let upto = committed.min(self.durable);
+        let mut last = self.log.delivered();
+        self.log.deliver(upto, needed, |entry| {
+            let (zxid, hash) = (entry.zxid, crc32fast::hash(&entry.payload));
+            self.delivered
+                .advance(std::mem::replace(&mut last, zxid), zxid);
+            out.push(Event::Delivered { zxid, hash }.into());
+            out.push(Update::Committed(entry.clone()).into());
+        });
+        let count = self.undelivered.len();
+        while let Some(next) = self.undelivered.pop_front_if(|next| next.zxid <= last) {
+            self.delivered.configuration = Some(next);
+        }
+        if self.undelivered.len() < count {
+            self.is_changed = true;
+            self.save_membership(out);
+        }
+    }
+
+    // --- the epoch record ---------------------------------------------------------------------------
+
+    /// Stores what recovery has to know about the committed configuration even if the log is corrupt.
+    fn save_membership(&mut self, out: &mut Vec<ZabOutput>) {
+        let Some(delivered) = &self.delivered.configuration else {
+            return;
+        };
+        let (ensemble, is_sole_voter) = (delivered.ensemble, delivered.is_sole_voter(self.replica));
+        let change = |record: &mut EpochRecord| {
+            (record.ensemble, record.is_sole_voter) = (Some(ensemble), is_sole_voter);
+        };
+        self.save(change, out);
+    }
+
     fn newest_record(&self) -> EpochRecord {
         self.next_record.or(self.saving).unwrap_or(self.epochs)
     }
 
-    /// Writes a changed epoch record. Epochs never decrease. One record is written at a time.
+    /// Writes the epoch record if `change` alters it. Epochs never decrease. One record is written at a time.
     pub(super) fn save(&mut self, change: impl FnOnce(&mut EpochRecord), out: &mut Vec<ZabOutput>) {
         let newest = self.newest_record();
         let mut record = newest;
         change(&mut record);
-        record.voters = self.members().voters().len() as u32;
         record.accepted = record.accepted.max(newest.accepted);
         record.current = record.current.max(newest.current);
+        if record == newest {
+            return;
+        }
         if self.saving.is_none() {
             self.saving = Some(record);
             out.push(StoreCommand::SaveEpochs(record).into());
@@ -253,71 +472,20 @@ impl LocalState {
             "a record that was not being written"
         );
         let before = std::mem::replace(&mut self.epochs, record);
-        self.saving = None;
-        self.bootstrap = bootstrap_of(record);
         if record.accepted > before.accepted {
             out.push(Event::EpochAccepted(record.accepted).into());
         }
         if record.current > before.current {
             out.push(Event::EpochCurrent(record.current).into());
         }
-        if let Some(next_record) = self.next_record.take() {
-            self.saving = Some(next_record);
-            out.push(StoreCommand::SaveEpochs(next_record).into());
+        self.saving = self.next_record.take();
+        out.extend(
+            self.saving
+                .map(|next| StoreCommand::SaveEpochs(next).into()),
+        );
+        if record.is_retired {
+            let reason = RETIRED.to_string();
+            out.push(ZabOutput::Halt { reason });
         }
-    }
-
-    /// Delivers what is committed and also durable on this server, in order. A connected learner lacks
-    /// what is after `needed`.
-    pub(super) fn deliver(&mut self, committed: Zxid, needed: Zxid, out: &mut Vec<ZabOutput>) {
-        let upto = committed.min(self.durable);
-        self.log.deliver(upto, needed, |entry| {
-            let hash = crc32fast::hash(&entry.payload);
-            out.push(
-                Event::Delivered {
-                    zxid: entry.zxid,
-                    hash,
-                }
-                .into(),
-            );
-            out.push(Update::Committed(entry.clone()).into());
-        });
-        let delivered = self.log.delivered();
-        while self
-            .members
-            .get(1)
-            .is_some_and(|(since, _)| *since <= delivered)
-        {
-            self.members.remove(0);
-            if self.newest_record().voters != self.members().voters().len() as u32 {
-                self.save(|_| {}, out);
-            }
-        }
-    }
-
-    /// True when the members are those of a committed entry.
-    pub(super) fn are_members_committed(&self) -> bool {
-        self.members.len() == 1
-    }
-
-    /// Checks the [`Bootstrap`] of every voter.
-    pub(super) fn all_voters(&self, is: impl Fn(Bootstrap) -> bool) -> bool {
-        self.members().voters().iter().all(|id| {
-            if *id == self.config.me {
-                is(self.bootstrap)
-            } else {
-                self.bootstraps
-                    .get(id)
-                    .is_some_and(|bootstrap| is(*bootstrap))
-            }
-        })
-    }
-
-    pub(super) fn anybody_bootstrapped(&self) -> bool {
-        self.bootstrap == Bootstrap::Done
-            || self
-                .bootstraps
-                .values()
-                .any(|bootstrap| *bootstrap == Bootstrap::Done)
     }
 }

@@ -3,74 +3,50 @@
 //!
 //! `docs/ZAB.md` describes when each is sent and what must be durable first.
 
-use crate::base::ids::{DataId, Epoch, ServerId, Zxid};
+use super::status::Status;
 use crate::base::time::Mono;
+use crate::base::{EnsembleId, Epoch, Incarnation, ProcessId, Zxid};
 use crate::committed_log::Entry;
 use bytes::Bytes;
+use std::sync::Arc;
 
-/// A vote for `leader`. Votes are compared by (`epoch`, `zxid`, `leader`).
+/// A learner's first message (FOLLOWERINFO, OBSERVERINFO).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Vote {
-    pub leader: ServerId,
-    /// The leader's last logged zxid.
-    pub zxid: Zxid,
+pub struct LearnerInfo {
+    pub process: ProcessId,
+    pub incarnation: Incarnation,
+    /// `None` if the learner is empty.
+    pub ensemble: Option<EnsembleId>,
+    pub accepted: Epoch,
+}
+
+/// The leader's first message (LEADERINFO).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LeaderInfo {
+    /// The new epoch.
     pub epoch: Epoch,
+    pub ensemble: EnsembleId,
+    /// The leader's current epoch.
+    pub current: Epoch,
+    /// The last zxid of each recent epoch in the leader's log, ascending.
+    pub epoch_ends: Vec<Zxid>,
 }
 
-/// The sender's state in a notification. In ZooKeeper: `QuorumPeer.ServerState`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ServerState {
-    Looking,
-    Following,
-    Leading,
-    /// Follows `vote.leader` without a vote.
-    Observing,
-}
-
-/// How far a server has got in the first start of the ensemble.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Bootstrap {
-    /// Its disk is empty: it is new, or its disk was wiped.
-    Empty,
-    /// It knows that every voter is new, has written its first epoch record, and has no leader yet.
-    Bootstrapping,
-    /// It has accepted an epoch.
-    Done,
-}
-
-/// Notifications are sent on election links, all other messages on learner links.
+/// `Status` and `Duplicate` are sent on election links, all other messages on learner links.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
-    /// Between any two servers: state and vote.
-    Notification {
-        state: ServerState,
-        /// `None` when it gives no vote.
-        vote: Option<Vote>,
-        round: u64,
-        bootstrap: Bootstrap,
-        data: DataId,
-    },
-    /// Learner to leader, first message (FOLLOWERINFO, OBSERVERINFO).
-    LearnerInfo {
-        accepted: Epoch,
-        /// If the log names this directory, its acknowledgements count in quorums.
-        data: DataId,
-        /// True when it needs a snapshot, because what it has is not the ensemble's.
-        needs_snapshot: bool,
-        /// Whose data it has, see [`Configuration`](crate::members::Configuration); 0 if it has none.
-        ensemble: u64,
-    },
-    /// Leader to learner: the new epoch (LEADERINFO).
-    LeaderInfo {
-        epoch: Epoch,
-    },
+    Status(Arc<Status>),
+    /// Sent instead of the status: another process answers at the receiver's address.
+    Duplicate,
+    LearnerInfo(LearnerInfo),
+    LeaderInfo(LeaderInfo),
     /// Learner to leader: the epoch is durably accepted.
     AckEpoch {
         /// False when the learner had accepted this epoch before.
         promised: bool,
         current: Epoch,
         /// The last delivered zxid, then the last zxid of every later epoch in its log, ascending.
-        /// The last one is its last zxid.
+        /// The last one is its last zxid. Empty if the learner holds an import, which a snapshot has to replace.
         history: Vec<Zxid>,
     },
     /// Leader to learner: your log is a prefix of mine.

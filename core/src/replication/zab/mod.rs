@@ -13,15 +13,20 @@
 //!
 //! In ZooKeeper: `QuorumPeer`, `FastLeaderElection`, `Leader`, `Learner`.
 
+mod boot;
+mod bootstrap;
 mod election;
 mod leader;
 mod learner;
 mod links;
 mod local_state;
-pub mod membership;
 pub mod message;
+mod problems;
 pub mod recent_log;
+mod reconfiguration;
 mod roles;
+mod server_file;
+pub mod status;
 pub mod syncplan;
 pub mod wire;
 
@@ -40,26 +45,30 @@ mod test_invariants;
 #[cfg(test)]
 mod test_schedule;
 
+pub use boot::{Boot, BootError};
 pub use leader::SyncedLearner;
-pub use membership::Membership;
 pub use roles::Zab;
+pub use server_file::ServerFile;
 
 use crate::base::Event;
 pub use crate::base::LinkKind;
 use crate::base::Output;
-use crate::base::ids::{LinkId, ServerId, Zxid};
+use crate::base::ids::{EnsembleId, LinkId, ProcessId, ServerId};
 use crate::base::limits::{LEADER_SILENCE_MS_MIN, Limits};
-use crate::committed_log::{Entry, Update};
-use crate::members::Configuration;
-use crate::replication::log::{EpochRecord, LogCommand, LogEvent, StoreCommand};
+use crate::committed_log::Update;
+use crate::members::Members;
+use crate::replication::log::{LogCommand, LogEvent, StoreCommand};
 use bytes::Bytes;
 use message::Message;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ZabConfig {
     pub me: ServerId,
-    /// All servers of the file, including this one. They count until there are any in the log.
-    pub members: Membership,
+    pub file: ServerFile,
+    /// Random, and different in every process.
+    pub process: ProcessId,
+    /// Random: the id of the ensemble if this process bootstraps one.
+    pub new_ensemble: EnsembleId,
     /// `tickTime`, ms.
     pub tick_ms: u64,
     /// `initLimit`, ticks: the longest time for connecting, discovery and synchronisation.
@@ -69,8 +78,6 @@ pub struct ZabConfig {
     /// How long a server that a quorum votes for waits for a better vote, ms (200). It does not
     /// wait when every connected voter agrees.
     pub finalize_wait_ms: u64,
-    /// First and longest wait between notifications while LOOKING, ms (200, 60000).
-    pub notify_wait_ms: (u64, u64),
     /// First and longest wait before an election link is dialled again, ms.
     pub redial_wait_ms: (u64, u64),
     /// Most delivered entries kept in memory, so that a learner can get a DIFF.
@@ -96,20 +103,6 @@ impl ZabConfig {
     }
 }
 
-/// What recovery found.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Boot {
-    pub epochs: EpochRecord,
-    /// The zxid of the state that was loaded from a snapshot.
-    pub snapshot: Zxid,
-    /// The log after the snapshot: durable, but perhaps not committed.
-    pub tail: Vec<Entry>,
-    /// Nothing but imported data, if anything, was on its disk.
-    pub is_empty: bool,
-    /// The members in the snapshot, if it has any.
-    pub members: Option<Configuration>,
-}
-
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ZabInput {
     Timer,
@@ -129,6 +122,8 @@ pub enum ZabInput {
         message: Message,
     },
     Log(LogEvent),
+    /// See [`Input::FileRewritten`](crate::base::Input::FileRewritten).
+    FileRewritten(Members),
     /// The chunk asked for by [`Update::SnapshotNext`].
     SnapshotChunk {
         link: LinkId,

@@ -164,7 +164,8 @@ impl RecentLog {
         history
     }
 
-    fn history_from(&self, base: Zxid) -> Vec<Zxid> {
+    /// `base`, then the last zxid of every later epoch, ascending.
+    pub fn history_from(&self, base: Zxid) -> Vec<Zxid> {
         let mut history = vec![base];
         for entry in self.after(base) {
             let last = history.last_mut().expect("starts with the floor");

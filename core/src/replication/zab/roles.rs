@@ -1,18 +1,27 @@
 //! [`Zab`]: the current role of one server, and the transitions between roles.
 
-use super::Membership;
 use super::election::Election;
 use super::leader::{Leader, SyncedLearner};
 use super::learner::Learner;
 use super::local_state::{LocalState, Transition};
-use super::message::{Message, ServerState};
-use super::{Boot, LinkKind, ZabConfig, ZabInput, ZabOutput};
-use crate::base::event::{Event, Role};
-use crate::base::{LinkId, Mono, Now, Output, ServerId, Zxid, earlier};
-use crate::committed_log::{Entry, Update};
+use super::message::Message;
+use super::problems::diagnose;
+use super::status::{PeerState, Status};
+use super::{Boot, LinkKind, ServerFile, ZabConfig, ZabInput, ZabOutput};
+use crate::base::event::{Event, Notice, Role};
+use crate::base::{LinkId, Mono, Now, Problem, ServerId, Zxid, earlier};
+use crate::committed_log::{Entry, Lineage, Update};
 use crate::members::Configuration;
 use crate::replication::log::LogEvent;
 use bytes::Bytes;
+use std::mem::{replace, take};
+use std::sync::Arc;
+
+/// An election link is closed after this many ticks without a message.
+const SILENT_TICKS_MAX: u64 = 3;
+
+/// A lasting problem is reported again after this time, ms.
+const REMINDER_MS: u64 = 60_000;
 
 #[derive(Clone, Debug)]
 enum RoleState {
@@ -28,24 +37,34 @@ pub struct Zab {
     state: RoleState,
     /// The role has ended, for this reason, but a truncation or a snapshot is still being written.
     stepping_down: Option<&'static str>,
+    /// The lineage of a snapshot that is being installed.
+    loaded: Lineage,
     role: Role,
+    /// The status that the peers were sent last.
+    status: Arc<Status>,
+    /// When the status is sent again, silent links are closed and problems are reported.
+    tick_at: Mono,
+    /// The problems that were reported, and when to repeat each.
+    reported: Vec<(Problem, Mono)>,
     halted: bool,
 }
 
 impl Zab {
     pub fn new(config: ZabConfig, boot: Boot, now: Now, out: &mut Vec<ZabOutput>) -> Zab {
-        let mut local = LocalState::new(config, boot, now);
-        let election = Election::new(&mut local, now, out);
+        let local = LocalState::new(config, boot, now, out);
         let mut zab = Zab {
+            status: local.status(PeerState::Unavailable, 0).into(),
+            tick_at: local.after_ticks(now.mono, 1),
             local,
-            state: RoleState::Looking(election),
+            state: RoleState::Looking(Election::default()),
             stepping_down: None,
+            loaded: Lineage::default(),
             role: Role::Recovering,
+            reported: Vec::new(),
             halted: false,
         };
         zab.report_role(out);
-        zab.local.links.timer(now.mono, out);
-        zab.recheck(now, out);
+        zab.settle(Transition::None, now, out);
         zab
     }
 
@@ -54,27 +73,66 @@ impl Zab {
             return;
         }
         let from = out.len();
-        let mut next = self.dispatch(now, input, out);
-        if next == Transition::None && self.lacks_space_for_commits() {
-            next = Transition::Elect("the disk is full, and a quorum has space");
-        }
-        if next == Transition::None {
-            next = self.check_vote();
-        }
-        self.apply_transition(next, now, out);
-        let serves = |output: &ZabOutput| {
-            let ZabOutput::Service(update) = output else {
-                return false;
-            };
-            matches!(update, Update::Lead { .. } | Update::Follow { .. })
-        };
-        if out[from..].iter().any(serves) {
-            self.notify_peers(out);
-        }
-        self.report_role(out);
+        let next = self.dispatch(now, input, out);
+        self.settle(next, now, out);
         self.halted |= out[from..]
             .iter()
             .any(|o| matches!(o, ZabOutput::Halt { .. }));
+    }
+
+    /// Changes roles until no further change is wanted, then tells the peers what has changed.
+    fn settle(&mut self, mut next: Transition, now: Now, out: &mut Vec<ZabOutput>) {
+        let mut was_changed = false;
+        loop {
+            if let Some(reason) = self.stepping_down {
+                next = Transition::Elect(reason);
+            }
+            self.apply_transition(next, now, out);
+            let is_changed = take(&mut self.local.is_changed);
+            was_changed |= is_changed;
+            next = self.review(is_changed, now, out);
+            if self.stepping_down.is_some() || next == Transition::None && !self.local.is_changed {
+                break;
+            }
+        }
+        self.report_role(out);
+        let state = self.peer_state();
+        if was_changed && self.role.serves() {
+            self.local.follow_configuration(out);
+        }
+        let sequence = self.status.sequence;
+        if state != self.status.state
+            || was_changed && self.local.status(state, sequence) != *self.status
+        {
+            self.status = self.local.status(state, sequence + 1).into();
+            self.local.links.broadcast(&self.status, out);
+        }
+    }
+
+    /// Lets the role react to the state after an input. Unless something `is_changed`, a leader or a learner has
+    /// almost nothing to do, which keeps this off the commit path.
+    fn review(&mut self, is_changed: bool, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
+        let local = &mut self.local;
+        if is_changed {
+            local.links.reconcile(now.mono, out);
+            local.check_foreigners(out);
+        }
+        let committed = match &mut self.state {
+            RoleState::Looking(election) => return election.decide(local, now, out),
+            RoleState::Learning(learner) => learner.committed(),
+            RoleState::Leading(leader) => leader.committed(),
+        };
+        match &mut self.state {
+            // It waits for space without a role, and its clients go elsewhere.
+            _ if local.disk_full && committed > local.durable => {
+                Transition::Elect("the disk is full, and a quorum has space")
+            }
+            _ if !is_changed => Transition::None,
+            _ if local.is_fenced() => Transition::Elect("fenced by another ensemble"),
+            RoleState::Looking(_) => Transition::None,
+            RoleState::Learning(learner) => learner.review(local),
+            RoleState::Leading(leader) => leader.review(local, now, out),
+        }
     }
 
     fn dispatch(&mut self, now: Now, input: ZabInput, out: &mut Vec<ZabOutput>) -> Transition {
@@ -84,6 +142,10 @@ impl Zab {
             ZabInput::LinkDown { link } => self.link_down(link, now, out),
             ZabInput::Message { link, message } => self.message(link, message, now, out),
             ZabInput::Log(event) => self.log_event(event, now, out),
+            ZabInput::FileRewritten(members) => {
+                self.local.file_rewritten(members);
+                Transition::None
+            }
             ZabInput::SnapshotChunk { link, chunk, last } => {
                 if let RoleState::Leading(leader) = &mut self.state {
                     leader.snapshot_chunk(link, chunk, last, out);
@@ -93,25 +155,9 @@ impl Zab {
         }
     }
 
-    /// A leader that is no voter any more lets the others elect.
-    fn check_vote(&self) -> Transition {
-        match &self.state {
-            RoleState::Leading(leader)
-                if leader.is_established()
-                    && !self.local.is_voter()
-                    && self.local.are_members_committed() =>
-            {
-                Transition::Elect("is no voter any more")
-            }
-            RoleState::Looking(_) | RoleState::Learning(_) | RoleState::Leading(_) => {
-                Transition::None
-            }
-        }
-    }
-
-    /// The members in the leader's snapshot, which is installed next.
-    pub fn loaded(&mut self, members: Option<Configuration>) {
-        self.local.loaded_members = members;
+    /// Sets the lineage of the leader's snapshot, which is installed next.
+    pub fn loaded(&mut self, lineage: Lineage) {
+        self.loaded = lineage;
     }
 
     fn log_event(&mut self, event: LogEvent, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
@@ -119,7 +165,7 @@ impl Zab {
             LogEvent::EpochsDurable(record) => {
                 self.local.saved(record, out);
                 match &mut self.state {
-                    RoleState::Looking(election) => election.recheck(&mut self.local, now, out),
+                    RoleState::Looking(_) => Transition::None,
                     RoleState::Learning(learner) => learner.epochs_durable(&mut self.local, out),
                     RoleState::Leading(leader) => leader.epochs_durable(&mut self.local, now, out),
                 }
@@ -127,7 +173,7 @@ impl Zab {
             LogEvent::Durable { upto } => {
                 self.local.durable = self.local.durable.max(upto);
                 match &mut self.state {
-                    RoleState::Looking(election) => election.recheck(&mut self.local, now, out),
+                    RoleState::Looking(_) => Transition::None,
                     RoleState::Learning(learner) => learner.log_durable(&mut self.local, out),
                     RoleState::Leading(leader) => leader.log_durable(&mut self.local, now, out),
                 }
@@ -138,8 +184,7 @@ impl Zab {
             },
             LogEvent::Installed { zxid } => match &mut self.state {
                 RoleState::Learning(learner) => {
-                    let members = self.local.loaded_members.take();
-                    learner.installed(&mut self.local, zxid, members.as_ref(), now, out)
+                    learner.installed(&mut self.local, zxid, take(&mut self.loaded), out)
                 }
                 RoleState::Looking(_) | RoleState::Leading(_) => {
                     unreachable!("only learners install")
@@ -160,115 +205,37 @@ impl Zab {
 
     // --- transitions -----------------------------------------------------------------------
 
-    /// Changes roles until no further change is wanted. While a truncation or a snapshot is being
-    /// written, the learner keeps its role but ignores messages.
-    fn apply_transition(&mut self, mut next: Transition, now: Now, out: &mut Vec<ZabOutput>) {
-        if let Some(reason) = self.stepping_down {
-            next = Transition::Elect(reason);
-        }
-        loop {
-            match next {
-                Transition::None => return,
-                Transition::Elect(reason) => {
-                    if let RoleState::Learning(learner) = &mut self.state
-                        && learner.is_writing_to_disk()
-                    {
-                        if self.stepping_down.replace(reason).is_none() {
-                            let link = learner.link();
-                            self.local.links.close(link, out);
-                        }
-                        return;
-                    }
-                    next = self.start_election(reason, now, out);
+    fn apply_transition(&mut self, next: Transition, now: Now, out: &mut Vec<ZabOutput>) {
+        let local = &mut self.local;
+        self.state = match (next, &mut self.state) {
+            (Transition::None, _) | (Transition::Elect(_), RoleState::Looking(_)) => return,
+            (Transition::Elect(reason), RoleState::Learning(learner)) => {
+                local.links.close(learner.link(), now.mono, out);
+                // The next role must know what is on disk, so the learner stays and ignores messages.
+                self.stepping_down = learner.is_writing_to_disk().then_some(reason);
+                if self.stepping_down.is_some() {
+                    return;
                 }
-                Transition::Lead => next = self.start_leading(now, out),
-                Transition::Follow(leader) => next = self.start_following(leader, now, out),
-            }
-        }
-    }
-
-    fn start_election(
-        &mut self,
-        reason: &'static str,
-        now: Now,
-        out: &mut Vec<ZabOutput>,
-    ) -> Transition {
-        self.stepping_down = None;
-        out.push(Event::Probe(reason).into());
-        match &mut self.state {
-            RoleState::Looking(_) => return Transition::None,
-            RoleState::Learning(learner) => {
                 learner.end(out);
-                let link = learner.link();
-                self.local.links.close(link, out);
+                local.suspect = Some(learner.leader());
+                out.extend([Event::Probe(reason).into(), Update::Stop.into()]);
+                RoleState::Looking(Election::default())
             }
-            RoleState::Leading(leader) => leader.end(&mut self.local, out),
-        }
-        out.push(Update::Stop.into());
-        let election = Election::new(&mut self.local, now, out);
-        self.state = RoleState::Looking(election);
-        self.report_role(out);
-        self.recheck_election(now, out)
-    }
-
-    fn recheck_election(&mut self, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
-        match &mut self.state {
-            RoleState::Looking(election) => election.recheck(&mut self.local, now, out),
-            RoleState::Learning(_) | RoleState::Leading(_) => Transition::None,
-        }
-    }
-
-    fn recheck(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
-        let next = self.recheck_election(now, out);
-        self.apply_transition(next, now, out);
-        self.report_role(out);
-    }
-
-    fn start_leading(&mut self, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
-        let RoleState::Looking(election) = &mut self.state else {
-            return Transition::None;
-        };
-        let early_learners = election.take_early_learners();
-        let mut leader = Box::new(Leader::new(&self.local, now));
-        for (link, (server, _)) in &early_learners {
-            leader.link_up(*link, *server, now);
-        }
-        self.state = RoleState::Leading(leader);
-        self.notify_peers(out);
-        let RoleState::Leading(leader) = &mut self.state else {
-            unreachable!("just set")
-        };
-        leader.choose_epoch(&mut self.local, out);
-        for (link, (_, messages)) in early_learners {
-            for message in messages {
-                let RoleState::Leading(leader) = &mut self.state else {
-                    return Transition::None;
-                };
-                let next = leader.message(&mut self.local, link, message, now, out);
-                if next != Transition::None {
-                    return next;
+            (Transition::Elect(reason), RoleState::Leading(leader)) => {
+                leader.end(local, now, out);
+                out.extend([Event::Probe(reason).into(), Update::Stop.into()]);
+                RoleState::Looking(Election::default())
+            }
+            (Transition::Lead, _) => RoleState::Leading(Box::new(Leader::new(local, now))),
+            (Transition::Follow(leader), _) => {
+                for link in local.links.learners_since(now.mono) {
+                    local.links.close(link, now.mono, out);
                 }
+                RoleState::Learning(Box::new(Learner::new(local, leader, now, out)))
             }
-        }
-        Transition::None
-    }
-
-    fn start_following(
-        &mut self,
-        leader: ServerId,
-        now: Now,
-        out: &mut Vec<ZabOutput>,
-    ) -> Transition {
-        let RoleState::Looking(election) = &mut self.state else {
-            return Transition::None;
         };
-        for link in election.take_early_learners().into_keys() {
-            self.local.links.close(link, out);
-        }
-        let learner = Learner::new(&mut self.local, leader, now, out);
-        self.state = RoleState::Learning(Box::new(learner));
-        self.notify_peers(out);
-        Transition::None
+        self.local.is_changed = true;
+        self.report_role(out);
     }
 
     // --- links and messages -------------------------------------------------------------
@@ -281,60 +248,38 @@ impl Zab {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        if link.is_dialled() && self.local.links.end(link).is_none() {
-            return Transition::None; // Closed while it was being dialled.
+        if !self.local.links.up(link, peer, kind, now.mono) {
+            return Transition::None;
         }
-        self.local.links.up(link, peer, kind, now.mono, out);
         match (kind, &mut self.state) {
-            (LinkKind::Election, RoleState::Looking(election)) => {
-                election.link_up(&self.local, link, out);
-            }
-            (LinkKind::Election, RoleState::Learning(_) | RoleState::Leading(_)) => {
-                let notification = self.notification();
-                self.local.send(link, notification, out);
-            }
-            (LinkKind::Learner, RoleState::Looking(election)) => {
-                return election.add_early_learner(&mut self.local, link, peer, now);
-            }
-            (LinkKind::Learner, RoleState::Leading(leader)) => {
-                leader.link_up(link, peer, now);
+            (LinkKind::Election, _) => {
+                self.local
+                    .send(link, Message::Status(self.status.clone()), out)
             }
             (LinkKind::Learner, RoleState::Learning(learner)) if learner.link() == link => {
                 return learner.link_up(&self.local, out);
             }
-            (LinkKind::Learner, RoleState::Learning(_)) => self.local.links.close(link, out),
+            (LinkKind::Learner, RoleState::Learning(_)) => {
+                self.local.links.close(link, now.mono, out)
+            }
+            (LinkKind::Learner, RoleState::Looking(_) | RoleState::Leading(_)) => {}
         }
         Transition::None
     }
 
     fn link_down(&mut self, link: LinkId, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
-        let Some((peer, kind)) = self.local.links.down(link, now.mono) else {
+        if self.local.links.down(link, now.mono).is_none() {
             return Transition::None;
-        };
-        match (kind, &mut self.state) {
-            (LinkKind::Election, RoleState::Looking(election)) => {
-                election.link_down(peer);
-                election.recheck(&mut self.local, now, out)
-            }
-            (LinkKind::Election, RoleState::Learning(_) | RoleState::Leading(_)) => {
-                Transition::None
-            }
-            (LinkKind::Learner, RoleState::Looking(election)) => {
-                election.early_link_down(link);
-                Transition::None
-            }
-            (LinkKind::Learner, RoleState::Learning(learner)) => {
-                if learner.link() == link && self.stepping_down.is_none() {
-                    learner.link_down(&self.local, now)
-                } else {
-                    Transition::None
-                }
-            }
-            (LinkKind::Learner, RoleState::Leading(leader)) => {
-                leader.link_down(link, out);
-                Transition::None
-            }
         }
+        self.local.is_changed = true;
+        match &mut self.state {
+            RoleState::Learning(learner) if learner.link() == link => {
+                return learner.link_down(&self.local, now);
+            }
+            RoleState::Leading(leader) => leader.link_down(link, out),
+            RoleState::Looking(_) | RoleState::Learning(_) => {}
+        }
+        Transition::None
     }
 
     fn message(
@@ -344,124 +289,110 @@ impl Zab {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        let Some((peer, kind)) = self.local.links.end(link) else {
+        let local = &mut self.local;
+        let Some((peer, kind)) = local.links.end(link) else {
             return Transition::None;
         };
-        match (kind, message) {
-            (
-                LinkKind::Election,
-                Message::Notification {
-                    state,
-                    vote,
-                    round,
-                    bootstrap,
-                    data,
-                },
-            ) => {
-                self.local.links.received(peer, now.mono);
-                self.local.silent.take_if(|silent| *silent == peer);
-                self.local.bootstraps.insert(peer, bootstrap);
-                if let RoleState::Looking(election) = &mut self.state {
-                    let from = (peer, data);
-                    return election.notified(&mut self.local, from, state, vote, round, now, out);
-                }
-                if state == ServerState::Looking {
-                    let notification = self.notification();
-                    self.local.send(link, notification, out);
-                }
-                if let RoleState::Leading(leader) = &mut self.state
-                    && leader.quorum_is_elsewhere(&self.local, peer, state, vote)
-                {
-                    return Transition::Elect("a quorum follows another leader");
-                }
-                Transition::None
+        match (kind, message, &mut self.state) {
+            (LinkKind::Learner, message, RoleState::Learning(learner)) => {
+                return learner.message(local, message, now, out);
             }
-            (LinkKind::Learner, message) => match &mut self.state {
-                RoleState::Looking(election) => {
-                    election.early_message(link, message);
-                    Transition::None
-                }
-                RoleState::Learning(learner) => {
-                    if learner.link() == link && self.stepping_down.is_none() {
-                        learner.message(&mut self.local, message, now, out)
-                    } else {
-                        Transition::None
-                    }
-                }
-                RoleState::Leading(leader) => {
-                    leader.message(&mut self.local, link, message, now, out)
-                }
-            },
-            (LinkKind::Election, _) => {
-                out.push(Output::LinkClose { link }.into());
-                self.link_down(link, now, out)
+            (LinkKind::Learner, message, RoleState::Leading(leader)) if leader.has_link(link) => {
+                return leader.message(local, link, message, now, out);
             }
+            (LinkKind::Learner, Message::LearnerInfo(info), _) => {
+                local.links.introduced(link, info)
+            }
+            (LinkKind::Election, Message::Status(status), _) if status.replica.server == peer => {
+                self.status_received(link, status, now, out);
+            }
+            (LinkKind::Election, Message::Duplicate, _) => local.links.rejected(link, now.mono),
+            (LinkKind::Election | LinkKind::Learner, ..) => local.links.close(link, now.mono, out),
         }
+        self.local.is_changed = true;
+        Transition::None
+    }
+
+    fn status_received(
+        &mut self,
+        link: LinkId,
+        status: Arc<Status>,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) {
+        let (local, peer) = (&mut self.local, status.replica.server);
+        let is_foreign = status.is_foreign_to(local.ensemble());
+        if !is_foreign && !local.believes(peer, status.state.epoch(), now, out) {
+            return;
+        }
+        local.suspect.take_if(|suspect| *suspect == peer);
+        // A server that has left this leader ignores its last status.
+        let may_ignore = !is_foreign && matches!(status.state, PeerState::Looking { .. });
+        if may_ignore && matches!(self.state, RoleState::Leading(_)) && !link.is_dialled() {
+            local.send(link, Message::Status(self.status.clone()), out);
+        }
+        local.links.received(link, status, now.mono, out);
     }
 
     fn timer(&mut self, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
-        self.local.links.timer(now.mono, out);
-        if self.local.links.keepalive(now.mono) {
-            self.send_keepalives(now, out);
+        self.local.is_changed |= self.local.links.deadline().is_some_and(|at| at <= now.mono);
+        if self.tick_at <= now.mono {
+            self.tick(now, out);
         }
         match &mut self.state {
-            RoleState::Looking(election) => election.timer(&mut self.local, now, out),
             RoleState::Learning(learner) if self.stepping_down.is_none() => {
                 learner.timer(&mut self.local, now, out)
             }
-            RoleState::Learning(_) => Transition::None,
+            RoleState::Looking(_) | RoleState::Learning(_) => Transition::None,
             RoleState::Leading(leader) => leader.timer(&mut self.local, now, out),
         }
     }
 
-    /// True when the disk is full and a quorum without this server has committed more. It then waits
-    /// for space without a role, and its clients go elsewhere.
-    fn lacks_space_for_commits(&self) -> bool {
-        let committed = match &self.state {
-            RoleState::Looking(_) => return false,
-            RoleState::Learning(learner) => learner.committed(),
-            RoleState::Leading(leader) => leader.committed(),
-        };
-        self.local.disk_full && committed > self.local.durable
-    }
-
-    /// Sends a notification on every election link and closes those that are silent: if a server
-    /// died, or restarted, the old link may look healthy for ever.
-    fn send_keepalives(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
-        for link in self.local.links.silent_links(now.mono) {
+    /// Closes silent links and those of learners that were never admitted, repeats the status, and reports problems.
+    fn tick(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
+        let local = &mut self.local;
+        let tick_ms = local.config.tick_ms;
+        self.tick_at = now.mono.plus_ms(tick_ms);
+        local.is_changed = true;
+        for link in local.links.silent(now.mono, SILENT_TICKS_MAX * tick_ms) {
             out.push(Event::Probe("silent election link given up").into());
-            out.push(Output::LinkClose { link }.into());
-            if let Some((peer, _)) = self.local.links.down(link, now.mono)
-                && let RoleState::Looking(election) = &mut self.state
-            {
-                election.link_down(peer);
+            local.links.close(link, now.mono, out);
+        }
+        let init_ns = local.after_ticks(Mono(0), local.config.init_limit).0;
+        for link in local
+            .links
+            .learners_since(Mono(now.mono.0.saturating_sub(init_ns)))
+        {
+            if !matches!(&self.state, RoleState::Leading(leader) if leader.has_link(link)) {
+                local.links.close(link, now.mono, out);
             }
         }
-        self.notify_peers(out);
-    }
-
-    fn notification(&self) -> Message {
-        match &self.state {
-            RoleState::Looking(election) => election.notification(&self.local),
-            RoleState::Learning(learner) => learner.notification(&self.local),
-            RoleState::Leading(leader) => leader.notification(&self.local),
+        local.links.broadcast(&self.status, out);
+        let (problems, before) = (self.problems(now), take(&mut self.reported));
+        for problem in problems {
+            let recent = before
+                .iter()
+                .find(|(known, at)| *known == problem && *at > now.mono);
+            let again_at = recent.map_or(now.mono.plus_ms(REMINDER_MS), |(_, at)| *at);
+            if recent.is_none() {
+                out.push(Event::Notice(Notice::Problem(problem.clone())).into());
+            }
+            self.reported.push((problem, again_at));
         }
     }
 
-    /// Sends this server's state to all others: after an election, and again once the epoch is
-    /// known. Servers that join then find a quorum that agrees (ZOOKEEPER-1818) without waiting for
-    /// the next notification.
-    fn notify_peers(&self, out: &mut Vec<ZabOutput>) {
-        let notification = self.notification();
-        for (_, link) in self.local.links.elections() {
-            self.local.send(link, notification.clone(), out);
+    fn peer_state(&self) -> PeerState {
+        match &self.state {
+            RoleState::Looking(election) => election.state(&self.local),
+            RoleState::Learning(_) if self.stepping_down.is_some() => PeerState::Unavailable,
+            RoleState::Learning(learner) => learner.state(&self.local),
+            RoleState::Leading(leader) => leader.state(&self.local),
         }
     }
 
     fn report_role(&mut self, out: &mut Vec<ZabOutput>) {
         let role = self.role();
-        if role != self.role {
-            self.role = role;
+        if replace(&mut self.role, role) != role {
             out.push(Event::Role(role).into());
         }
     }
@@ -479,7 +410,10 @@ impl Zab {
             RoleState::Learning(_) => None,
             RoleState::Leading(leader) => leader.deadline(&self.local),
         };
-        earlier(state, self.local.links.deadline())
+        earlier(
+            earlier(state, self.local.links.deadline()),
+            Some(self.tick_at),
+        )
     }
 
     /// Proposes the next entry of this leader's epoch. It is dropped if the leadership has ended.
@@ -489,6 +423,9 @@ impl Zab {
             && !self.halted
         {
             leader.propose(&mut self.local, entry, now, out);
+            if self.local.is_changed {
+                self.settle(Transition::None, now, out);
+            }
         }
     }
 
@@ -503,7 +440,7 @@ impl Zab {
     /// The operator stops this server: it takes part in nothing any more. The others notice at once that
     /// its links have ended, and elect a successor if it has led.
     pub fn leave(&mut self, out: &mut Vec<ZabOutput>) {
-        if !std::mem::replace(&mut self.halted, true) {
+        if !replace(&mut self.halted, true) {
             self.local.links.close_all(out);
             out.push(Update::Stop.into());
         }
@@ -527,7 +464,7 @@ impl Zab {
     /// The learners that serve clients under this leader.
     pub fn synced_learners(&self) -> Vec<SyncedLearner> {
         match &self.state {
-            RoleState::Leading(leader) => leader.synced_learners(self.local.members()).collect(),
+            RoleState::Leading(leader) => leader.synced_learners(&self.local).collect(),
             RoleState::Looking(_) | RoleState::Learning(_) => Vec::new(),
         }
     }
@@ -544,7 +481,7 @@ impl Zab {
     pub fn role(&self) -> Role {
         match &self.state {
             RoleState::Looking(_) => Role::Looking,
-            RoleState::Leading(leader) if leader.is_established() => Role::Leading {
+            RoleState::Leading(leader) if leader.serves() => Role::Leading {
                 epoch: leader.epoch(),
             },
             RoleState::Leading(_) => Role::Electing {
@@ -570,11 +507,28 @@ impl Zab {
         self.local.is_settled_voter()
     }
 
-    pub fn members(&self) -> &Membership {
-        self.local.members()
+    /// The last configuration in the log; `None` while this server has none.
+    pub fn configuration(&self) -> Option<&Configuration> {
+        self.local.configuration()
+    }
+
+    /// The server lines, as last rewritten.
+    pub fn file(&self) -> &ServerFile {
+        &self.local.config.file
+    }
+
+    /// What the operator has to know about this server's membership, the most specific problem first.
+    pub fn problems(&self, now: Now) -> Vec<Problem> {
+        diagnose(&self.local, self.role(), now.mono)
     }
 
     pub fn delivered(&self) -> Zxid {
         self.local.log.delivered()
+    }
+
+    /// The last zxid of the ensemble's history that is known to be committed.
+    pub fn committed(&self) -> Zxid {
+        let committed = self.local.configuration().map(|_| self.local.committed());
+        committed.unwrap_or_default()
     }
 }

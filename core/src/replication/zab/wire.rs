@@ -5,10 +5,12 @@
 //! with a 4-byte count, and what comes last has no length. Decoded payloads share the memory of their
 //! frame. Malformed bytes are an error value.
 
-use super::message::{Bootstrap, Message, ServerState, Vote};
+use super::message::{LeaderInfo, LearnerInfo, Message};
+use super::status::Status;
 use crate::base::limits::HISTORY_EPOCHS_MAX;
-use crate::base::{DataId, Epoch, Mono, ServerId, Zxid};
+use crate::base::{EnsembleId, Epoch, Incarnation, Mono, ProcessId, Zxid};
 use crate::committed_log::Entry;
+use crate::jute::{JuteError, Reader, Writer};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thiserror::Error;
 
@@ -21,6 +23,8 @@ pub enum MessageError {
     Kind(u8),
     #[error("peer message with a bad value {0}")]
     Value(u32),
+    #[error("malformed status: {0}")]
+    Status(#[from] JuteError),
 }
 
 /// Most epochs of a history in a message: one more than are used, so that the leader notices when
@@ -30,49 +34,26 @@ const HISTORY_WIRE_MAX: u32 = HISTORY_EPOCHS_MAX as u32 + 1;
 pub fn encode(message: &Message) -> Bytes {
     let mut b = BytesMut::with_capacity(bytes_of(message));
     match message {
-        Message::Notification {
-            state,
-            vote,
-            round,
-            bootstrap,
-            data,
-        } => {
-            b.put_u8(1);
-            b.put_u8(match state {
-                ServerState::Looking => 0,
-                ServerState::Following => 1,
-                ServerState::Leading => 2,
-                ServerState::Observing => 3,
-            });
-            b.put_u8(match bootstrap {
-                Bootstrap::Empty => 0,
-                Bootstrap::Bootstrapping => 1,
-                Bootstrap::Done => 2,
-            });
-            b.put_u64(*round);
-            b.put_u32(data.0);
-            b.put_u8(u8::from(vote.is_some()));
-            if let Some(vote) = vote {
-                b.put_u16(vote.leader.0);
-                b.put_u64(vote.zxid.0);
-                b.put_u32(vote.epoch.0);
-            }
+        Message::Status(status) => {
+            let mut out = Writer::new();
+            out.byte(1);
+            status.write(&mut out);
+            return out.finish();
         }
-        Message::LearnerInfo {
-            accepted,
-            data,
-            needs_snapshot,
-            ensemble,
-        } => {
+        Message::Duplicate => b.put_u8(20),
+        Message::LearnerInfo(info) => {
             b.put_u8(2);
-            b.put_u32(accepted.0);
-            b.put_u32(data.0);
-            b.put_u8(u8::from(*needs_snapshot));
-            b.put_u64(*ensemble);
+            b.put_u32(info.accepted.0);
+            b.put_i64(info.process.to_wire());
+            b.put_i64(info.incarnation.to_wire());
+            b.put_i64(info.ensemble.map_or(0, EnsembleId::to_wire));
         }
-        Message::LeaderInfo { epoch } => {
+        Message::LeaderInfo(info) => {
             b.put_u8(3);
-            b.put_u32(epoch.0);
+            b.put_u32(info.epoch.0);
+            b.put_i64(info.ensemble.to_wire());
+            b.put_u32(info.current.0);
+            info.epoch_ends.iter().for_each(|zxid| b.put_u64(zxid.0));
         }
         Message::AckEpoch {
             promised,
@@ -140,15 +121,15 @@ fn bytes_of(message: &Message) -> usize {
     const ZXID: usize = 1 + 8;
     const EPOCH: usize = 1 + 4;
     match message {
-        Message::Notification { vote, .. } => 16 + if vote.is_some() { 14 } else { 0 },
-        Message::LearnerInfo { .. } => EPOCH + 5 + 8,
+        // Not on the commit path, and encoded in a buffer of its own.
+        Message::Status(_) => 0,
+        Message::Duplicate => 1,
+        Message::LearnerInfo(_) => EPOCH + 3 * 8,
+        Message::LeaderInfo(info) => EPOCH + 12 + 8 * info.epoch_ends.len(),
         Message::AckEpoch { history, .. } => {
             EPOCH + 5 + 8 * history.len().min(HISTORY_WIRE_MAX as usize)
         }
-        Message::LeaderInfo { .. }
-        | Message::AckNewLeader { .. }
-        | Message::SnapAck { .. }
-        | Message::SnapEnd { .. } => EPOCH,
+        Message::AckNewLeader { .. } | Message::SnapAck { .. } | Message::SnapEnd { .. } => EPOCH,
         Message::NewLeader { .. } => EPOCH + 8,
         Message::Diff { .. }
         | Message::Trunc { .. }
@@ -183,16 +164,21 @@ fn put_heartbeat(b: &mut BytesMut, kind: u8, round: u64, sent: Mono) {
 pub fn decode(bytes: &Bytes) -> Result<Message, MessageError> {
     let mut b = bytes.clone();
     Ok(match u8_of(&mut b)? {
-        1 => notification(&mut b)?,
-        2 => Message::LearnerInfo {
+        1 => Message::Status(Status::read(&mut Reader::new(&b))?.into()),
+        2 => Message::LearnerInfo(LearnerInfo {
             accepted: Epoch(u32_of(&mut b)?),
-            data: DataId(u32_of(&mut b)?),
-            needs_snapshot: flag(&mut b)?,
-            ensemble: u64_of(&mut b)?,
-        },
-        3 => Message::LeaderInfo {
+            process: id_of(&mut b, ProcessId::from_wire)?,
+            incarnation: id_of(&mut b, Incarnation::from_wire)?,
+            ensemble: EnsembleId::from_wire(u64_of(&mut b)? as i64),
+        }),
+        3 => Message::LeaderInfo(LeaderInfo {
             epoch: Epoch(u32_of(&mut b)?),
-        },
+            ensemble: id_of(&mut b, EnsembleId::from_wire)?,
+            current: Epoch(u32_of(&mut b)?),
+            epoch_ends: (0..b.len().div_ceil(8))
+                .map(|_| zxid_of(&mut b))
+                .collect::<Result<_, _>>()?,
+        }),
         4 => ack_epoch(&mut b)?,
         5 => Message::Diff {
             from: zxid_of(&mut b)?,
@@ -236,41 +222,8 @@ pub fn decode(bytes: &Bytes) -> Result<Message, MessageError> {
             sent: Mono(u64_of(&mut b)?),
         },
         19 => Message::App(b),
+        20 => Message::Duplicate,
         kind => return Err(MessageError::Kind(kind)),
-    })
-}
-
-fn notification(b: &mut Bytes) -> Result<Message, MessageError> {
-    let state = match u8_of(b)? {
-        0 => ServerState::Looking,
-        1 => ServerState::Following,
-        2 => ServerState::Leading,
-        3 => ServerState::Observing,
-        other => return Err(MessageError::Value(u32::from(other))),
-    };
-    let bootstrap = match u8_of(b)? {
-        0 => Bootstrap::Empty,
-        1 => Bootstrap::Bootstrapping,
-        2 => Bootstrap::Done,
-        other => return Err(MessageError::Value(u32::from(other))),
-    };
-    let round = u64_of(b)?;
-    let data = DataId(u32_of(b)?);
-    let vote = if flag(b)? {
-        Some(Vote {
-            leader: ServerId(u16_of(b)?),
-            zxid: zxid_of(b)?,
-            epoch: Epoch(u32_of(b)?),
-        })
-    } else {
-        None
-    };
-    Ok(Message::Notification {
-        state,
-        vote,
-        round,
-        bootstrap,
-        data,
     })
 }
 
@@ -303,8 +256,8 @@ fn ack_epoch(b: &mut Bytes) -> Result<Message, MessageError> {
     })
 }
 
-fn u16_of(b: &mut Bytes) -> Result<u16, MessageError> {
-    b.try_get_u16().map_err(|_| MessageError::Short)
+fn id_of<T>(b: &mut Bytes, from_wire: fn(i64) -> Option<T>) -> Result<T, MessageError> {
+    from_wire(u64_of(b)? as i64).ok_or(MessageError::Value(0))
 }
 
 fn u8_of(b: &mut Bytes) -> Result<u8, MessageError> {
@@ -334,44 +287,60 @@ fn flag(b: &mut Bytes) -> Result<bool, MessageError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::{ReplicaId, ServerId};
+    use crate::members::Members;
+    use crate::replication::zab::status::{PeerState, Position};
     use proptest::prelude::*;
+
+    fn status() -> impl Strategy<Value = Status> {
+        (0_usize..6, any::<[u64; 4]>()).prop_map(|(state, [a, b, c, d])| {
+            let (server, epoch) = (ServerId(a as u16), Epoch(b as u32));
+            let replica = ReplicaId {
+                server,
+                incarnation: Incarnation::new(c),
+            };
+            let position = Position {
+                current: epoch,
+                last: Zxid(d),
+            };
+            let looking = |vote| PeerState::Looking { position, vote };
+            let states = [
+                PeerState::Unavailable,
+                looking(None),
+                looking(Some(replica)),
+                PeerState::Following { leader: server },
+                PeerState::Elected { position },
+                PeerState::Leading { epoch },
+            ];
+            let file = Members::numbered(a as u16 % 4, 1);
+            Status {
+                process: ProcessId::new(a),
+                sequence: b,
+                replica,
+                ensemble: EnsembleId::from_wire(c as i64 % 2),
+                retired: vec![EnsembleId::new(d)],
+                state: states[state],
+                members: vec![server],
+                fingerprints: vec![file.fingerprint()],
+                file,
+                addresses: [(server, vec!["a:1".into()])].into(),
+            }
+        })
+    }
 
     fn message() -> impl Strategy<Value = Message> {
         let zxid = any::<u64>().prop_map(Zxid);
         let bytes = prop::collection::vec(any::<u8>(), 0..40).prop_map(Bytes::from);
-        let vote = (any::<u16>(), any::<u64>(), any::<u32>()).prop_map(|(l, z, e)| Vote {
-            leader: ServerId(l),
-            zxid: Zxid(z),
-            epoch: Epoch(e),
-        });
-        let state = prop_oneof![
-            Just(ServerState::Looking),
-            Just(ServerState::Following),
-            Just(ServerState::Leading),
-            Just(ServerState::Observing)
-        ];
-        let bootstrap = prop_oneof![
-            Just(Bootstrap::Empty),
-            Just(Bootstrap::Bootstrapping),
-            Just(Bootstrap::Done)
-        ];
         prop_oneof![
-            (state, prop::option::of(vote), any::<u64>(), bootstrap).prop_map(
-                |(state, vote, round, bootstrap)| Message::Notification {
-                    state,
-                    vote,
-                    round,
-                    bootstrap,
-                    data: DataId(round as u32),
-                }
-            ),
-            (any::<u32>(), any::<u32>(), any::<bool>()).prop_map(|(e, data, needs_snapshot)| {
-                Message::LearnerInfo {
-                    accepted: Epoch(e),
-                    data: DataId(data),
-                    needs_snapshot,
-                    ensemble: u64::from(e) << 7,
-                }
+            status().prop_map(|status| Message::Status(status.into())),
+            Just(Message::Duplicate),
+            (any::<u32>(), any::<[u64; 3]>()).prop_map(|(epoch, [a, b, c])| {
+                Message::LearnerInfo(LearnerInfo {
+                    accepted: Epoch(epoch),
+                    process: ProcessId::new(a),
+                    incarnation: Incarnation::new(b),
+                    ensemble: EnsembleId::from_wire(c as i64 % 2),
+                })
             }),
             (
                 any::<bool>(),
@@ -402,7 +371,14 @@ mod tests {
             bytes.prop_map(Message::App),
             any::<u32>().prop_map(|crc| Message::SnapEnd { crc }),
             any::<u32>().prop_map(|chunks| Message::SnapAck { chunks }),
-            any::<u32>().prop_map(|e| Message::LeaderInfo { epoch: Epoch(e) }),
+            (any::<[u32; 2]>(), prop::collection::vec(zxid.clone(), 0..4)).prop_map(
+                |([epoch, current], epoch_ends)| Message::LeaderInfo(LeaderInfo {
+                    epoch: Epoch(epoch),
+                    ensemble: EnsembleId::new(epoch.into()),
+                    current: Epoch(current),
+                    epoch_ends,
+                })
+            ),
             (any::<u32>(), zxid).prop_map(|(epoch, last)| Message::NewLeader {
                 epoch: Epoch(epoch),
                 last,

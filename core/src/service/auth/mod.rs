@@ -28,6 +28,8 @@ pub struct Accounts {
     pub super_digest: Option<String>,
     /// The subject of a certificate: who has that passes every ACL, too.
     pub super_subject: Option<String>,
+    /// `skipACL=yes`: every client passes every ACL.
+    pub skips_acls: bool,
     /// The users of SASL. Without any there is no SASL.
     pub passwords: sasl::Passwords,
     /// Clients have to prove an identity of one of these schemes before they may do anything else.
@@ -233,7 +235,7 @@ pub fn promote(identities: &mut Identities, accounts: &Accounts) {
         }
         _ => None,
     });
-    if let Some(id) = promoted {
+    if let Some(id) = promoted.or_else(|| accounts.skips_acls.then(|| Id::new("super", ""))) {
         identities.add(id);
     }
 }

@@ -5,7 +5,7 @@ use crate::base::limits::{
     COUNTED_NODE_BYTES, READ_BYTES_PER_STEP, WATCHES_PER_STEP, prompt_answer_bytes, unread_bytes,
 };
 use crate::base::{ConnId, Mono, Outbox, Output, Zxid};
-use crate::members;
+use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, OpCode, Response, WatcherEvent, WriteRequest, perms, xid};
 use crate::service::auth;
 use crate::service::conn::{Conn, ConnectionStage, Waiting};
@@ -113,6 +113,9 @@ impl ClientConnections {
             None if applied.kind == OpCode::CreateSession => {}
             None => self.answer_write(zxid, applied, out),
         }
+        if applied.kind == OpCode::Reconfig {
+            self.answer_reconfig(zxid, out);
+        }
         if let Some(session) = applied.closed_session
             && let Some(conn) = self.by_session.get(&session).copied()
         {
@@ -144,17 +147,10 @@ impl ClientConnections {
                 _ => None,
             });
             let (write, request) = undecided.filter(|(write, _)| is_its(write))?;
-            let reply = match (&write.request, &applied.result) {
-                (WriteRequest::Reconfig(_), Ok(Response::SetData { stat })) => {
-                    let node = out.database.tree().get(members::CONFIG);
-                    let data = node
-                        .and_then(|node| Some(members::visible(node.data()?)))
-                        .map(Bytes::copy_from_slice);
-                    Response::GetData { data, stat: *stat }.frame(request.xid, zxid)
-                }
-                _ => reply::write(request.xid, zxid, applied),
+            request.waiting = match applied.kind {
+                OpCode::Reconfig => Waiting::Reconfigured,
+                _ => Waiting::Written(reply::write(request.xid, zxid, applied)),
             };
-            request.waiting = Waiting::Written(reply);
             Some((conn, addr, write))
         });
         let write = written.as_ref().map(|(_, addr, write)| (*addr, &**write));
@@ -162,6 +158,37 @@ impl ClientConnections {
         self.audit
             .applied(write, self.leads, applied, tree, out.outbox);
         if let Some((conn, ..)) = written {
+            self.advance(conn, out);
+        }
+    }
+
+    /// Answers a `reconfig` once its final configuration is applied. Until then the outgoing voters are needed, and
+    /// the caller may stop them as soon as it has the reply.
+    fn answer_reconfig(&mut self, zxid: Zxid, out: &mut StepContext<'_>) {
+        if out
+            .database
+            .configuration()
+            .is_some_and(Configuration::is_joint)
+        {
+            return;
+        }
+        let node = out
+            .database
+            .tree()
+            .get(CONFIG)
+            .expect("the node always exists");
+        let (data, stat) = (node.data().map(Bytes::copy_from_slice), node.stat());
+        let response = Response::GetData { data, stat };
+        let mut answered = Vec::new();
+        for (conn, c) in &mut self.conns {
+            for request in c.queue.iter_mut() {
+                if matches!(request.waiting, Waiting::Reconfigured) {
+                    request.waiting = Waiting::Written(response.frame(request.xid, zxid));
+                    answered.push(*conn);
+                }
+            }
+        }
+        for conn in answered {
             self.advance(conn, out);
         }
     }
@@ -214,7 +241,9 @@ impl ClientConnections {
                     true => reply::header(xid, zxid, ErrorCode::Ok),
                     false => continue,
                 },
-                Waiting::Refused | Waiting::Write(_) => return self.close(conn, out.outbox),
+                Waiting::Refused | Waiting::Write(_) | Waiting::Reconfigured => {
+                    return self.close(conn, out.outbox);
+                }
             };
             self.send(conn, frame, out.outbox);
             self.finish_first(conn, zxid, out.now.mono);
@@ -242,6 +271,10 @@ impl ClientConnections {
             conn,
             session: c.session,
             identities: &c.identities,
+            // With a leader, the first entry of its epoch has replaced such addresses.
+            hides_config: self.serving == Serving::Reads
+                && !(out.database.configuration())
+                    .is_some_and(|last| last.has_addresses_for(self.me, self.file.as_slice())),
         };
         let frame = reads::answer(&mut context, next.xid, request, out.outbox);
         let counted = self.children_numbers.take_visited() * COUNTED_NODE_BYTES;

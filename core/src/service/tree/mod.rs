@@ -26,7 +26,6 @@ pub use nodes::PathHasher;
 pub use point_in_time::{SnapshotId, TreeLoader};
 
 use crate::base::{SessionId, Zxid};
-use crate::members;
 use crate::proto::{Acl, CreateOp, ErrorCode, EventType, MultiResult, Response, Stat};
 use crate::txn::{CreateTxn, Txn, TxnHeader};
 use acl::AclTable;
@@ -354,6 +353,12 @@ impl TxnApplier<'_> {
                 let stat = self.set_acl(path, acl, *version)?;
                 return Ok(Response::SetAcl { stat });
             }
+            Txn::Configuration(configuration) => {
+                let text = Bytes::from(configuration.text());
+                if self.tree.get(path::CONFIG).and_then(Node::data) != Some(&text) {
+                    self.set_data(&path::CONFIG.into(), &Some(text), -1)?;
+                }
+            }
             Txn::Check { path, version } => self.check(path, *version)?,
             Txn::Multi(parts) => return Ok(Response::Multi(self.multi(parts)?)),
         }
@@ -455,20 +460,16 @@ impl TxnApplier<'_> {
                 return Err("the node has another version");
             }
             let old = Usage::of(node);
-            let present = node.data().map(members::visible);
-            let is_seen = !uncounted || present != data.as_deref().map(members::visible);
             node.set_data(data.as_deref());
             node.stat.version = version;
             node.stat.mzxid = header.zxid;
             node.stat.mtime = header.time_ms;
             let (new, acl) = (Usage::of(node), Arc::clone(node.acl()));
-            Ok((old, new, acl, node.stat(), is_seen))
+            Ok((old, new, acl, node.stat()))
         });
-        let (old, new, acl, stat, is_seen) = changed.map_err(|what| self.error(what, path))?;
+        let (old, new, acl, stat) = changed.map_err(|what| self.error(what, path))?;
         self.tree.count_change(path, Some(old), Some(new));
-        if is_seen {
-            self.event(EventType::NodeDataChanged, Arc::clone(path), acl);
-        }
+        self.event(EventType::NodeDataChanged, Arc::clone(path), acl);
         Ok(stat)
     }
 

@@ -9,7 +9,6 @@ use super::digest::Mix;
 use super::nodes::Links;
 use crate::base::{SessionId, Zxid};
 use crate::jute::{JuteError, Reader, Record, Writer};
-use crate::members;
 use crate::proto::Stat;
 use std::sync::Arc;
 
@@ -208,10 +207,7 @@ impl Node {
             cversion: stat.cversion.wrapping_mul(2).wrapping_sub(num_children),
             aversion: stat.aversion,
             owner: stat.session(),
-            data_length: wire_len(match self.path() {
-                members::CONFIG => self.data().map_or(0, |data| members::visible(data).len()),
-                _ => self.data_len(),
-            }),
+            data_length: wire_len(self.data_len()),
             num_children,
             pzxid: stat.pzxid,
         }

@@ -3,6 +3,7 @@
 use super::zookeeper;
 use bytes::Bytes;
 use gamekeeper_core::base::SessionId;
+use gamekeeper_core::members::Seats;
 use gamekeeper_core::proto::Acl;
 use gamekeeper_core::replication::log::{FileContent, read_file};
 use gamekeeper_core::service::database::Database;
@@ -152,7 +153,33 @@ fn txn_object(txn: &Txn) -> String {
             ("type", &kind("multi")),
             ("parts", &list(parts.iter().map(txn_object))),
         ]),
+        Txn::Configuration(configuration) => object(&[
+            ("type", &kind("configuration")),
+            ("ensemble", &quoted(configuration.ensemble)),
+            ("members", &seats_list(&configuration.members)),
+            (
+                "outgoing",
+                &configuration
+                    .outgoing
+                    .as_ref()
+                    .map_or("null".into(), seats_list),
+            ),
+        ]),
     }
+}
+
+fn seats_list(seats: &Seats) -> String {
+    list(seats.iter().map(|(id, seat)| {
+        object(&[
+            ("id", &id.0),
+            ("observer", &seat.observes),
+            (
+                "incarnation",
+                &seat.incarnation.map_or("null".into(), quoted),
+            ),
+            ("line", &seat.line.as_ref().map_or("null".into(), quoted)),
+        ])
+    }))
 }
 
 /// Text, or the bytes as `\xNN` where they are not UTF-8.

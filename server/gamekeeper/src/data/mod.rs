@@ -9,13 +9,15 @@ mod store;
 mod zookeeper;
 
 pub use dump::dump;
+pub use store::ServerData;
 
 use crate::zoo_cfg::ZooCfg;
 use bytes::Bytes;
 use gamekeeper_core::base::{Epoch, Zxid};
-use gamekeeper_core::replication::log::StoreConfig;
+use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, path};
+use gamekeeper_tokio::disk::TokioDisk;
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -23,7 +25,6 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
-use store::ServerData;
 use tempfile::{Builder, TempDir};
 
 use zookeeper::{Snapshot, StoredNode};
@@ -95,19 +96,40 @@ pub async fn import(
     };
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
     become_owner(cfg)?;
-    let log_dir = cfg.log_dir.as_deref().map(own_dir);
-    store::write(
-        &own_dir(&cfg.data_dir),
-        log_dir.as_deref(),
-        config,
-        database,
-    )
-    .await?;
+    // The record is that of a server which has not been in an ensemble yet.
+    replace(cfg, config, database, EpochRecord::default()).await?;
     let to = own_dir(&cfg.data_dir);
     let to = to.display();
     Ok(format!(
         "imported {nodes} nodes and {sessions} sessions to {to}"
     ))
+}
+
+/// Replaces the data of a stopped server.
+pub async fn replace(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    database: Database,
+    record: EpochRecord,
+) -> Result<(), String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    store::write(&dir, log_dir.as_deref(), config, database, record).await
+}
+
+/// Locks the directory of a stopped server and reads a copy of it, up to the first corrupt record.
+pub async fn read_stopped(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+) -> Result<(TokioDisk, ServerData), String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    if !has_data(cfg) {
+        return Err(format!("{} holds no data", dir.display()));
+    }
+    become_owner(cfg)?;
+    let lock = TokioDisk::open(&dir, log_dir.as_deref());
+    let lock = lock.map_err(|error| at(&dir, format!("{error}; stop the server first")))?;
+    let data = read_copy(cfg, config, &cfg.data_dir, SNAPSHOT_COPY, true).await?;
+    Ok((lock, data))
 }
 
 fn at(path: &Path, error: String) -> String {
@@ -241,6 +263,10 @@ pub async fn export(
         return Err(format!("{} is not empty: {cure}", dir.display()));
     }
     check_exclusive(to)?;
+    let config = StoreConfig {
+        reads_format_1: true,
+        ..config
+    };
     let data = read_copy(cfg, config, to, EXPORT_COPY, accept_loss).await?;
     let zxid = data.database.last_zxid();
     let files = [

@@ -49,7 +49,7 @@ impl Snapshot {
                     parts.iter().for_each(|part| self.apply(header, part));
                 }
             }
-            Txn::Error { .. } | Txn::Check { .. } => {}
+            Txn::Error { .. } | Txn::Check { .. } | Txn::Configuration(_) => {}
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reads and writes the data directory of a server that is not running.
 
 use gamekeeper_core::base::event::DiskCondition;
-use gamekeeper_core::base::{Epoch, Mono};
+use gamekeeper_core::base::{Epoch, Incarnation, Mono};
 use gamekeeper_core::replication::log::{
     EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent,
     StoreOut,
@@ -22,6 +22,7 @@ pub struct ServerData {
     pub database: Database,
     pub accepted: Epoch,
     pub current: Epoch,
+    pub incarnation: Option<Incarnation>,
 }
 
 /// Reads a data directory. Recovery may repair its files.
@@ -59,18 +60,27 @@ pub async fn read(
     Ok(ServerData {
         accepted: epochs.accepted.max(last),
         current: epochs.current.max(last),
+        incarnation: epochs.incarnation,
         database,
     })
 }
 
-/// Writes a state into an empty data directory. When this returns, it is durable.
+/// Replaces the content of a data directory. When this returns, it is durable.
 pub async fn write(
     dir: &Path,
     log_dir: Option<&Path>,
     config: StoreConfig,
     mut database: Database,
+    record: EpochRecord,
 ) -> Result<(), String> {
-    let (mut open, _) = OpenStore::open(dir, log_dir, config).await?;
+    let (mut open, found) = OpenStore::open(dir, log_dir, config).await?;
+    if found.unrepaired {
+        return Err(format!(
+            "{} is corrupt and is the only copy, so it is left as it is: use `gamekeeper export --accept-loss` and \
+             `gamekeeper import`",
+            dir.display()
+        ));
+    }
     let snapshot = database.snapshot_begin();
     let zxid = database.last_zxid();
     open.command(StoreCommand::InstallBegin { zxid });
@@ -87,9 +97,8 @@ pub async fn write(
     if !installed.contains(&LogEvent::Installed { zxid }.into()) {
         return Err(format!("{}: the snapshot was not written", dir.display()));
     }
-    // Last: an incomplete directory does not vote. The record is that of a server which has not been
-    // in an ensemble yet.
-    open.command(StoreCommand::SaveEpochs(EpochRecord::default()));
+    // Last, so that an incomplete import is recognised as corrupt.
+    open.command(StoreCommand::SaveEpochs(record));
     open.settle().await?;
     Ok(())
 }

@@ -5,7 +5,6 @@
 use bytes::Bytes;
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::{JuteError, Reader, Record, Writer};
-use gamekeeper_core::members::{self, CONFIG};
 use gamekeeper_core::proto::Acl;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::StoredStat;
@@ -162,10 +161,7 @@ pub fn snapshot_of(database: &Database) -> Bytes {
     for node in nodes {
         // The root is stored as the empty path; `/` ends the list.
         out.string(if node.path() == "/" { "" } else { node.path() });
-        out.buffer(match node.path() {
-            CONFIG => node.data().map(members::visible),
-            _ => node.data(),
-        });
+        out.buffer(node.data());
         out.long(numbers[&Arc::as_ptr(node.acl())]);
         node.stored().write(&mut out);
     }

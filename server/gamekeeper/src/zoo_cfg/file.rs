@@ -309,6 +309,16 @@ impl File<'_> {
         }
     }
 
+    pub(super) fn skips_acls(&mut self) -> bool {
+        let Some((line, _)) = self.take("skipACL").filter(|(_, value)| value == "yes") else {
+            return false;
+        };
+        self.warn(format!(
+            "line {line}: skipACL=yes: no ACL is checked, so every client may do everything"
+        ));
+        true
+    }
+
     pub(super) fn computed_passwords(&mut self) -> Result<bool> {
         let key = "gamekeeper.sessionPasswords";
         match self.take(key) {
@@ -468,7 +478,7 @@ impl File<'_> {
         let range = "server.".to_string().."server/".to_string();
         for (key, (line, value)) in self.lines.extract_if(range, |_, _| true) {
             let id = key["server.".len()..].parse().map(ServerId).ok();
-            let Some(id) = id.filter(|id| id.has_data()) else {
+            let Some(id) = id.filter(|id| *id <= ServerId::MAX) else {
                 let most = ServerId::MAX;
                 return wrong(format!(
                     "line {line}: {key}: N is a number from 0 to {most}"

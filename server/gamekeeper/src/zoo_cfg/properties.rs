@@ -10,9 +10,7 @@ pub(super) type Property = (usize, String, String);
 /// The properties in the order of the file, which is in Latin-1. A line that ends with a backslash
 /// goes on in the next one.
 pub(super) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
-    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-    let text: String = bytes.iter().map(|byte| char::from(*byte)).collect();
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = decode(bytes);
     let mut lines = (1..).zip(text.split('\n'));
     let mut properties = Vec::new();
     while let Some((number, line)) = lines.next() {
@@ -20,7 +18,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
-        while line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
+        while is_continued(&line) {
             line.pop();
             let next = lines.next().map_or("", |(_, next)| next);
             line += next.trim_start_matches(BLANKS);
@@ -35,6 +33,42 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
         properties.push((number, key, value));
     }
     Ok(properties)
+}
+
+/// The file without the properties whose keys are `unwanted`. Every other line stays as it is.
+pub(super) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<Vec<u8>> {
+    let properties = read(bytes)?.into_iter();
+    let starts = properties.filter_map(|(number, key, _)| unwanted(key.trim()).then_some(number));
+    let starts: Vec<usize> = starts.collect();
+    let (mut kept, mut is_dropping) = (Vec::new(), false);
+    for (number, line) in (1..).zip(decode(bytes).lines()) {
+        is_dropping |= starts.contains(&number);
+        if !is_dropping {
+            kept.extend(line.chars().map(|latin1| latin1 as u8).chain([b'\n']));
+        }
+        is_dropping &= is_continued(line);
+    }
+    Ok(kept)
+}
+
+/// A value as it has to be written.
+pub(super) fn escape(value: &str) -> String {
+    let escape = |unit: u16| match u8::try_from(unit) {
+        Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
+        Ok(_) | Err(_) => format!("\\u{unit:04x}"),
+    };
+    value.encode_utf16().map(escape).collect()
+}
+
+/// The text of a file in Latin-1, with Unix line ends.
+fn decode(bytes: &[u8]) -> String {
+    let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
+    let text: String = bytes.iter().map(|byte| char::from(*byte)).collect();
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+fn is_continued(line: &str) -> bool {
+    line.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1
 }
 
 /// Splits at the first `=`, `:` or blank without a backslash before it.

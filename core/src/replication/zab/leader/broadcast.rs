@@ -5,7 +5,7 @@
 use super::learner_progress::{LearnerProgress, SyncStage};
 use super::{Leader, LeaderPhase};
 use crate::base::limits::PROPOSE_BYTES;
-use crate::base::{Event, Now, ServerId, Zxid};
+use crate::base::{Event, Now, ReplicaId, Zxid};
 use crate::committed_log::Entry;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
@@ -29,12 +29,7 @@ impl Leader {
         }
         let hash = crc32fast::hash(&entry.payload);
         out.push(Event::Proposed { zxid, hash }.into());
-        local.append(entry, now, out);
-        if local.members_since() == zxid {
-            for learner in self.learners.values_mut() {
-                learner.voting = local.members().counts(learner.server, learner.data);
-            }
-        }
+        local.append(entry, out);
     }
 
     /// True if [`Leader::replicate`] has something to do.
@@ -52,9 +47,10 @@ impl Leader {
 
     /// The last entry that a learner may have now. An observer gets only what is committed.
     fn last_for(&self, local: &LocalState, learner: &LearnerProgress) -> Zxid {
-        match learner.voting {
-            true => local.log.last(),
-            false => self.committed,
+        if local.voters().is_voter(learner.replica) {
+            local.log.last()
+        } else {
+            self.committed
         }
     }
 
@@ -69,7 +65,7 @@ impl Leader {
             let learner = self.learners.get_mut(&link).expect("just seen");
             if learner.sent < local.log.floor() {
                 out.push(Event::Probe("learner needs what is no longer in memory").into());
-                self.drop_learner(local, link, out);
+                self.drop_learner(local, link, now, out);
                 continue;
             }
             let after = local.log.after(learner.sent);
@@ -99,13 +95,7 @@ impl Leader {
         if self.phase != LeaderPhase::Broadcast {
             return;
         }
-        let committed = local.members().reached(|voter| {
-            if voter == local.me() {
-                local.durable
-            } else {
-                self.held_by(voter)
-            }
-        });
+        let committed = local.voters().reached(|voter| self.held_by(local, voter));
         if committed > self.committed {
             self.committed = committed;
             for link in self.links_at(SyncStage::UpToDate) {
@@ -123,14 +113,14 @@ impl Leader {
         local.deliver(self.committed, needed.unwrap_or(self.committed), out);
     }
 
-    pub fn held_by(&self, voter: ServerId) -> Zxid {
-        self.learners
-            .values()
-            .filter(|learner| learner.server == voter && learner.voting)
-            .filter(|learner| learner.stage >= SyncStage::NewLeaderAcked)
-            .map(|learner| learner.acked)
-            .max()
-            .unwrap_or_default()
+    /// The last zxid that a replica holds durably in this epoch.
+    fn held_by(&self, local: &LocalState, replica: ReplicaId) -> Zxid {
+        if replica == local.replica() {
+            return local.durable;
+        }
+        let learner = self.learner(replica);
+        let learner = learner.filter(|learner| learner.stage >= SyncStage::NewLeaderAcked);
+        learner.map_or(Zxid::ZERO, |learner| learner.acked)
     }
 
     /// More of the leader's log is durable.
@@ -164,7 +154,7 @@ impl Leader {
     ) -> Transition {
         match self.phase {
             LeaderPhase::ProposingEpoch if local.epochs.accepted == self.epoch => {
-                self.promised.insert(local.me());
+                self.promised.insert(local.replica());
                 for link in self.links_at(SyncStage::InfoReceived) {
                     self.send_leader_info(local, link, out);
                 }

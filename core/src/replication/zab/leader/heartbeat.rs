@@ -4,12 +4,11 @@
 
 use super::learner_progress::SyncStage;
 use super::{Leader, LeaderPhase};
-use crate::base::{Event, LinkId, Mono, Now, ServerId};
+use crate::base::{Event, LinkId, Mono, Now, ReplicaId};
 use crate::committed_log::Update;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::message::Message;
-use std::collections::BTreeSet;
 
 impl Leader {
     /// At once while a learner lacks entries, but after the other proposals that came together with
@@ -41,13 +40,9 @@ impl Leader {
     pub fn ping(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         self.round += 1;
         let (round, sent) = (self.round, now.mono);
-        for (link, learner) in &self.learners {
-            if learner.stage != SyncStage::Linked {
-                out.push(ZabOutput::Send {
-                    link: *link,
-                    message: Message::Ping { round, sent },
-                });
-            }
+        for &link in self.learners.keys() {
+            let message = Message::Ping { round, sent };
+            out.push(ZabOutput::Send { link, message });
         }
     }
 
@@ -65,7 +60,7 @@ impl Leader {
                 };
                 let too_old = |since: Mono| local.after_ticks(since, limit) <= now.mono;
                 too_old(learner.heard_at)
-                    || (learner.voting
+                    || (local.voters().is_voter(learner.replica)
                         && learner.stage == SyncStage::UpToDate
                         && learner.behind_since.is_some_and(too_old))
             })
@@ -73,7 +68,7 @@ impl Leader {
             .collect();
         for link in dropped {
             out.push(Event::Probe("silent learner dropped").into());
-            self.drop_learner(local, link, out);
+            self.drop_learner(local, link, now, out);
         }
     }
 
@@ -102,12 +97,11 @@ impl Leader {
 
     /// True if a quorum was heard of within so many ticks.
     pub fn hears_quorum(&self, local: &LocalState, ticks: u64, now: Now) -> bool {
-        let followers = self.learners.values().filter(|learner| {
-            learner.voting && local.after_ticks(learner.heard_at, ticks) > now.mono
-        });
-        let mut followers: BTreeSet<ServerId> = followers.map(|learner| learner.server).collect();
-        followers.insert(local.me());
-        local.members().is_quorum(&followers)
+        let is_heard = |voter: ReplicaId| {
+            let heard_at = self.learner(voter).map(|learner| learner.heard_at);
+            heard_at.is_some_and(|at| local.after_ticks(at, ticks) > now.mono)
+        };
+        (local.voters()).is_quorum(|voter| voter == local.replica() || is_heard(voter))
     }
 
     /// Starts a round of pings; see [`Command::Confirm`](crate::committed_log::Command::Confirm).
@@ -118,32 +112,22 @@ impl Leader {
     }
 
     pub fn count_pongs(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
-        let (reached, heard) = local.members().reached(|voter| {
-            if voter == local.me() {
+        let (reached, heard) = local.voters().reached(|voter| {
+            if voter == local.replica() {
                 return (self.round, now.mono);
             }
-            let learners = self.learners.values();
-            let answers = learners.filter(|learner| {
-                learner.server == voter && learner.voting && learner.stage == SyncStage::UpToDate
-            });
-            answers
-                .map(|learner| (learner.pong, learner.answered))
-                .max()
-                .unwrap_or_default()
+            let learner = self
+                .learner(voter)
+                .filter(|l| l.stage == SyncStage::UpToDate);
+            learner.map(|l| (l.pong, l.answered)).unwrap_or_default()
         });
         while let Some((_, committed)) =
             self.confirming.pop_front_if(|(round, _)| *round <= reached)
         {
             out.push(Update::Confirmed { committed }.into());
         }
-        if self.phase == LeaderPhase::Broadcast {
-            let learners = self.learners.values();
-            let synced = learners.filter(|learner| learner.stage == SyncStage::UpToDate);
-            let synced = synced
-                .map(|learner| (learner.server, learner.data))
-                .chain([(local.me(), local.epochs.data)])
-                .collect();
-            out.push(Update::Followed { at: heard, synced }.into());
+        if self.serves {
+            out.push(Update::Followed { at: heard }.into());
         }
     }
 }

@@ -6,13 +6,12 @@
 //!
 //! In ZooKeeper: `LearnerHandler`. In etcd's raft: `tracker.Progress`.
 
-use crate::base::{DataId, Mono, ServerId, Zxid};
+use crate::base::{Mono, ReplicaId, Zxid};
 use std::collections::VecDeque;
 
 /// The steps from connecting to serving clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum SyncStage {
-    Linked,
     /// LearnerInfo has arrived.
     InfoReceived,
     /// LeaderInfo was sent.
@@ -41,12 +40,8 @@ pub(super) struct SnapshotTransfer {
 
 #[derive(Clone, Debug)]
 pub(super) struct LearnerProgress {
-    pub(super) server: ServerId,
+    pub(super) replica: ReplicaId,
     pub(super) stage: SyncStage,
-    pub(super) data: DataId,
-    /// Its acknowledgements count in quorums.
-    pub(super) voting: bool,
-    pub(super) needs_snapshot: bool,
     pub(super) history: Vec<Zxid>,
     /// The last entry that it has, or that is on its way to it.
     pub(super) sent: Zxid,
@@ -66,13 +61,10 @@ pub(super) struct LearnerProgress {
 }
 
 impl LearnerProgress {
-    pub(super) fn new(server: ServerId, now: Mono) -> LearnerProgress {
+    pub(super) fn new(replica: ReplicaId, now: Mono) -> LearnerProgress {
         LearnerProgress {
-            server,
-            stage: SyncStage::Linked,
-            data: DataId::NONE,
-            voting: false,
-            needs_snapshot: false,
+            replica,
+            stage: SyncStage::InfoReceived,
             history: Vec::new(),
             sent: Zxid::ZERO,
             acked: Zxid::ZERO,

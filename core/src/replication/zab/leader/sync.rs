@@ -7,14 +7,14 @@ use super::learner_progress::{SnapshotTransfer, SyncStage};
 use super::{Leader, LeaderPhase};
 use crate::base::event::Notice;
 use crate::base::limits::{EPOCH_MAX, SNAPSHOT_CHUNKS_MAX};
-use crate::base::{Epoch, Event, LinkId, Now, ServerId, Zxid};
+use crate::base::{Epoch, Event, LinkId, Now};
 use crate::committed_log::{SnapshotReader, Update};
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
-use crate::replication::zab::message::Message;
+use crate::replication::zab::message::{LeaderInfo, Message};
+use crate::replication::zab::status::Position;
 use crate::replication::zab::syncplan::{self, SyncPlan};
 use bytes::Bytes;
-use std::collections::BTreeSet;
 
 impl Leader {
     pub fn info_received(
@@ -24,14 +24,9 @@ impl Leader {
         accepted: Epoch,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        let learner = &self.learners[&link];
         match self.phase {
             LeaderPhase::Discovery => {
                 self.highest = self.highest.max(accepted);
-                if learner.voting {
-                    self.accepted.insert(learner.server, accepted);
-                }
-                self.choose_epoch(local, out);
                 Transition::None
             }
             _ if accepted > self.epoch => {
@@ -51,8 +46,8 @@ impl Leader {
     /// Once the accepted epochs of a quorum are known, chooses a greater one (ZOOKEEPER-1343) and
     /// first writes it to this server's disk.
     pub fn choose_epoch(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
-        let known: BTreeSet<ServerId> = self.accepted.keys().copied().collect();
-        if self.phase != LeaderPhase::Discovery || !local.members().is_quorum(&known) {
+        let is_known = |voter| voter == local.replica() || self.learner(voter).is_some();
+        if self.phase != LeaderPhase::Discovery || !local.voters().is_quorum(is_known) {
             return;
         }
         // Imported data has later zxids than any epoch that was accepted.
@@ -73,7 +68,13 @@ impl Leader {
     pub fn send_leader_info(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
         let learner = self.learners.get_mut(&link).expect("a known learner");
         learner.stage = SyncStage::EpochSent;
-        local.send(link, Message::LeaderInfo { epoch: self.epoch }, out);
+        let info = LeaderInfo {
+            epoch: self.epoch,
+            ensemble: local.voters().ensemble,
+            current: local.epochs.current,
+            epoch_ends: local.epoch_ends(),
+        };
+        local.send(link, Message::LeaderInfo(info), out);
     }
 
     pub fn epoch_acked(
@@ -87,19 +88,13 @@ impl Leader {
         let learner = self.learners.get_mut(&link).expect("a known learner");
         let last = learner.history.iter().max().copied().unwrap_or_default();
         let established = self.phase == LeaderPhase::Broadcast;
-        if learner.voting
-            && !established
-            && (current, last) > (local.epochs.current, local.log.last())
-        {
+        let is_ahead = Position { current, last } > local.position();
+        if is_ahead && !established && local.voters().is_voter(learner.replica) {
             return Transition::Elect("a learner knows more");
         }
-        if current == Epoch::ZERO && last > Zxid::ZERO && last != local.log.floor() {
-            // Before its first leader a server can only hold imported data, and this is another import.
-            learner.history.clear();
-        }
         learner.stage = SyncStage::EpochAcked;
-        if promised && learner.voting {
-            self.promised.insert(learner.server);
+        if promised {
+            self.promised.insert(learner.replica);
         }
         match self.phase {
             LeaderPhase::Synchronisation | LeaderPhase::Broadcast => {
@@ -113,7 +108,9 @@ impl Leader {
     pub fn begin_sync(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         if self.phase != LeaderPhase::ProposingEpoch
             || local.epochs.accepted != self.epoch
-            || !local.members().is_quorum(&self.promised)
+            || !local
+                .voters()
+                .is_quorum(|voter| self.promised.contains(&voter))
         {
             return;
         }
@@ -129,17 +126,11 @@ impl Leader {
     /// [`Leader::replicate`], also what is proposed from now on.
     pub fn synchronise(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
         let learner = self.learners.get_mut(&link).expect("a known learner");
-        if learner.needs_snapshot && self.phase != LeaderPhase::Broadcast {
-            // The leader's delivered state may be older than the learner's until the epoch is
-            // established. Nobody waits for this learner, because its acknowledgement does not
-            // count.
+        if self.phase != LeaderPhase::Broadcast && !local.voters().is_voter(learner.replica) {
+            // A non-voter gets only committed entries, so it would store the epoch without the epoch's history.
             return;
         }
-        let plan = if learner.needs_snapshot {
-            SyncPlan::Snap
-        } else {
-            syncplan::plan(&learner.history, &local.log.history())
-        };
+        let plan = syncplan::plan(&learner.history, &local.log.history());
         learner.stage = SyncStage::Resetting;
         learner.sent = match plan {
             SyncPlan::Diff { from } => {
@@ -220,14 +211,13 @@ impl Leader {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        if self.phase == LeaderPhase::Broadcast {
+        local.is_changed = true;
+        if self.serves {
             self.send_up_to_date(local, link, now, out);
-            self.advance(local, out);
-            Transition::None
-        } else {
-            self.establish(local, now, out);
-            Transition::None
         }
+        self.establish(local, now, out);
+        self.advance(local, out);
+        Transition::None
     }
 
     /// The epoch is established once the whole history and the current epoch are durable on a
@@ -237,9 +227,13 @@ impl Leader {
             && local.epochs.current == self.epoch
             && local.is_log_durable();
         if ready {
-            self.synced.insert(local.me());
+            self.synced.insert(local.replica());
         }
-        if !ready || !local.members().is_quorum(&self.synced) {
+        if !ready
+            || !local
+                .voters()
+                .is_quorum(|voter| self.synced.contains(&voter))
+        {
             return;
         }
         self.phase = LeaderPhase::Broadcast;
@@ -255,10 +249,7 @@ impl Leader {
         self.progress_at = now.mono;
         self.committed = self.committed.max(history_last);
         self.deliver(local, out);
-        out.push(Update::Lead { epoch: self.epoch }.into());
-        for link in self.links_at(SyncStage::NewLeaderAcked) {
-            self.send_up_to_date(local, link, now, out);
-        }
+        local.is_changed = true;
         for link in self.links_at(SyncStage::EpochAcked) {
             self.synchronise(local, link, out);
         }
@@ -275,9 +266,7 @@ impl Leader {
         let learner = self.learners.get_mut(&link).expect("a known learner");
         learner.stage = SyncStage::UpToDate;
         learner.up_to_date_at = Some(now.mono);
-        out.push(Event::Notice(Notice::LearnerUp(learner.server)).into());
+        out.push(Event::Notice(Notice::LearnerUp(learner.replica.server)).into());
         local.send(link, Message::UpToDate { committed }, out);
-        // The service learns who has everything.
-        self.count_pongs(local, now, out);
     }
 }

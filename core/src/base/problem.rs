@@ -1,0 +1,96 @@
+//! Conditions of the membership that an operator has to know about.
+
+use super::ServerId;
+use crate::members::{Roles, id_list};
+use thiserror::Error;
+
+/// A lasting condition. The log, `/readyz`, the metrics and `gamekeeper status` all report these.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum Problem {
+    #[error(
+        "this server is empty and waits for servers {}: bootstrap needs every voter in zoo.cfg",
+        id_list(.0)
+    )]
+    BootstrapWaits(Vec<ServerId>),
+    #[error(
+        "cannot bootstrap: servers {} list other ids or roles. Use the same server.N lines in every zoo.cfg",
+        id_list(.0)
+    )]
+    BootstrapListsDiffer(Vec<ServerId>),
+    #[error("this server is empty and listens for an ensemble that lists it before it bootstraps")]
+    BootstrapListens,
+    #[error(
+        "this server is empty and gamekeeper.bootstrap=false: it waits for an existing ensemble. Remove the \
+         setting to create a new one"
+    )]
+    BootstrapForbidden,
+    #[error(
+        "this server is empty and servers {} have data, so it waits for their leader. If a majority of the disks \
+         is lost, run `gamekeeper recover` on a survivor. To restore a backup, import it on every server",
+        id_list(.0)
+    )]
+    WaitsForLeader(Vec<ServerId>),
+    #[error(
+        "no leader: this server waits for servers {}. If they are gone for good, run `gamekeeper recover`",
+        id_list(.0)
+    )]
+    VotesMissing(Vec<ServerId>),
+    #[error(
+        "no leader: servers {} have lost their data, and the other voters are not a quorum. Run `gamekeeper \
+         recover` on the survivor with the most recent log, or import the same backup on every server",
+        id_list(.0)
+    )]
+    QuorumLost(Vec<ServerId>),
+    #[error(
+        "servers {} hold the data of another ensemble, so no data is exchanged with them. Correct zoo.cfg, or \
+         move the data directory away on the servers whose data is not wanted",
+        id_list(.0)
+    )]
+    OtherEnsemble(Vec<ServerId>),
+    #[error(
+        "this server is the only voter of its ensemble, but zoo.cfg lists {0}. It does not serve until a majority \
+         of those voters have joined it with the same list. They must start empty"
+    )]
+    SoleVoterWaits(Roles),
+    #[error(
+        "this server bootstrapped alone, but another ensemble lists it as a member, so it has stopped serving. \
+         Move its data directory away to rejoin that ensemble, or run `gamekeeper recover` to keep it separate"
+    )]
+    Claimed,
+    #[error(
+        "rejected server {0}: it leads with a history that lacks transactions committed here, so disks were \
+         rolled back or copied. This server keeps its data. Export it, then move the unwanted directories away"
+    )]
+    Contradicted(ServerId),
+    #[error(
+        "rejected a second process with server id {0}: another one answers at the configured address. Stop the \
+         copy, or give it its own myid and an empty data directory"
+    )]
+    DuplicatePeer(ServerId),
+    #[error(
+        "servers {} reject this process because another one with the same server id answers at the configured \
+         address. Stop this copy, or give it its own myid and an empty data directory",
+        id_list(.0)
+    )]
+    Duplicate(Vec<ServerId>),
+    #[error("this server was removed from the ensemble. Stop it, or add it again")]
+    Removed,
+    #[error("zoo.cfg lists {file}, but the ensemble has {ensemble}. {}", remedy(.file, .ensemble))]
+    MembershipDiffers { file: Roles, ensemble: Roles },
+    #[error(
+        "the server.N lines in this server's files are out of date and could not be rewritten. Make zoo.cfg and \
+         its directory writable and restart the server, or copy the output of `zkcli config` into the file"
+    )]
+    FileOutdated,
+}
+
+fn remedy(file: &Roles, ensemble: &Roles) -> &'static str {
+    if !ensemble
+        .has_majority(|voter| file.voters.contains(&voter) || file.observers.contains(&voter))
+    {
+        "That removes half of the voters or more. Shrink in smaller steps, or run `gamekeeper recover` if the \
+         other servers are gone"
+    } else {
+        "The membership changes when a majority of the current and of the listed voters run with the same list"
+    }
+}

@@ -1,0 +1,342 @@
+//! The configuration in the log: the ensemble, its members, and what a quorum is.
+//!
+//! `docs/ZAB.md` has the safety argument. In Raft: section 6, joint consensus. In etcd: `quorum.JointConfig`.
+
+use super::{Fingerprint, Member, Members, Roles};
+use crate::base::{EnsembleId, Incarnation, ReplicaId, ServerId, Zxid};
+use crate::jute::{JuteError, Reader, Writer};
+use std::collections::BTreeMap;
+
+/// How many earlier ensemble ids a recovered ensemble remembers.
+const RETIRED_MAX: usize = 8;
+
+/// One member of a configuration.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Seat {
+    /// True for an observer.
+    pub observes: bool,
+    /// The incarnation that votes. Observers have none. A voter that has never been caught up has none either, and
+    /// is no part of any quorum until a reconfiguration admits it.
+    pub incarnation: Option<Incarnation>,
+    /// The member's addresses, if they are known.
+    pub line: Option<Member>,
+    /// The member may use the addresses in this configuration while its file has one of these fingerprints.
+    pub files: Vec<Fingerprint>,
+}
+
+pub type Seats = BTreeMap<ServerId, Seat>;
+
+/// The content of a configuration entry.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Configuration {
+    /// The zxid of the entry. Until a draft is proposed, this is the zxid of the entry that it replaces.
+    pub zxid: Zxid,
+    /// The zxid of the last entry that changed what clients see.
+    pub version: Zxid,
+    pub ensemble: EnsembleId,
+    /// The ensembles that `gamekeeper recover` replaced with this one, oldest first.
+    pub retired: Vec<EnsembleId>,
+    /// The members. In a joint configuration these are the incoming members.
+    pub members: Seats,
+    /// The previous members, in a joint configuration.
+    pub outgoing: Option<Seats>,
+}
+
+impl Configuration {
+    /// The first configuration of an ensemble.
+    pub fn first(zxid: Zxid, ensemble: EnsembleId, members: Seats) -> Configuration {
+        Configuration {
+            zxid,
+            version: zxid,
+            ensemble,
+            retired: Vec::new(),
+            members,
+            outgoing: None,
+        }
+    }
+
+    /// The first configuration of an ensemble that replaces this one and has `survivor` as its only member.
+    pub fn successor(&self, zxid: Zxid, id: EnsembleId, survivor: ReplicaId) -> Configuration {
+        let seat = Seat {
+            incarnation: Some(survivor.incarnation),
+            ..Seat::default()
+        };
+        let kept = self.retired.len().saturating_sub(RETIRED_MAX - 1);
+        Configuration {
+            retired: [&self.retired[kept..], &[self.ensemble]].concat(),
+            ..Configuration::first(zxid, id, [(survivor.server, seat)].into())
+        }
+    }
+
+    /// Drafts the joint configuration that leads to `roles`. Voters get the incarnation with which they are
+    /// `synced`, or keep the one that they have.
+    pub fn joint(&self, roles: &Roles, synced: &BTreeMap<ServerId, Incarnation>) -> Configuration {
+        let seat = |id: &ServerId| {
+            let old = self.members.get(id).cloned().unwrap_or_default();
+            let observes = !roles.voters.contains(id);
+            let incarnation = synced.get(id).copied().or(old.incarnation);
+            let seat = Seat {
+                observes,
+                incarnation: incarnation.filter(|_| !observes),
+                line: old.line.map(|line| Member { observes, ..line }),
+                files: old.files,
+            };
+            (*id, seat)
+        };
+        Configuration {
+            members: roles.voters.union(&roles.observers).map(seat).collect(),
+            outgoing: Some(self.members.clone()),
+            ..self.clone()
+        }
+    }
+
+    /// Turns a draft into the entry at `zxid`, which follows `previous`.
+    pub fn numbered(mut self, zxid: Zxid, previous: &Configuration) -> Configuration {
+        self.zxid = zxid;
+        if self.lines() != previous.lines() {
+            self.version = zxid;
+        }
+        self
+    }
+
+    /// The incoming members, then the outgoing members of a joint configuration.
+    pub fn sides(&self) -> impl Iterator<Item = &Seats> {
+        std::iter::once(&self.members).chain(&self.outgoing)
+    }
+
+    pub fn is_joint(&self) -> bool {
+        self.outgoing.is_some()
+    }
+
+    /// The seat of a member; the incoming one if it has two.
+    pub fn seat(&self, server: ServerId) -> Option<&Seat> {
+        self.sides().find_map(|seats| seats.get(&server))
+    }
+
+    /// The ids and roles of the incoming members.
+    pub fn roles(&self) -> Roles {
+        let seats = self.members.iter();
+        seats.map(|(id, seat)| (*id, seat.observes)).collect()
+    }
+
+    /// True if the replica counts in at least one majority.
+    pub fn is_voter(&self, replica: ReplicaId) -> bool {
+        self.sides().flat_map(voters).any(|voter| voter == replica)
+    }
+
+    /// True if the replica counts in every majority.
+    pub fn is_settled_voter(&self, replica: ReplicaId) -> bool {
+        let mut sides = self.sides();
+        sides.all(|seats| voters(seats).any(|voter| voter == replica))
+    }
+
+    /// True if the replica is a quorum by itself.
+    pub fn is_sole_voter(&self, replica: ReplicaId) -> bool {
+        self.is_quorum(|voter| voter == replica)
+    }
+
+    /// True if the replicas for which `agrees` holds are a majority of the voters on every side.
+    pub fn is_quorum(&self, agrees: impl Fn(ReplicaId) -> bool) -> bool {
+        self.reached(agrees)
+    }
+
+    /// The greatest value that a quorum has reached.
+    pub fn reached<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {
+        let reached = self.sides().map(|seats| {
+            let mut values: Vec<T> = voters(seats).map(&value_of).collect();
+            values.sort_unstable_by(|a, b| b.cmp(a));
+            values.swap_remove(values.len() / 2)
+        });
+        reached.min().expect("there is at least one side")
+    }
+
+    /// True if `server` may use the stored addresses while its file has one of these fingerprints.
+    pub fn has_addresses_for(&self, server: ServerId, files: &[Fingerprint]) -> bool {
+        let seat = self.seat(server);
+        seat.is_some_and(|seat| seat.files.iter().any(|file| files.contains(file)))
+    }
+
+    /// The server lines that clients see. A change becomes visible with its final configuration.
+    pub fn lines(&self) -> Members {
+        let seats = self.outgoing.as_ref().unwrap_or(&self.members).iter();
+        let lines = seats.filter_map(|(id, seat)| Some((*id, seat.line.clone()?)));
+        Members(lines.collect())
+    }
+
+    /// The content of `/zookeeper/config`.
+    pub fn text(&self) -> String {
+        self.lines().text(self.version)
+    }
+
+    /// Encodes the configuration as described in `docs/FORMATS.md`.
+    pub fn write(&self, out: &mut Writer) {
+        out.long(self.zxid.to_wire());
+        out.long(self.version.to_wire());
+        out.long(self.ensemble.to_wire());
+        out.vector(&self.retired, |out, id| out.long(id.to_wire()));
+        out.bool(self.is_joint());
+        for seats in self.sides() {
+            out.count(seats.len());
+            for (id, seat) in seats {
+                out.int(id.0.into());
+                seat.write(out);
+            }
+        }
+    }
+
+    /// Decodes what [`Configuration::write`] wrote.
+    ///
+    /// # Errors
+    /// If the bytes are malformed or a side has no voter.
+    pub fn read(from: &mut Reader<'_>) -> Result<Configuration, JuteError> {
+        let zxid = Zxid::from_wire(from.long()?);
+        let version = Zxid::from_wire(from.long()?);
+        let read_id = |from: &mut Reader<'_>| {
+            EnsembleId::from_wire(from.long()?).ok_or(JuteError::BadValue(0, "ensemble id"))
+        };
+        let ensemble = read_id(from)?;
+        let retired = from.vector(read_id)?.unwrap_or_default();
+        let is_joint = from.bool()?;
+        Ok(Configuration {
+            zxid,
+            version,
+            ensemble,
+            retired,
+            members: read_seats(from)?,
+            outgoing: is_joint.then(|| read_seats(from)).transpose()?,
+        })
+    }
+}
+
+impl Seat {
+    fn write(&self, out: &mut Writer) {
+        out.bool(self.observes);
+        out.long(self.incarnation.map_or(0, Incarnation::to_wire));
+        out.bool(self.line.is_some());
+        if let Some(line) = &self.line {
+            out.string(&line.to_string());
+        }
+        out.vector(&self.files, |out, file| out.long(file.0 as i64));
+    }
+
+    fn read(from: &mut Reader<'_>) -> Result<Seat, JuteError> {
+        let observes = from.bool()?;
+        let read_file = |from: &mut Reader<'_>| Ok(Fingerprint(from.long()? as u64));
+        Ok(Seat {
+            observes,
+            incarnation: Incarnation::from_wire(from.long()?).filter(|_| !observes),
+            line: from.bool()?.then(|| Member::read(from)).transpose()?,
+            files: from.vector(read_file)?.unwrap_or_default(),
+        })
+    }
+}
+
+/// The voting replicas of one side.
+fn voters(seats: &Seats) -> impl Iterator<Item = ReplicaId> {
+    seats.iter().filter_map(|(&server, seat)| {
+        let incarnation = seat.incarnation?;
+        Some(ReplicaId {
+            server,
+            incarnation,
+        })
+    })
+}
+
+fn read_seats(from: &mut Reader<'_>) -> Result<Seats, JuteError> {
+    let seats = from.vector(|from| Ok((ServerId::read(from)?, Seat::read(from)?)))?;
+    let seats: Seats = seats.unwrap_or_default().into_iter().collect();
+    if voters(&seats).next().is_none() {
+        return Err(JuteError::BadValue(0, "number of voters"));
+    }
+    Ok(seats)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    fn replica(server: u16, incarnation: u64) -> ReplicaId {
+        ReplicaId {
+            server: ServerId(server),
+            incarnation: Incarnation::new(incarnation),
+        }
+    }
+
+    /// Every voter has incarnation 1.
+    fn configuration(voters: u16, observers: u16) -> Configuration {
+        let seat = |(id, line): (ServerId, Member)| {
+            let seat = Seat {
+                observes: line.observes,
+                incarnation: (!line.observes).then(|| Incarnation::new(1)),
+                line: Some(line),
+                files: vec![Fingerprint(7)],
+            };
+            (id, seat)
+        };
+        let seats = Members::numbered(voters, observers).0.into_iter().map(seat);
+        Configuration::first(Zxid(1), EnsembleId::new(9), seats.collect())
+    }
+
+    fn is_quorum(configuration: &Configuration, replicas: &[(u16, u64)]) -> bool {
+        configuration.is_quorum(|voter| replicas.iter().any(|(s, i)| replica(*s, *i) == voter))
+    }
+
+    #[test]
+    fn a_quorum_is_a_majority_of_the_voting_replicas() {
+        let four = configuration(4, 1);
+        assert!(is_quorum(&four, &[(1, 1), (2, 1), (3, 1)]));
+        assert!(!is_quorum(&four, &[(1, 1), (2, 1)]), "half");
+        assert!(!is_quorum(&four, &[(1, 1), (2, 1), (5, 1)]), "observer");
+        assert!(!is_quorum(&four, &[(1, 1), (2, 1), (3, 2)]), "new disk");
+    }
+
+    #[test]
+    fn a_joint_configuration_needs_both_majorities() {
+        let synced = [(ServerId(2), Incarnation::new(1))].into();
+        let joint = configuration(1, 0).joint(&Members::numbered(3, 0).roles(), &synced);
+        assert!(is_quorum(&joint, &[(1, 1), (2, 1)]));
+        assert!(!is_quorum(&joint, &[(2, 1), (3, 1)]));
+        assert!(!is_quorum(&joint, &[(1, 1), (3, 1)]), "3 is not admitted");
+    }
+
+    #[test]
+    fn a_voter_that_is_not_admitted_does_not_enlarge_the_quorum() {
+        let joint = configuration(3, 0).joint(&Members::numbered(4, 0).roles(), &BTreeMap::new());
+        assert!(is_quorum(&joint, &[(1, 1), (2, 1)]));
+    }
+
+    #[test]
+    fn a_new_incarnation_does_not_count_in_the_majority_that_admits_it() {
+        let old = configuration(3, 0);
+        let joint = old.joint(&old.roles(), &[(ServerId(3), Incarnation::new(2))].into());
+        assert!(!is_quorum(&joint, &[(1, 1), (3, 2)]));
+        assert!(is_quorum(&joint, &[(1, 1), (2, 1)]));
+    }
+
+    #[test]
+    fn a_configuration_reads_back_and_a_truncated_one_does_not() {
+        let old = configuration(3, 1).successor(Zxid(5), EnsembleId::new(3), replica(2, 8));
+        let joint = old.joint(&Members::numbered(2, 1).roles(), &BTreeMap::new());
+        for configuration in [configuration(3, 1), joint] {
+            let mut out = Writer::new();
+            configuration.write(&mut out);
+            let bytes = out.finish();
+            let read = |bytes| Configuration::read(&mut Reader::new(bytes));
+            assert_eq!(read(&bytes), Ok(configuration));
+            assert!((0..bytes.len()).all(|len| read(&bytes[..len]).is_err()));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn reached_agrees_with_counting(held in prop::collection::vec(0_u32..20, 1..8)) {
+            let counted = (0..20)
+                .rev()
+                .find(|v| held.iter().filter(|value| *value >= v).count() > held.len() / 2);
+            let voters = configuration(held.len() as u16, 1);
+            let reached = voters.reached(|voter| held[usize::from(voter.server.0) - 1]);
+            prop_assert_eq!(Some(reached), counted);
+        }
+    }
+}

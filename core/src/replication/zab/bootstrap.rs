@@ -1,0 +1,125 @@
+//! What an empty server does: it joins an ensemble, or bootstraps one together with every other listed voter.
+//!
+//! Invariant: of the voters that see each other empty, only one writes the first configuration, so the ensemble
+//! id is never revised.
+//!
+//! In etcd: `server/etcdserver/bootstrap.go`.
+
+use super::ZabOutput;
+use super::local_state::LocalState;
+use super::reconfiguration::refresh_addresses;
+use super::status::{PeerState, Position, Status};
+use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Problem, ReplicaId, ServerId, Zxid};
+use crate::committed_log::Entry;
+use crate::members::{Configuration, Seat};
+use std::collections::BTreeSet;
+
+/// The peers that have data of an ensemble which none of them has retired.
+fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
+    let is_retired = |id| local.links.peers().any(|peer| peer.retired.contains(&id));
+    let peers = local.links.peers();
+    peers.filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
+}
+
+/// The ensemble that an empty server may join: the one that lists it, or else the only one in sight.
+pub(super) fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
+    let claiming = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
+    let mut ensembles: BTreeSet<_> = claiming.filter_map(|peer| peer.ensemble).collect();
+    if ensembles.is_empty() && local.links.has_tried_all() {
+        ensembles.extend(peers_with_data(local).filter_map(|peer| peer.ensemble));
+    }
+    ensembles.first().copied().filter(|_| ensembles.len() == 1)
+}
+
+/// Until when an empty server that lists no other voter waits for an ensemble that has grown from it.
+pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
+    let file = &local.config.file;
+    let until = local.after_ticks(local.started_at, local.config.sync_limit);
+    let listens = local.ensemble().is_none()
+        && now < until
+        && file.reconfig_enabled
+        && !file.is_standalone()
+        && !file.lists_other_voters();
+    listens.then_some(until)
+}
+
+/// The listed voters and their positions, if this empty server and its peers may bootstrap.
+///
+/// # Errors
+/// What prevents it.
+pub(super) fn initial_voters(
+    local: &LocalState,
+    now: Mono,
+) -> Result<Vec<(Position, ReplicaId)>, Problem> {
+    let with_data = local.links.peers().filter(|peer| peer.ensemble.is_some());
+    let with_data: Vec<ServerId> = with_data.map(|peer| peer.replica.server).collect();
+    if !with_data.is_empty() {
+        let ensembles = peers_with_data(local).map(|peer| peer.ensemble);
+        return Err(match ensembles.collect::<BTreeSet<_>>().len() {
+            0 | 1 => Problem::WaitsForLeader(with_data),
+            _ => Problem::OtherEnsemble(with_data),
+        });
+    }
+    if !local.config.file.may_bootstrap {
+        return Err(Problem::BootstrapForbidden);
+    }
+    if listens_until(local, now).is_some() {
+        return Err(Problem::BootstrapListens);
+    }
+    let roles = local.config.file.roles();
+    let (mut voters, mut missing, mut differing) = (Vec::new(), Vec::new(), Vec::new());
+    for &server in &roles.voters {
+        let peer = local.links.peer(server);
+        match peer.map(|peer| (peer, peer.state)) {
+            _ if server == local.me() => voters.push((local.position(), local.replica())),
+            Some((peer, _)) if peer.file.roles() != roles => differing.push(server),
+            Some((peer, PeerState::Looking { position, vote })) if vote.is_none() => {
+                voters.push((position, peer.replica));
+            }
+            Some(_) | None => missing.push(server),
+        }
+    }
+    if !differing.is_empty() {
+        Err(Problem::BootstrapListsDiffer(differing))
+    } else if !missing.is_empty() {
+        Err(Problem::BootstrapWaits(missing))
+    } else {
+        Ok(voters)
+    }
+}
+
+/// Logs the first configuration if bootstrap is possible and this server has the best position.
+pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+    // A listed observer may have data.
+    if local.ensemble().is_some() || !local.is_available() || !local.links.has_tried_all() {
+        return;
+    }
+    let Ok(voters) = initial_voters(local, now.mono) else {
+        return;
+    };
+    if voters.iter().max().map(|(_, replica)| *replica) != Some(local.replica()) {
+        return;
+    }
+    let voters: Vec<ReplicaId> = voters.into_iter().map(|(_, replica)| replica).collect();
+    let seat = |observes, incarnation| Seat {
+        observes,
+        incarnation,
+        ..Seat::default()
+    };
+    let observers = local.config.file.roles().observers.into_iter();
+    let seats = (voters.iter())
+        .map(|voter| (voter.server, seat(false, Some(voter.incarnation))))
+        .chain(observers.map(|observer| (observer, seat(true, None))));
+    let last = local.log.last();
+    let zxid = match last.counter().checked_add(1) {
+        Some(counter) => Zxid::new(last.epoch(), counter),
+        None => Zxid::new(Epoch(last.epoch().0 + 1), 1),
+    };
+    let mut first = Configuration::first(zxid, local.config.new_ensemble, seats.collect());
+    refresh_addresses(&mut first, local, &voters);
+    let entry = Entry::of_configuration(first, now.wall_ms);
+    let hash = crc32fast::hash(&entry.payload);
+    out.push(Event::Probe("bootstrapped an ensemble").into());
+    out.push(Event::Proposed { zxid, hash }.into());
+    local.append(entry, out);
+}

@@ -1,0 +1,87 @@
+//! Explains to the operator why a server does not serve, or what is wrong although it does.
+
+use super::bootstrap;
+use super::local_state::LocalState;
+use super::reconfiguration::waits_for_listed_voters;
+use super::status::PeerState;
+use crate::base::event::Role;
+use crate::base::{Mono, Problem, ReplicaId, ServerId};
+use crate::members::Configuration;
+use std::collections::BTreeSet;
+
+/// The current problems of a server in this role, the most specific first.
+pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem> {
+    let links = &local.links;
+    let mut problems = Vec::new();
+    if local.is_claimed() {
+        problems.push(Problem::Claimed);
+    }
+    problems.extend(some_of(links.rejecting()).map(Problem::Duplicate));
+    let contradicting = links.peers().filter(|peer| local.is_contradicted_by(peer));
+    problems.extend(contradicting.map(|peer| Problem::Contradicted(peer.replica.server)));
+    let foreign = links.foreigners().map(|(peer, _)| peer.replica.server);
+    problems.extend(some_of(foreign).map(Problem::OtherEnsemble));
+    let duplicated = some_of(links.duplicated()).into_iter().flatten();
+    problems.extend(duplicated.map(Problem::DuplicatePeer));
+    let Some(configuration) = local.configuration() else {
+        if role == Role::Looking && local.ensemble().is_none() {
+            problems.extend(bootstrap::initial_voters(local, now).err());
+        } else if role == Role::Looking {
+            problems.push(Problem::QuorumLost(vec![local.me()]));
+        }
+        return problems;
+    };
+    let file = &local.config.file;
+    if role.serves() && local.is_removed() {
+        problems.push(Problem::Removed);
+    } else if waits_for_listed_voters(local, configuration) {
+        problems.push(Problem::SoleVoterWaits(file.roles()));
+    } else if !file.reconfig_enabled && file.roles() != configuration.roles() {
+        let (file, ensemble) = (file.roles(), configuration.roles());
+        problems.push(Problem::MembershipDiffers { file, ensemble });
+    } else if local.is_file_outdated() {
+        problems.push(Problem::FileOutdated);
+    }
+    if role == Role::Looking && problems.iter().all(is_about_files) {
+        problems.extend(missing_votes(local, configuration));
+    }
+    problems
+}
+
+fn is_about_files(problem: &Problem) -> bool {
+    matches!(
+        problem,
+        Problem::MembershipDiffers { .. } | Problem::FileOutdated
+    )
+}
+
+/// The distinct ids in ascending order, or `None` if there is none.
+fn some_of(servers: impl Iterator<Item = ServerId>) -> Option<Vec<ServerId>> {
+    let servers: BTreeSet<ServerId> = servers.collect();
+    (!servers.is_empty()).then(|| servers.into_iter().collect())
+}
+
+fn missing_votes(local: &LocalState, configuration: &Configuration) -> Option<Problem> {
+    let replica_of = |server: ServerId| {
+        if server == local.me() {
+            return Some(local.replica());
+        }
+        local.links.peer(server).map(|peer| peer.replica)
+    };
+    let is_lost = |voter: ReplicaId| replica_of(voter.server).is_some_and(|found| found != voter);
+    let is_present = |voter: ReplicaId| {
+        let peer = local.peer(voter);
+        voter == local.replica() || peer.is_some_and(|peer| peer.state != PeerState::Unavailable)
+    };
+    let seats = configuration.sides().flatten();
+    let voters = seats.filter_map(|(server, seat)| (!seat.observes).then_some(*server));
+    let counts = |replica| configuration.is_voter(replica) && is_present(replica);
+    let absent = voters.filter(|server| !replica_of(*server).is_some_and(counts));
+    if !configuration.is_quorum(|voter| !is_lost(voter)) {
+        some_of(absent.filter(|server| replica_of(*server).is_some())).map(Problem::QuorumLost)
+    } else if !configuration.is_quorum(is_present) {
+        some_of(absent).map(Problem::VotesMissing)
+    } else {
+        None
+    }
+}

@@ -1,0 +1,173 @@
+//! The configuration that a leader has to log next: joint consensus, the files' membership, new incarnations and
+//! addresses. These are pure functions of the leader's state.
+
+use super::local_state::LocalState;
+use crate::base::{ReplicaId, ServerId};
+use crate::members::{Configuration, Fingerprint, Member, Members, Roles, Seat};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What a server reports about its file.
+#[derive(Clone, Copy)]
+struct Report<'a> {
+    lines: &'a Members,
+    fingerprints: &'a [Fingerprint],
+}
+
+impl Report<'_> {
+    /// The file's line for a server, unless it has a wildcard address.
+    fn line(&self, server: ServerId) -> Option<&Member> {
+        self.lines.0.get(&server).filter(|line| !line.is_wildcard())
+    }
+}
+
+fn reports<'a>(local: &'a LocalState, synced: &[ReplicaId]) -> BTreeMap<ServerId, Report<'a>> {
+    let peers = synced.iter().filter_map(|replica| local.peer(*replica));
+    let peers = peers.map(|peer| (peer.replica.server, &peer.file, &peer.fingerprints[..]));
+    let file = &local.config.file;
+    let all = peers.chain([(local.me(), file.members(), file.fingerprints())]);
+    all.map(|(server, lines, fingerprints)| {
+        (
+            server,
+            Report {
+                lines,
+                fingerprints,
+            },
+        )
+    })
+    .collect()
+}
+
+/// True if this leader is the sole voter and must not serve until the other voters in its file have joined it.
+pub(super) fn waits_for_listed_voters(local: &LocalState, current: &Configuration) -> bool {
+    let file = &local.config.file;
+    current.is_sole_voter(local.replica())
+        && file.lists_other_voters()
+        && !(file.reconfig_enabled && file.trusts(current))
+}
+
+/// Drafts the configuration that follows `current`, which must be committed. `synced` are the replicas that are
+/// caught up, the leader included. Returns `None` if nothing has to change.
+pub(super) fn next_configuration(
+    local: &LocalState,
+    current: &Configuration,
+    synced: &[ReplicaId],
+) -> Option<Configuration> {
+    let mut next = if current.is_joint() {
+        Configuration {
+            outgoing: None,
+            ..current.clone()
+        }
+    } else {
+        let roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
+        let incarnations = synced.iter().map(|r| (r.server, r.incarnation)).collect();
+        let joint = current.joint(&roles, &incarnations);
+        if joint.members == current.members {
+            current.clone()
+        } else {
+            joint
+        }
+    };
+    refresh_addresses(&mut next, local, synced);
+    (next != *current).then_some(next)
+}
+
+/// The list that a majority of the current voters and a majority of its own voters report.
+fn desired_roles(
+    local: &LocalState,
+    current: &Configuration,
+    synced: &[ReplicaId],
+) -> Option<Roles> {
+    if local.config.file.reconfig_enabled && !waits_for_listed_voters(local, current) {
+        return None;
+    }
+    let mut lists: BTreeMap<Roles, BTreeSet<ServerId>> = BTreeMap::new();
+    for (server, report) in reports(local, synced) {
+        lists
+            .entry(report.lines.roles())
+            .or_default()
+            .insert(server);
+    }
+    let agreed = lists.into_iter().find(|(roles, servers)| {
+        current.is_quorum(|voter| synced.contains(&voter) && servers.contains(&voter.server))
+            && roles.has_majority(|voter| servers.contains(&voter))
+    });
+    agreed.map(|(roles, _)| roles)
+}
+
+/// Updates the lines in a draft from the files, and records the fingerprints of the `synced` members.
+pub(super) fn refresh_addresses(
+    draft: &mut Configuration,
+    local: &LocalState,
+    synced: &[ReplicaId],
+) {
+    let reports = reports(local, synced);
+    let is_trusted = local.config.file.trusts(draft);
+    let is_edited = |(server, report): &(&ServerId, &Report<'_>)| {
+        draft
+            .seat(**server)
+            .is_some_and(|seat| !seat.files.is_empty())
+            && !draft.has_addresses_for(**server, report.fingerprints)
+    };
+    let edited = reports.iter().filter(is_edited);
+    let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
+    let keeps_stored = is_trusted && local.config.file.reconfig_enabled;
+    let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
+    for (&server, seat) in sides.flatten() {
+        let stored = seat.line.as_ref().filter(|_| is_trusted);
+        let own = reports.get(&server);
+        let chosen = if keeps_stored && stored.is_some() {
+            edited_line(server, own, &edited).or(stored)
+        } else {
+            listed_line(server, local.me(), stored, &reports)
+        };
+        let client = || own?.lines.0.get(&server)?.client.clone();
+        let line = chosen.map(|line| Member {
+            observes: seat.observes,
+            client: (line.client.clone())
+                .or_else(client)
+                .or_else(|| stored?.client.clone()),
+            ..line.clone()
+        });
+        let files = match own {
+            Some(report) => report.fingerprints.to_vec(),
+            // The member's own file may be more recent than this leader's. It counts as edited when it returns.
+            None if !is_trusted && line != seat.line => vec![Fingerprint(0)],
+            None => seat.files.clone(),
+        };
+        *seat = Seat {
+            line,
+            files,
+            ..*seat
+        };
+    }
+}
+
+/// The line of a member in a file that was edited by hand: in its own file, or in any file if the member calls
+/// itself by a wildcard address.
+fn edited_line<'a>(
+    server: ServerId,
+    own: Option<&Report<'_>>,
+    edited: &'a BTreeMap<ServerId, Report<'_>>,
+) -> Option<&'a Member> {
+    match own?.line(server) {
+        Some(_) => edited.get(&server)?.line(server),
+        None => edited.values().find_map(|report| report.line(server)),
+    }
+}
+
+/// The line of a member according to the files. The leader's file comes first, then the member's own. The stored
+/// line stays unless all other files that list the member disagree with it.
+fn listed_line<'a>(
+    server: ServerId,
+    leader: ServerId,
+    stored: Option<&'a Member>,
+    reports: &'a BTreeMap<ServerId, Report<'_>>,
+) -> Option<&'a Member> {
+    let line_in = |file| reports.get(&file)?.line(server);
+    let mut others = reports.values().filter_map(|report| report.line(server));
+    let is_confirmed = |stored: &&Member| others.clone().any(|line| line.name() == stored.name());
+    (line_in(leader).or_else(|| line_in(server)))
+        .or(stored.filter(is_confirmed))
+        .or_else(|| others.next())
+        .or(stored)
+}

@@ -1,0 +1,132 @@
+//! The server lines of `zoo.cfg`, and which addresses a server may use.
+//!
+//! Invariant: an address from the log is dialled, relayed or written to a file only while the configuration
+//! records a fingerprint of this server's file.
+
+use crate::base::{Addresses, ServerId};
+use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
+
+/// How many fingerprints a process reports.
+const FINGERPRINTS_MAX: usize = 8;
+
+/// What `zoo.cfg` says about the membership.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerFile {
+    me: ServerId,
+    members: Members,
+    /// The fingerprint at the start of the process, then those after the latest rewrites.
+    fingerprints: Vec<Fingerprint>,
+    /// `reconfigEnabled`: clients decide the membership. Otherwise the files do.
+    pub reconfig_enabled: bool,
+    /// `gamekeeper.bootstrap`: empty servers may create an ensemble.
+    pub may_bootstrap: bool,
+}
+
+impl ServerFile {
+    /// The file of server `me`. A standalone server has no lines and no quorum port.
+    pub fn new(me: ServerId, members: Members) -> ServerFile {
+        ServerFile {
+            me,
+            fingerprints: vec![members.fingerprint()],
+            members,
+            reconfig_enabled: false,
+            may_bootstrap: true,
+        }
+    }
+
+    pub fn members(&self) -> &Members {
+        &self.members
+    }
+
+    pub fn fingerprints(&self) -> &[Fingerprint] {
+        &self.fingerprints
+    }
+
+    pub fn is_standalone(&self) -> bool {
+        self.members.0.is_empty()
+    }
+
+    pub fn roles(&self) -> Roles {
+        if self.is_standalone() {
+            return [(self.me, false)].into_iter().collect();
+        }
+        self.members.roles()
+    }
+
+    pub fn lists_other_voters(&self) -> bool {
+        self.roles().voters.iter().any(|voter| *voter != self.me)
+    }
+
+    pub(super) fn set_members(&mut self, members: Members) {
+        if self.fingerprints.len() == FINGERPRINTS_MAX {
+            // The first one stays, because a container may generate the same file at every start.
+            self.fingerprints.remove(1);
+        }
+        self.fingerprints.push(members.fingerprint());
+        self.members = members;
+    }
+
+    /// True if this server may use the addresses in the configuration.
+    pub fn trusts(&self, configuration: &Configuration) -> bool {
+        configuration.has_addresses_for(self.me, &self.fingerprints)
+    }
+
+    /// The addresses to dial for each server, this one included.
+    pub fn addresses(&self, configuration: Option<&Configuration>) -> Addresses {
+        self.collect_addresses(configuration, |_| true)
+    }
+
+    /// The addresses that may be relayed to peers.
+    pub(super) fn relayed_addresses(&self, configuration: Option<&Configuration>) -> Addresses {
+        self.collect_addresses(configuration, |line| !line.is_wildcard())
+    }
+
+    fn collect_addresses(
+        &self,
+        configuration: Option<&Configuration>,
+        is_wanted: impl Fn(&Member) -> bool,
+    ) -> Addresses {
+        let trusted = configuration.filter(|configuration| self.trusts(configuration));
+        let seats = trusted.into_iter().flat_map(Configuration::sides).flatten();
+        let stored = seats.filter_map(|(id, seat)| Some((id, seat.line.as_ref()?)));
+        let stored: Vec<_> = stored.filter(|(_, line)| !line.is_wildcard()).collect();
+        let listed = self.members.0.iter().filter(|(_, line)| is_wanted(line));
+        let mut sources = [listed.collect(), stored];
+        if self.reconfig_enabled {
+            sources.reverse();
+        }
+        let mut all = Addresses::new();
+        for (id, line) in sources.into_iter().flatten() {
+            let (addresses, address) = (all.entry(*id).or_default(), line.name().into());
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        all
+    }
+
+    /// The line of every member as this server sees it. A member whose address is unknown is left out.
+    pub fn view(&self, configuration: &Configuration) -> Members {
+        let is_trusted = self.trusts(configuration);
+        let seats = configuration.members.iter();
+        let lines = seats.filter_map(|(id, seat)| {
+            let listed = self.members.0.get(id);
+            let stored = seat.line.as_ref().filter(|_| is_trusted);
+            let mut line = if self.reconfig_enabled {
+                stored.or(listed)?.clone()
+            } else {
+                listed.or(stored)?.clone()
+            };
+            line.observes = seat.observes;
+            if let Some(own) = listed.filter(|_| *id == self.me) {
+                // The address at which the peers reach this server may not be one that it can bind.
+                if own.is_wildcard() {
+                    line.host.clone_from(&own.host);
+                }
+                line.client = line.client.or_else(|| own.client.clone());
+            }
+            Some((*id, line))
+        });
+        Members(lines.collect())
+    }
+}

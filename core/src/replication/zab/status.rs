@@ -1,0 +1,205 @@
+//! The status that servers exchange on election links.
+//!
+//! In ZooKeeper: `FastLeaderElection.Notification`.
+
+use crate::base::{
+    Addresses, EnsembleId, Epoch, Incarnation, ProcessId, ReplicaId, ServerId, Zxid,
+};
+use crate::jute::{JuteError, Reader, Writer};
+use crate::members::{Fingerprint, Members};
+
+/// How recent a log is. Positions are compared by current epoch, then by last zxid (ZOOKEEPER-1419).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Position {
+    pub current: Epoch,
+    pub last: Zxid,
+}
+
+/// A server's part in the election. In ZooKeeper: `QuorumPeer.ServerState`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PeerState {
+    /// Waits for its disk, or has stopped taking part.
+    Unavailable,
+    /// Has not heard a leader's epoch yet. A server that votes for itself is a candidate.
+    Looking {
+        position: Position,
+        vote: Option<ReplicaId>,
+    },
+    Following {
+        leader: ServerId,
+    },
+    /// Has won an election, and its epoch is not established yet.
+    Elected {
+        position: Position,
+    },
+    Leading {
+        epoch: Epoch,
+    },
+}
+
+impl PeerState {
+    /// The epoch that the sender claims to have reached.
+    pub fn epoch(self) -> Epoch {
+        match self {
+            PeerState::Looking { position, .. } | PeerState::Elected { position } => {
+                position.current
+            }
+            PeerState::Leading { epoch } => epoch,
+            PeerState::Unavailable | PeerState::Following { .. } => Epoch::ZERO,
+        }
+    }
+}
+
+/// Everything that a server tells its peers about itself. Each status replaces the previous one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Status {
+    pub process: ProcessId,
+    /// Orders the statuses of one process, which travel on several links.
+    pub sequence: u64,
+    /// Durable, unless the state is [`PeerState::Unavailable`].
+    pub replica: ReplicaId,
+    /// `None` while the sender is empty.
+    pub ensemble: Option<EnsembleId>,
+    /// The ensembles that the sender's ensemble has replaced.
+    pub retired: Vec<EnsembleId>,
+    pub state: PeerState,
+    /// The members of the sender's configuration.
+    pub members: Vec<ServerId>,
+    /// The server lines of the sender's file.
+    pub file: Members,
+    /// The fingerprints that the file has had since the process started.
+    pub fingerprints: Vec<Fingerprint>,
+    /// The addresses that the sender may relay, its own included.
+    pub addresses: Addresses,
+}
+
+impl Status {
+    /// True if the sender and a server of `ensemble` both have data, and of different ensembles.
+    pub fn is_foreign_to(&self, ensemble: Option<EnsembleId>) -> bool {
+        (self.ensemble.zip(ensemble)).is_some_and(|(theirs, ours)| theirs != ours)
+    }
+
+    /// The replica that the sender votes for.
+    pub fn vote(&self) -> Option<ReplicaId> {
+        match self.state {
+            PeerState::Looking { vote, .. } => vote,
+            PeerState::Unavailable
+            | PeerState::Following { .. }
+            | PeerState::Elected { .. }
+            | PeerState::Leading { .. } => None,
+        }
+    }
+
+    pub(super) fn write(&self, out: &mut Writer) {
+        out.long(self.process.to_wire());
+        out.long(self.sequence as i64);
+        write_replica(self.replica, out);
+        out.long(self.ensemble.map_or(0, EnsembleId::to_wire));
+        out.vector(&self.retired, |out, id| out.long(id.to_wire()));
+        write_state(self.state, out);
+        out.vector(&self.members, |out, id| out.int(id.0.into()));
+        self.file.write(out);
+        out.vector(&self.fingerprints, |out, file| out.long(file.0 as i64));
+        out.count(self.addresses.len());
+        for (id, addresses) in &self.addresses {
+            out.int(id.0.into());
+            out.strings(addresses);
+        }
+    }
+
+    pub(super) fn read(from: &mut Reader<'_>) -> Result<Status, JuteError> {
+        Ok(Status {
+            process: read_id(from, ProcessId::from_wire)?,
+            sequence: from.long()? as u64,
+            replica: read_replica(from)?,
+            ensemble: EnsembleId::from_wire(from.long()?),
+            retired: read_list(from, |from| read_id(from, EnsembleId::from_wire))?,
+            state: read_state(from)?,
+            members: read_list(from, ServerId::read)?,
+            file: Members::read(from)?,
+            fingerprints: read_list(from, |from| Ok(Fingerprint(from.long()? as u64)))?,
+            addresses: read_list(from, |from| {
+                Ok((ServerId::read(from)?, from.strings()?.unwrap_or_default()))
+            })?,
+        })
+    }
+}
+
+fn read_list<T, C: FromIterator<T>>(
+    from: &mut Reader<'_>,
+    read: impl FnMut(&mut Reader<'_>) -> Result<T, JuteError>,
+) -> Result<C, JuteError> {
+    Ok(from.vector(read)?.into_iter().flatten().collect())
+}
+
+fn read_id<T>(from: &mut Reader<'_>, from_wire: fn(i64) -> Option<T>) -> Result<T, JuteError> {
+    from_wire(from.long()?).ok_or(JuteError::BadValue(0, "id"))
+}
+
+fn write_replica(replica: ReplicaId, out: &mut Writer) {
+    out.int(replica.server.0.into());
+    out.long(replica.incarnation.to_wire());
+}
+
+fn read_replica(from: &mut Reader<'_>) -> Result<ReplicaId, JuteError> {
+    Ok(ReplicaId {
+        server: ServerId::read(from)?,
+        incarnation: read_id(from, Incarnation::from_wire)?,
+    })
+}
+
+fn write_state(state: PeerState, out: &mut Writer) {
+    let write_position = |position: Position, out: &mut Writer| {
+        out.int(position.current.0 as i32);
+        out.long(position.last.to_wire());
+    };
+    match state {
+        PeerState::Unavailable => out.byte(0),
+        PeerState::Looking { position, vote } => {
+            out.byte(1);
+            write_position(position, out);
+            out.bool(vote.is_some());
+            if let Some(vote) = vote {
+                write_replica(vote, out);
+            }
+        }
+        PeerState::Following { leader } => {
+            out.byte(2);
+            out.int(leader.0.into());
+        }
+        PeerState::Elected { position } => {
+            out.byte(3);
+            write_position(position, out);
+        }
+        PeerState::Leading { epoch } => {
+            out.byte(4);
+            out.int(epoch.0 as i32);
+        }
+    }
+}
+
+fn read_state(from: &mut Reader<'_>) -> Result<PeerState, JuteError> {
+    let read_position = |from: &mut Reader<'_>| {
+        Ok::<_, JuteError>(Position {
+            current: Epoch(from.int()? as u32),
+            last: Zxid::from_wire(from.long()?),
+        })
+    };
+    Ok(match from.byte()? {
+        0 => PeerState::Unavailable,
+        1 => PeerState::Looking {
+            position: read_position(from)?,
+            vote: from.bool()?.then(|| read_replica(from)).transpose()?,
+        },
+        2 => PeerState::Following {
+            leader: ServerId::read(from)?,
+        },
+        3 => PeerState::Elected {
+            position: read_position(from)?,
+        },
+        4 => PeerState::Leading {
+            epoch: Epoch(from.int()? as u32),
+        },
+        other => return Err(JuteError::BadValue(other.into(), "peer state")),
+    })
+}

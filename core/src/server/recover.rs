@@ -1,0 +1,69 @@
+//! Disaster recovery: turns the data of one surviving server into a new ensemble.
+//!
+//! In etcd: `--force-new-cluster`.
+
+use crate::base::limits::EPOCH_MAX;
+use crate::base::{EnsembleId, Epoch, ReplicaId, SessionId, Zxid};
+use crate::replication::log::EpochRecord;
+use crate::service::database::Database;
+use crate::txn::{Txn, TxnHeader};
+use thiserror::Error;
+
+/// How far the epoch is raised. The lost servers may have had later epochs, and clients refuse a server whose zxid
+/// is below one that they have seen.
+const EPOCH_JUMP: u32 = 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub enum RecoverError {
+    #[error("this server holds no data of an ensemble: run the command on another survivor")]
+    NoEnsemble,
+    #[error("the epochs are used up: export the data, and import it on every server")]
+    EpochsUsedUp,
+}
+
+/// Makes `survivor` the only member of the new ensemble `id`, and closes every session, because a client may believe
+/// that it holds a lock whose creation was lost. `database` has the whole log applied, and `accepted` is the
+/// greatest epoch that is known to have been accepted.
+///
+/// The caller installs the database as a snapshot, which is the atomic step, and then saves the returned record.
+///
+/// # Errors
+/// See [`RecoverError`]. The database is unchanged.
+pub fn found_ensemble(
+    database: &mut Database,
+    survivor: ReplicaId,
+    accepted: Epoch,
+    id: EnsembleId,
+    time_ms: i64,
+) -> Result<EpochRecord, RecoverError> {
+    let old = database.configuration().ok_or(RecoverError::NoEnsemble)?;
+    let known = accepted.max(database.last_zxid().epoch());
+    let epoch = Epoch(known.0.saturating_add(EPOCH_JUMP));
+    if epoch.0 >= EPOCH_MAX {
+        return Err(RecoverError::EpochsUsedUp);
+    }
+    let first = old.successor(Zxid::new(epoch, 1), id, survivor);
+    let sessions = database.sessions().iter();
+    let closes = sessions.map(|(session, _)| (session, Txn::CloseSession { paths: None }));
+    let first = (SessionId::NONE, Txn::Configuration(first.into()));
+    let txns: Vec<_> = std::iter::once(first).chain(closes).collect();
+    for (counter, (session, txn)) in (1..).zip(txns) {
+        let zxid = Zxid::new(epoch, counter);
+        let header = TxnHeader {
+            session,
+            cxid: 0,
+            zxid,
+            time_ms,
+        };
+        let applied = database.apply_txn(zxid, header, txn);
+        applied.expect("these transactions apply to every state");
+    }
+    Ok(EpochRecord {
+        accepted: epoch,
+        current: epoch,
+        incarnation: Some(survivor.incarnation),
+        ensemble: Some(id),
+        is_sole_voter: true,
+        ..EpochRecord::default()
+    })
+}

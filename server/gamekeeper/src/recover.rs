@@ -1,0 +1,174 @@
+//! `gamekeeper recover`: creates a new ensemble from one survivor after a majority is lost.
+
+use crate::data::{self, ServerData};
+use crate::zoo_cfg::ZooCfg;
+use crate::{host_config, say};
+use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId};
+use gamekeeper_core::members::Configuration;
+use gamekeeper_core::replication::log::StoreConfig;
+use gamekeeper_core::replication::zab::ServerFile;
+use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
+use gamekeeper_core::server::recover::{RecoverError, found_ensemble};
+use gamekeeper_runtime::Runtime;
+use gamekeeper_server::probe;
+use gamekeeper_tokio::TokioRuntime;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The status of each server that could be asked, or why there is none.
+type Survey = BTreeMap<ServerId, Result<Arc<Status>, String>>;
+
+/// Reports what a recovery keeps and loses, and carries it out if the loss is accepted.
+///
+/// # Errors
+/// If the server runs, has no data, or a quorum of its ensemble is reachable. Nothing is changed then.
+pub async fn recover(
+    cfg: &ZooCfg,
+    store: StoreConfig,
+    runtime: &TokioRuntime,
+    accept_loss: bool,
+) -> Result<(), String> {
+    let (lock, mut data) = data::read_stopped(cfg, store).await?;
+    let old = data.database.configuration().cloned();
+    let old = old.ok_or(RecoverError::NoEnsemble.to_string())?;
+    let me = ReplicaId {
+        server: cfg.me,
+        incarnation: data.incarnation.unwrap_or(store.new_incarnation),
+    };
+    let survey = survey(cfg, runtime, &old).await;
+    report(&data, &old, &survey);
+    check(me, &old, &survey)?;
+    if !accept_loss {
+        say("Nothing was changed. Run the command again with --accept-loss to continue.");
+        return Ok(());
+    }
+    let now_ms = runtime.now().wall_ms;
+    let statuses = survey.values().flatten();
+    let members = statuses.filter(|status| status.ensemble == Some(old.ensemble));
+    let epochs = members.map(|status| status.state.epoch());
+    let accepted = epochs.fold(data.accepted.max(Epoch::of_import(now_ms)), Epoch::max);
+    let id = EnsembleId::new(rand::random());
+    let record = found_ensemble(&mut data.database, me, accepted, id, now_ms);
+    let record = record.map_err(|error| error.to_string())?;
+    drop(lock);
+    data::replace(cfg, store, data.database, record).await?;
+    say(&format!(
+        "Created ensemble {id} in epoch {}, with server {} as its only voter. Ensemble {} is retired.",
+        record.current, cfg.me, old.ensemble
+    ));
+    say(
+        "Start this server. If zoo.cfg lists other voters, it serves once a majority of that list has joined: \
+         start them with the same server.N lines and nothing but myid in their data directories.",
+    );
+    Ok(())
+}
+
+/// Asks every server in the file, and every member whose stored address this server may use.
+async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Survey {
+    let mut file = ServerFile::new(cfg.me, cfg.members());
+    file.reconfig_enabled = cfg.may_reconfigure;
+    let (mut addresses, host) = (file.addresses(Some(old)), host_config(cfg));
+    let mut survey = Survey::new();
+    while let Some((server, candidates)) = addresses.pop_first() {
+        for address in candidates.iter().filter(|_| server != cfg.me) {
+            if survey.get(&server).is_some_and(Result::is_ok) {
+                break;
+            }
+            let status = probe(runtime, &host, server, address).await;
+            if let Ok(status) = &status
+                && status.ensemble == Some(old.ensemble)
+            {
+                let unknown = |(id, _): &(ServerId, _)| !survey.contains_key(id);
+                for (id, relayed) in status.addresses.clone().into_iter().filter(unknown) {
+                    addresses.entry(id).or_default().extend(relayed);
+                }
+            }
+            survey.insert(
+                server,
+                status.map_err(|error| format!("{address}: {error}")),
+            );
+        }
+    }
+    for server in old
+        .sides()
+        .flat_map(|seats| seats.keys())
+        .filter(|id| **id != cfg.me)
+    {
+        let unknown = || Err("zoo.cfg has no address for it".to_string());
+        survey.entry(*server).or_insert_with(unknown);
+    }
+    survey
+}
+
+fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
+    let (last, tree) = (data.database.last_zxid(), data.database.tree());
+    let own = Position {
+        current: data.current,
+        last,
+    };
+    say(&format!("Ensemble {} has {}.", old.ensemble, old.roles()));
+    say(&format!(
+        "This server has {} nodes, up to zxid {last}.",
+        tree.node_count()
+    ));
+    for (server, status) in survey {
+        let state = match status
+            .as_deref()
+            .map(|status| (status.ensemble, status.state))
+        {
+            Err(error) => format!("unreachable ({error})"),
+            Ok((None, _)) => "empty".into(),
+            Ok((Some(other), _)) if other != old.ensemble => format!("belongs to ensemble {other}"),
+            Ok((_, PeerState::Looking { position, .. })) if position > own => format!(
+                "has a MORE RECENT log, up to zxid {}: recover that server instead to lose less",
+                position.last
+            ),
+            Ok((_, PeerState::Looking { position, .. })) => {
+                format!("has a log up to zxid {}", position.last)
+            }
+            Ok((_, PeerState::Unavailable)) => "running, and waiting for its disk".into(),
+            Ok(_) => "has a leader".into(),
+        };
+        say(&format!("Server {server}: {state}"));
+    }
+    say(&format!(
+        "Every write after zxid {last} is lost, even if it was acknowledged. {} sessions end, and their {} ephemeral \
+         nodes are deleted. Unreachable servers must stay stopped until their data is removed.",
+        data.database.sessions().len(),
+        tree.ephemeral_count()
+    ));
+}
+
+/// Rejects a recovery that would create a second ensemble beside a working one.
+fn check(me: ReplicaId, old: &Configuration, survey: &Survey) -> Result<(), String> {
+    let statuses = || survey.values().flatten();
+    if let Some(status) = statuses().find(|status| status.retired.contains(&old.ensemble)) {
+        return Err(format!(
+            "server {} was recovered already: move this server's data away and start it, so that it joins",
+            status.replica.server
+        ));
+    }
+    let members = || statuses().filter(|status| status.ensemble == Some(old.ensemble));
+    let has_leader = members().any(|status| {
+        matches!(
+            status.state,
+            PeerState::Leading { .. } | PeerState::Following { .. }
+        )
+    });
+    let is_reachable = |voter| voter == me || members().any(|status| status.replica == voter);
+    if has_leader || old.is_quorum(is_reachable) && !old.is_sole_voter(me) {
+        let remedy = "start this server instead. Nothing was changed";
+        return Err(format!("a quorum of the ensemble is reachable: {remedy}"));
+    }
+    let claims = |status: &&Arc<Status>| {
+        status.members.contains(&me.server) && matches!(status.state, PeerState::Leading { .. })
+    };
+    match statuses().find(claims) {
+        Some(status) => Err(format!(
+            "server {} leads an ensemble that lists this server: move this server's data away and start it, so \
+             that it joins",
+            status.replica.server
+        )),
+        None => Ok(()),
+    }
+}

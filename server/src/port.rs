@@ -1,0 +1,97 @@
+//! A listening socket that moves when a reconfiguration changes this server's line.
+
+use crate::shared::Shared;
+use gamekeeper_core::members::{Member, join_host};
+use gamekeeper_runtime::{Either, Listener, Runtime, race};
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use tokio::sync::watch;
+use tracing::{error, info};
+
+/// Wait after a failed accept, ms. If the process is out of file descriptors, an immediate retry would fail too.
+const ACCEPT_RETRY_MS: u64 = 50;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PortKind {
+    Clients,
+    Quorum,
+}
+
+pub(crate) struct Port<R: Runtime> {
+    listener: R::Listener,
+    kind: PortKind,
+    own_line: watch::Receiver<Option<Member>>,
+}
+
+impl<R: Runtime> Port<R> {
+    pub(crate) fn new(shared: &Shared<R>, listener: R::Listener, kind: PortKind) -> Port<R> {
+        let mut own_line = shared.own_line.subscribe();
+        own_line.mark_changed();
+        Port {
+            listener,
+            kind,
+            own_line,
+        }
+    }
+
+    /// The next connection, or `None` once the driver has ended.
+    pub(crate) async fn accept(
+        &mut self,
+        shared: &Shared<R>,
+    ) -> Option<(R::Read, R::Write, SocketAddr)> {
+        loop {
+            let next = race(self.own_line.changed(), self.listener.accept());
+            match race(shared.link_events.closed(), next).await {
+                Either::First(()) => return None,
+                Either::Second(Either::First(_)) => {
+                    let line = self.own_line.borrow_and_update().clone();
+                    if let Some(line) = line
+                        && let Err(error) = self.follow(&shared.runtime, &line).await
+                    {
+                        error!(port = ?self.kind, %line, %error, "cannot listen at the reconfigured address; the old port stays open until a restart");
+                    }
+                }
+                Either::Second(Either::Second(Ok(accepted))) => return Some(accepted),
+                Either::Second(Either::Second(Err(error))) => {
+                    let now = shared.runtime.now();
+                    shared.link_log().not_accepted(now, &error);
+                    let at = now.mono.plus_ms(ACCEPT_RETRY_MS);
+                    race(shared.link_events.closed(), shared.runtime.sleep_until(at)).await;
+                }
+            }
+        }
+    }
+
+    /// Moves to the address in `line`. Open connections stay open.
+    async fn follow(&mut self, runtime: &R, line: &Member) -> io::Result<()> {
+        let old = self.listener.local_addr()?;
+        let new = match (self.kind, &line.client) {
+            (PortKind::Quorum, _) if old.ip().is_unspecified() => {
+                SocketAddr::new(old.ip(), line.port)
+            }
+            (PortKind::Quorum, _) => quorum_addr(line),
+            (PortKind::Clients, None) => old,
+            (PortKind::Clients, Some((None, port))) => SocketAddr::new(old.ip(), *port),
+            (PortKind::Clients, Some((Some(host), port))) => {
+                let found = runtime.resolve(&join_host(host, *port)).await?;
+                *found.first().ok_or(io::ErrorKind::AddrNotAvailable)?
+            }
+        };
+        let is_covered = old.ip().is_unspecified() && old.port() == new.port();
+        if new != old && !is_covered {
+            runtime.rebind(&mut self.listener, new).await?;
+            info!(port = ?self.kind, %old, %new, "moved a listener");
+        }
+        Ok(())
+    }
+}
+
+/// The address to bind for the quorum port of this line. A host name may resolve differently later, so it stands for
+/// all interfaces.
+pub fn quorum_addr(line: &Member) -> SocketAddr {
+    let ip = match line.host.as_str() {
+        "localhost" => IpAddr::from([127, 0, 0, 1]),
+        host => host.parse().unwrap_or(Ipv6Addr::UNSPECIFIED.into()),
+    };
+    SocketAddr::new(ip, line.port)
+}
