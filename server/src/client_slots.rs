@@ -95,7 +95,6 @@ mod tests {
 
     fn config() -> HostConfig {
         let nowhere = ([127, 0, 0, 1], 0).into();
-        let peers = BTreeMap::<ServerId, String>::new();
         HostConfig::new(ServerId(1), nowhere, None, "")
     }
 

@@ -1,6 +1,6 @@
 //! Client connections, on tokio and the loopback interface.
 
-use crate::common::{ScriptedMachine, Server, TempDir, TestConnection, config, framed, loopback};
+use crate::common::{ScriptedMachine, Server, TempDir, TestConnection, config, framed};
 use gamekeeper_core::base::limits::FRAME_BYTES_MAX;
 use gamekeeper_core::base::{DiskOp, DiskRequest};
 use gamekeeper_core::server::Output;
@@ -20,10 +20,14 @@ async fn pass_ms(ms: u64) {
 async fn pipelined_frames_come_back_in_order() {
     for drain_max in [1, 4, 256] {
         let dir = TempDir::new();
-        let mut config = config(1, &[], &dir);
+        let mut config = config(1, &dir);
         config.drain_max = drain_max;
+        config.peer_addr = None;
         let mut server = Server::start(config).await;
-        assert_eq!(server.peer_addr, None, "no peers, no peer port");
+        assert_eq!(
+            server.peer_addr, None,
+            "a standalone server has no quorum port"
+        );
         let mut client = server.client(1).await;
         let bytes: Vec<u8> = (0..1000)
             .flat_map(|i| framed(&format!("echo {i}")))
@@ -40,7 +44,7 @@ async fn pipelined_frames_come_back_in_order() {
 #[tokio::test]
 async fn frames_arrive_whole_however_the_bytes_are_cut() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
     for byte in framed("echo byte by byte") {
         client.send(&[byte]).await;
@@ -54,7 +58,7 @@ async fn frames_arrive_whole_however_the_bytes_are_cut() {
 #[tokio::test]
 async fn bad_length_closes_that_client_and_no_other() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut other = server.client(1).await;
     let bad = [
         0,
@@ -79,7 +83,7 @@ async fn bad_length_closes_that_client_and_no_other() {
 #[tokio::test]
 async fn frames_after_a_close_are_dropped() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
     let bytes: Vec<u8> = ["echo 1", "close", "echo 2", "halt late"]
         .iter()
@@ -97,7 +101,7 @@ async fn frames_after_a_close_are_dropped() {
 #[tokio::test]
 async fn pause_stops_frames_and_reaches_the_clients_socket() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut paused = server.client(1).await;
     let mut other = server.client(2).await;
     let mut bytes = framed("pause");
@@ -131,7 +135,7 @@ async fn pause_stops_frames_and_reaches_the_clients_socket() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_does_not_wait_for_all_the_work_of_another() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut busy = server.client(1).await;
     let mut other = server.client(2).await;
     busy.send(&framed("work").repeat(500)).await;
@@ -150,7 +154,7 @@ async fn other_asks(other: &mut TestConnection) -> usize {
 #[tokio::test]
 async fn client_that_does_not_read_is_closed() {
     let dir = TempDir::new();
-    let mut config = config(1, &[], &dir);
+    let mut config = config(1, &dir);
     config.client_backlog_bytes_max = 64 << 10;
     let mut server = Server::start(config).await;
     let mut slow = server.client(1).await;
@@ -168,7 +172,7 @@ async fn client_that_does_not_read_is_closed() {
 #[tokio::test]
 async fn a_long_reply_does_not_close_the_client() {
     let dir = TempDir::new();
-    let mut config = config(1, &[], &dir);
+    let mut config = config(1, &dir);
     config.client_backlog_bytes_max = 1000;
     let mut server = Server::start(config).await;
     let mut client = server.client(1).await;
@@ -182,7 +186,7 @@ async fn a_long_reply_does_not_close_the_client() {
 #[tokio::test]
 async fn replies_before_a_close_arrive_at_a_slow_reader() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
     client.send_text("flood 8000000").await;
     client.send_text("close").await;
@@ -198,7 +202,7 @@ async fn replies_before_a_close_arrive_at_a_slow_reader() {
 #[tokio::test]
 async fn too_many_clients_are_closed_at_once() {
     let dir = TempDir::new();
-    let mut config = config(1, &[], &dir);
+    let mut config = config(1, &dir);
     config.clients_max = 2;
     let mut server = Server::start(config).await;
     let first = server.client(1).await;
@@ -216,7 +220,7 @@ async fn too_many_clients_are_closed_at_once() {
 #[tokio::test]
 async fn all_answers_to_many_large_reads_arrive() {
     let dir = TempDir::new();
-    let mut config = config(1, &[], &dir);
+    let mut config = config(1, &dir);
     config.client_backlog_bytes_max = 4 << 20;
     let mut server = Server::start(config).await;
     let mut client = server.client(1).await;
@@ -230,7 +234,7 @@ async fn all_answers_to_many_large_reads_arrive() {
 #[tokio::test]
 async fn disk_and_timer_answer() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
     client.send_text("store me").await;
     client.expect_text("me").await;
@@ -243,7 +247,7 @@ async fn disk_and_timer_answer() {
 #[tokio::test]
 async fn a_halted_server_can_be_started_again() {
     let dir = TempDir::new();
-    let mut config = config(1, &[(2, loopback(1))], &dir);
+    let mut config = config(1, &dir);
     let mut server = Server::start(config.clone()).await;
     let mut client = server.client(1).await;
     let mut idle = server.client(2).await;
@@ -257,8 +261,7 @@ async fn a_halted_server_can_be_started_again() {
     client.expect_text("echo last").await;
     client.is_over().await;
     idle.is_over().await;
-    (config.client_addr, config.peer_addr) =
-        (server.client_addr, server.peer_addr.expect("it has a peer"));
+    (config.client_addr, config.peer_addr) = (server.client_addr, server.peer_addr);
     let halted = (&mut server.end).await.expect("no panic").expect("it ran");
     assert_eq!(halted.reason.as_deref(), Some("the disk is gone"));
     assert!(server.rest_of_notes().await.is_empty());
@@ -272,7 +275,7 @@ async fn a_halted_server_can_be_started_again() {
 #[tokio::test]
 async fn a_dropped_server_closes_its_sockets() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
     server.end.abort();
     client.is_over().await;
@@ -294,7 +297,7 @@ async fn a_stop_between_two_outputs_keeps_the_first_only() {
             })
         )
     };
-    let mut server = Server::start_to_die(config(1, &[], &dir), Some(at_sync)).await;
+    let mut server = Server::start_to_die(config(1, &dir), Some(at_sync)).await;
     let mut client = server.client(1).await;
     let bytes = [
         framed("echo before"),
@@ -317,13 +320,13 @@ async fn a_stop_between_two_outputs_keeps_the_first_only() {
 #[tokio::test]
 async fn an_address_or_directory_in_use_is_an_error() {
     let (dir, other) = (TempDir::new(), TempDir::new());
-    let server = Server::start(config(1, &[], &dir)).await;
-    let mut in_use = config(2, &[], &dir);
+    let server = Server::start(config(1, &dir)).await;
+    let mut in_use = config(2, &dir);
     in_use.lock_ms_max = 100;
     let error = gamekeeper_server::serve(TokioRuntime::new(), in_use, Nothing, (), pending()).await;
     let error = error.expect_err("the directory is in use").to_string();
     assert!(error.contains("in use by another server"), "{error}");
-    let mut taken = config(2, &[], &other);
+    let mut taken = config(2, &other);
     taken.client_addr = server.client_addr;
     let error = gamekeeper_server::serve(TokioRuntime::new(), taken, Nothing, (), pending()).await;
     let error = error.expect_err("the address is in use").to_string();
@@ -333,8 +336,8 @@ async fn an_address_or_directory_in_use_is_an_error() {
 #[tokio::test]
 async fn the_server_waits_for_the_lock_of_its_directory() {
     let dir = TempDir::new();
-    let killed = Server::start(config(1, &[], &dir)).await;
-    let next = tokio::spawn(Server::start(config(1, &[], &dir)));
+    let killed = Server::start(config(1, &dir)).await;
+    let next = tokio::spawn(Server::start(config(1, &dir)));
     pass_ms(100).await;
     assert!(!next.is_finished());
     killed.end.abort();
@@ -344,7 +347,7 @@ async fn the_server_waits_for_the_lock_of_its_directory() {
 #[tokio::test]
 async fn connections_per_address_are_limited() {
     let dir = TempDir::new();
-    let mut config = config(1, &[], &dir);
+    let mut config = config(1, &dir);
     config.clients_per_addr_max = 2;
     let mut server = Server::start(config).await;
     let first = server.client(1).await;
@@ -361,7 +364,7 @@ async fn connections_per_address_are_limited() {
 #[tokio::test]
 async fn a_client_that_only_stops_sending_keeps_its_place_until_it_has_read_everything() {
     let dir = TempDir::new();
-    let mut config = config(1, &[], &dir);
+    let mut config = config(1, &dir);
     (config.clients_per_addr_max, config.linger_ms_max) = (2, 3_600_000);
     let mut server = Server::start(config).await;
     let mut first = server.client(1).await;
@@ -394,7 +397,7 @@ async fn connect_from(addr: [u8; 4], to: SocketAddr) -> TcpStream {
 #[tokio::test]
 async fn long_answers_wait_until_their_address_has_read_others() {
     let dir = TempDir::new();
-    let mut config = config(1, &[], &dir);
+    let mut config = config(1, &dir);
     config.clients_backlog_bytes_max = 40_000_000;
     let mut server = Server::start(config).await;
     let mut first = server.client(1).await;
@@ -420,7 +423,7 @@ async fn long_answers_wait_until_their_address_has_read_others() {
 #[tokio::test]
 async fn the_machine_knows_that_a_slow_reader_is_alive() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[], &dir)).await;
+    let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
     client.send_text("flood 30000000").await;
     client.send_text("echo waits").await;
@@ -433,7 +436,7 @@ async fn the_machine_knows_that_a_slow_reader_is_alive() {
 #[tokio::test]
 async fn a_server_is_asked_to_stop() {
     let dir = TempDir::new();
-    let config = config(1, &[], &dir);
+    let config = config(1, &dir);
     let asks = std::future::ready(());
     let server = gamekeeper_server::serve(
         TokioRuntime::new(),

@@ -1,6 +1,6 @@
 //! Links between two servers, and between a server and a test that imitates one.
 
-use crate::common::{CLUSTER, Server, TempDir, TestConnection, config, loopback};
+use crate::common::{Server, TempDir, TestConnection, config, loopback};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::PEER_FRAME_BYTES_MAX;
 use gamekeeper_core::replication::zab::LinkKind;
@@ -20,7 +20,6 @@ async fn pass_ms(ms: u64) {
 fn hello() -> Hello {
     Hello {
         dialled: true,
-        cluster_id: CLUSTER,
         from: ServerId(2),
         to: ServerId(1),
         kind: LinkKind::Election,
@@ -35,9 +34,9 @@ fn frame(sequence: u64, said: &str) -> Vec<u8> {
 
 /// Server 1 with a server 2 in its configuration that does not run.
 async fn server_1(dir: &TempDir) -> Server {
-    let mut config = config(1, &[(2, loopback(1))], dir);
+    let mut config = config(1, dir);
     config.hello_ms_max = 100;
-    Server::start(config).await
+    Server::start_with_peers(config, &[(2, loopback(1))]).await
 }
 
 /// A connection to server 1 that imitates server 2.
@@ -55,11 +54,10 @@ async fn imitate_server_2(server: &mut Server) -> TestConnection {
 async fn two_servers_exchange_messages_and_notice_a_kill() {
     let (place_one, place_two) = (TempDir::new(), TempDir::new());
     let mut one = server_1(&place_one).await;
-    let mut two = Server::start(config(
-        2,
+    let mut two = Server::start_with_peers(
+        config(2, &place_two),
         &[(1, one.peer_addr.expect("it has a peer"))],
-        &place_two,
-    ))
+    )
     .await;
     let mut at_one = one.client(1).await;
     let mut at_two = two.client(1).await;
@@ -84,7 +82,7 @@ async fn messages_before_a_close_arrive() {
     let (place_one, place_two) = (TempDir::new(), TempDir::new());
     let mut one = server_1(&place_one).await;
     let peers = [(1, one.peer_addr.expect("it has a peer"))];
-    let mut two = Server::start(config(2, &peers, &place_two)).await;
+    let mut two = Server::start_with_peers(config(2, &place_two), &peers).await;
     let mut at_two = two.client(1).await;
     for _ in 0..3 {
         at_two.send_text("dial 1").await;
@@ -164,14 +162,6 @@ async fn wrong_hello_is_closed_without_an_answer() {
     let (me, stranger) = (ServerId(1), ServerId(3));
     for (what, bytes) in [
         (
-            "another cluster",
-            Hello {
-                cluster_id: CLUSTER + 1,
-                ..hello()
-            }
-            .encode(),
-        ),
-        (
             "another addressee",
             Hello {
                 to: stranger,
@@ -216,7 +206,7 @@ async fn a_connection_without_a_hello_is_closed() {
 #[tokio::test]
 async fn silent_connections_do_not_keep_a_member_out() {
     let dir = TempDir::new();
-    let mut server = Server::start(config(1, &[(2, loopback(1))], &dir)).await;
+    let mut server = Server::start_with_peers(config(1, &dir), &[(2, loopback(1))]).await;
     let addr = server.peer_addr.expect("it has a peer");
     let mut silent = Vec::new();
     for _ in 0..300 {
@@ -227,9 +217,9 @@ async fn silent_connections_do_not_keep_a_member_out() {
 
 /// Server 1, a client of it, and an arbitrary listener as server 2.
 async fn dials(dir: &TempDir, two: SocketAddr) -> (Server, TestConnection) {
-    let mut config = config(1, &[(2, two)], dir);
+    let mut config = config(1, dir);
     config.hello_ms_max = 100;
-    let mut server = Server::start(config).await;
+    let mut server = Server::start_with_peers(config, &[(2, two)]).await;
     let mut client = server.client(1).await;
     client.send_text("dial 2").await;
     (server, client)
@@ -260,11 +250,9 @@ async fn a_failed_dial_is_reported_as_link_down() {
     write.write_all(&other.encode()).await.expect("answers");
     server.notes("down").await;
 
-    // First nobody listens at the address, then the server is unknown.
+    // No process listens at the address.
     drop(fake);
     client.send_text("dial 2").await;
-    server.notes("down").await;
-    client.send_text("dial 9").await;
     server.notes("down").await;
 }
 
@@ -287,9 +275,9 @@ async fn a_link_closed_while_it_is_dialled_is_not_reported() {
 #[tokio::test]
 async fn a_server_that_does_not_read_loses_its_link_only() {
     let dir = TempDir::new();
-    let mut config = config(1, &[(2, loopback(1))], &dir);
+    let mut config = config(1, &dir);
     config.link_backlog_bytes_max = 1 << 20;
-    let mut server = Server::start(config).await;
+    let mut server = Server::start_with_peers(config, &[(2, loopback(1))]).await;
     let _deaf = imitate_server_2(&mut server).await;
     let mut client = server.client(1).await;
     let text = format!("tell {}", "x".repeat(500_000));
@@ -307,9 +295,9 @@ async fn a_server_that_does_not_read_loses_its_link_only() {
 #[tokio::test]
 async fn a_link_lost_and_closed_in_one_step_is_not_reported() {
     let dir = TempDir::new();
-    let mut config = config(1, &[(2, loopback(1))], &dir);
+    let mut config = config(1, &dir);
     config.link_backlog_bytes_max = 1 << 20;
-    let mut server = Server::start(config).await;
+    let mut server = Server::start_with_peers(config, &[(2, loopback(1))]).await;
     let mut deaf = imitate_server_2(&mut server).await;
     let mut client = server.client(1).await;
     // The third of ten messages exceeds the limit. The machine asserts that it is not told
@@ -317,6 +305,6 @@ async fn a_link_lost_and_closed_in_one_step_is_not_reported() {
     client.send_text("shout-and-hangup").await;
     let mut heard = Vec::new();
     let _ = deaf.read.read_to_end(&mut heard).await;
-    client.send_text("dial 9").await;
+    client.send_text("dial 2").await;
     server.notes("down").await;
 }

@@ -1,6 +1,6 @@
 //! Whose certificate lets a server into an ensemble.
 
-use crate::common::{CLUSTER, Server, TempDir, config, loopback};
+use crate::common::{Server, TempDir, config, loopback};
 use crate::free_addr::free_addr;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::replication::zab::LinkKind;
@@ -148,10 +148,11 @@ fn runtime(listen: SocketAddr, tls: &Arc<Tls>) -> TokioRuntime {
 
 /// Server 1, which knows a server 2 at this address.
 async fn server_1(authority: &Authority, dir: &TempDir, two: SocketAddr) -> Server {
-    let mut config = config(1, &[(2, two)], dir);
-    config.peer_addr = free_addr();
+    let mut config = config(1, dir);
+    let addr = free_addr();
+    config.peer_addr = Some(addr);
     let tls = authority.load(authority.sign(certificate("x", &["server.1"], &[])));
-    Server::start_on(runtime(config.peer_addr, &tls), config, None).await
+    Server::start_on(runtime(addr, &tls), config, &[(2, two)], None).await
 }
 
 #[tokio::test]
@@ -164,7 +165,6 @@ async fn only_its_own_certificate_lets_a_member_in() {
         let (mut read, mut write) = two.connect(addr).await.expect("connects");
         let hello = Hello {
             dialled: true,
-            cluster_id: CLUSTER,
             from: ServerId(2),
             to: ServerId(1),
             kind: LinkKind::Election,

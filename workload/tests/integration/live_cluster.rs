@@ -4,7 +4,7 @@
 use gamekeeper_checker::{Header, Options, Verdict, check};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Event, Now, ServerId};
-use gamekeeper_core::replication::zab::Membership;
+use gamekeeper_core::members::Members;
 use gamekeeper_core::server::{self, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
 use gamekeeper_runtime::Runtime;
@@ -80,12 +80,15 @@ impl Cluster {
         let host_config = HostConfig::new(
             me,
             self.clients[&me],
-            self.peers[&me],
-            self.peers.clone(),
+            Some(self.peers[&me]),
             path_text(&dir),
-            7,
         );
-        let members = Membership::new(self.peers.keys().copied(), []);
+        let lines = self
+            .peers
+            .iter()
+            .map(|(id, addr)| format!("server.{id}={addr}:1"));
+        let lines: Vec<String> = lines.collect();
+        let members = Members::parse(lines.iter().map(String::as_str)).expect("valid lines");
         let peer = server::Server::new(config(me, members, self.processes << 20));
         let watch = Watch {
             me,
@@ -142,8 +145,9 @@ fn path_text(path: &Path) -> String {
         .to_owned()
 }
 
-fn config(me: ServerId, members: Membership, seed: u64) -> ServerConfig {
+fn config(me: ServerId, members: Members, seed: u64) -> ServerConfig {
     let mut config = ServerConfig::new(me, members, TICK_MS as u32, seed);
+    config.set_random_ids([seed + 1, seed + 2, seed + 3]);
     config.zab.init_limit = 50;
     config.zab.sync_limit = 25;
     config.store.segment_bytes = 64 << 10;

@@ -1,7 +1,7 @@
 //! A real cluster of three servers on tokio, with TCP and real files.
 
 use gamekeeper_core::base::ServerId;
-use gamekeeper_core::replication::zab::Membership;
+use gamekeeper_core::members::Members;
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
 use gamekeeper_server::{HostConfig, Monitor, serve};
@@ -55,8 +55,13 @@ impl Cluster {
         let dir = self.dir.path().join(me.to_string());
         let dir = dir.to_str().expect("a plain name").to_owned();
         let (client, peer) = (self.clients[&me], self.peers[&me]);
-        let host_config = HostConfig::new(me, client, peer, self.peers.clone(), dir, 7);
-        let members = Membership::new(self.peers.keys().copied(), []);
+        let host_config = HostConfig::new(me, client, Some(peer), dir);
+        let lines = self
+            .peers
+            .iter()
+            .map(|(id, addr)| format!("server.{id}={addr}:1"));
+        let lines: Vec<String> = lines.collect();
+        let members = Members::parse(lines.iter().map(String::as_str)).expect("valid lines");
         let peer = Server::new(config(me, members, self.processes << 20));
         let rt = self.rt.clone();
         let task = tokio::spawn(async move {
@@ -80,8 +85,9 @@ impl Cluster {
     }
 }
 
-fn config(me: ServerId, members: Membership, seed: u64) -> ServerConfig {
+fn config(me: ServerId, members: Members, seed: u64) -> ServerConfig {
     let mut config = ServerConfig::new(me, members, TICK_MS as u32, seed);
+    config.set_random_ids([seed + 1, seed + 2, seed + 3]);
     config.zab.init_limit = 50;
     config.zab.sync_limit = SYNC_LIMIT;
     config.store.segment_bytes = 64 << 10;

@@ -5,8 +5,8 @@
 
 use bytes::Bytes;
 use gamekeeper_core::base::{
-    ConnId, DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event, LinkId, Mono,
-    Now, ServerId,
+    Addresses, ConnId, DiskDone, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Event,
+    LinkId, Mono, Now, ServerId,
 };
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
@@ -23,14 +23,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-pub const CLUSTER: u64 = 0x200;
-
 /// Runs commands sent by clients and reports everything else to the test.
 pub struct ScriptedMachine {
     notes: mpsc::UnboundedSender<String>,
     clients: BTreeSet<ConnId>,
     paused: BTreeSet<ConnId>,
     links: BTreeMap<LinkId, Option<ServerId>>,
+    peers: Addresses,
     dialled: u64,
     alarm: Option<(Mono, ConnId)>,
     reader: Option<ConnId>,
@@ -41,12 +40,13 @@ pub struct ScriptedMachine {
 }
 
 impl ScriptedMachine {
-    fn new(notes: mpsc::UnboundedSender<String>) -> ScriptedMachine {
+    fn new(notes: mpsc::UnboundedSender<String>, peers: Addresses) -> ScriptedMachine {
         ScriptedMachine {
             notes,
             clients: BTreeSet::new(),
             paused: BTreeSet::new(),
             links: BTreeMap::new(),
+            peers,
             dialled: 0,
             alarm: None,
             reader: None,
@@ -57,7 +57,7 @@ impl ScriptedMachine {
     }
 
     pub fn alone() -> ScriptedMachine {
-        ScriptedMachine::new(mpsc::unbounded_channel().0)
+        ScriptedMachine::new(mpsc::unbounded_channel().0, Addresses::new())
     }
 
     fn note(&self, note: String) {
@@ -154,12 +154,12 @@ impl ScriptedMachine {
         let link = LinkId::dialled(self.dialled);
         self.links.insert(link, None);
         let kind = LinkKind::Learner;
-        let name = None;
+        let address = self.peers[&to][0].clone();
         out.push(Output::Dial {
             link,
             to,
             kind,
-            name,
+            address,
         });
     }
 
@@ -189,6 +189,7 @@ impl ScriptedMachine {
 
 impl Machine for ScriptedMachine {
     fn start(&mut self, _now: Now, out: &mut Outbox) {
+        out.push(Output::PeerAddresses(self.peers.clone()));
         out.push(Output::Event(Event::Probe("started")));
     }
 
@@ -248,6 +249,7 @@ impl Machine for ScriptedMachine {
             }
             Input::ClientReads { conn, .. } => self.note(format!("reads {}", conn.0)),
             Input::ClientCertified { .. }
+            | Input::FileRewritten(_)
             | Input::ResetServerStats
             | Input::ResetConnectionStats => {}
             Input::Stop => out.push(Output::Halt { reason: None }),
@@ -312,11 +314,8 @@ pub fn loopback(port: u16) -> SocketAddr {
 }
 
 /// The configuration of server `me`.
-pub fn config(me: u16, peers: &[(u16, SocketAddr)], dir: &TempDir) -> HostConfig {
-    let peers = peers.iter().map(|&(id, addr)| (ServerId(id), addr));
-    let anywhere = loopback(0);
-    let (me, peers) = (ServerId(me), peers.collect());
-    HostConfig::new(me, anywhere, anywhere, peers, dir.dir(), CLUSTER)
+pub fn config(me: u16, dir: &TempDir) -> HostConfig {
+    HostConfig::new(ServerId(me), loopback(0), Some(loopback(0)), dir.dir())
 }
 
 pub struct Server {
@@ -328,17 +327,22 @@ pub struct Server {
 
 impl Server {
     pub async fn start(config: HostConfig) -> Server {
-        Server::start_on(TokioRuntime::new(), config, None).await
+        Server::start_with_peers(config, &[]).await
+    }
+
+    pub async fn start_with_peers(config: HostConfig, peers: &[(u16, SocketAddr)]) -> Server {
+        Server::start_on(TokioRuntime::new(), config, peers, None).await
     }
 
     /// The server stops like a crash before the output for which `die_at` is true.
     pub async fn start_to_die(config: HostConfig, die_at: Option<fn(&Output) -> bool>) -> Server {
-        Server::start_on(TokioRuntime::new(), config, die_at).await
+        Server::start_on(TokioRuntime::new(), config, &[], die_at).await
     }
 
     pub async fn start_on(
         runtime: TokioRuntime,
         config: HostConfig,
+        peers: &[(u16, SocketAddr)],
         die_at: Option<fn(&Output) -> bool>,
     ) -> Server {
         let (notes_in, notes) = mpsc::unbounded_channel();
@@ -348,7 +352,10 @@ impl Server {
             notes: notes_in.clone(),
             die_at,
         };
-        let machine = ScriptedMachine::new(notes_in);
+        let peers = peers
+            .iter()
+            .map(|(id, addr)| (ServerId(*id), vec![addr.to_string().into()]));
+        let machine = ScriptedMachine::new(notes_in, peers.collect());
         let end = tokio::spawn(serve(runtime, config, machine, watch, pending()));
         let (client_addr, peer_addr) = addrs.await.expect("it starts");
         let mut server = Server {
