@@ -186,7 +186,7 @@ async fn a_member_of_an_ensemble_does_not_start_alone() {
     fs::write(&cfg, alone.join("\n")).expect("writes");
     let (code, text) = run(&[&cfg]);
     assert!(
-        code == Some(1) && text.contains("one of 3 voters"),
+        code == Some(1) && text.contains("belongs to an ensemble with voters=[0,2,1001]"),
         "{text}"
     );
 }

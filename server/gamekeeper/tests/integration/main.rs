@@ -2,8 +2,13 @@
 
 mod container;
 mod data;
+mod deployment;
 #[path = "../../../tests/integration/free_addr.rs"]
 mod free_addr;
+mod identity;
+mod membership;
 mod operator;
 mod program;
+mod reconfig;
+mod recover;
 mod tls;

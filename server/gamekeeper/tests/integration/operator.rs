@@ -124,7 +124,7 @@ async fn every_series_of_the_dashboards_moves_under_load() {
     }
     while !get(sites[0].1, "/readyz")
         .1
-        .contains("waits for servers 2 and 1001")
+        .contains("waits for servers [2,1001]")
     {}
     assert_eq!(get(sites[0].1, "/readyz").0, 503, "alone it has no quorum");
     assert!(command(sites[0].1, "stat")["error"].is_string());

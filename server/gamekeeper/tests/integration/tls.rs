@@ -1,8 +1,9 @@
 //! Ensembles whose servers connect with TLS.
 
+use crate::deployment::{RECONFIG, hosts, lines, start_all};
 use crate::free_addr::free_addr;
 use crate::program::{Site, temp_dir};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::fs;
 use tempfile::TempDir;
 
@@ -52,4 +53,36 @@ fn the_logs_say_that_only_one_of_two_servers_uses_tls() {
     let [mut with, mut without] = sites.each_ref().map(Site::spawn);
     with.logs("it does not use TLS");
     without.logs("it uses TLS and this server does not");
+}
+
+#[test]
+fn a_server_that_no_other_file_names_joins_with_a_certificate_for_its_host() {
+    let mut authority = CertificateParams::default();
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    authority
+        .distinguished_name
+        .push(DnType::CommonName, "authority");
+    let key = || KeyPair::generate().expect("makes a key");
+    let authority = CertifiedIssuer::self_signed(authority, key()).expect("signs");
+    let all = hosts::<4>();
+    for host in &all {
+        let (key, names) = (key(), CertificateParams::new(["127.0.0.1".to_string()]));
+        let signed = names.expect("is an address").signed_by(&key, &authority);
+        let (own, trusted) = (host.path("own.pem"), host.path("trusted.pem"));
+        fs::write(&own, key.serialize_pem() + &signed.expect("signs").pem()).expect("writes");
+        fs::write(&trusted, authority.pem()).expect("writes");
+        let settings = format!(
+            "{RECONFIG}\nsslQuorum=true\nssl.quorum.keyStore.location={}\nssl.quorum.trustStore.location={}",
+            own.display(),
+            trusted.display()
+        );
+        host.configure(&lines(&all[..usize::from(host.id).max(3)]), &settings);
+    }
+    start_all(&all[..3]);
+    all[3].start();
+    all[0].reconfig(&all[3].line(), "");
+    all[3].wait_ready();
+    // This quorum needs the new server.
+    all[0].kill();
+    all[3].create("/data");
 }

@@ -1,0 +1,248 @@
+//! Bootstrap, and the identity of ensembles and replicas: empty, foreign, copied and outdated disks.
+
+use crate::deployment::{
+    Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, lines, start_all,
+    wait_until,
+};
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::process::Command;
+
+const CLAIMED: &str = "another ensemble lists it as a member";
+const FOREIGN: &str = "hold the data of another ensemble";
+
+#[test]
+fn bootstrap_needs_every_voter_with_the_same_list() {
+    let all = hosts::<4>();
+    let three = &all[..3];
+    configure_all(three, "");
+    three[..2].iter().for_each(Host::start);
+    three[0].wait_unready("waits for servers [3]:");
+    three[2].configure(&lines(&all), "");
+    three[2].start();
+    three[0].wait_unready("servers [3] list other ids or roles");
+    assert!(!three.iter().any(Host::serves));
+    three[2].configure(&lines(three), "");
+    three[2].restart();
+    three.iter().for_each(Host::wait_ready);
+}
+
+#[test]
+fn a_server_that_may_not_bootstrap_only_joins() {
+    const SETTING: &str = "gamekeeper.bootstrap=false";
+    let all = hosts::<3>();
+    configure_all(&all, SETTING);
+    all.iter().for_each(Host::start);
+    all.iter().for_each(|host| host.wait_unready(SETTING));
+    kill_all(&all);
+    bootstrap(&all, "");
+    all[2].kill();
+    all[2].wipe();
+    all[2].configure(&lines(&all), SETTING);
+    start_all(&all[2..]);
+    assert_nodes(&all, &["data"]);
+}
+
+/// Grows an ensemble from one server to three with `reconfig`. Then server 1 is stopped and loses its disk.
+fn grown_ensemble_without_its_first_disk() -> [Host; 3] {
+    let all = hosts::<3>();
+    bootstrap(&all[..1], RECONFIG);
+    for new in &all[1..] {
+        new.configure(&format!("{}\n{}", all[0].line(), new.line()), RECONFIG);
+        new.start();
+        wait_until("the new server to catch up", || new.serves());
+        all[0].reconfig(&new.line(), "");
+        new.wait_ready();
+    }
+    all.iter()
+        .for_each(|host| host.wait_rewritten(&lines(&all)));
+    all[0].kill();
+    all[0].wipe();
+    all
+}
+
+#[test]
+fn the_first_server_of_a_grown_ensemble_rejoins_after_losing_its_disk() {
+    let all = grown_ensemble_without_its_first_disk();
+    start_all(&all[..1]);
+    assert_nodes(&all, &["data"]);
+
+    // A container generates its original file again. It listens for `syncLimit` ticks, however slow the others are.
+    all[0].kill();
+    all[0].wipe();
+    all[0].configure(&all[0].line(), &format!("{RECONFIG}\nsyncLimit=1000"));
+    start_all(&all[..1]);
+    all[0].create("/later");
+    assert_nodes(&all, &["data", "later"]);
+}
+
+#[test]
+fn a_server_that_bootstrapped_alone_stops_serving_when_its_ensemble_claims_it() {
+    let all = grown_ensemble_without_its_first_disk();
+    kill_all(&all);
+    configure_all(&all[..1], RECONFIG);
+    start_all(&all[..1]);
+    start_all(&all[1..]);
+    all[0].wait_unready(CLAIMED);
+    assert!(!all[0].serves());
+    assert_nodes(&all[1..], &["data"]);
+
+    // The claim is durable.
+    all[0].signal("-TERM");
+    all[0].wait_exit();
+    kill_all(&all);
+    all[0].start();
+    all[0].wait_unready(CLAIMED);
+}
+
+/// Runs the server standalone and creates a node.
+fn write_standalone(host: &Host, path: &str) {
+    host.configure("", "");
+    host.start();
+    host.create(path);
+    host.kill();
+}
+
+fn assert_standalone_nodes(host: &Host, expected: &str) {
+    host.configure("", "");
+    host.restart();
+    assert_eq!(host.nodes(), [expected]);
+}
+
+#[test]
+fn standalone_data_does_not_replace_the_data_of_an_ensemble() {
+    let all = hosts::<3>();
+    bootstrap(&all, "");
+    all[0].kill();
+    all[0].wipe();
+    // Each start raises the epoch, so this log would win an election.
+    (0..5).for_each(|_| write_standalone(&all[0], "/standalone"));
+    configure_all(&all, "");
+    kill_all(&all);
+    all[0].start();
+    start_all(&all[1..]);
+    all[0].wait_unready(CLAIMED);
+    all[1].wait_log(FOREIGN);
+    all[1].create("/later");
+    assert!(!all[0].serves());
+    assert_nodes(&all[1..], &["data", "later"]);
+
+    // The error names the command that keeps the standalone data in service.
+    all[0].kill();
+    all[0].configure("", "");
+    let (code, text) = all[0].run("recover", &["--accept-loss"]);
+    assert_eq!(code, Some(0), "{text}");
+    assert_standalone_nodes(&all[0], "standalone");
+}
+
+#[test]
+fn standalone_servers_with_data_do_not_form_an_ensemble() {
+    let all = hosts::<3>();
+    for host in &all {
+        write_standalone(host, &format!("/only-{}", host.id));
+    }
+    configure_all(&all, "");
+    all.iter().for_each(Host::start);
+    all.iter().for_each(|host| host.wait_unready(FOREIGN));
+    assert!(!all.iter().any(Host::serves));
+    for host in &all {
+        assert_standalone_nodes(host, &format!("only-{}", host.id));
+    }
+}
+
+#[test]
+fn standalone_servers_that_no_client_has_used_form_an_ensemble() {
+    let all = hosts::<3>();
+    all.iter().for_each(|host| host.configure("", ""));
+    start_all(&all);
+    kill_all(&all);
+    bootstrap(&all, "");
+}
+
+#[test]
+fn restored_copies_never_contact_the_original_ensemble() {
+    for settings in ["", RECONFIG] {
+        let (production, staging) = (hosts::<3>(), hosts::<3>());
+        bootstrap(&production, settings);
+        kill_all(&production);
+        for (copy, original) in staging.iter().zip(&production) {
+            copy.copy_disk_of(original);
+        }
+        let listen = |host: &Host| TcpListener::bind(host.quorum).expect("is free");
+        let traps = production.each_ref().map(listen);
+        configure_all(&staging, settings);
+        start_all(&staging);
+        staging[0].create("/staging");
+        for host in &staging {
+            assert_eq!(host.published_lines(), lines(&staging));
+        }
+        kill_all(&staging);
+        start_all(&staging);
+        for trap in traps {
+            trap.set_nonblocking(true).expect("is a socket");
+            let dialled = trap.accept().map(drop).map_err(|error| error.kind());
+            assert_eq!(dialled, Err(ErrorKind::WouldBlock), "{settings}");
+        }
+
+        start_all(&production);
+        production[0].create("/production");
+        assert_nodes(&production, &["data", "production"]);
+        assert_nodes(&staging, &["data", "staging"]);
+    }
+}
+
+#[test]
+fn a_second_process_with_a_copied_disk_is_rejected() {
+    let (all, copy) = (hosts::<3>(), Host::new(3));
+    bootstrap(&all, "");
+    all[2].signal("-STOP");
+    copy.copy_disk_of(&all[2]);
+    all[2].signal("-CONT");
+    all.iter().for_each(Host::wait_ready);
+    copy.configure(&(lines(&all[..2]) + &copy.line()), "");
+    copy.start();
+    copy.wait_unready("reject this process");
+    all[1].wait_log("rejected a second process with server id 3");
+    let (code, text) = all[0].run("status", &[]);
+    assert!(code == Some(1) && text.contains("second process"), "{text}");
+
+    // The original keeps its vote, which this quorum needs.
+    all[0].kill();
+    all[2].create("/later");
+    assert_nodes(&all[1..], &["data", "later"]);
+    assert!(!copy.serves());
+}
+
+/// `format-1.tar.gz` is the directory of a leader of three servers, written by revision 98e64639.
+#[test]
+fn data_in_format_1_is_rejected_untouched_with_the_commands_that_convert_it() {
+    const ARCHIVE: &str = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/integration/format-1.tar.gz"
+    );
+    let all = hosts::<3>();
+    let old = &all[2];
+    let mut tar = Command::new("tar");
+    let tar = tar.args(["-xzf", ARCHIVE, "-C"]).arg(old.path("data"));
+    assert!(tar.status().expect("runs").success());
+    let before = old.files();
+    configure_all(&all, "");
+    old.start();
+    assert_eq!(old.wait_exit(), Some(1));
+    old.wait_log("`gamekeeper export ZOO.CFG --to DIR`");
+    old.wait_log("`gamekeeper import ZOO.CFG --from DIR`");
+    let (code, text) = old.run("recover", &["--accept-loss"]);
+    assert!(code == Some(2) && text.contains("format 1"), "{text}");
+
+    let dir = old.path("export").display().to_string();
+    let (code, text) = old.run("export", &["--to", &dir]);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(old.files() == before, "the files have changed");
+    for host in &all {
+        host.wipe();
+        let (code, text) = host.run("import", &["--from", &dir]);
+        assert_eq!(code, Some(0), "{text}");
+    }
+    start_all(&all);
+    assert_nodes(&all, &["a", "b", "c", "d", "e", "f", "g"]);
+}

@@ -1,0 +1,280 @@
+//! `reconfig` requests: what they change on the servers, and which ones are rejected.
+
+use crate::deployment::{
+    Host, RECONFIG, assert_nodes, bootstrap, hosts, kill_all, leader, lines, start_all, wait_for,
+    wait_until,
+};
+use crate::free_addr::free_addr;
+use gamekeeper_core::jute::{Reader, Record, Writer};
+use gamekeeper_core::proto::{Acl, ErrorCode, OpCode, ReconfigRequest};
+use std::fs::{self, Permissions};
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
+
+fn observer_line(host: &Host) -> String {
+    host.line().replace("participant", "observer")
+}
+
+#[test]
+fn every_member_rewrites_its_files_and_a_removed_server_is_not_ready() {
+    let all = hosts::<4>();
+    bootstrap(&all[..3], RECONFIG);
+    let original = all[1].read("conf/zoo.cfg");
+    all[3].configure(&lines(&all), RECONFIG);
+    all[3].start();
+    all[1].reconfig(&all[3].line(), "");
+    all[3].wait_ready();
+    all[1].reconfig("", "1");
+    all[0].wait_unready("was removed from the ensemble");
+
+    let members = &all[1..];
+    for host in members {
+        host.wait_rewritten(&lines(members));
+        let cfg = host.read("conf/zoo.cfg");
+        assert!(
+            !cfg.contains("\nserver.") && cfg.contains(RECONFIG),
+            "{cfg}"
+        );
+    }
+    assert_eq!(all[1].read("conf/zoo.cfg.bak"), original);
+    kill_all(&all);
+    start_all(&all[2..]);
+    assert_nodes(&all[2..], &["data"]);
+}
+
+#[test]
+fn read_only_files_are_a_lasting_warning_and_the_ensemble_survives_a_restart() {
+    const WARNING: &str = "could not be rewritten";
+    let all = hosts::<4>();
+    let set_modes = |directory, file| {
+        for host in &all[..3] {
+            for (name, mode) in [("conf", directory), ("conf/zoo.cfg", file)] {
+                fs::set_permissions(host.path(name), Permissions::from_mode(mode))
+                    .expect("owns it");
+            }
+        }
+    };
+    bootstrap(&all[..3], RECONFIG);
+    let original = all[2].read("conf/zoo.cfg");
+    set_modes(0o555, 0o444);
+    all[3].configure(&lines(&all), RECONFIG);
+    all[3].start();
+    all[2].reconfig(&all[3].line(), "1,2");
+    all[3].wait_ready();
+    all[2].wait_log(WARNING);
+
+    // The only other voter is one that the file of server 3 does not name.
+    kill_all(&all);
+    start_all(&all[2..]);
+    assert_nodes(&all[2..], &["data"]);
+    all[2].wait_log(WARNING);
+    assert_eq!(all[2].metric("membership_problems"), Some(1));
+    let (code, text) = all[2].run("status", &[]);
+    assert!(code == Some(1) && text.contains(WARNING), "{text}");
+    assert_eq!(all[2].read("conf/zoo.cfg"), original);
+
+    set_modes(0o755, 0o644);
+    all[2].restart();
+    all[2].wait_rewritten(&lines(&all[2..]));
+    all[2].wait_healthy();
+}
+
+#[test]
+fn a_running_server_moves_to_its_new_ports() {
+    let mut all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    let moved = usize::from(leader(&all).id - 1);
+    let other = (moved + 1) % 3;
+    let old = [all[moved].clients, all[moved].quorum];
+    (all[moved].clients, all[moved].quorum) = (free_addr(), free_addr());
+    all[other].reconfig(&all[moved].line(), "");
+    wait_until("the new client port", || all[moved].serves());
+    for addr in old {
+        wait_until("the old port to close", || {
+            TcpStream::connect(addr).is_err()
+        });
+    }
+    all.iter()
+        .for_each(|host| host.wait_rewritten(&lines(&all)));
+
+    // The two servers of this quorum need a new connection, first to the running process and then to a new one.
+    all[(moved + 2) % 3].kill();
+    for restarted in [other, moved] {
+        all[restarted].restart();
+        assert_eq!(all[other].nodes(), ["data"]);
+        assert_eq!(all[moved].nodes(), ["data"]);
+    }
+}
+
+#[test]
+fn malformed_and_duplicate_addresses_are_rejected_before_they_are_proposed() {
+    let all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    for joining in [
+        "6=[[zk6]:2888:3888:observer;2181",
+        "6=zk6]:2888:3888:observer;2181",
+        "6=zk6:70000:3888:observer;2181",
+        "6=zk6:0:3888:observer;2181",
+        "6=zk6:2888:3888:observer;2181\nensemble=1",
+        "6=zk6:2888:3888:observer;2181,7=zk6:2888:3888:observer;2181",
+        "32768=zk6:2888:3888:observer;2181",
+        &all[0].line().replace("server.1", "server.6"),
+    ] {
+        let result = all[0].try_reconfig(joining, "");
+        assert_eq!(result, Err(ErrorCode::BadArguments), "{joining}");
+    }
+    assert_eq!(
+        all[0].try_reconfig("", "1,2,3"),
+        Err(ErrorCode::BadArguments)
+    );
+    kill_all(&all);
+    assert!(!all.iter().any(|host| host.stores("zk6")));
+    start_all(&all);
+    assert_eq!(all[0].published_lines(), lines(&all));
+}
+
+/// Pravega's operator uses `skipACL`, starts each pod as an observer from a dynamic file, and keeps the volumes of
+/// the pods that it removes.
+#[test]
+fn the_steps_of_pravegas_operator_scale_up_down_and_up_again() {
+    let all = hosts::<3>();
+    let first = &all[0];
+    let start = |host: &Host, lines: &str| {
+        let dynamic = host.path("conf/dynamic");
+        fs::write(&dynamic, lines).expect("writes");
+        host.configure(
+            &format!("dynamicConfigFile={}", dynamic.display()),
+            RECONFIG,
+        );
+        host.start();
+        wait_until("the pod to serve", || host.serves());
+    };
+    let scale_up = || {
+        for new in &all[1..] {
+            first.reconfig(&observer_line(new), "");
+            start(new, &first.published_lines());
+            first.reconfig("", &new.id.to_string());
+            first.reconfig(&new.line(), "");
+            new.wait_ready();
+        }
+        all.iter()
+            .for_each(|host| host.wait_rewritten(&lines(&all)));
+    };
+    start(first, &first.line());
+    first.create("/a");
+    scale_up();
+    for old in all[1..].iter().rev() {
+        first.reconfig("", &old.id.to_string());
+        old.kill();
+    }
+    first.create("/b");
+    scale_up();
+    first.kill();
+    assert_nodes(&all[1..], &["a", "b"]);
+}
+
+/// A connection on which the test chooses the xids. Its methods return `None` once the server has closed it.
+struct Connection(TcpStream);
+
+/// The id and the password of a session.
+#[derive(Default)]
+struct Session(i64, Vec<u8>);
+
+impl Connection {
+    /// Sends the connect request, without waiting for the response.
+    fn open(host: &Host, session: &Session) -> Option<Connection> {
+        let mut connection = Connection(TcpStream::connect(host.clients).ok()?);
+        connection.send(|out| {
+            out.int(0);
+            out.long(0);
+            out.int(60_000);
+            out.long(session.0);
+            out.buffer(Some(&session.1));
+        })?;
+        Some(connection)
+    }
+
+    fn send(&mut self, body: impl FnOnce(&mut Writer)) -> Option<()> {
+        let mut out = Writer::new();
+        out.framed(body);
+        self.0.write_all(&out.finish()).ok()
+    }
+
+    fn receive(&mut self) -> Option<Vec<u8>> {
+        let mut length = [0; 4];
+        self.0.read_exact(&mut length).ok()?;
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        self.0.read_exact(&mut frame).ok().map(|()| frame)
+    }
+
+    fn session(&mut self) -> Option<Session> {
+        let frame = self.receive()?;
+        let mut response = Reader::new(&frame[8..]);
+        Some(Session(
+            response.long().ok()?,
+            response.slice().ok()??.to_vec(),
+        ))
+    }
+
+    /// The xid and the error code of the next reply.
+    fn reply(&mut self) -> Option<(i32, i32)> {
+        let frame = self.receive()?;
+        let int_at = |at: usize| Reader::new(&frame[at..]).int().expect("a header");
+        Some((int_at(0), int_at(12)))
+    }
+}
+
+/// kazoo counts xids from 1 on every connection of a session.
+#[test]
+fn the_end_of_a_reconfig_is_not_the_reply_to_a_later_write_with_the_same_xid() {
+    let all = hosts::<3>();
+    bootstrap(&all, &format!("{RECONFIG}\nsyncLimit=1000"));
+    let leader = leader(&all);
+    let followers = || all.iter().filter(|host| host.id != leader.id);
+    let request = ReconfigRequest {
+        joining: Some(observer_line(&Host::new(9))),
+        version: -1,
+        ..ReconfigRequest::default()
+    };
+    let joint_entries = || leader.read("log").matches("entering joint").count();
+    let (mut old, session) = wait_for("a session", || {
+        let mut connection = Connection::open(leader, &Session::default())?;
+        connection.session().map(|session| (connection, session))
+    });
+
+    let before = joint_entries();
+    followers().for_each(|host| host.signal("-STOP"));
+    let sent = old.send(|out| {
+        out.int(1);
+        out.int(OpCode::Reconfig as i32);
+        request.write(out);
+    });
+    sent.expect("is open");
+    wait_until("the proposal", || joint_entries() > before);
+    let mut new = Connection::open(leader, &session).expect("connects");
+    let sent = new.send(|out| {
+        out.int(1);
+        out.int(OpCode::Create as i32);
+        out.string("/data");
+        out.buffer(None);
+        out.records(Some(&Acl::open()));
+        out.int(0);
+    });
+    sent.expect("is open");
+    // The leader has read the new connection by the time it replies to a later one.
+    leader.ask("ruok");
+    followers().for_each(|host| host.signal("-CONT"));
+
+    assert_eq!(new.session().map(|resumed| resumed.0), Some(session.0));
+    assert_eq!(new.reply(), Some((1, ErrorCode::NodeExists as i32)));
+    wait_until("the end of the change", || {
+        leader.published_lines().contains("server.9=")
+    });
+    let sent = new.send(|out| {
+        out.int(2);
+        out.int(OpCode::CloseSession as i32);
+    });
+    sent.expect("is open");
+    assert_eq!(new.reply(), Some((2, 0)), "there is no second reply");
+}

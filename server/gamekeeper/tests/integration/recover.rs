@@ -1,0 +1,110 @@
+//! `gamekeeper recover`, after the loss of a majority.
+
+use crate::deployment::{
+    Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, start_all,
+};
+
+#[track_caller]
+fn recover(host: &Host, options: &[&str], expected_code: i32, expected_text: &str) {
+    let (code, text) = host.run("recover", options);
+    assert!(
+        code == Some(expected_code) && text.contains(expected_text),
+        "{code:?}: {text}"
+    );
+}
+
+#[test]
+fn recovery_is_rejected_while_a_quorum_is_reachable() {
+    let all = hosts::<3>();
+    bootstrap(&all, "");
+    recover(&all[0], &["--accept-loss"], 2, "stop the server first");
+    all[0].kill();
+    let before = all[0].files();
+    recover(
+        &all[0],
+        &["--accept-loss"],
+        2,
+        "a quorum of the ensemble is reachable",
+    );
+    // There is no leader now, but servers 1 and 2 would be a quorum.
+    all[2].kill();
+    all[1].wait_unready("no leader");
+    recover(
+        &all[0],
+        &["--accept-loss"],
+        2,
+        "a quorum of the ensemble is reachable",
+    );
+    assert!(all[0].files() == before, "the files have changed");
+}
+
+#[test]
+fn recovery_reports_the_loss_and_changes_nothing_until_it_is_accepted() {
+    let all = hosts::<5>();
+    bootstrap(&all, "");
+    all[0].kill();
+    all[1].create("/later");
+    kill_all(&all[2..]);
+    all[1].wait_unready("gamekeeper recover");
+    let before = all[0].files();
+    for text in [
+        "Server 2: has a MORE RECENT log",
+        "Server 3: unreachable",
+        "is lost, even if it was acknowledged",
+        "again with --accept-loss",
+    ] {
+        recover(&all[0], &[], 1, text);
+    }
+    assert!(all[0].files() == before, "the files have changed");
+}
+
+#[test]
+fn empty_servers_join_a_recovered_server_and_an_old_server_stops() {
+    const RETIRED: &str = "has replaced this server's ensemble";
+    for settings in ["", RECONFIG] {
+        let all = hosts::<3>();
+        let [survivor, replaced, old] = &all;
+        bootstrap(&all, settings);
+        survivor.kill();
+        old.create("/lost");
+        kill_all(&all);
+        recover(survivor, &["--accept-loss"], 0, "is retired");
+        survivor.start();
+        survivor.wait_unready("is the only voter of its ensemble");
+        replaced.wipe();
+        replaced.start();
+        survivor.create("/new");
+        assert_nodes(&all[..2], &["data", "new"]);
+
+        old.start();
+        assert_eq!(old.wait_exit(), Some(1));
+        old.wait_log(RETIRED);
+        // The old server remembers it, and keeps its data.
+        kill_all(&all);
+        old.start();
+        assert_eq!(old.wait_exit(), Some(1));
+        old.wait_log(RETIRED);
+        assert!(old.stores("/lost"));
+
+        old.wipe();
+        start_all(&all);
+        survivor.wait_healthy();
+        survivor.kill();
+        assert_nodes(&all[1..], &["data", "new"]);
+    }
+}
+
+#[test]
+fn a_shrink_to_one_server_needs_a_recovery() {
+    let all = hosts::<3>();
+    bootstrap(&all, "");
+    kill_all(&all);
+    let kept = &all[..1];
+    configure_all(kept, "standaloneEnabled=false");
+    kept[0].start();
+    kept[0].wait_unready("gamekeeper recover");
+    kept[0].kill();
+    recover(&kept[0], &["--accept-loss"], 0, "is retired");
+    start_all(kept);
+    assert_nodes(kept, &["data"]);
+}
