@@ -3,6 +3,9 @@
 # the variables of the image `zookeeper`:
 #
 #   ZOO_MY_ID=1  ZOO_SERVERS='server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 …'
+#
+# With reconfigEnabled the server rewrites zoo.cfg and writes zoo.cfg.dynamic.* beside it, so mount a writable
+# directory and not the file alone. A generated zoo.cfg needs no volume: the server also knows the members from its log.
 set -efu
 usual=/etc/gamekeeper/zoo.cfg
 conf=${ZOO_CONF_DIR:-${usual%/*}} data=${ZOO_DATA_DIR:-/var/lib/gamekeeper}
