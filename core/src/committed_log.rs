@@ -10,14 +10,21 @@ use crate::members::Configuration;
 use crate::txn::{self, Txn, TxnError, TxnHeader};
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 /// A transaction or a configuration at its place in the log.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
     pub zxid: Zxid,
     /// A header that states the kind of the entry, and a body. Replication decodes only configurations.
     pub payload: Bytes,
+}
+
+impl fmt::Debug for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}#{:08x}", self.zxid, crc32fast::hash(&self.payload))
+    }
 }
 
 impl Entry {

@@ -63,8 +63,11 @@ macro_rules! random_id {
 
         impl $name {
             /// Makes an id from random bits. Zero is reserved for "none" in encodings.
-            pub fn new(random: u64) -> $name {
-                $name(NonZeroU64::new(random).unwrap_or(NonZeroU64::MAX))
+            pub const fn new(random: u64) -> $name {
+                match NonZeroU64::new(random) {
+                    Some(id) => $name(id),
+                    None => $name(NonZeroU64::MAX),
+                }
             }
 
             pub fn to_wire(self) -> i64 {

@@ -82,6 +82,12 @@ pub enum Problem {
          its directory writable and restart the server, or copy the output of `zkcli config` into the file"
     )]
     FileOutdated,
+    #[error(
+        "servers {} are members, but no zoo.cfg has their address, so /zookeeper/config omits them. Voters among \
+         them still count toward the quorum: start them, or remove them from the ensemble",
+        id_list(.0)
+    )]
+    AddressUnknown(Vec<ServerId>),
 }
 
 fn remedy(file: &Roles, ensemble: &Roles) -> &'static str {

@@ -66,6 +66,8 @@ pub struct ClientConnections {
     leader_serves: bool,
     /// The fingerprint of the server lines in `zoo.cfg`.
     file: Option<Fingerprint>,
+    /// `standaloneEnabled`.
+    may_be_standalone: bool,
     /// The leader knows which clients of this server were alive until then. As leader: when a quorum last
     /// followed.
     heard: Mono,
@@ -113,6 +115,7 @@ impl ClientConnections {
             leads: false,
             leader_serves: config.leader_serves,
             file: config.members.file,
+            may_be_standalone: config.members.voters_min > 1,
             heard: Mono(0),
             read_only_wait_ms: config.read_only_wait_ms,
             reads_from: None,

@@ -62,7 +62,8 @@ pub struct ReadContext<'a> {
     pub conn: ConnId,
     pub session: SessionId,
     pub identities: &'a Identities,
-    /// `/zookeeper/config` may hold the addresses of the ensemble from which this server's data was copied.
+    /// `/zookeeper/config` reads as empty: on a standalone server, as in ZooKeeper, and while it may hold the
+    /// addresses of the ensemble from which this server's data was copied.
     pub hides_config: bool,
 }
 

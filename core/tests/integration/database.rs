@@ -507,11 +507,12 @@ proptest! {
         body.pop();
         let at = at.index(body.len());
         body[at] ^= flip;
-        // The digest does not cover the zxid; the snapshot file repeats it. Version 1 is read like 2.
+        // The digest covers neither the zxid nor the lineage; the checksums of the snapshot file do.
         match Database::load(&body) {
             Err(_) => {}
             Ok(loaded) if loaded.last_zxid() == pair.database.last_zxid() => {
-                prop_assert_eq!(loaded, pair.database);
+                prop_assert_eq!(loaded.tree(), pair.database.tree());
+                prop_assert_eq!(loaded.sessions(), pair.database.sessions());
             }
             Ok(_) => {}
         }

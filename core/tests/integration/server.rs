@@ -7,12 +7,12 @@ use gamekeeper_core::base::{
     ConnId, Epoch, Event, Mono, Now, ServerId, SessionId, SessionOwner, Zxid,
 };
 use gamekeeper_core::jute::Record;
+use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
     Acl, AddWatchMode, ConnectRequest, CreateOp, CreateRequest, DeleteRequest, ErrorCode, MultiOp,
     MultiResult, OpCode, Password, ReadOp, ReadRequest, Request, Response, SetDataRequest,
     WatchRequest, WatcherType, WriteRequest,
 };
-use gamekeeper_core::replication::zab::Membership;
 use gamekeeper_core::service::StepContext;
 use gamekeeper_core::service::clients::ClientConnections;
 use gamekeeper_core::service::database::Database;
@@ -337,7 +337,7 @@ fn a_notification_precedes_the_data_that_fired_it() {
 #[test]
 fn a_write_after_a_sync_waits_for_the_syncs_answer() {
     let database = Database::default();
-    let config = config(ONE, Membership::new([ONE], [])).service;
+    let config = config(ONE, Members::default()).service;
     let mut clients = ClientConnections::new(ONE, Limits::default(), &config);
     let mut out = StepContext {
         now: Now::default(),

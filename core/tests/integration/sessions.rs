@@ -6,10 +6,10 @@ use bytes::Bytes;
 use gamekeeper_core::base::{ConnId, Epoch, Mono, Now, Outbox, Output, ServerId, SessionId};
 use gamekeeper_core::committed_log::Update;
 use gamekeeper_core::jute::Record;
+use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
     ConnectRequest, ConnectResponse, ErrorCode, Password, Request, WriteRequest,
 };
-use gamekeeper_core::replication::zab::Membership;
 use gamekeeper_core::server::ServerConfig;
 use gamekeeper_core::service::Service;
 
@@ -299,7 +299,7 @@ fn a_new_leader_grants_the_timeout_that_the_client_has_now() {
 
 #[test]
 fn clients_wait_as_long_for_the_second_leader_as_for_the_first() {
-    let config = ServerConfig::new(ServerId(1), Membership::new([ServerId(1)], []), 500, 0);
+    let config = ServerConfig::new(ServerId(1), Members::default(), 500, 0);
     let mut service = Service::new(ServerId(1), 500, config.zab.limits, config.service);
     let mut out = Outbox::new();
     let at = |ms| Now {

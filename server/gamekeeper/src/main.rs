@@ -345,6 +345,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         1024
     });
     let runtime = TokioRuntime::with_tls(encrypted);
+    let cfg = &without_unusable_line(cfg, &runtime).await;
     let peer = Server::new(peer_config(cfg, runtime.now()));
     let mut config = host_config(cfg);
     // The log, other servers and operators need some, too.
@@ -475,6 +476,23 @@ fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.set_random_ids(rand::random());
     config.service.audit = cfg.audit.as_ref().map(|_| user());
     config
+}
+
+/// A standalone server with a line opens its quorum port, so that new servers can join it. ZooKeeper ignores that
+/// line, so an address that cannot be bound must not prevent the start.
+async fn without_unusable_line(cfg: &ZooCfg, runtime: &TokioRuntime) -> ZooCfg {
+    let mut cfg = cfg.clone();
+    if cfg.is_standalone()
+        && !cfg.members().0.is_empty()
+        && let Err(error) = runtime.listen(cfg.peer_addr).await
+    {
+        warn!(
+            "cannot open the quorum port {}, so no server can join this one: {error}",
+            cfg.peer_addr
+        );
+        cfg.servers.clear();
+    }
+    cfg
 }
 
 fn host_config(cfg: &ZooCfg) -> HostConfig {

@@ -187,12 +187,14 @@ impl ZooCfg {
         let me = match servers.len() {
             0 => standalone_id(&data_dir),
             // A new pod with a stale file must not take the identity of the one server that the file lists.
-            1 if standalone || !data_dir.join("myid").exists() => {
-                *servers.keys().next().expect("one")
-            }
+            1 if !data_dir.join("myid").exists() => *servers.keys().next().expect("one"),
+            1 if standalone => standalone_id(&data_dir),
             _ => my_id(&data_dir, &servers)?,
         };
-        let this_server = servers.get(&me);
+        let this_server = servers.get(&me).or(servers
+            .values()
+            .next()
+            .filter(|_| standalone && servers.len() == 1));
         let mut timeout_ms = |key, ticks| {
             // −1 stands for the usual one.
             let ms = file.number(key, -1, -1..=i32::MAX)?;
@@ -288,12 +290,17 @@ impl ZooCfg {
         Ok(cfg)
     }
 
-    /// The server lines that count. A standalone server has none.
+    /// The server lines that count. A standalone server ignores a single line with another id.
     pub fn members(&self) -> Members {
-        if self.standalone && self.servers.len() == 1 {
+        if !self.servers.contains_key(&self.me) && self.is_standalone() {
             return Members::default();
         }
         Members(self.servers.clone())
+    }
+
+    /// True if ZooKeeper would run in standalone mode.
+    pub fn is_standalone(&self) -> bool {
+        self.servers.is_empty() || self.standalone && self.servers.len() == 1
     }
 
     /// This configuration with the current members, which may differ from those in the file.
@@ -312,9 +319,7 @@ impl ZooCfg {
 
     /// The line of a member. A standalone server has none.
     pub fn member(&self, id: ServerId) -> Option<&Member> {
-        self.servers
-            .get(&id)
-            .filter(|_| self.servers.len() > 1 || !self.standalone)
+        self.servers.get(&id).filter(|_| !self.is_standalone())
     }
 
     /// The answer to `conf`, with the bytes in the directories for data and for the log.

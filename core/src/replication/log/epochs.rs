@@ -51,11 +51,15 @@ impl EpochCopy {
             record.was_member,
             record.is_claimed,
             record.is_retired,
+            record.has_met_peers,
         ];
+        let flags = flags
+            .iter()
+            .rfold(0, |bits, flag| bits << 1 | u32::from(*flag));
         let mut buf = BytesMut::with_capacity(COPY_BYTES);
         buf.put_u64_le(MAGIC);
         buf.put_u32_le(FORMAT);
-        buf.put_slice(&flags.map(u8::from));
+        buf.put_u32_le(flags);
         buf.put_u64_le(self.seq);
         buf.put_u32_le(record.accepted.0);
         buf.put_u32_le(record.current.0);
@@ -71,6 +75,7 @@ impl EpochCopy {
         let is_good = bytes.len() == COPY_BYTES
             && format_of(bytes) == Some(FORMAT)
             && u64_at(bytes, 16) < NUMBER_END;
+        let flag = |bit: u32| u32_at(bytes, 12) >> bit & 1 == 1;
         is_good.then(|| EpochCopy {
             seq: u64_at(bytes, 16),
             record: EpochRecord {
@@ -78,10 +83,11 @@ impl EpochCopy {
                 current: Epoch(u32_at(bytes, 28)),
                 incarnation: Incarnation::from_wire(u64_at(bytes, 32) as i64),
                 ensemble: EnsembleId::from_wire(u64_at(bytes, 40) as i64),
-                is_sole_voter: bytes[12] != 0,
-                was_member: bytes[13] != 0,
-                is_claimed: bytes[14] != 0,
-                is_retired: bytes[15] != 0,
+                is_sole_voter: flag(0),
+                was_member: flag(1),
+                is_claimed: flag(2),
+                is_retired: flag(3),
+                has_met_peers: flag(4),
             },
         })
     }

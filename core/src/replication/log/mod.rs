@@ -71,6 +71,8 @@ pub struct EpochRecord {
     pub ensemble: Option<EnsembleId>,
     /// No other voter has this replica's data.
     pub is_sole_voter: bool,
+    /// Another server may have received data from this directory, or sent data to it.
+    pub has_met_peers: bool,
     /// This server has been a member of the ensemble.
     pub was_member: bool,
     /// Another ensemble listed this server while it was the sole voter of its own.

@@ -4,7 +4,7 @@ use super::ZabConfig;
 use super::local_state::RETIRED;
 use crate::base::{EnsembleId, Epoch, Incarnation, ReplicaId, ServerId, Zxid};
 use crate::committed_log::{Entry, Lineage};
-use crate::members::{Configuration, Members};
+use crate::members::Configuration;
 use crate::replication::log::{EpochRecord, Recovered};
 use std::sync::Arc;
 use thiserror::Error;
@@ -17,12 +17,14 @@ pub enum BootError {
     #[error("{RETIRED}")]
     Retired,
     #[error(
-        "the data directory belongs to server {0}: correct the file myid, or mount the right disk"
+        "the data directory belongs to server {0}: correct the file myid, or mount the right disk. To add this \
+         server to an ensemble under its new id, move the directory `gamekeeper` out of dataDir and dataLogDir"
     )]
     OtherServer(ServerId),
     #[error(
         "the data directory belongs to an ensemble with {0}, but zoo.cfg lists no other server. Add the server.N \
-         lines, or run `gamekeeper recover` to continue with this server alone"
+         lines. If the other servers are lost, run `gamekeeper recover`. For an independent copy, use `gamekeeper \
+         export` and `gamekeeper import`"
     )]
     NotStandalone(crate::members::Roles),
 }
@@ -61,7 +63,7 @@ impl Boot {
             configurations.extend(parsed.map_err(|e| BootError::Configuration(entry.zxid, e))?);
         }
         let incarnation = found.epochs.incarnation.unwrap_or(new_incarnation);
-        let mut boot = Boot {
+        Ok(Boot {
             replica: ReplicaId {
                 server,
                 incarnation,
@@ -72,9 +74,7 @@ impl Boot {
             tail: found.tail,
             configurations,
             committed: found.committed,
-        };
-        boot.adopt_server_id();
-        Ok(boot)
+        })
     }
 
     /// The last configuration in the snapshot or the log.
@@ -93,23 +93,9 @@ impl Boot {
         self.tail.last().map_or(self.snapshot, |entry| entry.zxid)
     }
 
-    /// A standalone server needs no `myid`, so the only member of an ensemble may change its server id.
-    fn adopt_server_id(&mut self) {
-        let all = self.lineage.configuration.iter_mut();
-        for configuration in all.chain(&mut self.configurations) {
-            let seats: Vec<_> = configuration.sides().flatten().collect();
-            if let [(_, seat)] = seats[..]
-                && seat.incarnation == Some(self.replica.incarnation)
-            {
-                let members = [(self.replica.server, seat.clone())].into();
-                Arc::make_mut(configuration).members = members;
-            }
-        }
-    }
-
     /// True if the directory has to be emptied, because it holds only a first configuration that no client or peer
-    /// has used: the server never became leader, or it ran standalone and its file now lists other voters. The
-    /// epoch record is cleared first, so the result remains true if the process is killed halfway.
+    /// has used: the server never became leader, or it ran alone and now has other voters or another id. The epoch
+    /// record is cleared first, so the result remains true if the process is killed halfway.
     pub fn is_unused(&self, config: &ZabConfig) -> bool {
         let ([first], [_], None) = (
             &self.configurations[..],
@@ -118,10 +104,8 @@ impl Boot {
         ) else {
             return false;
         };
-        let standalone = [Members::default().fingerprint()];
-        let is_own =
-            first.is_voter(self.replica) && first.has_addresses_for(config.me, &standalone);
-        self.epochs.accepted == Epoch::ZERO || is_own && config.file.lists_other_voters()
+        let is_outdated = config.file.lists_other_voters() || !first.is_voter(self.replica);
+        self.epochs.accepted == Epoch::ZERO || !self.epochs.has_met_peers && is_outdated
     }
 
     /// Checks that a server with this configuration may run on the directory.

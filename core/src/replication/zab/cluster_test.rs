@@ -2,16 +2,19 @@
 //!
 //! The seed decides what happens next: which message arrives, which disk operation completes, how
 //! far time advances, which server crashes, whose disk is wiped or damaged (within what the
-//! protocol must survive). Safety is checked at every step by
+//! protocol must survive), and which reconfigurations clients request. Safety is checked at every step by
 //! [`super::test_invariants::InvariantChecker`]. At the end all faults are repaired; then one
 //! leader, a cluster that serves, and a new transaction delivered by all are required within a
 //! limited virtual time.
 
-use super::message::{Bootstrap, Message, ServerState, Vote};
-use super::test_cluster::{Server, TestCluster, last_of};
+use super::message::{LearnerInfo, Message};
+use super::status::{PeerState, Position, Status};
+use super::test_cluster::{Disk, TestCluster, last_of};
 use super::{LinkKind, ZabInput};
+use crate::base::event::Role;
 use crate::base::limits::EPOCHS_AHEAD_MAX;
-use crate::base::{DataId, Epoch, LinkId, ServerId, Zxid};
+use crate::base::{Addresses, Epoch, Incarnation, LinkId, ProcessId, ReplicaId, ServerId, Zxid};
+use crate::members::Roles;
 
 struct Rng(u64);
 
@@ -51,8 +54,6 @@ impl Drop for Seed {
 struct RandomRun {
     rng: Rng,
     cluster: TestCluster,
-    /// Voters that have lost data and may not have it back yet.
-    damaged: Vec<ServerId>,
     /// Average number of steps between two faults.
     steps_per_fault: usize,
 }
@@ -60,14 +61,14 @@ struct RandomRun {
 impl RandomRun {
     fn new(seed: u64, logging: bool) -> RandomRun {
         let mut rng = Rng(seed);
-        let voters = [1, 3, 3, 3, 5, 5][rng.below(6)];
+        let voters = [1, 2, 3, 3, 3, 4, 5, 5][rng.below(8)];
         let observers = u8::from(rng.one_in(3));
         let mut cluster = TestCluster::new(voters, observers);
         cluster.config.history_entries_max = [0, 2, 8, 1000][rng.below(4)];
         cluster.config.limits.window_bytes = [1, 100, 1 << 20][rng.below(3)];
         cluster.config.limits.sync_backlog_bytes = [1, 100, 1 << 20][rng.below(3)];
         (cluster.logging, cluster.printing) = (logging, logging);
-        cluster.writes_members = true;
+        cluster.reconfig_enabled = rng.one_in(2);
         let steps_per_fault = [30, 120, 400][rng.below(3)];
         for id in cluster.ids() {
             if !rng.one_in(4) {
@@ -77,7 +78,6 @@ impl RandomRun {
         RandomRun {
             rng,
             cluster,
-            damaged: Vec::new(),
             steps_per_fault,
         }
     }
@@ -88,7 +88,7 @@ impl RandomRun {
                 self.fault();
             }
             match self.rng.below(100) {
-                0..60 => self.network(),
+                0..60 => (0..3).for_each(|_| self.network()),
                 60..80 => self.disk(),
                 80..84 => self.local(),
                 84..94 => self.work(),
@@ -139,12 +139,29 @@ impl RandomRun {
         let id = self.random_server();
         match self.rng.below(8) {
             0 => self.cluster.confirm(id),
-            1 => self.cluster.snapshot(id),
+            1 if self.rng.one_in(2) => self.cluster.snapshot(id),
+            1 => self.cluster.mark(id),
+            2 if self.cluster.reconfig_enabled => self.reconfigure(id),
             _ => {
                 for _ in 0..=self.rng.below(3) {
                     self.cluster.propose(id);
                 }
             }
+        }
+    }
+
+    /// Requests random roles for all servers, unless the intact replicas would not be a quorum.
+    fn reconfigure(&mut self, id: ServerId) {
+        let mut roles = Vec::new();
+        for server in self.cluster.ids() {
+            if !self.rng.one_in(4) {
+                roles.push((server, self.rng.one_in(5)));
+            }
+        }
+        let roles: Roles = roles.into_iter().collect();
+        let draft = self.cluster.draft(id, &roles);
+        if draft.is_some_and(|draft| draft.is_quorum(|voter| self.cluster.is_intact(voter))) {
+            self.cluster.reconfigure(id, &roles);
         }
     }
 
@@ -249,39 +266,37 @@ impl RandomRun {
         self.cluster.crash(id, kept, saves);
     }
 
-    /// Damages the disk of a stopped server. At most a minority of the voters may lack data at any
-    /// time.
+    /// Damages the disk of a stopped server, if the other replicas are a quorum.
     fn damage_disk(&mut self, id: ServerId) {
-        self.cluster.forget_repaired(&mut self.damaged);
-        // Before any server has accepted an epoch there is nothing to lose.
-        let accepted = |s: &Server| s.disk.epochs.is_some_and(|r| r.accepted > Epoch::ZERO);
-        let kind = self.rng.below(3);
-        let nothing = self.cluster.servers[&id].disk.durable_last() == Zxid::ZERO;
-        if !self.cluster.servers.values().any(accepted) || (kind == 2 && nothing) {
+        // A leader that has not noticed the crash may still admit the replica.
+        let mut leaders = self
+            .cluster
+            .servers
+            .values()
+            .filter(|server| server.serving);
+        let is_awaited = leaders.any(|leader| {
+            let last = leader.zab.as_ref().and_then(|zab| zab.configuration());
+            let seat = last.and_then(|last| last.seat(id));
+            leader.synced.contains_key(&id)
+                && seat.is_some_and(|seat| !seat.observes && seat.incarnation.is_none())
+        });
+        if self.cluster.invariants.order.is_empty()
+            || is_awaited
+            || !self.cluster.has_quorum(|other| other != id)
+        {
             return;
         }
-        let minority = self.cluster.voters() / 2;
-        let is_observer = usize::from(id.0) > self.cluster.voters();
-        if !is_observer && !self.damaged.contains(&id) {
-            if self.damaged.len() >= minority {
-                return;
-            }
-            self.damaged.push(id);
-        }
-        let keep = self.rng.next() as usize;
+        let (kind, keep) = (self.rng.below(3), self.rng.next() as usize);
         self.cluster
             .log_line(|| format!("s{id} loses data, kind {kind}"));
-        self.cluster.invariants.damaged.insert(id);
-        let disk = &mut self.cluster.server(id).disk;
-        match kind {
-            0 => *disk = Default::default(),
+        self.cluster.damage(id, |disk| match kind {
+            0 => *disk = Disk::default(),
             1 => disk.epochs = None,
             _ => {
                 disk.lacks_records = true;
-                let keep = keep % (disk.log.len() + 1);
-                disk.log.truncate(keep);
+                disk.log.truncate(keep % (disk.log.len() + 1));
             }
-        }
+        });
     }
 
     fn repair_all(&mut self) {
@@ -312,17 +327,19 @@ impl RandomRun {
             });
     }
 
-    /// Some voters that the others can do without, if none has lost data.
+    /// Some servers that the others can do without.
     fn dispensable(&mut self) -> Vec<ServerId> {
-        self.cluster.forget_repaired(&mut self.damaged);
-        if self.cluster.invariants.established.is_empty() || !self.damaged.is_empty() {
-            return Vec::new();
+        let mut down = Vec::new();
+        for id in self.cluster.ids() {
+            let is_left = |other| other != id && !down.contains(&other);
+            // Bootstrap needs every voter.
+            let is_spare =
+                !self.cluster.invariants.order.is_empty() && self.cluster.has_quorum(is_left);
+            if is_spare && self.rng.one_in(2) {
+                down.push(id);
+            }
         }
-        let voters = self.cluster.voters();
-        let some = self.rng.below(voters / 2 + 1);
-        let first = self.rng.below(voters);
-        let id = |n| ServerId(((first + n) % voters) as u16 + 1);
-        (0..some).map(id).collect()
+        down
     }
 
     /// Requires one leader that all running servers follow, that every voter has its vote, and no further
@@ -418,30 +435,50 @@ fn no_server_can_use_up_the_epochs() {
         cluster.crash(ServerId(2), 0, 0);
         cluster.wait(1500);
         // It elects server 3, and claims to have accepted this epoch.
-        let vote = |leader, epoch| Message::Notification {
-            state: ServerState::Looking,
-            vote: Some(Vote {
-                leader,
-                zxid: Zxid::ZERO,
-                epoch,
-            }),
-            round: 1 << 20,
-            bootstrap: Bootstrap::Done,
-            data: DataId::FOUNDER,
+        let zab = cluster.servers[&ServerId(3)].zab.as_ref();
+        let ensemble = zab.and_then(|zab| Some(zab.configuration()?.ensemble));
+        let replica = |server: u16| ReplicaId {
+            server: ServerId(server),
+            incarnation: Incarnation::new(0x10 | u64::from(server)),
         };
-        let elects = vote(ServerId(3), Epoch(1));
-        forge(&mut cluster, LinkKind::Election, elects);
-        let info = Message::LearnerInfo {
+        let (process, file) = (ProcessId::new(1), cluster.files[&ServerId(1)].clone());
+        let vote = |sequence, leader, current| {
+            let status = Status {
+                process,
+                sequence,
+                replica: replica(1),
+                ensemble,
+                retired: Vec::new(),
+                state: PeerState::Looking {
+                    position: Position {
+                        current,
+                        last: Zxid::ZERO,
+                    },
+                    vote: Some(replica(leader)),
+                },
+                members: Vec::new(),
+                voters: Vec::new(),
+                file: file.clone(),
+                fingerprints: Vec::new(),
+                addresses: Addresses::new(),
+            };
+            Message::Status(status.into())
+        };
+        forge(&mut cluster, LinkKind::Election, vote(1, 3, Epoch(1)));
+        cluster.wait(50);
+        let leader = ServerId(3);
+        let role = cluster.servers[&leader].zab.as_ref().map(super::Zab::role);
+        assert_eq!(role, Some(Role::Electing { leader }));
+        let info = Message::LearnerInfo(LearnerInfo {
+            process,
+            incarnation: replica(1).incarnation,
+            ensemble,
             accepted: epoch,
-            data: DataId::FOUNDER,
-            needs_snapshot: false,
-            ensemble: 0,
-        };
+        });
         forge(&mut cluster, LinkKind::Learner, info);
         cluster.wait(500);
         // Then it wants to lead itself.
-        let elects = vote(ServerId(1), epoch);
-        forge(&mut cluster, LinkKind::Election, elects);
+        forge(&mut cluster, LinkKind::Election, vote(2, 1, epoch));
         cluster.wait(500);
         let disk = &cluster.servers[&ServerId(3)].disk;
         assert_eq!(disk.epochs.expect("it has had a leader").accepted, Epoch(1));

@@ -29,8 +29,7 @@ fn stop_all(cluster: &mut TestCluster) {
 }
 
 fn replace_disk(cluster: &mut TestCluster, id: ServerId, disk: &Disk) {
-    cluster.server(id).disk = disk.clone();
-    cluster.invariants.damaged.insert(id);
+    cluster.damage(id, |old| *old = disk.clone());
 }
 
 /// Starts all with this disk in the first two. They cannot do anything with the third, and all say so.
@@ -43,9 +42,14 @@ fn start_with_a_majority_replaced(cluster: &mut TestCluster, disk: &Disk) {
     IDS.iter().for_each(|id| cluster.start(*id));
     cluster.wait(5_000);
     assert_eq!(cluster.leader(), None);
-    for id in IDS {
-        let line = format!("s{id} sees no data on [s1, s2]");
-        assert!(cluster.transcript.contains(&line), "{line}");
+    for line in [
+        "s1 reports WaitsForLeader([s3])",
+        "s3 reports QuorumLost([s1, s2])",
+    ] {
+        assert!(
+            cluster.transcript.iter().any(|logged| logged == line),
+            "{line}"
+        );
     }
 }
 

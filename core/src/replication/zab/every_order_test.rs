@@ -6,16 +6,18 @@
 //!
 //! What keeps the searches small:
 //!
-//! * Connecting, pings, and votes that reach a server with a role are handled at once, in one order.
+//! * Connecting, pings and statuses are handled at once, in one order. A search may exempt the statuses that reach
+//!   one server while it is looking for a leader, so that this server acts on stale votes.
 //! * A server crashes only directly after one of its own steps: nobody could tell a later crash from
 //!   that one.
 //! * Time passes only when nothing else can happen, so no timeout overtakes a message.
 
 use super::message::Message;
 use super::test_cluster::{Disk, End, Item, TestCluster};
-use super::{LinkKind, Zab, ZabInput};
+use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
 use crate::base::{LinkId, ServerId};
+use crate::members::Roles;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hasher};
@@ -30,6 +32,7 @@ enum Step {
     FinishSave(ServerId),
     FinishOp(ServerId),
     Propose(ServerId),
+    Reconfigure(ServerId),
     Start(ServerId),
     /// Time passes until the next deadline.
     Wait,
@@ -45,22 +48,36 @@ struct State {
     crashes: u8,
     /// What the first server had before its disk was replaced. With the first crash it is back.
     old_disk: Option<Disk>,
-    /// The others may have gone on without what the old disk has.
-    is_old_disk_back: bool,
+    /// The voters that a client asks the leader for.
+    request: Option<Roles>,
+    /// The server that may receive statuses late.
+    lagging: Option<ServerId>,
 }
 
 impl State {
+    fn new(cluster: TestCluster, proposals: u8, crashes: u8) -> State {
+        State {
+            cluster,
+            proposals,
+            crashes,
+            old_disk: None,
+            request: None,
+            lagging: None,
+        }
+    }
+
     /// What can happen next, except crashes.
     fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
-        let mut leaders = Vec::new();
+        let mut requests = Vec::new();
         for (id, server) in &self.cluster.servers {
             let Some(zab) = &server.zab else { continue };
             if !server.local.is_empty() {
                 return vec![Step::ReadSnapshot(*id)];
             }
             for link in self.cluster.ready(*id) {
-                if is_routine(&server.ends[&link], zab.role()) {
+                let is_lagging = self.lagging == Some(*id) && zab.role() == Role::Looking;
+                if is_routine(&server.ends[&link], is_lagging) {
                     return vec![Step::Receive(*id, link)];
                 }
                 steps.push(Step::Receive(*id, link));
@@ -71,16 +88,17 @@ impl State {
             if !server.disk.ops.is_empty() {
                 steps.push(Step::FinishOp(*id));
             }
-            if matches!(zab.role(), Role::Leading { .. }) {
-                leaders.push(Step::Propose(*id));
+            if self.proposals > 0 && matches!(zab.role(), Role::Leading { .. }) {
+                requests.push(Step::Propose(*id));
+            }
+            if (self.request.iter()).any(|roles| self.cluster.draft(*id, roles).is_some()) {
+                requests.push(Step::Reconfigure(*id));
             }
         }
         if steps.is_empty() {
             steps = self.steps_when_idle();
         }
-        if self.proposals > 0 {
-            steps.append(&mut leaders);
-        }
+        steps.append(&mut requests);
         steps
     }
 
@@ -88,14 +106,12 @@ impl State {
         let servers = self.cluster.servers.iter();
         let down = servers.filter(|(_, server)| server.zab.is_none());
         let mut steps: Vec<Step> = down.map(|(id, _)| Step::Start(*id)).collect();
-        let voters = self.cluster.voters();
-        let voting = self.cluster.servers.values();
-        let voting = voting.filter(|server| server.zab.as_ref().is_some_and(Zab::may_vote));
-        let is_first = self.cluster.invariants.established.is_empty();
-        let has_quorum = match is_first || self.is_old_disk_back {
-            // The first leader needs all voters.
-            true => steps.is_empty(),
-            false => voting.count() > voters / 2,
+        let has_quorum = if self.cluster.invariants.order.is_empty() {
+            // Bootstrap needs every voter.
+            steps.is_empty()
+        } else {
+            let servers = &self.cluster.servers;
+            self.cluster.has_quorum(|id| servers[&id].zab.is_some())
         };
         if has_quorum && !(self.cluster.is_serving() && self.cluster.all_vote()) {
             steps.push(Step::Wait);
@@ -110,6 +126,7 @@ impl State {
             | Step::FinishSave(id)
             | Step::FinishOp(id)
             | Step::Propose(id)
+            | Step::Reconfigure(id)
             | Step::Start(id) => self.crashes_of(vec![id]),
             Step::Wait => self.crashes_of(self.cluster.ids()),
             Step::ReadSnapshot(_) | Step::Crash(..) => Vec::new(),
@@ -144,6 +161,9 @@ impl State {
                 self.proposals -= 1;
                 cluster.propose(id);
             }
+            Step::Reconfigure(id) => {
+                cluster.reconfigure(id, &self.request.take().expect("there is one"));
+            }
             Step::Start(id) => cluster.start(id),
             Step::Wait => self.wait(),
             Step::Crash(id, ops, saves) => {
@@ -153,8 +173,7 @@ impl State {
                     if id != IDS[0] {
                         cluster.crash(IDS[0], 0, 0);
                     }
-                    cluster.server(IDS[0]).disk = disk;
-                    self.is_old_disk_back = true;
+                    cluster.damage(IDS[0], |new| *new = disk);
                 }
             }
         }
@@ -183,19 +202,13 @@ impl State {
         let mut states = self.cluster.servers.values().map(|server| &server.state);
         let first = states.next();
         assert!(states.all(|state| Some(state) == first), "states differ");
-        let running = self.cluster.servers.values();
-        let mut members = running.filter_map(|server| Some(server.zab.as_ref()?.members()));
-        let first = members.next();
-        assert!(
-            members.all(|members| Some(members) == first),
-            "members differ"
-        );
+        assert!(self.cluster.is_serving(), "{}", self.cluster.roles());
     }
 
     fn fingerprint(&self) -> u64 {
         let mut text = HashedText(DefaultHasher::new());
         let (servers, invariants) = (&self.cluster.servers, &self.cluster.invariants);
-        let left = (self.proposals, self.crashes);
+        let left = (self.proposals, self.crashes, &self.request);
         write!(text, "{left:?} {servers:?} {invariants:?}").expect("hashing never fails");
         text.0.finish()
     }
@@ -211,13 +224,11 @@ impl Write for HashedText {
     }
 }
 
-/// Connecting, pings, and notifications to a server that looks for no leader.
-fn is_routine(end: &End, role: Role) -> bool {
+/// Connecting, pings, and statuses to a server that is not lagging.
+fn is_routine(end: &End, is_lagging: bool) -> bool {
     match end.inbox.front() {
         None | Some(Item::Up | Item::Message(Message::Ping { .. } | Message::Pong { .. })) => true,
-        Some(Item::Message(_) | Item::Down) => {
-            end.kind == LinkKind::Election && role != Role::Looking
-        }
+        Some(Item::Message(_) | Item::Down) => end.kind == LinkKind::Election && !is_lagging,
     }
 }
 
@@ -272,17 +283,10 @@ const STATES_MAX: usize = 1_000_000;
 
 /// Visits all that can happen with so many proposals and crashes.
 fn search(cluster: TestCluster, proposals: u8, crashes: u8) {
-    search_with_old_disk(cluster, proposals, crashes, None);
+    search_from(State::new(cluster, proposals, crashes));
 }
 
-fn search_with_old_disk(cluster: TestCluster, proposals: u8, crashes: u8, old_disk: Option<Disk>) {
-    let start = State {
-        cluster,
-        proposals,
-        crashes,
-        old_disk,
-        is_old_disk_back: false,
-    };
+fn search_from(start: State) {
     let mut search = Search {
         start: start.clone(),
         steps: Vec::new(),
@@ -307,6 +311,7 @@ const IDS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 fn started(history_entries_max: usize) -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.config.history_entries_max = history_entries_max;
+    cluster.reconfig_enabled = true;
     IDS.iter().for_each(|id| cluster.start(*id));
     cluster
 }
@@ -334,6 +339,11 @@ fn first_start_and_one_transaction() {
 }
 
 #[test]
+fn first_start_and_one_crash() {
+    search(started(8), 0, 1);
+}
+
+#[test]
 fn one_transaction_and_one_crash() {
     search(serving(8), 1, 1);
 }
@@ -352,18 +362,18 @@ fn a_server_that_needs_a_snapshot_returns_and_one_crashes() {
     search(cluster, 0, 1);
 }
 
-/// The others make it a member anew. With the crash, its old disk is back.
+/// The others admit its new incarnation. With the crash, its old disk is back.
 #[test]
 fn a_server_with_a_new_disk_returns_and_one_crashes() {
-    let mut cluster = TestCluster::new(3, 0);
-    cluster.writes_members = true;
-    IDS.iter().for_each(|id| cluster.start(*id));
-    cluster.run_until(1_000, "all serve", TestCluster::is_serving);
+    let mut cluster = serving(8);
     cluster.crash(IDS[0], 0, 0);
-    let old_disk = std::mem::take(&mut cluster.server(IDS[0]).disk);
-    cluster.invariants.damaged.insert(IDS[0]);
+    let old_disk = Some(cluster.servers[&IDS[0]].disk.clone());
+    cluster.damage(IDS[0], |disk| *disk = Disk::default());
     cluster.start(IDS[0]);
-    search_with_old_disk(cluster, 0, 1, Some(old_disk));
+    search_from(State {
+        old_disk,
+        ..State::new(cluster, 0, 1)
+    });
 }
 
 /// Only one of the two that start first has the transaction.
@@ -391,4 +401,109 @@ fn an_old_leader_returns_with_a_transaction_of_its_own_and_one_crashes() {
     cluster.run_until_idle();
     cluster.start(IDS[2]);
     search(cluster, 0, 1);
+}
+
+fn voters(ids: &[u16]) -> Roles {
+    ids.iter().map(|id| (ServerId(*id), false)).collect()
+}
+
+fn reconfigure(cluster: &mut TestCluster, ids: &[u16]) {
+    let leader = cluster.leader().expect("there is a leader");
+    assert!(cluster.reconfigure(leader, &voters(ids)));
+    cluster.run_until(1_000, "the change is complete", |cluster| {
+        cluster.is_serving() && cluster.all_vote()
+    });
+}
+
+fn search_reconfiguration(cluster: TestCluster, ids: &[u16], proposals: u8) {
+    search_from(State {
+        request: Some(voters(ids)),
+        ..State::new(cluster, proposals, 1)
+    });
+}
+
+#[test]
+fn a_follower_is_removed_and_one_crashes() {
+    search_reconfiguration(serving(8), &[2, 3], 0);
+}
+
+#[test]
+fn the_leader_removes_itself_and_one_crashes() {
+    search_reconfiguration(serving(8), &[1, 2], 0);
+}
+
+/// The final configuration may be in the log of the removed leader only, and the other server needs its vote.
+#[test]
+fn the_leader_of_two_removes_itself_during_a_transaction_and_one_crashes() {
+    let mut cluster = TestCluster::new(2, 0);
+    cluster.reconfig_enabled = true;
+    IDS[..2].iter().for_each(|id| cluster.start(*id));
+    cluster.run_until(1_000, "both serve", TestCluster::is_serving);
+    assert_eq!(cluster.leader(), Some(IDS[1]));
+    search_reconfiguration(cluster, &[1], 1);
+}
+
+#[test]
+fn a_sole_voter_is_replaced_by_two_others_and_one_crashes() {
+    let mut cluster = serving(8);
+    reconfigure(&mut cluster, &[3]);
+    search_reconfiguration(cluster, &[1, 2], 0);
+}
+
+/// The first server does not know that it was removed, and the others do not know what is committed.
+#[test]
+fn all_restart_after_one_missed_its_removal_and_one_crashes() {
+    let mut cluster = one_missed_a_transaction(8);
+    reconfigure(&mut cluster, &[2, 3]);
+    IDS[1..].iter().for_each(|id| cluster.crash(*id, 0, 0));
+    IDS.iter().for_each(|id| cluster.start(*id));
+    search(cluster, 0, 1);
+}
+
+/// Neither the file nor the log of the first server names the fourth, which leads.
+#[test]
+fn a_server_that_missed_the_addition_of_the_leader_returns() {
+    let (mut cluster, fourth) = (one_missed_a_transaction(8), ServerId(4));
+    cluster.add_server(fourth);
+    cluster.start(fourth);
+    cluster.run_until(1_000, "it is caught up", TestCluster::is_serving);
+    reconfigure(&mut cluster, &[1, 2, 4]);
+    assert_eq!(cluster.leader(), Some(fourth));
+    cluster.start(IDS[0]);
+    search(cluster, 0, 1);
+}
+
+/// The first server is paused with the third one's candidacy in its socket. The others commit a transaction
+/// and crash, and the third loses that transaction to corruption.
+#[test]
+fn a_stale_vote_meets_a_corrupt_candidate() {
+    let mut cluster = serving(8);
+    IDS[1..].iter().for_each(|id| cluster.crash(*id, 0, 0));
+    cluster.run_until_idle();
+    cluster.start(IDS[2]);
+    cluster.held.insert(IDS[2]);
+    cluster.wait(100);
+    cluster.cuts.extend([(IDS[0], IDS[1]), (IDS[0], IDS[2])]);
+    cluster.held.clear();
+    cluster.start(IDS[1]);
+    cluster.run_until(2_000, "the third leads", |cluster| {
+        cluster.leader() == Some(IDS[2])
+    });
+    let zxid = cluster.propose(IDS[2]).expect("it takes proposals");
+    cluster.run_until_idle();
+    assert_eq!(
+        cluster.invariants.order.last().map(|(last, _)| *last),
+        Some(zxid)
+    );
+    IDS[1..].iter().for_each(|id| cluster.crash(*id, 0, 0));
+    cluster.damage(IDS[2], |disk| {
+        disk.log.pop();
+        disk.lacks_records = true;
+    });
+    cluster.start(IDS[2]);
+    cluster.cuts.clear();
+    search_from(State {
+        lagging: Some(IDS[0]),
+        ..State::new(cluster, 0, 0)
+    });
 }

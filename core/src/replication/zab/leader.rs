@@ -65,8 +65,6 @@ pub struct Leader {
     phase: LeaderPhase,
     epoch: Epoch,
     learners: BTreeMap<LinkId, LearnerProgress>,
-    /// The highest epoch that any learner has accepted, also of learners without a vote.
-    highest: Epoch,
     /// The replicas that have promised the epoch to this leader.
     promised: BTreeSet<ReplicaId>,
     /// The replicas that have stored the epoch and its history.
@@ -91,7 +89,6 @@ impl Leader {
             phase: LeaderPhase::Discovery,
             epoch: Epoch::ZERO,
             learners: BTreeMap::new(),
-            highest: local.epochs.accepted,
             promised: BTreeSet::new(),
             synced: BTreeSet::new(),
             serves: false,
@@ -128,7 +125,12 @@ impl Leader {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        for (link, server, info) in local.links.take_learners() {
+        // A directory that has sent its first configuration to a peer must never count as empty again.
+        let learners = local
+            .epochs
+            .has_met_peers
+            .then(|| local.links.take_learners());
+        for (link, server, info) in learners.into_iter().flatten() {
             let next = self.admit(local, link, server, info, now, out);
             if next != Transition::None {
                 return next;

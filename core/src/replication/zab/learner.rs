@@ -28,10 +28,7 @@ use crate::replication::log::{LogCommand, StoreCommand};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LearnerStage {
-    /// The leader is being dialled, or will be again at `again_at`.
-    Dialling {
-        again_at: Option<Mono>,
-    },
+    Dialling,
     /// LearnerInfo was sent; waits for LeaderInfo.
     InfoSent,
     /// The accepted epoch is being written.
@@ -70,7 +67,6 @@ pub struct Learner {
     stage: LearnerStage,
     epoch: Epoch,
     committed: Zxid,
-    dials: u32,
     /// This server has committed entries that the leader lacks.
     is_ahead: bool,
     /// When the learner gives up: first a limit for discovery as a whole, later for the leader's
@@ -79,8 +75,6 @@ pub struct Learner {
     snapshot: Zxid,
     snapshot_crc: crc32fast::Hasher,
 }
-
-const DIALS_MAX: u32 = 5;
 
 impl Learner {
     /// Dials the leader that the election has chosen.
@@ -100,10 +94,9 @@ impl Learner {
             process,
             ensemble,
             link,
-            stage: LearnerStage::Dialling { again_at: None },
+            stage: LearnerStage::Dialling,
             epoch: Epoch::ZERO,
             committed: Zxid::ZERO,
-            dials: 1,
             is_ahead: false,
             give_up_at: local.after_ticks(now.mono, local.config.init_limit),
             snapshot: Zxid::ZERO,
@@ -133,10 +126,7 @@ impl Learner {
     }
 
     fn is_connecting(&self) -> bool {
-        matches!(
-            self.stage,
-            LearnerStage::Dialling { .. } | LearnerStage::InfoSent
-        )
+        matches!(self.stage, LearnerStage::Dialling | LearnerStage::InfoSent)
     }
 
     /// Until the leader has sent its epoch, this server's vote may still be needed.
@@ -162,30 +152,13 @@ impl Learner {
         Transition::None
     }
 
-    pub(super) fn deadline(&self) -> Option<Mono> {
-        match self.stage {
-            LearnerStage::Dialling { again_at: Some(at) } => Some(at.min(self.give_up_at)),
-            _ => Some(self.give_up_at),
-        }
+    pub(super) fn deadline(&self) -> Mono {
+        self.give_up_at
     }
 
-    pub(super) fn timer(
-        &mut self,
-        local: &mut LocalState,
-        now: Now,
-        out: &mut Vec<ZabOutput>,
-    ) -> Transition {
+    pub(super) fn timer(&self, now: Now) -> Transition {
         if self.give_up_at <= now.mono {
             return Transition::Elect("no word from the leader");
-        }
-        if let LearnerStage::Dialling { again_at: Some(at) } = self.stage
-            && at <= now.mono
-        {
-            let Some(link) = local.links.dial_leader(self.leader(), now.mono, out) else {
-                return Transition::Elect("lost the leader");
-            };
-            (self.link, self.dials) = (link, self.dials + 1);
-            self.stage = LearnerStage::Dialling { again_at: None };
         }
         Transition::None
     }
@@ -202,18 +175,15 @@ impl Learner {
         Transition::None
     }
 
-    /// The link has ended. While the leader has not answered yet, it is dialled again as long as
-    /// the election link to it is up.
-    pub(super) fn link_down(&mut self, local: &LocalState, now: Now) -> Transition {
-        let dialling = matches!(self.stage, LearnerStage::Dialling { .. });
-        if dialling && self.dials < DIALS_MAX && local.links.can_dial(self.leader()) {
-            let again_at = now
-                .mono
-                .plus_ms(local.config.tick_ms / 4 * u64::from(self.dials));
-            self.stage = LearnerStage::Dialling {
-                again_at: Some(again_at),
-            };
-            return Transition::None;
+    /// The link has ended. If it never came up, the leader may have moved its port while the election link stayed open.
+    pub(super) fn link_down(
+        &self,
+        local: &mut LocalState,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) -> Transition {
+        if self.stage == LearnerStage::Dialling {
+            local.links.hang_up(self.leader(), now.mono, out);
         }
         Transition::Elect("lost the leader")
     }
@@ -573,9 +543,9 @@ impl LearnerStage {
     /// leader is heard.
     fn silence_ms_max(self, config: &ZabConfig) -> Option<u64> {
         match self {
-            LearnerStage::Dialling { .. }
-            | LearnerStage::InfoSent
-            | LearnerStage::SavingAcceptedEpoch => None,
+            LearnerStage::Dialling | LearnerStage::InfoSent | LearnerStage::SavingAcceptedEpoch => {
+                None
+            }
             LearnerStage::EpochAcked
             | LearnerStage::Truncating
             | LearnerStage::ReceivingSnapshot { .. }
@@ -598,7 +568,7 @@ impl LearnerStage {
             | LearnerStage::NewLeaderAcked
             | LearnerStage::CatchingUp { .. }
             | LearnerStage::Serving => true,
-            LearnerStage::Dialling { .. }
+            LearnerStage::Dialling
             | LearnerStage::InfoSent
             | LearnerStage::SavingAcceptedEpoch
             | LearnerStage::EpochAcked

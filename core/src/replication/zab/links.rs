@@ -80,7 +80,7 @@ pub struct Links {
     links: BTreeMap<LinkId, Link>,
     /// The latest status of each peer that is empty or belongs to this server's ensemble.
     peers: BTreeMap<ServerId, Arc<Status>>,
-    /// Processes that ran on a copy of a live replica's directory. They are never trusted again.
+    /// Processes that ran beside the one at their server's address. They are trusted only if they answer there.
     duplicates: VecDeque<ProcessId>,
     /// The earliest `dial_at`, which is read far more often than it changes.
     dial_at: Option<Mono>,
@@ -328,12 +328,10 @@ impl Links {
                 return self.redial(server, now, out);
             } else {
                 link.trust = Trust::Displaced;
-                if status.replica == dialled.replica {
-                    if self.duplicates.len() == DUPLICATES_MAX {
-                        self.duplicates.pop_front();
-                    }
-                    self.duplicates.push_back(status.process);
+                if self.duplicates.len() == DUPLICATES_MAX {
+                    self.duplicates.pop_front();
                 }
+                self.duplicates.push_back(status.process);
                 let message = Message::Duplicate;
                 out.push(ZabOutput::Send { link: id, message });
             }
@@ -412,6 +410,14 @@ impl Links {
         let dialler = self.diallers.get_mut(&server).expect("it has an address");
         (dialler.failures, dialler.dial_at) = (0, now);
         if let Some((link, _)) = dialler.link.take() {
+            self.close(link, now, out);
+        }
+    }
+
+    /// Closes the link to a server's address, which may be out of date. The server is dialled again after a wait.
+    pub fn hang_up(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
+        let dialler = self.diallers.get(&server);
+        if let Some((link, _)) = dialler.and_then(|dialler| dialler.link.clone()) {
             self.close(link, now, out);
         }
     }

@@ -21,7 +21,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 pub(super) const RETIRED: &str = "`gamekeeper recover` has replaced this server's ensemble on another server. Move \
-    the directory `gamekeeper` out of dataDir and dataLogDir, then start this server to join the new ensemble";
+    the directory `gamekeeper` out of dataDir and dataLogDir, then start this server to join the new ensemble. \
+    If the recovery was a mistake, stop that server and run `gamekeeper recover` here, which keeps this data";
 
 /// The change of role that an input has caused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,6 +55,8 @@ pub struct LocalState {
     /// The record being written. The next one waits in `next_record`.
     saving: Option<EpochRecord>,
     next_record: Option<EpochRecord>,
+    /// The greatest epoch that a learner has reported. The next epoch of this server must exceed it.
+    pub(super) highest_reported: Epoch,
     /// The leader that this server has left. Its last status is ignored until a new one arrives.
     pub(super) suspect: Option<ServerId>,
     /// Processes that led with a history that lacks entries committed here.
@@ -92,6 +95,7 @@ impl LocalState {
             epochs: boot.epochs,
             saving: None,
             next_record: None,
+            highest_reported: Epoch::ZERO,
             suspect: None,
             contradicting: BTreeMap::new(),
             has_served_as_member: false,
@@ -185,8 +189,9 @@ impl LocalState {
         self.is_claimed() || self.newest_record().is_retired
     }
 
-    /// Fences this server if another ensemble has retired its ensemble, or claims it while it is the sole voter.
-    pub(super) fn check_foreigners(&mut self, out: &mut Vec<ZabOutput>) {
+    /// Records that there are peers. Fences this server if another ensemble has retired its ensemble, or claims it
+    /// while it is the sole voter.
+    pub(super) fn check_peers(&mut self, out: &mut Vec<ZabOutput>) {
         let (mut is_retired, mut is_claimed) = (false, false);
         for (peer, has_dialled) in self.links.foreigners() {
             is_retired |= self
@@ -198,9 +203,13 @@ impl LocalState {
             };
             is_claimed |= has_dialled
                 && peer.members.contains(&self.me())
+                // An ensemble whose only voter was this server can never serve again.
+                && peer.voters.iter().any(|voter| *voter != self.me())
                 && self.configuration().is_some_and(is_alone);
         }
+        let has_peers = self.links.peers().next().is_some();
         let fence = |record: &mut EpochRecord| {
+            record.has_met_peers |= has_peers;
             record.is_retired |= is_retired;
             record.is_claimed |= is_claimed;
         };
@@ -279,7 +288,12 @@ impl LocalState {
 
     pub(super) fn status(&self, state: PeerState, sequence: u64) -> Status {
         let (file, configuration) = (&self.config.file, self.configuration());
-        let seats = configuration.into_iter().flat_map(Configuration::sides);
+        let seats = || {
+            configuration
+                .into_iter()
+                .flat_map(Configuration::sides)
+                .flatten()
+        };
         Status {
             process: self.config.process,
             sequence,
@@ -287,7 +301,10 @@ impl LocalState {
             ensemble: self.ensemble(),
             retired: configuration.map_or_else(Vec::new, |last| last.retired.clone()),
             state,
-            members: seats.flat_map(|seats| seats.keys().copied()).collect(),
+            members: seats().map(|(id, _)| *id).collect(),
+            voters: seats()
+                .filter_map(|(id, seat)| seat.incarnation.and(Some(*id)))
+                .collect(),
             file: file.members().clone(),
             fingerprints: file.fingerprints().to_vec(),
             addresses: file.relayed_addresses(configuration),
@@ -472,6 +489,7 @@ impl LocalState {
             "a record that was not being written"
         );
         let before = std::mem::replace(&mut self.epochs, record);
+        self.is_changed |= record.has_met_peers != before.has_met_peers;
         if record.accepted > before.accepted {
             out.push(Event::EpochAccepted(record.accepted).into());
         }

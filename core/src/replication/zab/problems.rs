@@ -42,6 +42,9 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     } else if local.is_file_outdated() {
         problems.push(Problem::FileOutdated);
     }
+    let seats = configuration.members.iter();
+    let unknown = seats.filter(|(id, seat)| seat.line.is_none() && **id != local.me());
+    problems.extend(some_of(unknown.map(|(id, _)| *id)).map(Problem::AddressUnknown));
     if role == Role::Looking && problems.iter().all(is_about_files) {
         problems.extend(missing_votes(local, configuration));
     }
@@ -51,7 +54,7 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
 fn is_about_files(problem: &Problem) -> bool {
     matches!(
         problem,
-        Problem::MembershipDiffers { .. } | Problem::FileOutdated
+        Problem::MembershipDiffers { .. } | Problem::FileOutdated | Problem::AddressUnknown(_)
     )
 }
 

@@ -115,7 +115,7 @@ impl Zab {
         let local = &mut self.local;
         if is_changed {
             local.links.reconcile(now.mono, out);
-            local.check_foreigners(out);
+            local.check_peers(out);
         }
         let committed = match &mut self.state {
             RoleState::Looking(election) => return election.decide(local, now, out),
@@ -274,7 +274,7 @@ impl Zab {
         self.local.is_changed = true;
         match &mut self.state {
             RoleState::Learning(learner) if learner.link() == link => {
-                return learner.link_down(&self.local, now);
+                return learner.link_down(&mut self.local, now, out);
             }
             RoleState::Leading(leader) => leader.link_down(link, out),
             RoleState::Looking(_) | RoleState::Learning(_) => {}
@@ -340,9 +340,7 @@ impl Zab {
             self.tick(now, out);
         }
         match &mut self.state {
-            RoleState::Learning(learner) if self.stepping_down.is_none() => {
-                learner.timer(&mut self.local, now, out)
-            }
+            RoleState::Learning(learner) if self.stepping_down.is_none() => learner.timer(now),
             RoleState::Looking(_) | RoleState::Learning(_) => Transition::None,
             RoleState::Leading(leader) => leader.timer(&mut self.local, now, out),
         }
@@ -406,7 +404,9 @@ impl Zab {
         }
         let state = match &self.state {
             RoleState::Looking(election) => election.deadline(),
-            RoleState::Learning(learner) if self.stepping_down.is_none() => learner.deadline(),
+            RoleState::Learning(learner) if self.stepping_down.is_none() => {
+                Some(learner.deadline())
+            }
             RoleState::Learning(_) => None,
             RoleState::Leading(leader) => leader.deadline(&self.local),
         };

@@ -7,6 +7,7 @@ use crate::base::{
 };
 use crate::jute::{JuteError, Reader, Writer};
 use crate::members::{Fingerprint, Members};
+use std::fmt;
 
 /// How recent a log is. Positions are compared by current epoch, then by last zxid (ZOOKEEPER-1419).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -51,7 +52,7 @@ impl PeerState {
 }
 
 /// Everything that a server tells its peers about itself. Each status replaces the previous one.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Status {
     pub process: ProcessId,
     /// Orders the statuses of one process, which travel on several links.
@@ -65,12 +66,27 @@ pub struct Status {
     pub state: PeerState,
     /// The members of the sender's configuration.
     pub members: Vec<ServerId>,
+    /// Those of them that vote.
+    pub voters: Vec<ServerId>,
     /// The server lines of the sender's file.
     pub file: Members,
     /// The fingerprints that the file has had since the process started.
     pub fingerprints: Vec<Fingerprint>,
     /// The addresses that the sender may relay, its own included.
     pub addresses: Addresses,
+}
+
+/// Shows the fields that decide an election.
+impl fmt::Debug for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        (f.debug_struct("Status"))
+            .field("process", &self.process)
+            .field("replica", &self.replica)
+            .field("ensemble", &self.ensemble)
+            .field("state", &self.state)
+            .field("members", &self.members)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Status {
@@ -98,6 +114,7 @@ impl Status {
         out.vector(&self.retired, |out, id| out.long(id.to_wire()));
         write_state(self.state, out);
         out.vector(&self.members, |out, id| out.int(id.0.into()));
+        out.vector(&self.voters, |out, id| out.int(id.0.into()));
         self.file.write(out);
         out.vector(&self.fingerprints, |out, file| out.long(file.0 as i64));
         out.count(self.addresses.len());
@@ -116,6 +133,7 @@ impl Status {
             retired: read_list(from, |from| read_id(from, EnsembleId::from_wire))?,
             state: read_state(from)?,
             members: read_list(from, ServerId::read)?,
+            voters: read_list(from, ServerId::read)?,
             file: Members::read(from)?,
             fingerprints: read_list(from, |from| Ok(Fingerprint(from.long()? as u64)))?,
             addresses: read_list(from, |from| {

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `ensemble VOTERS OBSERVERS ENTRIES` | a new cluster that keeps so many delivered entries in memory |
 //! | `start`, `crash`, `wipe`, `lose-epochs`, `snapshot`, `confirm` IDS | does this to these servers |
-//! | `write-members` | leaders write the members to the log |
+//! | `reconfig LEADER VOTERS…` | a client asks the leader for these voters (needs `reconfig-enabled` before the start) |
 //! | `propose ID [N]` | proposes transactions on a leader |
 //! | `pause-disk`, `resume-disk` IDS | their disk operations do not complete, or do again |
 //! | `disconnect A B`, `reconnect` | nothing passes between A and B until `reconnect` |
@@ -19,7 +19,7 @@
 //! | `logs` | prints every server's log |
 
 use super::LinkKind;
-use super::test_cluster::TestCluster;
+use super::test_cluster::{Disk, TestCluster};
 use crate::base::ServerId;
 use std::path::Path;
 
@@ -40,14 +40,8 @@ fn run_on_server(cluster: &mut TestCluster, command: &str, id: ServerId) {
     match command {
         "start" => cluster.start(id),
         "crash" => cluster.crash(id, 0, 0),
-        "wipe" => {
-            cluster.server(id).disk = Default::default();
-            cluster.invariants.damaged.insert(id);
-        }
-        "lose-epochs" => {
-            cluster.server(id).disk.epochs = None;
-            cluster.invariants.damaged.insert(id);
-        }
+        "wipe" => cluster.damage(id, |disk| *disk = Disk::default()),
+        "lose-epochs" => cluster.damage(id, |disk| disk.epochs = None),
         "snapshot" => cluster.snapshot(id),
         "confirm" => cluster.confirm(id),
         "pause-disk" => drop(cluster.held.insert(id)),
@@ -70,7 +64,11 @@ fn run_command(cluster: &mut TestCluster, command: &str, words: &[&str]) {
         }
         "mute" => drop(cluster.cuts.insert((ids(words)[1], ids(words)[0]))),
         "reconnect" => cluster.cuts.clear(),
-        "write-members" => cluster.writes_members = true,
+        "reconfig-enabled" => cluster.reconfig_enabled = true,
+        "reconfig" => {
+            let roles = ids(&words[1..]).into_iter().map(|id| (id, false)).collect();
+            assert!(cluster.reconfigure(ids(words)[0], &roles), "it is rejected");
+        }
         "break" | "break-election" => {
             let (a, b) = (ids(words)[0], ids(words)[1]);
             for (link, end) in cluster.servers[&a].ends.clone() {
@@ -163,8 +161,9 @@ stories! {
     an_entry_of_a_skipped_epoch_is_truncated
     a_joining_server_finds_the_leader
     an_observer_gets_only_what_is_committed
-    a_voter_without_its_epochs_becomes_a_member_anew
-    a_voter_with_a_new_disk_becomes_a_member_anew
+    a_voter_without_its_epochs_is_admitted_again
+    a_voter_with_a_new_disk_is_admitted_again
+    a_leader_removes_itself
     a_deposed_leader_is_not_confirmed
     a_leader_crashes_before_it_is_established
     a_late_learner_gets_the_epoch

@@ -10,17 +10,18 @@
 
 use super::message::Message;
 use super::test_invariants::InvariantChecker;
-use super::{Boot, LinkKind, Membership, Zab, ZabConfig, ZabInput, ZabOutput};
-use crate::base::event::{Event, Notice};
+use super::{Boot, LinkKind, ServerFile, Zab, ZabConfig, ZabInput, ZabOutput};
+use crate::base::event::{DiskCondition, Event, Notice};
 use crate::base::limits::Limits;
-use crate::base::{DataId, LinkId, Mono, Now, Output, ServerId, SessionId, Zxid};
-use crate::committed_log::{Entry, SnapshotReader, Update};
-use crate::members::{CONFIG, Change, Configuration, Members};
-use crate::replication::log::{EpochRecord, LogCommand, LogEvent, StoreCommand};
-use crate::txn::{self, Txn, TxnHeader};
+use crate::base::{
+    EnsembleId, Epoch, Incarnation, LinkId, Mono, Now, Output, ProcessId, ReplicaId, ServerId, Zxid,
+};
+use crate::committed_log::{Entry, Lineage, SnapshotReader, Update};
+use crate::members::{Configuration, Members, Roles};
+use crate::replication::log::{EpochRecord, LogCommand, LogEvent, Recovered, StoreCommand};
 use bytes::{Buf, Bytes};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// An operation on the log that is not durable yet.
 #[derive(Clone, Debug)]
@@ -40,6 +41,8 @@ pub struct Disk {
     pub log: Vec<Entry>,
     pub ops: VecDeque<LogOp>,
     pub saves: VecDeque<EpochRecord>,
+    /// The stored commit index.
+    pub committed: Zxid,
     /// Records that were durable are missing.
     pub lacks_records: bool,
     /// The snapshot is an import.
@@ -59,6 +62,10 @@ impl Disk {
         zxid <= last_of(&self.snapshot) || self.log.binary_search_by_key(&zxid, |e| e.zxid).is_ok()
     }
 
+    pub fn incarnation(&self) -> Option<Incarnation> {
+        self.epochs?.incarnation
+    }
+
     pub fn logged(&self) -> Vec<Entry> {
         let mut disk = self.clone();
         while disk.finish_op().is_some() {}
@@ -74,27 +81,36 @@ impl Disk {
             LogOp::Install(entries) => {
                 self.snapshot = entries.clone();
                 self.log.clear();
+                self.imported = false;
             }
         }
         Some(op)
     }
 
-    /// The same as the store's (`log::recovery_plan`): the epochs, and whether the disk is empty.
-    fn recover(&mut self, new_data: DataId) -> (EpochRecord, bool) {
+    /// Recovers as the store does (`log::recovery_plan`).
+    fn recover(&mut self, id: ServerId, new_incarnation: Incarnation) -> Boot {
         let last = self.durable_last();
-        let has_nothing = self.epochs.is_none() && (self.imported || last == Zxid::ZERO);
-        let is_empty = has_nothing && !self.lacks_records;
-        let mut record = self.epochs.unwrap_or_default();
-        if self.epochs.is_none() || self.lacks_records {
-            record.data = new_data;
-        }
-        if !is_empty {
+        let lacks_epochs = self.epochs.is_none() && !self.imported && last > Zxid::ZERO;
+        if std::mem::take(&mut self.lacks_records) || lacks_epochs {
+            let record = self.epochs.get_or_insert_default();
+            record.incarnation = Some(new_incarnation);
             record.accepted = record.accepted.max(last.epoch());
-            record.current = record.current.max(last.epoch());
-            self.epochs = Some(record);
-            self.lacks_records = false;
+            record.current = Epoch::ZERO;
         }
-        (record, is_empty)
+        self.committed = self.committed.min(last);
+        let found = Recovered {
+            epochs: self.epochs.unwrap_or_default(),
+            snapshot: Some((last_of(&self.snapshot), Bytes::new())),
+            tail: self.log.clone(),
+            committed: self.committed,
+            condition: DiskCondition::Empty,
+            unrepaired: false,
+        };
+        let mut lineage = lineage_of(&self.snapshot);
+        if self.imported {
+            lineage.configuration = None;
+        }
+        Boot::new(id, new_incarnation, found, lineage).expect("configurations parse")
     }
 }
 
@@ -132,15 +148,30 @@ pub struct Server {
     feeds: BTreeMap<SnapshotReader, Bytes>,
     /// The last entry that this leader has proposed.
     proposed: Option<Zxid>,
-    /// The last one that writes the members.
-    members_at: Zxid,
-    synced: BTreeMap<ServerId, DataId>,
+    /// The last configuration that this leader has inherited or proposed.
+    configuration: Option<Arc<Configuration>>,
+    /// The configurations that Zab has asked this leader to propose.
+    drafts: VecDeque<Configuration>,
+    /// The replicas that are caught up with this leader.
+    pub synced: BTreeMap<ServerId, Incarnation>,
+    starts: u64,
 }
 
-/// The members in a state.
-fn members_of(state: &[Entry]) -> Option<Configuration> {
-    let mut entries = state.iter().rev();
-    entries.find_map(|entry| Configuration::of_txn(&entry.payload))
+/// The last configuration among the entries.
+pub fn configuration_of(entries: &[Entry]) -> Option<Arc<Configuration>> {
+    let mut entries = entries.iter().rev();
+    entries.find_map(|entry| entry.configuration().expect("it parses"))
+}
+
+fn lineage_of(state: &[Entry]) -> Lineage {
+    let mut lineage = Lineage {
+        configuration: configuration_of(state),
+        ..Lineage::default()
+    };
+    for pair in state.windows(2) {
+        lineage.advance(pair[0].zxid, pair[1].zxid);
+    }
+    lineage
 }
 
 #[derive(Clone)]
@@ -148,6 +179,9 @@ pub struct TestCluster {
     pub now: Mono,
     pub config: ZabConfig,
     pub servers: BTreeMap<ServerId, Server>,
+    /// The server lines that each server reads at its next start.
+    pub files: BTreeMap<ServerId, Members>,
+    pub reconfig_enabled: bool,
     /// Pairs (a, b): nothing from b reaches a for now.
     pub cuts: BTreeSet<(ServerId, ServerId)>,
     pub invariants: InvariantChecker,
@@ -163,9 +197,6 @@ pub struct TestCluster {
     payloads: u64,
     /// Links that were accepted.
     accepted: u64,
-    /// Leaders write the members to the log, as the service does.
-    pub writes_members: bool,
-    directories: u32,
 }
 
 fn encode_state(state: &[Entry]) -> Bytes {
@@ -193,22 +224,20 @@ fn decode_state(bytes: Vec<u8>) -> Vec<Entry> {
 impl TestCluster {
     /// Voters 1 to `voters`, then observers; none is running.
     pub fn new(voters: u8, observers: u8) -> TestCluster {
-        let ids = |ids: RangeInclusive<u8>| ids.map(|id| ServerId(id.into()));
-        let members = Membership::new(ids(1..=voters), ids(voters + 1..=voters + observers));
-        let servers = members
-            .servers()
-            .map(|id| (id, Server::default()))
-            .collect();
+        let members = Members::numbered(voters.into(), observers.into());
+        let ids = || members.0.keys().copied();
         TestCluster {
             now: Mono(1_000_000),
+            // Each start sets the fields that differ between processes.
             config: ZabConfig {
                 me: ServerId(0),
-                members,
+                file: ServerFile::new(ServerId(0), Members::default()),
+                process: ProcessId::new(0),
+                new_ensemble: EnsembleId::new(0),
                 tick_ms: 100,
                 init_limit: 10,
                 sync_limit: 5,
                 finalize_wait_ms: 20,
-                notify_wait_ms: (20, 60_000),
                 redial_wait_ms: (10, 100),
                 history_entries_max: 8,
                 history_bytes_max: 1 << 20,
@@ -216,7 +245,9 @@ impl TestCluster {
                 snapshot_chunk_bytes: 96,
                 limits: Limits::default(),
             },
-            servers,
+            servers: ids().map(|id| (id, Server::default())).collect(),
+            files: ids().map(|id| (id, members.clone())).collect(),
+            reconfig_enabled: false,
             cuts: BTreeSet::new(),
             invariants: InvariantChecker::default(),
             transcript: Vec::new(),
@@ -226,8 +257,6 @@ impl TestCluster {
             terse: false,
             payloads: 0,
             accepted: 0,
-            writes_members: false,
-            directories: 0,
         }
     }
 
@@ -257,45 +286,60 @@ impl TestCluster {
         self.servers.keys().copied().collect()
     }
 
-    pub fn voters(&self) -> usize {
-        self.config.members.voters().len()
+    /// Adds a stopped, empty server whose file lists the servers 1 to `id` as voters.
+    pub fn add_server(&mut self, id: ServerId) {
+        self.servers.insert(id, Server::default());
+        self.files.insert(id, Members::numbered(id.0, 0));
     }
 
     pub fn start(&mut self, id: ServerId) {
-        let config = ZabConfig {
-            me: id,
-            ..self.config.clone()
-        };
-        let clock = self.clock();
-        self.directories += 1;
-        let new_data = DataId::new(1 + self.directories);
         let server = self.server(id);
         assert!(server.zab.is_none(), "it is already running");
-        let disk = &mut server.disk;
-        let (epochs, is_empty) = disk.recover(new_data);
-        let boot = Boot {
-            epochs,
-            snapshot: last_of(&disk.snapshot),
-            tail: disk.log.clone(),
-            members: members_of(&disk.snapshot),
-            is_empty,
+        server.starts += 1;
+        // In hexadecimal, these ids read as the number of the start followed by the server id.
+        let random = server.starts << 4 | u64::from(id.0);
+        let mut config = ZabConfig {
+            me: id,
+            file: ServerFile::new(id, self.files[&id].clone()),
+            process: ProcessId::new(random),
+            new_ensemble: EnsembleId::new(random),
+            ..self.config.clone()
         };
-        server.state = disk.snapshot.clone();
+        config.file.reconfig_enabled = self.reconfig_enabled;
+        let clock = self.clock();
+        let server = self.server(id);
+        let mut boot = server.disk.recover(id, Incarnation::new(random));
+        if boot.is_unused(&config) {
+            (server.disk.epochs, server.disk.log) = (Some(EpochRecord::default()), Vec::new());
+            boot = server.disk.recover(id, Incarnation::new(random));
+        }
+        boot.check(&config).expect("it may run on its disk");
+        server.state = server.disk.snapshot.clone();
         let mut out = Vec::new();
-        let zab = Zab::new(config, boot.clone(), clock, &mut out);
-        server.zab = Some(zab);
-        self.log_line(|| {
-            let last = boot.tail.last().map_or(boot.snapshot, |entry| entry.zxid);
-            let data = match boot.is_empty {
-                true => " empty".to_string(),
-                false => words_for(epochs.data),
-            };
-            format!(
-                "s{id} starts{data}, snapshot {:?}, last {last:?}",
-                boot.snapshot
-            )
-        });
+        let (replica, snapshot, last) = (boot.replica, boot.snapshot, boot.last());
+        server.zab = Some(Zab::new(config, boot, clock, &mut out));
+        self.log_line(|| format!("{replica:?} starts, snapshot {snapshot:?}, last {last:?}"));
         self.execute_all(id, out);
+    }
+
+    /// Changes the disk of a stopped server in a way that loses data.
+    pub fn damage(&mut self, id: ServerId, change: impl FnOnce(&mut Disk)) {
+        let disk = &mut self.servers.get_mut(&id).expect("a member").disk;
+        self.invariants.remember(id, disk);
+        change(disk);
+    }
+
+    /// True if the replica's disk exists and has lost nothing.
+    pub fn is_intact(&self, replica: ReplicaId) -> bool {
+        let disk = &self.servers[&replica.server].disk;
+        disk.incarnation() == Some(replica.incarnation) && !disk.lacks_records
+    }
+
+    /// True if the intact replicas of these servers are a quorum in every configuration that may still decide.
+    pub fn has_quorum(&self, counts: impl Fn(ServerId) -> bool) -> bool {
+        let counts = |voter: ReplicaId| counts(voter.server) && self.is_intact(voter);
+        let mut deciding = self.invariants.deciding_configurations();
+        deciding.all(|configuration| configuration.is_quorum(counts))
     }
 
     /// Stops a server at once. Of its operations under way, the first `kept` on the log and `saves`
@@ -309,6 +353,7 @@ impl TestCluster {
         server.incoming = None;
         server.feeds.clear();
         server.proposed = None;
+        server.drafts.clear();
         for _ in 0..kept {
             server.disk.finish_op();
         }
@@ -435,7 +480,7 @@ impl TestCluster {
                 Some(LogOp::Install(entries)) => {
                     let zxid = last_of(&entries);
                     if let Some(zab) = &mut server.zab {
-                        zab.loaded(members_of(&entries));
+                        zab.loaded(lineage_of(&entries));
                     }
                     server.state = entries;
                     self.invariants.installed(id, &self.servers[&id].state);
@@ -471,53 +516,37 @@ impl TestCluster {
             assert!(deadline > self.now, "s{id} has a deadline in the past");
         }
         self.execute_all(id, out);
-        if self.writes_members {
-            self.settle_members(id);
+        self.invariants.check_configuration(id, &self.servers[&id]);
+    }
+
+    /// Numbers and proposes a draft, as `Proposer::configure` does.
+    fn configure(&mut self, id: ServerId, draft: Configuration) {
+        let server = self.server(id);
+        let (Some(last), Some(previous)) = (server.proposed, &server.configuration) else {
+            return;
+        };
+        if previous.zxid == draft.zxid {
+            let next = draft.numbered(Zxid::new(last.epoch(), last.counter() + 1), previous);
+            server.configuration = Some(next.clone().into());
+            self.propose_payload(id, Entry::of_configuration(next, 0).payload);
         }
     }
 
-    /// What the service of a leader does (`Proposer::settle_members`).
-    fn settle_members(&mut self, id: ServerId) {
-        let founding = self.config.members.servers().map(|id| {
-            let role = match self.config.members.is_voter(id) {
-                true => "participant",
-                false => "observer",
-            };
-            format!("server.{id}=s:1:1:{role}")
-        });
-        let founding: Vec<String> = founding.collect();
-        let server = self.server(id);
-        let Some(last) = server.proposed else { return };
-        if server.members_at > last_of(&server.state) {
-            return;
-        }
-        let founding = || Configuration {
-            members: Members::default(),
-            version: Zxid::ZERO,
-            ensemble: 1,
-            next: Some(Change {
-                session: SessionId::NONE,
-                cxid: 0,
-                members: Members::parse(founding.iter().map(String::as_str)).expect("well formed"),
-            }),
-        };
-        let present = members_of(&server.state).unwrap_or_else(founding);
-        let zxid = Zxid::new(last.epoch(), last.counter() + 1);
-        if let Some((session, cxid, data)) = present.next_step(zxid, &server.synced) {
-            server.members_at = zxid;
-            let header = TxnHeader {
-                session,
-                cxid,
-                zxid,
-                time_ms: 0,
-            };
-            let txn = Txn::SetData {
-                path: CONFIG.into(),
-                data: Some(data.into()),
-                version: -1,
-            };
-            self.propose_payload(id, txn::encode(&header, &txn));
-        }
+    /// The joint configuration that a `reconfig` request would get from a server. `None` if the server does not
+    /// lead, another change is in flight, or the new voters are not ready.
+    pub fn draft(&self, id: ServerId, roles: &Roles) -> Option<Configuration> {
+        let server = &self.servers[&id];
+        let last = server.proposed.and(server.configuration.as_ref())?;
+        let is_ready = !last.is_joint()
+            && last.zxid <= last_of(&server.state)
+            && roles.has_majority(|voter| server.synced.contains_key(&voter));
+        is_ready.then(|| last.joint(roles, &server.synced))
+    }
+
+    /// Carries out a `reconfig` request. Returns false if it is rejected.
+    pub fn reconfigure(&mut self, id: ServerId, roles: &Roles) -> bool {
+        let draft = self.draft(id, roles);
+        draft.map(|draft| self.configure(id, draft)).is_some()
     }
 
     /// Proposes a transaction on a leader. `None` when it accepts none.
@@ -577,14 +606,23 @@ impl TestCluster {
         }
     }
 
+    /// Stores the commit index.
+    pub fn mark(&mut self, id: ServerId) {
+        let server = self.server(id);
+        if let Some(zab) = &server.zab {
+            server.disk.committed = zab.committed();
+        }
+    }
+
     /// Carries out the outputs of one step.
     fn execute_all(&mut self, id: ServerId, out: Vec<ZabOutput>) {
         for output in out {
-            let voters = self.voters();
-            self.invariants
-                .check_output(id, &output, &self.servers, voters);
+            self.invariants.check_output(id, &output, &self.servers);
             self.log_output(id, &output);
             self.execute(id, output);
+        }
+        while let Some(draft) = self.server(id).drafts.pop_front() {
+            self.configure(id, draft);
         }
     }
 
@@ -626,7 +664,7 @@ impl TestCluster {
                     self.part(end);
                 }
             }
-            Output::Event(_) => {}
+            Output::Event(_) | Output::PeerAddresses(_) | Output::Listen(_) => {}
             other => unreachable!("not for Zab to say: {other:?}"),
         }
     }
@@ -667,16 +705,21 @@ impl TestCluster {
         let server = self.server(id);
         match update {
             Update::Committed(entry) => server.state.push(entry),
-            Update::Lead { epoch } => {
+            Update::Lead {
+                epoch,
+                configuration,
+            } => {
                 server.serving = true;
                 server.proposed = Some(Zxid::new(epoch, 0));
-                server.members_at = Zxid::ZERO;
-                server.synced.clear();
+                server.configuration = configuration_of(&server.state);
+                server.drafts.extend(configuration);
             }
+            Update::Configure(draft) => server.drafts.push_back(draft),
             Update::Follow { .. } => server.serving = true,
             Update::Stop => {
                 server.serving = false;
                 server.proposed = None;
+                server.drafts.clear();
             }
             Update::SnapshotBegin { reader, zxid } => {
                 assert_eq!(last_of(&server.state), zxid, "a snapshot of another state");
@@ -699,8 +742,11 @@ impl TestCluster {
             Update::SnapshotCancel { reader } => {
                 server.feeds.remove(&reader);
             }
-            Update::Followed { synced, .. } => server.synced = synced,
-            Update::Message { .. } | Update::Pinged | Update::Confirmed { .. } => {}
+            Update::Synced(synced) => server.synced = synced,
+            Update::Followed { .. }
+            | Update::Message { .. }
+            | Update::Pinged
+            | Update::Confirmed { .. } => {}
             Update::Load { .. } | Update::Restore => unreachable!("not for Zab to say"),
         }
     }
@@ -711,12 +757,8 @@ impl TestCluster {
             ZabOutput::Out(Output::Event(event)) => match event {
                 Event::Role(role) => format!("s{id} is {role:?}"),
                 Event::Probe(probe) => format!("s{id} ({probe})"),
-                Event::Notice(Notice::VotesMissing(missing)) => {
-                    format!("s{id} gets no votes from {missing:?}")
-                }
-                Event::Notice(Notice::DataMissing(missing)) => {
-                    format!("s{id} sees no data on {missing:?}")
-                }
+                Event::Notice(Notice::Problem(problem)) => format!("s{id} reports {problem:?}"),
+                Event::Configuration(last) => format!("s{id} uses {}", voters_text(last)),
                 Event::Established { epoch, .. } => format!("s{id} establishes {epoch:?}"),
                 _ => return,
             },
@@ -733,8 +775,10 @@ impl TestCluster {
                 format!("s{id} takes a snapshot at {zxid:?}")
             }
             ZabOutput::Store(StoreCommand::SaveEpochs(r)) => {
-                let (accepted, current, data) = (r.accepted, r.current, words_for(r.data));
-                format!("s{id} saves accepted {accepted:?}, current {current:?}{data}")
+                format!(
+                    "s{id} saves accepted {:?}, current {:?}",
+                    r.accepted, r.current
+                )
             }
             ZabOutput::Out(Output::Dial { link, to, kind, .. }) if !self.terse => {
                 format!("s{id} dials s{to} for {kind:?} ({link:?})")
@@ -745,11 +789,15 @@ impl TestCluster {
     }
 }
 
-fn words_for(data: DataId) -> String {
-    match data {
-        DataId::FOUNDER => String::new(),
-        DataId(number) => format!(" in directory {number}"),
-    }
+/// The zxid of a configuration and its voting replicas, the incoming ones first.
+fn voters_text(configuration: &Configuration) -> String {
+    let sides = configuration.sides().map(|seats| {
+        let voters = seats.iter();
+        let voters = voters.filter_map(|(id, seat)| Some(format!("s{id}/{}", seat.incarnation?)));
+        voters.collect::<Vec<_>>().join(" ")
+    });
+    let sides = sides.collect::<Vec<_>>().join(" joint with ");
+    format!("{:?}: {sides}", configuration.zxid)
 }
 
 /// A leader sends entries when a timer ends that is due at once.
@@ -762,10 +810,7 @@ fn send_entries(zab: &mut Zab, clock: Now, out: &mut Vec<ZabOutput>) {
 fn is_routine(message: &Message) -> bool {
     matches!(
         message,
-        Message::Notification { .. }
-            | Message::Ping { .. }
-            | Message::Pong { .. }
-            | Message::SnapAck { .. }
+        Message::Status(_) | Message::Ping { .. } | Message::Pong { .. } | Message::SnapAck { .. }
     )
 }
 

@@ -7,18 +7,27 @@
 //! | what is delivered was broadcast by a leader, unchanged | Integrity |
 //! | a quorum has the history of an established epoch | (Zab 4.2) |
 //! | a quorum has what is delivered | (commit rule) |
-//! | every server promises an epoch once | (Zab 2.1) |
+//! | every replica promises an epoch once | (Zab 2.1) |
+//! | a replica stores a current epoch only when that epoch's history is durable | (ZOOKEEPER-4643) |
+//! | a server's configuration is the last one in its log | (Raft, section 6) |
+//! | a delivered entry is never truncated | (Raft, figure 3) |
 //! | the history of an established epoch contains everything delivered in earlier epochs | PrimaryIntegrity |
 //! | what is acknowledged, promised or voted on is durable | (durable ack) |
 //! | a confirmation means that no later epoch was established when it was asked for | (sync) |
+//!
+//! Quorums are counted here without the code under test: in replicas, from their disks and the logged configurations.
 
 use super::ZabOutput;
-use super::message::Message;
-use super::test_cluster::{Disk, Server, last_of};
+use super::message::{LeaderInfo, Message};
+use super::status::PeerState;
+use super::test_cluster::{Disk, LogOp, Server, configuration_of, last_of};
 use crate::base::event::Event;
-use crate::base::{Epoch, Output, ServerId, Zxid};
+use crate::base::{Epoch, Incarnation, Output, ServerId, Zxid};
 use crate::committed_log::{Entry, Update};
+use crate::members::Configuration;
+use crate::replication::log::{LogCommand, StoreCommand};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 #[derive(Clone, Debug, Default)]
 pub struct InvariantChecker {
@@ -29,9 +38,13 @@ pub struct InvariantChecker {
     /// For each confirmation that a leader waits for: the highest epoch established when it asked.
     asked: BTreeMap<ServerId, VecDeque<Epoch>>,
     leads: BTreeMap<ServerId, Epoch>,
-    promised: BTreeSet<(ServerId, Epoch)>,
-    /// Servers whose disks were damaged: they may lack what they once had.
-    pub damaged: BTreeSet<ServerId>,
+    promised: BTreeSet<(Option<Incarnation>, Epoch)>,
+    /// The disks that were damaged or replaced, as they were before. What they acknowledged still counts.
+    former_disks: Vec<(ServerId, Disk)>,
+    /// Every configuration that was appended to a log.
+    configurations: BTreeMap<Zxid, Arc<Configuration>>,
+    /// Where the history of each epoch ends.
+    histories: BTreeMap<Epoch, Zxid>,
     pub probes: BTreeMap<&'static str, u32>,
 }
 
@@ -63,19 +76,64 @@ impl InvariantChecker {
         );
     }
 
+    /// Keeps a disk that is about to lose data.
+    pub fn remember(&mut self, id: ServerId, disk: &Disk) {
+        self.former_disks.push((id, disk.clone()));
+    }
+
+    /// The last delivered configuration and all later ones.
+    pub fn deciding_configurations(&self) -> impl Iterator<Item = &Arc<Configuration>> {
+        let mut delivered = self.order.iter().rev().map(|(zxid, _)| *zxid);
+        let last = delivered.find(|zxid| self.configurations.contains_key(zxid));
+        let deciding = self.configurations.range(last.unwrap_or_default()..);
+        deciding.map(|(_, configuration)| configuration)
+    }
+
+    pub fn check_configuration(&self, id: ServerId, server: &Server) {
+        // Zab adopts a snapshot's configuration only when the snapshot is durable.
+        let is_installing = (server.disk.ops.iter()).any(|op| matches!(op, LogOp::Install(_)));
+        if let Some(zab) = &server.zab
+            && !is_installing
+            && !server.disk.imported
+        {
+            let logged = configuration_of(&server.disk.logged());
+            let used = zab.configuration();
+            assert_eq!(used, logged.as_deref(), "s{id} uses another configuration");
+        }
+    }
+
     /// Checks an output before it is carried out.
-    pub fn check_output(&mut self, id: ServerId, output: &ZabOutput, all: &Servers, voters: usize) {
+    pub fn check_output(&mut self, id: ServerId, output: &ZabOutput, all: &Servers) {
         let server = &all[&id];
         match output {
-            ZabOutput::Out(Output::Event(event)) => self.event(id, event, all, voters),
+            ZabOutput::Out(Output::Event(event)) => self.event(id, event, all),
             ZabOutput::Service(Update::Committed(entry)) => {
-                let holders = self.count(all, voters, |disk| disk.holds(entry.zxid));
-                assert!(
-                    holders > voters / 2,
-                    "{:?} is delivered without a quorum",
-                    entry.zxid
-                );
+                if server.state.len() == self.order.len() {
+                    self.check_commit(entry, server, all);
+                }
                 self.delivered(id, entry, server);
+            }
+            ZabOutput::Log(LogCommand::Append(entry)) => {
+                let configuration = entry.configuration().expect("it parses");
+                (self.configurations).extend(configuration.map(|parsed| (entry.zxid, parsed)));
+            }
+            ZabOutput::Log(LogCommand::Truncate { after }) => {
+                let mut cut = facts(&server.disk.log)
+                    .into_iter()
+                    .filter(|(zxid, _)| zxid > after);
+                let lost = cut.find(|fact| self.order.contains(fact));
+                assert_eq!(lost, None, "s{id} truncates a delivered entry");
+            }
+            ZabOutput::Store(StoreCommand::SaveEpochs(record))
+                if record.current > server.disk.epochs.unwrap_or_default().current =>
+            {
+                // The leader is the first to store an epoch.
+                let (epoch, disk) = (record.current, &server.disk);
+                let last = *self.histories.entry(epoch).or_insert(disk.durable_last());
+                assert!(
+                    disk.holds(last),
+                    "s{id} stores {epoch:?} without its history"
+                );
             }
             ZabOutput::Send { message, .. } => {
                 check_message(id, message, server);
@@ -90,37 +148,68 @@ impl InvariantChecker {
             }
             ZabOutput::Service(Update::Confirmed { .. }) => self.confirmed(id),
             ZabOutput::Service(Update::Stop) => self.crashed(id),
-            ZabOutput::Service(Update::Lead { epoch }) => {
+            ZabOutput::Service(Update::Lead { epoch, .. }) => {
                 self.leads.insert(id, *epoch);
             }
             _ => {}
         }
     }
 
-    /// Counts the voters of which this is true, or may have been before their disks were damaged.
-    fn count(&self, all: &Servers, voters: usize, holds: impl Fn(&Disk) -> bool) -> usize {
-        let voters = all.iter().take(voters);
-        voters
-            .filter(|(id, server)| self.damaged.contains(id) || holds(&server.disk))
-            .count()
+    /// True if the disks of which this holds, or held before they were damaged, are a majority on every side.
+    fn is_quorum(
+        &self,
+        configuration: &Configuration,
+        all: &Servers,
+        holds: impl Fn(&Disk) -> bool,
+    ) -> bool {
+        let present = all.iter().map(|(id, server)| (*id, &server.disk));
+        let disks = present.chain(self.former_disks.iter().map(|(id, disk)| (*id, disk)));
+        let holders = disks.filter(|(_, disk)| holds(disk));
+        let holders: Vec<_> = holders.map(|(id, disk)| (id, disk.incarnation())).collect();
+        configuration.sides().all(|seats| {
+            let voters = seats.iter().map(|(id, seat)| (*id, seat.incarnation));
+            let voters: Vec<_> = voters
+                .filter(|(_, incarnation)| incarnation.is_some())
+                .collect();
+            voters
+                .iter()
+                .filter(|voter| holders.contains(voter))
+                .count()
+                > voters.len() / 2
+        })
+    }
+
+    /// An entry is committed by the last configuration up to it, or by one that its leader has logged since.
+    fn check_commit(&self, entry: &Entry, server: &Server, all: &Servers) {
+        let zxid = entry.zxid;
+        let before =
+            configuration_of(&server.state).filter(|_| !self.configurations.contains_key(&zxid));
+        let later = self.configurations.range(zxid..).map(|(_, later)| later);
+        let is_held = |by: &Arc<Configuration>| self.is_quorum(by, all, |disk| disk.holds(zxid));
+        assert!(
+            before.iter().chain(later).any(is_held),
+            "{zxid:?} is delivered without a quorum"
+        );
     }
 
     fn promise(&mut self, id: ServerId, message: &Message, server: &Server) {
         if let Message::AckEpoch { promised: true, .. } = message {
             let epoch = server.disk.epochs.unwrap_or_default().accepted;
-            let first = self.promised.insert((id, epoch));
-            assert!(
-                first || self.damaged.contains(&id),
-                "s{id} promises {epoch:?} again"
-            );
+            let first = self.promised.insert((server.disk.incarnation(), epoch));
+            assert!(first, "s{id} promises {epoch:?} again");
         }
     }
 
-    fn event(&mut self, id: ServerId, event: &Event, all: &Servers, voters: usize) {
+    fn event(&mut self, id: ServerId, event: &Event, all: &Servers) {
         let server = &all[&id];
         match event {
             Event::Proposed { zxid, hash } => {
-                assert_eq!(self.proposed.insert(*zxid, *hash), None, "{zxid:?} twice");
+                // A first configuration that no leader has used is discarded, and its zxid is free again.
+                let is_new = self.proposed.insert(*zxid, *hash).is_none();
+                assert!(
+                    is_new || server.state.len() == self.order.len() && !server.serving,
+                    "{zxid:?} twice"
+                );
             }
             Event::Acked { zxid } => {
                 let durable = server.disk.durable_last();
@@ -133,20 +222,19 @@ impl InvariantChecker {
                 epoch,
                 history_last,
             } => {
-                let history = facts(&server.disk.logged());
+                let logged = server.disk.logged();
+                let configuration = configuration_of(&logged).expect("a leader has one");
+                let history = facts(&logged);
                 let last = history.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
                 assert_eq!(
                     last, *history_last,
                     "s{id} reports another end of its history"
                 );
-                let holders = self.count(all, voters, |disk| {
+                let is_held = self.is_quorum(&configuration, all, |disk| {
                     let current = disk.epochs.unwrap_or_default().current;
                     current > *epoch || (current == *epoch && disk.holds(last))
                 });
-                assert!(
-                    holders > voters / 2,
-                    "s{id} establishes {epoch:?} without a quorum"
-                );
+                assert!(is_held, "s{id} establishes {epoch:?} without a quorum");
                 let before = self
                     .order
                     .partition_point(|(zxid, _)| zxid.epoch() < *epoch);
@@ -202,22 +290,15 @@ fn check_message(id: ServerId, message: &Message, server: &Server) {
     let epochs = disk.epochs.unwrap_or_default();
     let durable = disk.durable_last();
     match message {
-        Message::Notification {
-            vote: Some(vote),
-            state,
-            ..
-        } => {
-            let own_vote = vote.leader == id && *state == super::message::ServerState::Looking;
-            assert!(
-                !own_vote || vote.zxid <= durable,
-                "s{id} votes for what is not durable"
-            );
-            assert!(
-                !own_vote || vote.epoch <= epochs.current,
-                "s{id} votes for a future epoch"
-            );
+        Message::Status(status) => {
+            if let PeerState::Looking { position, vote } = status.state {
+                let is_durable = Some(status.replica.incarnation) == epochs.incarnation
+                    && position.current <= epochs.current
+                    && (vote.is_none() || position.last <= durable);
+                assert!(is_durable, "s{id} reports a position that is not durable");
+            }
         }
-        Message::LeaderInfo { epoch } => {
+        Message::LeaderInfo(LeaderInfo { epoch, .. }) => {
             assert!(
                 epochs.accepted >= *epoch,
                 "s{id} proposes an epoch it has not accepted"

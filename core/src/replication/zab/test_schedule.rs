@@ -86,11 +86,15 @@ impl TestCluster {
         self.ids().into_iter().find(leads)
     }
 
-    /// True when every running voter has its vote.
+    /// True when no reconfiguration is in flight and every running voter has been admitted.
     pub fn all_vote(&self) -> bool {
-        let voters = self.servers.iter().take(self.voters());
-        let mut running = voters.filter_map(|(_, server)| server.zab.as_ref());
-        running.all(super::Zab::may_vote)
+        self.servers.iter().all(|(id, server)| {
+            let Some(zab) = &server.zab else { return true };
+            zab.configuration().is_some_and(|last| {
+                let should_vote = last.seat(*id).is_some_and(|seat| !seat.observes);
+                !last.is_joint() && last.zxid <= zab.delivered() && zab.may_vote() == should_vote
+            })
+        })
     }
 
     /// True when one server leads and all other running servers serve under it.
@@ -116,14 +120,6 @@ impl TestCluster {
             format!("s{id} {:?}", server.zab.as_ref().map(super::Zab::role))
         };
         self.servers.iter().map(role).collect::<Vec<_>>().join(", ")
-    }
-
-    /// Removes the voters that have their data back.
-    pub fn forget_repaired(&self, damaged: &mut Vec<ServerId>) {
-        damaged.retain(|id| {
-            let server = &self.servers[id];
-            !server.zab.as_ref().is_some_and(super::Zab::may_vote)
-        });
     }
 
     pub fn wait(&mut self, ms: u64) {

@@ -321,6 +321,7 @@ mod tests {
                 retired: vec![EnsembleId::new(d)],
                 state: states[state],
                 members: vec![server],
+                voters: vec![ServerId(2)],
                 fingerprints: vec![file.fingerprint()],
                 file,
                 addresses: [(server, vec!["a:1".into()])].into(),

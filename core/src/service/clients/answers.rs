@@ -271,10 +271,12 @@ impl ClientConnections {
             conn,
             session: c.session,
             identities: &c.identities,
-            // With a leader, the first entry of its epoch has replaced such addresses.
-            hides_config: self.serving == Serving::Reads
-                && !(out.database.configuration())
-                    .is_some_and(|last| last.has_addresses_for(self.me, self.file.as_slice())),
+            hides_config: out.database.configuration().is_none_or(|last| {
+                // With a leader, the first entry of its epoch has replaced the addresses of a copy.
+                let is_copy = self.serving == Serving::Reads
+                    && !last.has_addresses_for(self.me, self.file.as_slice());
+                is_copy || self.may_be_standalone && last.members.len() == 1
+            }),
         };
         let frame = reads::answer(&mut context, next.xid, request, out.outbox);
         let counted = self.children_numbers.take_visited() * COUNTED_NODE_BYTES;

@@ -11,8 +11,9 @@ use gamekeeper_core::base::{
     ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::jute::Record;
+use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{ConnectRequest, ConnectResponse, ReplyHeader, Request};
-use gamekeeper_core::replication::zab::{LinkKind, Membership};
+use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output, Server, ServerConfig};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -78,6 +79,7 @@ struct Host {
     config: ServerConfig,
     server: Option<Server>,
     disk: MemDisk,
+    boots: u64,
 }
 
 pub struct Cluster {
@@ -114,7 +116,7 @@ impl Cluster {
     }
 
     pub fn configured(n: u8, configure: impl Fn(&mut ServerConfig)) -> Cluster {
-        let members = Membership::new((1..=n).map(|id| ServerId(id.into())), []);
+        let members = Members::numbered(n.into(), 0);
         let mut cluster = Cluster {
             hosts: BTreeMap::new(),
             now: Now {
@@ -133,7 +135,7 @@ impl Cluster {
             keep_events: true,
             halted: Vec::new(),
         };
-        for id in members.servers() {
+        for &id in members.0.keys() {
             let mut config = config(id, members.clone());
             configure(&mut config);
             cluster.hosts.insert(
@@ -142,10 +144,11 @@ impl Cluster {
                     config,
                     server: None,
                     disk: MemDisk::default(),
+                    boots: 0,
                 },
             );
         }
-        for id in members.servers() {
+        for &id in members.0.keys() {
             cluster.boot(id);
         }
         cluster.run_until_idle();
@@ -160,6 +163,9 @@ impl Cluster {
 
     pub fn boot(&mut self, id: ServerId) {
         let host = self.hosts.get_mut(&id).expect("a member");
+        host.boots += 1;
+        host.config
+            .set_random_ids([u64::from(id.0) << 32 | host.boots; 3]);
         let mut server = Server::new(host.config.clone());
         let mut out = Outbox::new();
         server.start(self.now, &mut out);
@@ -308,7 +314,7 @@ impl Cluster {
                 Output::ClientClose { conn } => {
                     self.inbox.entry(conn).or_default().push_back(Bytes::new());
                 }
-                Output::ClientPause { .. } => {}
+                Output::ClientPause { .. } | Output::PeerAddresses(_) | Output::Listen(_) => {}
                 Output::ClientNeedsRoom { conn } => {
                     let has_room = true;
                     self.queue
@@ -470,7 +476,7 @@ impl Cluster {
     }
 }
 
-pub fn config(me: ServerId, members: Membership) -> ServerConfig {
+pub fn config(me: ServerId, members: Members) -> ServerConfig {
     let mut config = ServerConfig::new(me, members, 1000, u64::from(me.0) << 32);
     config.zab.history_entries_max = 500;
     config.store.segment_bytes = 1 << 20;

@@ -6,7 +6,7 @@
 
 use crate::base::disk::{DiskDone, DiskLane, DiskRequest};
 use crate::base::event::DiskCondition;
-use crate::base::ids::{DataId, Epoch, Zxid};
+use crate::base::ids::{Epoch, Incarnation, Zxid};
 use crate::base::time::Mono;
 use crate::replication::log::testdisk::{PowerCut, Prng, TestDisk};
 use crate::replication::log::{
@@ -22,8 +22,9 @@ pub const CONFIG: StoreConfig = StoreConfig {
     batch_bytes_max: 300,
     snapshots_kept: 2,
     read_bytes: 600,
-    voters: 0,
-    new_data: DataId(77),
+    is_sole_voter: false,
+    new_incarnation: Incarnation::new(77),
+    reads_format_1: false,
 };
 
 /// The expected content of the log.
@@ -315,8 +316,13 @@ impl StoreFixture {
                 let record = EpochRecord {
                     accepted: Epoch(accepted),
                     current: Epoch(accepted - 1),
-                    data: self.promises.last().map_or(DataId::FOUNDER, |p| p.data),
-                    voters: 0,
+                    incarnation: Some(
+                        self.promises
+                            .last()
+                            .and_then(|p| p.incarnation)
+                            .unwrap_or(Incarnation::new(1)),
+                    ),
+                    ..EpochRecord::default()
                 };
                 self.promises.push(record);
                 self.give(StoreCommand::SaveEpochs(record), &mut out);
@@ -613,7 +619,8 @@ impl StoreFixture {
         self.committed = self.origin.base();
         self.epoch += 1;
         if recovered.condition.lacks_data() {
-            assert_eq!(recovered.epochs.data, CONFIG.new_data);
+            assert_eq!(recovered.epochs.incarnation, Some(CONFIG.new_incarnation));
+            assert_eq!(recovered.epochs.current, Epoch::ZERO);
             self.promises = vec![recovered.epochs];
             self.promises_durable = Some(0);
         }
@@ -633,8 +640,12 @@ impl StoreFixture {
 
     fn accept_promises(&mut self, found: EpochRecord) {
         let Some(at) = self.promises.iter().position(|p| *p == found) else {
-            let without_promises = (CONFIG.new_data, None);
-            assert_eq!((found.data, self.promises_durable), without_promises);
+            assert_eq!(self.promises_durable, None);
+            assert!(
+                found
+                    .incarnation
+                    .is_none_or(|new| new == CONFIG.new_incarnation)
+            );
             self.promises = vec![found];
             return;
         };

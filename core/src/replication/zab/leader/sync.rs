@@ -24,11 +24,9 @@ impl Leader {
         accepted: Epoch,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
+        local.highest_reported = local.highest_reported.max(accepted);
         match self.phase {
-            LeaderPhase::Discovery => {
-                self.highest = self.highest.max(accepted);
-                Transition::None
-            }
+            LeaderPhase::Discovery => Transition::None,
             _ if accepted > self.epoch => {
                 // It has accepted a later epoch and will not follow this one. Only a new election
                 // can choose an epoch that both accept.
@@ -51,7 +49,10 @@ impl Leader {
             return;
         }
         // Imported data has later zxids than any epoch that was accepted.
-        let highest = self.highest.max(local.log.last().epoch());
+        let highest = local
+            .highest_reported
+            .max(local.epochs.accepted)
+            .max(local.log.last().epoch());
         if highest.0 >= EPOCH_MAX {
             let reason = "the epochs are used up: export the data, and import it on every server";
             out.push(ZabOutput::Halt {
