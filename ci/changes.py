@@ -96,7 +96,7 @@ class Server:
 
 
 def member(number, kind="participant"):
-    return f"{number}=127.0.0.1:{PORT + number}:{PORT + number}:{kind};{PORT + 10 + number}"
+    return f"{number}=127.0.0.1:{PORT + number}:{PORT + 30 + number}:{kind};{PORT + 10 + number}"
 
 
 class Ensemble:
