@@ -7,6 +7,8 @@
 #   ci/mutants.sh --seeds 50        how many seeds each gets (default 100, from seed 0)
 #   ci/mutants.sh --scenario PATH   run these scenario files instead of generated ones
 #
+# A patch with a line "# search: NAME" is given to that test of every_order_test.rs instead.
+#
 # Exit code: 0 when every mutant was found by a verdict of "invalid", 1 when one was not or a
 # patch no longer applies, 2 for wrong usage. The copy and its target folder lie under
 # MUTANT_DIR (default: a folder of its own under TMPDIR), and stay there, so that the next
@@ -78,7 +80,18 @@ for patch in "${patches[@]}"; do
         missed=1
         continue
     fi
-    if ! cargo build --quiet --release --locked --bin sim >"$root/$name.log" 2>&1; then
+    search=$(sed -n 's/^# search: //p' "$here/$patch")
+    if [ -n "$search" ]; then
+        cargo test --release --locked -p gamekeeper-core --lib "every_order_test::$search" \
+            >"$root/$name.log" 2>&1 || true
+        tried=$(sed -n 's/^found after \([0-9]*\) states.*/\1/p' "$root/$name.log")
+        if [ -n "$tried" ]; then
+            say "$name" search "$tried" "$(grep -m1 -A1 'panicked at' "$root/$name.log" | tail -1)"
+        else
+            say "$name" - - "NOT FOUND (see $root/$name.log)"
+            missed=1
+        fi
+    elif ! cargo build --quiet --release --locked --bin sim >"$root/$name.log" 2>&1; then
         say "$name" - - "DOES NOT BUILD (see $root/$name.log)"
         missed=1
     else

@@ -71,7 +71,7 @@ impl RandomRun {
         cluster.reconfig_enabled = rng.one_in(2);
         let steps_per_fault = [30, 120, 400][rng.below(3)];
         for id in cluster.ids() {
-            if !rng.one_in(4) {
+            if !rng.one_in(8) {
                 cluster.start(id);
             }
         }
@@ -88,7 +88,7 @@ impl RandomRun {
                 self.fault();
             }
             match self.rng.below(100) {
-                0..60 => (0..3).for_each(|_| self.network()),
+                0..60 => self.network(),
                 60..80 => self.disk(),
                 80..84 => self.local(),
                 84..94 => self.work(),
@@ -109,9 +109,16 @@ impl RandomRun {
 
     fn network(&mut self) {
         let id = self.random_server();
-        let ready = self.cluster.ready(id);
-        if let Some(link) = self.rng.pick(&ready) {
+        // Statuses far outnumber all other messages.
+        for _ in 0..20 {
+            let Some(link) = self.rng.pick(&self.cluster.ready(id)) else {
+                return;
+            };
+            let kind = self.cluster.servers[&id].ends[&link].kind;
             self.cluster.receive_next(id, link);
+            if kind == LinkKind::Learner || self.rng.one_in(8) {
+                return;
+            }
         }
     }
 
@@ -363,7 +370,7 @@ impl RandomRun {
 fn run_seed(seed: u64, logging: bool) -> TestCluster {
     let guard = Seed(seed);
     let mut run = RandomRun::new(seed, logging);
-    let moves = 500 + run.rng.below(8000);
+    let moves = 1000 + run.rng.below(10_000);
     run.random_steps(moves);
     run.repair_all();
     drop(guard);
