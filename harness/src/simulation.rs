@@ -190,7 +190,7 @@ impl System for Simulation {
     fn smallest_cluster(&self) -> Cluster {
         Cluster {
             voters: self.servers,
-            observers: 0,
+            observers: 0, spares: 0
         }
     }
 

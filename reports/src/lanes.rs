@@ -143,7 +143,7 @@ impl Lanes {
             .max(1);
         let cluster = run.scenario.cluster;
         let servers: Vec<ServerLane> = (1..=cluster.servers())
-            .map(|id| server_lane(run, id, id > cluster.voters, end))
+            .map(|id| server_lane(run, id, id > cluster.voters && id <= cluster.members(), end))
             .collect();
         let evidence = Evidence::of(run.outcome.records(), &run.history.records);
         let moments = story::moments(run, &evidence);

@@ -5,7 +5,7 @@ use gamekeeper_checker::Property;
 /// Invariants by their names in a verdict. Most have the name of the property in the TLA+ specification
 /// of Zab.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 27] = [
+const INVARIANTS: [(&str, &str, &str); 34] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF without a record, or a log that was not cut"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not cut"),
@@ -16,8 +16,15 @@ const INVARIANTS: [(&str, &str, &str); 27] = [
     ("PrimaryIntegrity", "a new leader has everything that was delivered before", "an election that ignores the log, or a server that claims more than its disk has"),
     ("DurableAck", "what a server acknowledged is on its disk after every restart", "an acknowledgement before the sync"),
     ("AckedLogIsDurable", "what a server acknowledges would survive a power cut at that moment", "an acknowledgement before the sync, or of what was never written"),
-    ("CommittedLogIsDurable", "a quorum of voters has a transaction on disk when it is first delivered", "a commit with too few acknowledgements"),
-    ("EstablishedQuorum", "a quorum of voters has the epoch of a new leader on disk", "NEWLEADER acknowledged before the epoch is durable"),
+    ("CommittedLogIsDurable", "when a transaction is first delivered, a quorum of the replicas in the leader's configuration has it on disk", "a commit with too few acknowledgements, or with those of another incarnation"),
+    ("EstablishedQuorum", "a quorum of the replicas in a new leader's configuration has its epoch on disk", "NEWLEADER acknowledged before the epoch is durable, or a corrupt server that counts itself"),
+    ("EpochHasHistory", "a replica stores a current epoch only when it holds that epoch's history durably", "NEWLEADER sent to a non-voter that has only the committed entries"),
+    ("ConfigurationInLog", "a server uses the last configuration in its own log", "a configuration that survived a truncation, or one taken from zoo.cfg"),
+    ("CommittedIsKept", "a committed entry is never truncated or replaced by an older snapshot", "a leader that was elected without the committed history"),
+    ("EnsembleIsolation", "a replica accepts no epoch and no data from another ensemble", "a handshake that does not compare ensemble ids"),
+    ("SingleEnsemble", "no second ensemble is bootstrapped beside a reachable one that lists the server", "an empty server that trusts a stale zoo.cfg"),
+    ("CopyIsolation", "a restored copy with its own zoo.cfg and the original never dial each other", "addresses from the log that override those of zoo.cfg"),
+    ("ReconfigReply", "every reconfig request gets its own reply, which says whether it took effect", "a request that was resent, or a reply matched to another write"),
     ("ExplainedDamage", "a server reports damage only after a fault has damaged its disk", "a failed sync that was ignored, or a name that was not synced"),
     ("TreeDigest", "all trees and session tables are equal after the same zxid", "a transaction whose result depends on the server, or a snapshot that lacks something"),
     ("MonotonicEpochs", "the epochs on a disk never decrease", "an epoch that was not written"),

@@ -134,6 +134,9 @@ impl Summary {
         line("traffic", plain(&self.traffic));
         line("happened", self.happened());
         line("faults", plain(&counts(&outcome.faults)));
+        if !outcome.actions.is_empty() {
+            line("operator", plain(&counts(&outcome.actions)));
+        }
         if !outcome.skipped.is_empty() {
             line("skipped", plain(&counts(&outcome.skipped)));
         }

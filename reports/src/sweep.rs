@@ -67,6 +67,12 @@ pub struct SweepSummary {
     pub faults: BTreeMap<String, u64>,
     /// Faults that were not injected, by kind and reason.
     pub skipped: BTreeMap<String, u64>,
+    /// Runs with at least one operator action.
+    #[serde(default)]
+    pub operated_runs: u64,
+    /// Kinds of operator actions, with the number of runs that had them.
+    #[serde(default)]
+    pub actions: BTreeMap<String, u64>,
     /// Rare code paths, with the number of runs that executed them.
     pub probes: BTreeMap<String, u64>,
     /// Rare code paths that no run executed.
@@ -216,6 +222,10 @@ impl Tally {
         add_all(&mut s.faults, &outcome.faults);
         add_all(&mut s.skipped, &outcome.skipped);
         add_all(&mut s.messages, &outcome.messages);
+        s.operated_runs += u64::from(!outcome.actions.is_empty());
+        for kind in outcome.actions.keys() {
+            *s.actions.entry(kind.clone()).or_default() += 1;
+        }
         for probe in outcome.probes.keys() {
             *s.probes.entry(probe.clone()).or_default() += 1;
         }
@@ -472,6 +482,10 @@ impl SweepSummary {
         )?;
         writeln!(f, "faults     {}", counts(&self.faults))?;
         writeln!(f, "skipped    {}", counts(&self.skipped))?;
+        if self.operated_runs > 0 {
+            let (runs, kinds) = (self.operated_runs, counts(&self.actions));
+            writeln!(f, "operator   {runs} of {} runs: {kinds}", self.runs)?;
+        }
         if !self.probes.is_empty() {
             writeln!(f, "probes     {}", counts(&self.probes))?;
         }

@@ -5,7 +5,7 @@ use crate::run::{self, ClientProgram, explain_history};
 use crate::scenario::{self, Scenario, Settings};
 use gamekeeper_core::base::limits::LEADER_SILENCE_MS_MIN;
 use gamekeeper_rundir::Cluster;
-use gamekeeper_runner::plan::Fault;
+use gamekeeper_runner::plan::generate::generate;
 use gamekeeper_runner::scenario::{Problems, program};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{Explanation, Keep, Milestones, Run, Subject, System};
@@ -50,11 +50,21 @@ impl System for Gamekeeper {
         Cluster {
             voters: scenario::VOTERS_MIN,
             observers: 0,
+            spares: 0,
         }
     }
 
     fn adjust(&self, scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+        scenario::add_operator(scenario, is_set);
         scenario::adjust(scenario, is_set);
+    }
+
+    fn generate(&self, seed: u64, intensity_permille: u32) -> Scenario {
+        let mut scenario = self.draw(seed);
+        scenario.intensity_permille = intensity_permille;
+        scenario::add_operator(&mut scenario, &|_| false);
+        scenario.plan = generate(&scenario, &self.subject(&scenario));
+        scenario
     }
 
     fn check(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
@@ -66,24 +76,16 @@ impl System for Gamekeeper {
     }
 
     fn subject(&self, scenario: &Scenario) -> Subject {
-        let (timing, cluster) = (scenario.settings.timing, scenario.cluster);
-        let (tolerated, may_lose_data) =
-            match scenario::changes_members(&scenario.settings.workloads) {
-                true => ((cluster.voters_min() - 1) / 2, cluster.voters_min() > 2),
-                false => (cluster.tolerated(), true),
-            };
+        let timing = scenario.settings.timing;
         Subject {
-            tolerated,
+            // The limit depends on the configurations in force; `FileFaults::is_spared` enforces it.
+            tolerated: scenario.cluster.servers(),
             restart_ms: timing.restart_ms,
             leader_timeout_ms: timing.tick_ms * timing.sync_limit,
             silence_ms: (timing.tick_ms / 2).max(LEADER_SILENCE_MS_MIN),
             loses_power_often: false,
             crash_points: &run::CRASH_POINTS,
-            is_drawn: match may_lose_data {
-                true => |_| true,
-                // Of two voters none may lose its data.
-                false => |fault: &Fault| !fault.damages_disk(),
-            },
+            is_drawn: |_| true,
         }
     }
 

@@ -33,7 +33,7 @@ pub use actor::{Server, Stats, Stop};
 pub use chroot::Chroot;
 pub use final_reads::{FinalReads, final_reads, final_reads_below};
 pub use kinds::acls::USERS;
-pub use kinds::members::super_identity;
+pub use kinds::members::{SUPER_CREDENTIALS, super_identity};
 pub use kinds::mix::TTL_MS_MAX;
 pub use recorder::{LostConnection, Recorder, SessionRecorder};
 pub use run::{ClientTask, client_stream, run, run_below, run_client};

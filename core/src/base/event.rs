@@ -140,6 +140,8 @@ pub enum Event {
     Members {
         since: Zxid,
         majorities: Vec<BTreeSet<ServerId>>,
+        data: std::collections::BTreeMap<ServerId, DataId>,
+        observers: BTreeSet<ServerId>,
     },
     /// A quorum has acknowledged this leader's NEWLEADER.
     Established {

@@ -376,6 +376,7 @@ impl Replication {
             members,
         };
         let zab = Zab::new(self.config.clone(), boot, now, &mut self.outputs);
+        self.outputs.push(zab.members().event(last).into());
         self.zab = Some(zab);
         self.outputs.push(Update::Stop.into());
     }

@@ -161,6 +161,9 @@ pub struct Outcome {
     pub faults: BTreeMap<String, u64>,
     /// Faults that were not injected, by kind and reason.
     pub skipped: BTreeMap<String, u64>,
+    /// Operator actions that were carried out, by kind.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub actions: BTreeMap<String, u64>,
     pub ops: Ops,
     /// Rare code paths that were executed, by name.
     pub probes: BTreeMap<String, u64>,

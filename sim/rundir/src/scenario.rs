@@ -2,31 +2,32 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Voters are servers 1 to `voters`; observers have the numbers after them.
+/// Voters are servers 1 to `voters`; observers have the ids after them, and spares the last ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cluster {
     /// 1 to 9.
     pub voters: u16,
     /// 0 to 9.
     pub observers: u16,
+    /// Machines that are stopped at first and belong to no ensemble; 0 to 9.
+    #[serde(default)]
+    pub spares: u16,
 }
 
 impl Cluster {
+    /// All machines, including spares.
     pub fn servers(&self) -> u16 {
+        self.members().saturating_add(self.spares)
+    }
+
+    /// The initial members.
+    pub fn members(&self) -> u16 {
         self.voters.saturating_add(self.observers)
     }
 
     /// `f`: how many voters may fail while the others form a quorum.
     pub fn tolerated(&self) -> u16 {
         self.voters.saturating_sub(1) / 2
-    }
-
-    /// Fewest voters in runs that change the members.
-    pub fn voters_min(&self) -> u16 {
-        match self.voters {
-            0..4 => 2,
-            _ => 3,
-        }
     }
 }
 

@@ -232,6 +232,7 @@ impl<S: System> Shrinker<'_, S> {
     }
 
     fn drop_servers(&mut self) {
+        while self.try_with(|s| s.cluster.spares = s.cluster.spares.saturating_sub(1)) {}
         while self.try_with(|s| s.cluster.observers = s.cluster.observers.saturating_sub(1)) {}
         while self.try_with(|s| s.cluster.voters = s.cluster.voters.saturating_sub(2)) {}
     }

@@ -14,13 +14,18 @@ impl System for Plain {
         let cluster = Cluster {
             voters: 3 + (seed % 2) as u16 * 2,
             observers: (seed % 3) as u16,
+            spares: 0,
         };
         Scenario::draw(seed, cluster, NoSettings {})
     }
 
     fn smallest_cluster(&self) -> Cluster {
         let (voters, observers) = (3, 0);
-        Cluster { voters, observers }
+        Cluster {
+            voters,
+            observers,
+            spares: 0,
+        }
     }
 
     fn check(&self, _: &Scenario<NoSettings>, _: Cluster, _: &mut Problems) {}

@@ -1,21 +1,21 @@
 //! All invariants together, as a run checks them.
 
 use super::agreement::Agreement;
-use super::committed_quorum::CommittedQuorum;
 use super::durable_ack::DurableAck;
-use super::established_quorum::EstablishedQuorum;
+use super::epoch_history::EpochHistories;
 use super::explained_damage::ExplainedDamage;
 use super::integrity::Integrity;
 use super::leadership::Leadership;
 use super::monotonic::Monotonic;
 use super::prefix_consistency::PrefixConsistency;
 use super::primary_order::PrimaryOrder;
+use super::quorums::Quorums;
 use super::total_order::TotalOrder;
 use super::tree_digest::TreeDigest;
 use super::{EventSource, Invariant, Violation};
 use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{DataId, Event, ServerId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Probes of a server that got what no correct server sends. All servers are of one version, and a
 /// frame that was damaged on the way breaks the link.
@@ -27,7 +27,7 @@ pub const PROTOCOL_ERRORS: &[&str] = &[
     "the leader's snapshot was damaged on the way",
 ];
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Invariants {
     leadership: Leadership,
     prefix_consistency: PrefixConsistency,
@@ -36,8 +36,8 @@ pub struct Invariants {
     integrity: Integrity,
     primary_order: PrimaryOrder,
     durable_ack: DurableAck,
-    committed_quorum: CommittedQuorum,
-    established_quorum: EstablishedQuorum,
+    pub quorums: Quorums,
+    pub epoch_histories: EpochHistories,
     explained_damage: ExplainedDamage,
     tree_digest: TreeDigest,
     monotonic: Monotonic,
@@ -46,26 +46,6 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// Servers 1 to `voters` are voters.
-    pub fn new(voters: u16) -> Invariants {
-        Invariants {
-            leadership: Default::default(),
-            prefix_consistency: Default::default(),
-            agreement: Default::default(),
-            total_order: Default::default(),
-            integrity: Default::default(),
-            primary_order: Default::default(),
-            durable_ack: Default::default(),
-            committed_quorum: CommittedQuorum::new(voters),
-            established_quorum: EstablishedQuorum::new(voters),
-            explained_damage: Default::default(),
-            tree_digest: Default::default(),
-            monotonic: Default::default(),
-            data: BTreeMap::new(),
-            suspended: false,
-        }
-    }
-
     /// A fault within the fault model damaged the disk of this server.
     pub fn disk_damaged(&mut self, server: ServerId) {
         self.explained_damage.disk_damaged(server);
@@ -75,11 +55,7 @@ impl Invariants {
     pub fn disk_replaced(&mut self, server: ServerId) {
         self.durable_ack.forget(server);
         self.monotonic.forget(server);
-    }
-
-    /// More than half of each set decide, as far as any server knows.
-    pub fn majorities(&self) -> Vec<BTreeSet<ServerId>> {
-        self.committed_quorum.majorities.all()
+        self.quorums.forget(server);
     }
 
     /// A fault outside the fault model removed durable data, so the invariants
@@ -123,7 +99,8 @@ impl Invariant for Invariants {
         {
             return Err(Violation::new("Protocol", vec![format!("{by}: {name}")]));
         }
-        // First, because two different transactions at a zxid are clearer evidence than the gap
+        self.quorums.observe(by, event)?;
+        // Early, because two different transactions at a zxid are clearer evidence than the gap
         // that follows from them.
         self.agreement.observe(by, event)?;
         self.integrity.observe(by, event)?;
@@ -133,8 +110,6 @@ impl Invariant for Invariants {
         self.prefix_consistency.observe(by, event)?;
         self.leadership.observe(by, event)?;
         self.durable_ack.observe(by, event)?;
-        self.committed_quorum.observe(by, event)?;
-        self.established_quorum.observe(by, event)?;
         self.explained_damage.observe(by, event)?;
         self.tree_digest.observe(by, event)?;
         self.monotonic.observe(by, event)
@@ -151,7 +126,7 @@ mod tests {
     #[test]
     fn message_out_of_turn_is_a_violation() {
         let events = [(1, 1, Event::Probe("a message out of its turn"))];
-        let violation = observe_all(&mut Invariants::new(3), &events).unwrap_err();
+        let violation = observe_all(&mut Invariants::default(), &events).unwrap_err();
         assert_eq!(violation.invariant, "Protocol");
     }
 
@@ -162,7 +137,7 @@ mod tests {
             *condition = DiskCondition::Empty;
         }
         for replaced in [true, false] {
-            let mut all = Invariants::new(3);
+            let mut all = Invariants::default();
             let before = [
                 (1, 1, Event::EpochAccepted(Epoch(1))),
                 (1, 1, Event::Acked { zxid: z(1, 1) }),
@@ -216,7 +191,7 @@ mod tests {
         events.push((3, 2, delivered(z(1, 1), 11)));
         events.push((3, 2, delivered(z(1, 2), 12)));
         events.push((3, 2, delivered(z(2, 1), 21)));
-        let mut all = Invariants::new(3);
+        let mut all = Invariants::default();
         assert_eq!(observe_all(&mut all, &events), Ok(()));
         assert_eq!((all.commits(), all.elections()), (3, 2));
     }

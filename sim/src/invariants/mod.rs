@@ -9,8 +9,9 @@
 //! | [`integrity`] | `Integrity` |
 //! | [`primary_order`] | `LocalPrimaryOrder`, `GlobalPrimaryOrder`, `PrimaryIntegrity` |
 //! | [`durable_ack`] | |
-//! | [`committed_quorum`] | `CommittedLogIsDurable` |
-//! | [`established_quorum`] | |
+//! | [`quorums`] | `CommittedLogIsDurable` |
+//! | [`epoch_history`] | |
+//! | [`ensembles`] | |
 //! | [`explained_damage`] | |
 //! | [`tree_digest`] | |
 //! | [`all::PROTOCOL_ERRORS`] | |
@@ -24,23 +25,24 @@
 
 pub mod agreement;
 pub mod all;
-pub mod committed_quorum;
+pub mod configuration;
 pub mod durable_ack;
-pub mod established_quorum;
+pub mod ensembles;
+pub mod epoch_history;
 pub mod explained_damage;
 pub mod integrity;
 pub mod leadership;
-pub mod majorities;
 pub mod monotonic;
 pub mod prefix_consistency;
 pub mod primary_order;
+pub mod quorums;
 pub mod total_order;
 pub mod tree_digest;
 pub mod zxid_map;
 
+use configuration::Configuration;
 use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
-use std::collections::BTreeSet;
 use std::fmt;
 
 /// The process that reports an event, and when.
@@ -86,15 +88,6 @@ impl Violation {
     }
 }
 
-/// `server 1, server 3`, or `none`.
-fn names_of(servers: &[ServerId]) -> String {
-    if servers.is_empty() {
-        return "none".into();
-    }
-    let names: Vec<String> = servers.iter().map(|id| format!("server {id}")).collect();
-    names.join(", ")
-}
-
 /// What a process found on its disk; see [`Event::Recovered`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Recovery {
@@ -102,6 +95,7 @@ pub struct Recovery {
     pub last: Zxid,
     pub accepted: Epoch,
     pub current: Epoch,
+    pub incarnation: u64,
     pub condition: DiskCondition,
 }
 
@@ -122,13 +116,8 @@ pub trait Invariant {
         Ok(())
     }
 
-    /// In this server's log, more than half of each set are a quorum from this zxid on.
-    fn members(
-        &mut self,
-        _: EventSource,
-        _: Zxid,
-        _: &[BTreeSet<ServerId>],
-    ) -> Result<(), Violation> {
+    /// The server uses this configuration, which applies from this zxid on.
+    fn configured(&mut self, _: EventSource, _: Zxid, _: &Configuration) -> Result<(), Violation> {
         Ok(())
     }
 
@@ -168,8 +157,8 @@ pub trait Invariant {
     }
 
     fn observe(&mut self, by: EventSource, event: &Event) -> Result<(), Violation> {
-        if let Event::Members { since, majorities } = event {
-            return self.members(by, *since, majorities);
+        if let Some((since, configuration)) = Configuration::of(event) {
+            return self.configured(by, since, &configuration);
         }
         match *event {
             Event::Recovered {
@@ -177,7 +166,7 @@ pub trait Invariant {
                 last,
                 accepted,
                 current,
-                data: _,
+                data,
                 condition,
             } => self.recovered(
                 by,
@@ -186,6 +175,7 @@ pub trait Invariant {
                     last,
                     accepted,
                     current,
+                    incarnation: data.0.into(),
                     condition,
                 },
             ),

@@ -1,6 +1,7 @@
 //! Configures everything that runs from a scenario: addresses, servers, clients. Only here are a
 //! scenario's numbers converted to the types of other crates.
 
+use super::deployment::{Line, ServerFile};
 use super::start_state::first_zxid;
 use crate::scenario::{Scenario, TIMEOUT_TICKS_MIN, Workload};
 use gamekeeper_checker::history::{Header, Start, SyncPromise, World as Openness};
@@ -17,9 +18,10 @@ use gamekeeper_server::HostConfig;
 use gamekeeper_workload::{Server, WorkloadSpec, super_identity};
 use gamekeeper_world::random::{RandomStream, fork};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::ops::RangeInclusive;
 
-const CLIENT_PORT: u16 = 2181;
+pub const CLIENT_PORT: u16 = 2181;
+/// The client port of a server that the workload must not use.
+pub const HIDDEN_CLIENT_PORT: u16 = 2182;
 /// Port between servers; the only one whose bytes may be corrupted.
 pub const PEER_PORT: u16 = 2888;
 const CLUSTER_ID: u64 = 0x6761_6d65;
@@ -30,24 +32,32 @@ const REDIAL_MS_MIN: u64 = 50;
 /// Bound for the clock drift that faults add; several may overlap.
 const DRIFT_FAULTS_PPM: u64 = 2_000;
 
-pub fn peer_config(scenario: &Scenario, me: ServerId, incarnation: u32) -> ServerConfig {
-    let (cluster, timing, sizes) = (
-        &scenario.cluster,
-        &scenario.settings.timing,
-        &scenario.settings.sizes,
-    );
-    let servers = |ids: RangeInclusive<u16>| ids.map(ServerId);
+/// The configuration of a process that has read `file`. `label` names its random stream.
+pub fn server_config(
+    scenario: &Scenario,
+    me: ServerId,
+    file: &ServerFile,
+    label: &str,
+) -> ServerConfig {
+    let (timing, sizes) = (&scenario.settings.timing, &scenario.settings.sizes);
     // The scenario's check bounds every number.
     let size = |number: u64| usize::try_from(number).expect("checked with the scenario");
     let ms = |number: u64| u32::try_from(number).expect("checked with the scenario");
-    let label = format!("sessions {me} {incarnation}");
+    let mut draws = fork(scenario.seed, &format!("process {label}"));
+    let founding = founding(file);
     ServerConfig {
         zab: ZabConfig {
             me,
-            members: Membership::new(
-                servers(1..=cluster.voters),
-                servers(cluster.voters + 1..=cluster.servers()),
-            ),
+            members: if founding.0.is_empty() {
+                Membership::new([me], [])
+            } else {
+                Membership::of(&gamekeeper_core::members::Configuration {
+                    members: founding.clone(),
+                    version: Zxid::ZERO,
+                    ensemble: 0,
+                    next: None,
+                })
+            },
             tick_ms: timing.tick_ms,
             init_limit: timing.init_limit,
             sync_limit: timing.sync_limit,
@@ -77,7 +87,7 @@ pub fn peer_config(scenario: &Scenario, me: ServerId, incarnation: u32) -> Serve
             },
         },
         store: StoreConfig {
-            new_data: DataId::new(fork(scenario.seed, &label).word() as u32),
+            new_data: DataId::new(draws.word() as u32),
             ..store_config(scenario)
         },
         snapshot_txns: sizes.snapshot_every_txns,
@@ -96,32 +106,41 @@ pub fn peer_config(scenario: &Scenario, me: ServerId, incarnation: u32) -> Serve
                 ..Accounts::default()
             },
             members: MemberConfig {
-                founding: founding(scenario),
-                ensemble: fork(scenario.seed, &label).word(),
-                may_change: true,
-                voters_min: scenario.cluster.voters_min().into(),
+                founding,
+                ensemble: draws.word(),
+                may_change: file.reconfig_enabled,
+                voters_min: if file.standalone_enabled { 2 } else { 1 },
             },
             // The checker does not know such reads.
             read_only_wait_ms: None,
             audit: None,
-            session_seed: fork(scenario.seed, &label).word(),
-            hash_key: fork(scenario.seed, &label).word(),
+            session_seed: draws.word(),
+            hash_key: draws.word(),
         },
     }
 }
 
-/// Every server, as a line of `zoo.cfg`.
-fn founding(scenario: &Scenario) -> Members {
-    let member = |id: u16| Member {
-        host: server_ip(ServerId(id)).to_string(),
+pub fn member(line: &Line) -> Member {
+    Member {
+        host: line.host.clone(),
         port: PEER_PORT,
         election_port: PEER_PORT,
-        observes: id > scenario.cluster.voters,
+        observes: line.observes,
         client: Some((None, CLIENT_PORT)),
         data: DataId::FOUNDER,
-    };
-    let servers = 1..=scenario.cluster.servers();
-    Members(servers.map(|id| (ServerId(id), member(id))).collect())
+    }
+}
+
+fn founding(file: &ServerFile) -> Members {
+    if file.lines.len() < 2 && file.standalone_enabled {
+        return Members::default();
+    }
+    Members(
+        file.lines
+            .iter()
+            .map(|(id, line)| (*id, member(line)))
+            .collect(),
+    )
 }
 
 pub fn store_config(scenario: &Scenario) -> StoreConfig {
@@ -157,17 +176,24 @@ pub fn servers_of(scenario: &Scenario) -> Vec<Server> {
     .collect()
 }
 
-pub fn host_config(scenario: &Scenario, me: ServerId) -> HostConfig {
-    let peer_addr = |server| SocketAddr::new(server_ip(server), PEER_PORT);
-    let all = (1..=scenario.cluster.servers()).map(ServerId);
+pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpAddr) -> HostConfig {
+    let client_port = if file.is_hidden {
+        HIDDEN_CLIENT_PORT
+    } else {
+        CLIENT_PORT
+    };
     let mut config = HostConfig::new(
         me,
-        SocketAddr::new(server_ip(me), CLIENT_PORT),
-        peer_addr(me),
-        all.map(|server| (server, peer_addr(server))).collect(),
+        SocketAddr::new(ip, client_port),
+        SocketAddr::new(ip, PEER_PORT),
+        file.lines
+            .iter()
+            .map(|(id, line)| (*id, member(line).name()))
+            .collect(),
         "data",
         CLUSTER_ID,
     );
+    config.may_get_peers = !founding(file).0.is_empty();
     let sizes = &scenario.settings.sizes;
     config.drain_max = sizes.drain_limit as usize;
     config.link_backlog_bytes_max = sizes.link_backlog_bytes_max as usize;

@@ -2,7 +2,8 @@
 
 use super::config;
 use super::evaluate::verdict_of;
-use super::phases::{ClientProgram, Conductor};
+use super::hosts::ClientProgram;
+use super::phases::Conductor;
 use super::run_state::RunState;
 use crate::scenario::Scenario;
 use gamekeeper_checker::history::{Answer, Body, ErrorCode, History, write};
@@ -83,6 +84,8 @@ fn recorded_run(
     outcome.chaos_ns = scenario.chaos_ns(outcome.virtual_ns);
     outcome.recoveries = state.recoveries;
     faults.add_to(outcome);
+    outcome.actions = state.actions.clone();
+    outcome.skipped.extend(state.skipped_actions.clone());
     outcome.ops = ops_of(history);
     let probes = state.probes.iter();
     outcome.probes = probes.map(|(name, n)| (name.to_string(), *n)).collect();

@@ -13,6 +13,8 @@ use std::ops::Range;
 
 /// Most bytes of a snapshot that are damaged at once.
 const SNAPSHOT_ROT_BYTES_MAX: u64 = 64;
+/// Half of the log corruptions hit one of this many last records.
+const RECENT_RECORDS: usize = 4;
 const EPOCH_COPIES: [&str; 2] = ["epoch.a", "epoch.b"];
 
 pub struct FileFaults {
@@ -77,6 +79,10 @@ impl FileFaults {
                     places.push((file.clone(), range));
                 }
             }
+        }
+        // A server that loses only its last records can still win an election.
+        if draw >> 63 == 1 {
+            places.drain(..places.len().saturating_sub(RECENT_RECORDS));
         }
         match pick(&places, draw) {
             Some((file, range)) => self.rot(server, disk, &file, range, rot),
@@ -181,16 +187,9 @@ impl ServerFaults for FileFaults {
         damage_sites.any(|site| site.shows(disk.durable_bytes(&site.file).as_deref()))
     }
 
-    /// More than half of each of some sets of voters decide. If the members change, some may be voters that have
-    /// never voted, and tolerate no other damage.
     fn is_spared(&self, server: u16, is_damaged: &dyn Fn(u16) -> bool) -> bool {
-        let server = ServerId(server);
-        let is_lost = |id: &ServerId| !id.has_data() || is_damaged(id.0);
-        let majorities = self.state.lock().invariants.majorities();
-        majorities.iter().all(|voters| {
-            let lost = voters.iter().filter(|id| **id != server && is_lost(id));
-            !voters.contains(&server) || lost.count() < (voters.len() - 1) / 2
-        })
+        let is_lost = |id: ServerId| id.0 == server || is_damaged(id.0);
+        self.state.lock().survives(is_lost)
     }
 
     fn suspend_invariants(&mut self) {

@@ -77,18 +77,24 @@ impl LogWrites {
     }
 
     fn acked(&mut self, zxid: Zxid, disk: &DiskControl) -> Option<String> {
+        let lack = self.lacks(zxid, disk)?;
+        Some(format!("acknowledged zxid {zxid}, but {lack}"))
+    }
+
+    /// The last zxid in the log.
+    pub fn last(&self) -> Zxid {
+        self.last
+    }
+
+    /// Returns why the log is not durable up to `zxid`.
+    pub fn lacks(&mut self, zxid: Zxid, disk: &DiskControl) -> Option<String> {
         if zxid > self.last {
-            let last = self.last;
-            return Some(format!(
-                "acknowledged zxid {zxid}, but its log ends at zxid {last}"
-            ));
+            return Some(format!("its log ends at zxid {}", self.last));
         }
         let later = self.unacked.split_off(&Zxid(zxid.0 + 1));
         let mut covered = std::mem::replace(&mut self.unacked, later).into_values();
         let (file, range) = covered.find(|(file, range)| !disk.is_durable(file, range.clone()))?;
-        Some(format!(
-            "acknowledged zxid {zxid}, but bytes {range:?} of {file} are not durable"
-        ))
+        Some(format!("bytes {range:?} of {file} are not durable"))
     }
 }
 

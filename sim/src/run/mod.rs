@@ -5,6 +5,10 @@
 //! | [`config`] | addresses, servers and clients of a scenario |
 //! | `execute` | a run in the simulated world, and its result |
 //! | `phases` | warm-up, faults, recovery, final reads |
+//! | `hosts` | the programs of servers and clients |
+//! | [`deployment`] | configuration files, host names and the desired membership |
+//! | `operator` | carries out the operator's plan |
+//! | `voter_sets` | which servers the ensemble needs |
 //! | `file_faults` | damages the files of a server |
 //! | [`disk_damage`] | which durable bytes may be damaged |
 //! | `disk_use` | what servers may keep on their disks |
@@ -21,13 +25,16 @@
 //! | `processor` | the time that servers compute, and how long clients wait for each other |
 
 pub mod config;
+pub mod deployment;
 pub mod disk_damage;
 mod disk_use;
 mod evaluate;
 mod execute;
 mod file_faults;
+mod hosts;
 pub mod log_writes;
 pub mod message_counts;
+mod operator;
 mod phases;
 mod processor;
 pub mod run_state;
@@ -38,8 +45,9 @@ pub mod sim_machine;
 pub mod start_state;
 mod undisturbed_clients;
 mod undisturbed_quorum;
+mod voter_sets;
 
 pub(crate) use evaluate::explain_history;
 pub(crate) use execute::run;
-pub(crate) use phases::ClientProgram;
+pub(crate) use hosts::ClientProgram;
 pub(crate) use server_monitor::CRASH_POINTS;

@@ -4,40 +4,34 @@
 //! a server signals something, and at the end of a phase. Clients run on hosts of their own, with
 //! production code.
 
+use super::deployment::Deployment;
 use super::evaluate::LivenessFailure;
 use super::file_faults::FileFaults;
+use super::hosts::{ClientProgram, ClientResults, WorldBuilder};
 use super::message_counts::MessageCounts;
-use super::processor::{Processor, WorkNs, compute};
+use super::operator::{Controls, Operator};
 use super::run_state::{RunStateHandle, ServerStatus, Signal};
-use super::server_io::ServerIo;
 use super::server_log::ServerLog;
-use super::server_monitor::{MonitorContext, ServerMonitor, Trigger};
-use super::sim_machine::SimMachine;
-use super::start_state::{self, first_zxid};
+use super::server_monitor::Trigger;
 use super::undisturbed_clients::UndisturbedClients;
 use super::undisturbed_quorum::{self, UndisturbedQuorum};
 use super::{config, disk_use};
 use crate::Gamekeeper;
-use crate::scenario::{Scenario, changes_members};
+use crate::scenario::Scenario;
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientConfig, State};
+use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::FRESH_CONN_MS_MAX;
-use gamekeeper_core::base::{ServerId, Zxid};
 use gamekeeper_core::proto::{Acl, CreateMode};
 use gamekeeper_runner::nemesis::{Nemesis, WorldFaultInjector};
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_runtime::{Either, Runtime, race};
-use gamekeeper_server::serve;
-use gamekeeper_workload::{
-    ClientTask, FinalReads, Recorder, Server, Stats, Stop, TTL_MS_MAX, client_stream, final_reads,
-};
-use gamekeeper_world::random::fork;
-use gamekeeper_world::{DiskControl, HostId, SimRuntime, World, lock};
+use gamekeeper_workload::{FinalReads, Recorder, Server, Stats, Stop, TTL_MS_MAX, final_reads};
+use gamekeeper_world::{HostId, SimRuntime, World, lock};
 use std::collections::BTreeSet;
 use std::future::{Future, pending};
 use std::net::IpAddr;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
 const NS_PER_MS: u64 = 1_000_000;
@@ -52,37 +46,6 @@ const READER_IP: [u8; 4] = [10, 2, 0, 2];
 /// Creating this node shows that the cluster commits again.
 const HEALED_PATH: &str = "/healed";
 
-/// What each client does, as a function of what it may use.
-pub type ClientProgram = Arc<
-    dyn Fn(ClientTask<SimRuntime>) -> Pin<Box<dyn Future<Output = Stats> + Send>> + Send + Sync,
->;
-
-/// The results of all clients that have finished.
-#[derive(Default)]
-struct ClientResults {
-    clients: u64,
-    stats: Stats,
-}
-
-struct ServerContext {
-    world: World,
-    host: HostId,
-}
-
-impl MonitorContext for ServerContext {
-    fn now_ns(&self) -> u64 {
-        self.world.now_ns()
-    }
-
-    fn note(&self, numbers: [u64; 3]) {
-        self.world.note_numbers(self.host, numbers);
-    }
-
-    fn disk(&self) -> Option<DiskControl> {
-        Some(self.world.disk(self.host))
-    }
-}
-
 pub(super) struct Conductor {
     world: World,
     scenario: Arc<Scenario>,
@@ -92,6 +55,7 @@ pub(super) struct Conductor {
     pub(super) server_log: ServerLog,
     pub(super) nemesis: Nemesis,
     pub(super) injector: WorldFaultInjector<FileFaults>,
+    operator: Operator,
     servers: Vec<HostId>,
     clients: Vec<HostId>,
     /// Until the faults end.
@@ -113,7 +77,10 @@ impl Conductor {
         let scenario = Arc::new(scenario.clone());
         let shape = &scenario.cluster;
         let keep_events = keep == Keep::Everything;
-        let state = RunStateHandle::new(shape.servers(), shape.voters, keep_events);
+        let state = RunStateHandle::of(
+            Deployment::new(*shape, scenario.settings.operator.clone()),
+            keep_events,
+        );
         let clock = world.clone();
         let recorder = Recorder::new(config::header_of(&scenario), move || clock.now_ns());
         let builder = WorldBuilder {
@@ -136,11 +103,11 @@ impl Conductor {
         let drifts = scenario.set_clocks(&world, &servers);
         let number = u32::try_from(clients.len()).expect("a few hundred at most");
         let chaos_ns = scenario.phases.warmup_ms * NS_PER_MS;
-        let undisturbed_quorum = (!changes_members(&scenario.settings.workloads))
-            .then(|| UndisturbedQuorum::new(&scenario));
+        let undisturbed_quorum = Some(UndisturbedQuorum::new(&scenario));
         let undisturbed_clients = UndisturbedClients::new(&scenario);
         let subject = Gamekeeper::default().subject(&scenario);
         Conductor {
+            operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
             nemesis: Nemesis::new(&scenario, &subject, number, chaos_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
@@ -171,16 +138,19 @@ impl Conductor {
         for host in self.servers.iter().chain(&self.clients) {
             self.world.start(*host);
         }
+        // Spares are switched on, so that they refuse connections.
+        for spare in &self.servers[self.scenario.cluster.members().into()..] {
+            self.world.crash(*spare);
+        }
         let chaos_end_ns = (phases.warmup_ms + phases.chaos_ms) * NS_PER_MS;
         self.run_until(chaos_end_ns).await;
         if self.is_violated() {
             return;
         }
         self.undisturbed_quorum = None;
-        let survivors = self.nemesis.heal(&mut self.injector);
-        let survivors: Vec<ServerId> = survivors.into_iter().map(ServerId).collect();
-        self.injector.heal();
-        self.world.note(HostId::CONDUCTOR, format_args!("healed"));
+        let Some(survivors) = self.heal().await else {
+            return;
+        };
         let deadline_ns = self.world.now_ns() + phases.converge_ms_max * NS_PER_MS;
         self.converge(&survivors, deadline_ns).await;
         if self.liveness_failure.is_none() && !self.is_violated() {
@@ -188,6 +158,38 @@ impl Conductor {
             self.do_final_reads(&survivors).await;
             self.check_disks(&survivors);
         }
+    }
+
+    /// Ends the faults, and lets the operator finish the current action. Returns the members that have to serve
+    /// from now on; `None` if the run has failed.
+    async fn heal(&mut self) -> Option<Vec<ServerId>> {
+        self.operator.end_plan();
+        self.world.note(HostId::CONDUCTOR, format_args!("healed"));
+        if self.operator.is_busy() {
+            self.nemesis.heal_all(&mut self.injector);
+            self.injector.heal();
+            let bound_ms = self.scenario.phases.converge_ms_max + self.operator.waits_ms();
+            let deadline_ns = self.world.now_ns() + bound_ms * NS_PER_MS;
+            if !self
+                .run_until_done(deadline_ns, |conductor| !conductor.operator.is_busy())
+                .await
+            {
+                let waits = self.operator.describe();
+                self.fail_liveness(format!(
+                    "the operator still {waits} {bound_ms} ms after the faults ended"
+                ));
+                return None;
+            }
+        }
+        let running = self.nemesis.heal(&mut self.injector);
+        self.injector.heal();
+        let desired = self.state.lock().deployment.desired.clone();
+        Some(
+            desired
+                .members()
+                .filter(|id| running.contains(&id.0))
+                .collect(),
+        )
     }
 
     /// All clients have finished. Waits until nothing may be left that only they kept. Each new leader gives
@@ -242,7 +244,12 @@ impl Conductor {
                 return;
             }
             self.nemesis.step(now_ns, &mut self.injector);
-            let mut next_ns = self.nemesis.next_ns().unwrap_or(end_ns).min(end_ns);
+            self.operator.step(&mut Controls {
+                nemesis: &mut self.nemesis,
+                injector: &mut self.injector,
+            });
+            let due = [self.nemesis.next_ns(), self.operator.next_ns()];
+            let mut next_ns = due.into_iter().flatten().fold(end_ns, u64::min);
             if let Some(quorum) = &mut self.undisturbed_quorum {
                 next_ns = next_ns.min(now_ns + undisturbed_quorum::CHECK_NS);
                 let state = self.state.lock();
@@ -276,12 +283,18 @@ impl Conductor {
                         Role::Leading { epoch } => Some(epoch.0.into()),
                         _ => None,
                     };
-                    // A voter that only observes has no vote.
-                    let is_voter = server.0 <= self.scenario.cluster.voters;
-                    let is_whole =
-                        role.serves() && !(is_voter && matches!(role, Role::Observing { .. }));
+                    // The voter sets tell whether a recovered server has its vote again.
+                    let is_whole = role.serves();
                     self.nemesis
                         .observe_role(server.0, leading, is_whole, &self.injector);
+                }
+                Signal::Configured { server, is_joint } => {
+                    let controls = &mut Controls {
+                        nemesis: &mut self.nemesis,
+                        injector: &mut self.injector,
+                    };
+                    self.operator
+                        .observe_configuration(server, is_joint, controls);
                 }
                 Signal::Recovered(server) => self.nemesis.observe_recovery(server.0),
                 Signal::Halted(server) => {
@@ -323,7 +336,7 @@ impl Conductor {
         let (result, recorder) = (wrote.clone(), self.recorder.clone());
         let servers = self.addresses_of(survivors);
         let timeout_ms = self.timeout_ms();
-        self.run_operator("writer", WRITER_IP, move |runtime| {
+        self.run_client("writer", WRITER_IP, move |runtime| {
             let (result, recorder, servers) = (result.clone(), recorder.clone(), servers.clone());
             async move {
                 let _client = write_until_done(&runtime, servers, recorder, timeout_ms).await;
@@ -351,8 +364,18 @@ impl Conductor {
         }
         let equal = |conductor: &Conductor| conductor.trees_are_equal(survivors);
         if !self.run_until_done(deadline_ns, equal).await {
-            self.fail_liveness(format!(
+            return self.fail_liveness(format!(
                 "the servers' trees were not equal within {bound_ms} ms after the faults ended"
+            ));
+        }
+        let are_all_up = survivors.len() == self.state.lock().deployment.desired.members().count();
+        let is_settled = |conductor: &Conductor| {
+            let state = conductor.state.lock();
+            state.has_desired_membership() && (!are_all_up || state.are_voters_admitted())
+        };
+        if !self.run_until_done(deadline_ns, is_settled).await {
+            self.fail_liveness(format!(
+                "the ensemble did not have the desired voters {bound_ms} ms after the faults ended"
             ));
         }
     }
@@ -392,7 +415,7 @@ impl Conductor {
         let servers = self.addresses_of(survivors);
         let timeout_ms = self.timeout_ms();
         let reads_ms_max = READ_MS_MAX * servers.len() as u64 + READ_MS_MAX;
-        self.run_operator("reader", READER_IP, move |runtime| {
+        self.run_client("reader", READER_IP, move |runtime| {
             let (result, recorder, servers) = (result.clone(), recorder.clone(), servers.clone());
             async move {
                 let reads =
@@ -418,7 +441,7 @@ impl Conductor {
     }
 
     /// Runs a program on a host of its own.
-    fn run_operator<P>(
+    fn run_client<P>(
         &self,
         name: &str,
         ip: [u8; 4],
@@ -438,109 +461,6 @@ impl Conductor {
 
     fn timeout_ms(&self) -> u32 {
         u32::try_from(self.scenario.settings.timing.session_timeout_ms).expect("a day at most")
-    }
-}
-
-struct WorldBuilder {
-    world: World,
-    scenario: Arc<Scenario>,
-    keep: Keep,
-    state: RunStateHandle,
-    message_counts: MessageCounts,
-    server_log: ServerLog,
-}
-
-impl WorldBuilder {
-    fn servers(&self, triggers: &[Trigger]) -> Vec<HostId> {
-        let numbered = (1..).zip(triggers);
-        numbered
-            .map(|(id, trigger)| self.server(ServerId(id), trigger.clone()))
-            .collect()
-    }
-
-    fn server(&self, server: ServerId, trigger: Trigger) -> HostId {
-        let (scenario, state) = (self.scenario.clone(), self.state.clone());
-        let (world, message_counts) = (self.world.clone(), self.message_counts.clone());
-        let (server_log, keep) = (self.server_log.clone(), self.keep);
-        let boot = move |runtime: SimRuntime| {
-            let incarnation = u32::try_from(runtime.incarnation()).expect("few restarts");
-            let recovery_ms = match scenario.settings.timing.recovery_ms_max {
-                0 => 0,
-                most => {
-                    fork(scenario.seed, &format!("recovery {server} {incarnation}")).range(0, most)
-                }
-            };
-            let work_ns = WorkNs::new((recovery_ms * NS_PER_MS).into());
-            let processor = Processor::new(server, state.clone(), work_ns.clone());
-            let server_io = (keep == Keep::Everything)
-                .then(|| ServerIo::new(server, incarnation, state.clone(), world.clone()));
-            let peer_config = config::peer_config(&scenario, server, incarnation);
-            let machine = SimMachine {
-                server: Box::new(gamekeeper_core::server::Server::new(peer_config)),
-                message_counts: message_counts.clone(),
-                processor,
-                server_io,
-            };
-            let host_config = config::host_config(&scenario, server);
-            let state = state.clone();
-            let context = Arc::new(ServerContext {
-                world: world.clone(),
-                host: runtime.host(),
-            });
-            let (trigger, server_log) = (trigger.clone(), server_log.clone());
-            let monitor = ServerMonitor::new(server, state.clone(), trigger, context, server_log);
-            let (start, store) = (scenario.settings.start, config::store_config(&scenario));
-            let is_first = incarnation == 1 && first_zxid(start) != Zxid::ZERO;
-            async move {
-                if is_first {
-                    start_state::prepare(&runtime, &host_config.data_dir, store, start).await;
-                }
-                let served = serve(runtime.clone(), host_config, machine, monitor, pending());
-                let halted = compute(&runtime, work_ns, served).await;
-                // The sockets and the disk of a simulated host can always be opened.
-                halted.unwrap_or_else(|error| panic!("server {server} cannot start: {error}"));
-                state.signal(Signal::Halted(server));
-            }
-        };
-        let name = format!("s{server}");
-        self.world.host(&name, config::server_ip(server), boot)
-    }
-
-    fn clients(
-        &self,
-        program: &ClientProgram,
-        recorder: &Recorder,
-        stop: &Stop,
-        results: &Arc<Mutex<ClientResults>>,
-    ) -> Vec<HostId> {
-        let mut clients = Vec::new();
-        for (number, client) in config::clients_of(&self.scenario).into_iter().enumerate() {
-            let number = number as u32;
-            let (recorder, stop, results) = (recorder.clone(), stop.clone(), results.clone());
-            let program = program.clone();
-            let boot = move |runtime: SimRuntime| {
-                let work = program(ClientTask {
-                    rt: runtime,
-                    spec: client.spec.clone(),
-                    index: client.index,
-                    servers: client.servers.clone(),
-                    rng: client_stream(client.key, client.index),
-                    recorder: recorder.clone(),
-                    stop: stop.clone(),
-                });
-                let results = results.clone();
-                async move {
-                    let stats = work.await;
-                    let mut results = lock(&results);
-                    results.clients += 1;
-                    results.stats += stats;
-                }
-            };
-            let name = format!("c{number}");
-            let host = self.world.host(&name, config::client_ip(number), boot);
-            clients.push(host);
-        }
-        clients
     }
 }
 

@@ -4,14 +4,16 @@
 //! Events of a process that has ended are ignored. After the first violation no event is checked
 //! any more.
 
-use crate::invariants::all::Invariants;
+use super::deployment::Deployment;
+use crate::invariants::configuration::Configuration;
+use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Role};
 use gamekeeper_core::base::{Event, ServerId, Zxid};
 use gamekeeper_rundir as rundir;
 use gamekeeper_world::lock;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -25,6 +27,11 @@ const STEPS_PER_SECOND_MAX: u64 = 200_000;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Signal {
     Role(ServerId, Role),
+    /// A server has created a configuration entry.
+    Configured {
+        server: ServerId,
+        is_joint: bool,
+    },
     Recovered(ServerId),
     Halted(ServerId),
     /// A server stopped at the crash point it was armed for.
@@ -84,7 +91,11 @@ impl fmt::Display for ServerStatus {
 }
 
 pub struct RunState {
-    pub(super) invariants: Invariants,
+    pub(super) invariants: Ensembles,
+    pub(super) deployment: Deployment,
+    /// Operator actions that were carried out, by kind; and those that were not, by kind and reason.
+    pub(super) actions: BTreeMap<String, u64>,
+    pub(super) skipped_actions: BTreeMap<String, u64>,
     pub(super) violation: Option<Violation>,
     pub(super) statuses: BTreeMap<ServerId, ServerStatus>,
     pub(super) probes: BTreeMap<&'static str, u64>,
@@ -114,13 +125,27 @@ pub struct RunStateHandle {
 }
 
 impl RunStateHandle {
+    #[cfg(test)]
     pub fn new(servers: u16, voters: u16, keep_events: bool) -> RunStateHandle {
+        let (observers, spares) = (servers - voters, 0);
+        let cluster = rundir::Cluster {
+            voters,
+            observers,
+            spares,
+        };
+        RunStateHandle::of(Deployment::new(cluster, Default::default()), keep_events)
+    }
+
+    pub fn of(deployment: Deployment, keep_events: bool) -> RunStateHandle {
         let state = RunState {
-            invariants: Invariants::new(voters),
+            invariants: Ensembles::default(),
+            actions: BTreeMap::new(),
+            skipped_actions: BTreeMap::new(),
             violation: None,
-            statuses: (1..=servers)
-                .map(|id| (ServerId(id), ServerStatus::default()))
+            statuses: (deployment.hosts.keys())
+                .map(|id| (*id, ServerStatus::default()))
                 .collect(),
+            deployment,
             probes: BTreeMap::new(),
             steps: 0,
             recoveries: 0,
@@ -188,7 +213,9 @@ impl RunStateHandle {
 
     /// The server has an empty disk.
     pub fn disk_replaced(&self, server: ServerId) {
-        self.lock().invariants.disk_replaced(server);
+        let mut state = self.lock();
+        state.invariants.disk_replaced(server);
+        state.deployment.disk_replaced(server);
     }
 
     /// A server has handled `count` more inputs in this second of virtual time.
@@ -234,14 +261,33 @@ impl RunStateHandle {
         {
             state.record(by.at_ns, by.server, by.incarnation, event);
         }
-        if let Some(signal) = state.note(by, event) {
+        let known = state.configuration_count();
+        self.check(&mut state, |invariants| invariants.observe(by, event));
+        let created = Configuration::of(event).filter(|_| state.configuration_count() > known);
+        let configured = created.map(|(_, configuration)| Signal::Configured {
+            server: by.server,
+            is_joint: configuration.is_joint(),
+        });
+        if let Some(signal) = state.note(by, event).or(configured) {
             state.signals.push_back(signal);
             self.wake.notify_one();
         }
-        if state.violation.is_some() {
-            return;
-        }
-        if let Err(violation) = state.invariants.observe(by, event) {
+    }
+
+    /// A server has sent an acknowledgement. The leader may count it although the server does not know yet that
+    /// it is a voter, and reports no event.
+    pub fn sent_ack(&self, by: EventSource, zxid: Zxid) {
+        self.check(&mut self.lock(), |ensembles| ensembles.sent_ack(by, zxid));
+    }
+
+    fn check(
+        &self,
+        state: &mut RunState,
+        check: impl FnOnce(&mut Ensembles) -> Result<(), Violation>,
+    ) {
+        if state.violation.is_none()
+            && let Err(violation) = check(&mut state.invariants)
+        {
             state.violation = Some(violation);
             state.signals.push_back(Signal::InvariantViolated);
             self.wake.notify_one();
@@ -250,6 +296,28 @@ impl RunStateHandle {
 }
 
 impl RunState {
+    fn configuration_count(&self) -> usize {
+        let main = self.invariants.main();
+        main.map_or(0, |main| main.quorums.configuration_count())
+    }
+
+    /// The running leader with the latest epoch.
+    pub(super) fn leader(&self) -> Option<ServerId> {
+        let leads = |(id, status): (&ServerId, &ServerStatus)| match status.role {
+            Some(Role::Leading { epoch }) => Some((epoch, *id)),
+            _ => None,
+        };
+        self.statuses
+            .iter()
+            .filter_map(leads)
+            .max()
+            .map(|(_, id)| id)
+    }
+
+    pub(super) fn serves(&self, server: ServerId) -> bool {
+        self.statuses[&server].role.is_some_and(Role::serves)
+    }
+
     /// Adds a line to `events.jsonl`, if that is recorded.
     pub(super) fn record(
         &mut self,
@@ -323,6 +391,12 @@ impl RunState {
 
     /// Updates status and counts; returns what the conductor has to know.
     fn note(&mut self, by: EventSource, event: &Event) -> Option<Signal> {
+        // What another ensemble elects and commits is no progress for clients.
+        if self.invariants.is_foreign(by.server)
+            && !matches!(event, Event::Probe(_) | Event::Halted { .. })
+        {
+            return None;
+        }
         match event {
             Event::Role(role) => {
                 let status = self.status(by.server);
@@ -418,11 +492,13 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
         }),
         Event::EpochAccepted(epoch) => rundir::Event::EpochAccepted { epoch: epoch.0 },
         Event::EpochCurrent(epoch) => rundir::Event::EpochCurrent { epoch: epoch.0 },
-        Event::Members { since, majorities } => {
-            let numbers = |voters: &BTreeSet<ServerId>| voters.iter().map(|id| id.0).collect();
+        Event::Members { .. } => {
+            let (since, configuration) = Configuration::of(event)?;
+            let sets = configuration.voter_sets.iter();
+            let ids = sets.map(|voters| voters.iter().map(|replica| replica.server.0).collect());
             rundir::Event::Members {
-                since: id(since),
-                majorities: majorities.iter().map(numbers).collect(),
+                since: id(&since),
+                majorities: ids.collect(),
             }
         }
         Event::Established {

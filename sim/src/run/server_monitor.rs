@@ -7,6 +7,7 @@ use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use crate::invariants::EventSource;
 use bytes::Bytes;
+use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{DiskLane, DiskOp, DiskRequest, Event, Now, ServerId};
 use gamekeeper_core::committed_log::Entry;
 use gamekeeper_core::replication::zab::message::Message;
@@ -78,6 +79,8 @@ pub struct ServerMonitor {
     snapshot_renamed: bool,
     /// So many more disk operations are carried out.
     operations_left: Option<u64>,
+    /// It is elected, and not established yet.
+    is_candidate: bool,
     log_writes: LogWrites,
     server_log: ServerLog,
 }
@@ -102,8 +105,52 @@ impl ServerMonitor {
             snapshot_writes: 0,
             snapshot_renamed: false,
             operations_left: None,
+            is_candidate: false,
             log_writes: LogWrites::default(),
             server_log,
+        }
+    }
+
+    /// The number of the process on its server, from 1.
+    pub fn process(&self) -> u32 {
+        self.incarnation
+    }
+
+    /// Checks `EpochHasHistory` against the disk.
+    fn check_epoch(&mut self, event: &Event) {
+        let epoch = match *event {
+            Event::Role(role) => {
+                self.is_candidate = role
+                    == Role::Electing {
+                        leader: self.server,
+                    };
+                return;
+            }
+            Event::EpochAccepted(epoch) | Event::EpochCurrent(epoch) => epoch,
+            _ => return,
+        };
+        let mut state = self.state.lock();
+        let is_checked = !state.invariants.is_suspended();
+        let Some(invariants) = state.invariants.of(self.server).filter(|_| is_checked) else {
+            return;
+        };
+        let histories = &mut invariants.epoch_histories;
+        if *event == Event::EpochAccepted(epoch) {
+            if self.is_candidate {
+                histories.propose(epoch, self.log_writes.last());
+            }
+            return;
+        }
+        let end = histories.end_of(epoch);
+        drop(state);
+        if let (Some(zxid), Some(disk)) = (end, self.context.disk())
+            && let Some(lack) = self.log_writes.lacks(zxid, &disk)
+        {
+            let by = self.source();
+            let what = format!(
+                "{by} stored current epoch {epoch}, whose history ends at zxid {zxid}, but {lack}"
+            );
+            self.state.violated("EpochHasHistory", vec![what]);
         }
     }
 
@@ -131,7 +178,10 @@ impl ServerMonitor {
         }
         match wire::decode(message) {
             // What counts is what others are told, also if no event says so.
-            Ok(Message::Ack { zxid }) => self.check_log(&Event::Acked { zxid }),
+            Ok(Message::Ack { zxid }) => {
+                self.check_log(&Event::Acked { zxid });
+                self.state.sent_ack(self.source(), zxid);
+            }
             Ok(Message::Propose(entries)) => {
                 for Entry { zxid, payload } in entries {
                     self.server_log.propose(zxid, payload);
@@ -244,11 +294,14 @@ impl Monitor for ServerMonitor {
         if let Some(numbers) = numbers_of(event) {
             self.context.note(numbers);
         }
-        if let Event::Delivered { zxid, hash } = event {
+        if let Event::Delivered { zxid, hash } = event
+            && !self.state.lock().invariants.is_foreign(self.server)
+        {
             self.server_log.deliver(*zxid, *hash);
         }
         self.state.event(by, event);
         self.check_log(event);
+        self.check_epoch(event);
     }
 
     fn before(&mut self, _now: Now, output: &Output) -> Flow {

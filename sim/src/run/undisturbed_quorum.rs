@@ -1,6 +1,6 @@
 //! `Liveness` while there are faults: a quorum that no fault disturbs elects a leader and commits.
 //!
-//! The voters of such a quorum run, have intact disks and normal latencies, and are connected with
+//! Progress is owed while every configuration that may be in force has such a quorum. Its voters run, have intact disks and normal latencies, and are connected with
 //! each other. Every other server has the same link faults to all of them: a server that only some
 //! of them reach may keep them from agreeing on a leader.
 //!
@@ -9,6 +9,7 @@
 //! [`super::undisturbed_clients`] checks that such servers serve their clients, too.
 
 use super::run_state::{RunState, ServerStatus};
+use super::voter_sets::VoterSet;
 use crate::scenario::{Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
@@ -26,7 +27,8 @@ pub type Disturbances = BTreeMap<u16, Disturbance>;
 
 #[derive(Debug)]
 pub struct UndisturbedQuorum {
-    voters: u16,
+    /// The voters of every configuration that may be in force.
+    sets: Vec<VoterSet>,
     bound_ns: u64,
     before: Disturbances,
     /// Since when each voter of the quorum is undisturbed.
@@ -37,7 +39,7 @@ pub struct UndisturbedQuorum {
 impl UndisturbedQuorum {
     pub fn new(scenario: &Scenario) -> UndisturbedQuorum {
         UndisturbedQuorum {
-            voters: scenario.cluster.voters,
+            sets: Vec::new(),
             bound_ns: ELECTIONS_MAX * election_ms_max(&scenario.settings.timing) * NS_PER_MS,
             before: BTreeMap::new(),
             members: BTreeMap::new(),
@@ -53,8 +55,8 @@ impl UndisturbedQuorum {
         disturbances: Disturbances,
         state: &RunState,
     ) -> Option<Vec<String>> {
-        let quorum = usize::from(self.voters / 2) + 1;
-        let members = self.connected_voters(&disturbances, quorum);
+        self.sets = state.needed_for_progress();
+        let members = self.connected_voters(&disturbances, state);
         let since_before = take(&mut self.members);
         for member in members {
             let quiet = self.before.get(&member.0).map(|d| d.breaks)
@@ -65,9 +67,8 @@ impl UndisturbedQuorum {
         }
         let stalled_since_ns = self.stalled_since(now_ns, &disturbances, state);
         self.before = disturbances;
-        let mut quiet_since: Vec<u64> = self.members.values().copied().collect();
-        quiet_since.sort_unstable();
-        let since_ns = stalled_since_ns?.max(*quiet_since.get(quorum - 1)?);
+        let quiet_since_ns = self.since(|member| self.members.get(&member).copied(), &[]);
+        let since_ns = stalled_since_ns?.max(quiet_since_ns?);
         (now_ns - since_ns >= self.bound_ns).then(|| self.describe(since_ns, now_ns, state))
     }
 
@@ -82,10 +83,13 @@ impl UndisturbedQuorum {
         when: impl Fn(ServerId) -> Option<u64>,
         involved: &[ServerId],
     ) -> Option<u64> {
-        let members = self.members.keys().copied();
-        let mut all: Vec<u64> = members.filter_map(&when).collect();
-        all.sort_unstable();
-        let quorum_ns = *all.get(usize::from(self.voters / 2))?;
+        let mut quorum_ns = 0;
+        for set in &self.sets {
+            let members = set.intact.iter().filter(|id| self.members.contains_key(id));
+            let mut all: Vec<u64> = members.copied().filter_map(&when).collect();
+            all.sort_unstable();
+            quorum_ns = quorum_ns.max(*all.get(set.needed - 1)?);
+        }
         let mut involved = involved.iter();
         involved.try_fold(quorum_ns, |since_ns, server| {
             Some(since_ns.max(when(*server)?))
@@ -98,8 +102,14 @@ impl UndisturbedQuorum {
     }
 
     /// The voters that no fault disturbs and that have the same link faults; none without a quorum.
-    fn connected_voters(&self, disturbances: &Disturbances, quorum: usize) -> Vec<ServerId> {
-        let works = |(server, d): &(&u16, &Disturbance)| **server <= self.voters && d.works;
+    fn connected_voters(&self, disturbances: &Disturbances, state: &RunState) -> Vec<ServerId> {
+        let deployment = &state.deployment;
+        let works = |(server, d): &(&u16, &Disturbance)| {
+            let server = ServerId(**server);
+            let is_in_place =
+                deployment.moving != Some(server) && !deployment.files[&server].is_hidden;
+            d.works && is_in_place && self.sets.iter().any(|set| set.intact.contains(&server))
+        };
         let all: Vec<(&u16, &Disturbance)> = disturbances.iter().filter(works).collect();
         let alike = |one: &Disturbance| {
             let members = all.iter().filter(|(_, d)| d.links == one.links);
@@ -109,7 +119,11 @@ impl UndisturbedQuorum {
         };
         let mut groups = all.iter().map(|(_, d)| alike(d));
         groups
-            .find(|group| group.len() >= quorum)
+            .find(|group| {
+                self.sets
+                    .iter()
+                    .all(|set| set.is_met(|id| group.contains(&id)))
+            })
             .unwrap_or_default()
     }
 

@@ -1,7 +1,7 @@
 //! Draws the settings from a seed. Each part has its own random stream.
 
 use super::constraints::{client_bytes_min, link_bytes_min};
-use super::{Scenario, Settings, Sizes, Start, Workload};
+use super::{Scenario, Settings, Sizes, Start, Workload, operator};
 use gamekeeper_rundir::{Cluster, Timing};
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
@@ -15,12 +15,12 @@ const HOSTILE: &str = "raw";
 
 /// Leaves room for the epochs of a run before zxids become negative numbers.
 pub(super) const EPOCH_MAX: u64 = 0x7fff_f000;
-/// Fewest voters that are drawn.
+/// Fewest voters of a scenario without an operator plan.
 pub(crate) const VOTERS_MIN: u16 = 3;
 /// As in production.
 pub(super) const EPOCH_TXNS_MAX: u64 = u32::MAX as u64 - 1;
 
-/// Everything but the plan, which depends on the rest.
+/// Everything but the plans of faults and operator actions, which depend on the rest.
 pub(crate) fn draw(seed: u64) -> Scenario {
     let cluster = cluster(&mut fork(seed, "cluster"));
     let settings = Settings {
@@ -28,17 +28,27 @@ pub(crate) fn draw(seed: u64) -> Scenario {
         timing: timing(&mut fork(seed, "timing")),
         sizes: sizes(&mut fork(seed, "sizes")),
         workloads: workloads(seed),
+        operator: operator::draw_files(seed),
     };
-    let mut scenario = Scenario::draw(seed, cluster, settings);
-    // Nobody knows who votes in the end.
-    scenario.phases.heal_core_only &= !changes_members(&scenario.settings.workloads);
-    scenario
+    Scenario::draw(seed, cluster, settings)
+}
+
+/// Generates the operator's plan. A file that sets faults or the cluster gets one only if it has an
+/// `[operator]` table without a plan.
+pub(crate) fn add_operator(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let is_handwritten = is_set("cluster") || operator::names_servers(is_set);
+    let is_generated =
+        !is_handwritten && scenario.intensity_permille > 0 && operator::is_operated(scenario.seed);
+    if !is_set("operator.plan") && (is_set("operator") || is_generated) {
+        operator::draw_plan(scenario, is_set);
+    }
 }
 
 fn cluster(draws: &mut RandomStream) -> Cluster {
     Cluster {
         voters: if draws.chance(650) { VOTERS_MIN } else { 5 },
         observers: [0, 1, 2][draws.weighted(&[6, 3, 1])],
+        spares: 0,
     }
 }
 
@@ -115,12 +125,6 @@ fn sizes(draws: &mut RandomStream) -> Sizes {
     sizes.client_backlog_bytes_max += client_bytes_min(&sizes);
     sizes.backlog_max = sizes.backlog_max.min(sizes.proposals_max);
     sizes
-}
-
-/// True if who votes changes during the run.
-pub fn changes_members(workloads: &[Workload]) -> bool {
-    let mut kinds = workloads.iter().map(|workload| workload.kind);
-    kinds.any(|kind| kind == WorkloadKind::Members)
 }
 
 /// Each run has some of the kinds, never all of them. Some also have one of the kinds that are only for this

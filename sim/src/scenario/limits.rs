@@ -3,6 +3,7 @@
 use super::Scenario;
 use super::draw::{EPOCH_MAX, EPOCH_TXNS_MAX};
 use gamekeeper_rundir::Cluster;
+use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
 
 /// Limit for the clients of all workloads together.
@@ -79,6 +80,18 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ),
         ],
     );
+    for (index, planned) in settings.operator.plan.iter().enumerate() {
+        let key = format!("operator.plan[{index}]");
+        let aim_ms = planned.aim.map_or(1, |aim| aim.for_ms);
+        let times = [
+            ("at_ms", planned.at_ms, 0, day),
+            ("aim.for_ms", aim_ms, 1, day),
+        ];
+        problems.add_beyond(&key, &times);
+        if let Some(Target::Server(id)) = planned.action.target() {
+            problems.add_unknown(&format!("{key}.action"), &[id], scenario.cluster);
+        }
+    }
     for (index, w) in settings.workloads.iter().enumerate() {
         let key = format!("workloads[{index}]");
         problems.add_unknown(&format!("{key}.servers"), &w.servers, cluster);

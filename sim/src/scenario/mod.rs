@@ -3,6 +3,7 @@
 mod constraints;
 mod draw;
 mod limits;
+mod operator;
 mod shrink;
 #[cfg(test)]
 mod tests;
@@ -10,10 +11,11 @@ mod types;
 
 pub use constraints::{TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
+pub use operator::{Action, Aim, Operator, PlannedAction};
 pub use types::{Settings, Sizes, Start, Workload};
 
 pub(crate) use constraints::{adjust, check_sense};
-pub(crate) use draw::{VOTERS_MIN, changes_members, draw};
+pub(crate) use draw::{VOTERS_MIN, add_operator, draw};
 pub(crate) use limits::check;
 pub(crate) use shrink::drop_work;
 

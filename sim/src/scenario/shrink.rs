@@ -6,8 +6,16 @@ use gamekeeper_runner::shrink::Shrinker;
 /// Values of this length are not shortened further.
 const VALUE_BYTES: u64 = 8;
 
-/// Whole workloads, then clients, then the size of their operations.
+/// Operator actions, whole workloads, then clients, then the size of their operations.
 pub(crate) fn drop_work(shrinker: &mut Shrinker<'_, Gamekeeper>) {
+    shrinker.try_with(|s| s.settings.operator.plan.clear());
+    for at in (0..shrinker.best().settings.operator.plan.len()).rev() {
+        if !shrinker.try_with(|s| _ = s.settings.operator.plan.remove(at)) {
+            shrinker.try_with(|s| s.settings.operator.plan[at].aim = None);
+            shrinker.try_with(|s| s.settings.operator.plan[at].at_ms /= 2);
+        }
+    }
+    shrinker.try_with(|s| s.settings.operator.wildcard = false);
     let mut at = shrinker.best().settings.workloads.len();
     while at > 0 {
         at -= 1;

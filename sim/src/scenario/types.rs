@@ -1,5 +1,6 @@
 //! The settings of the service and of its clients.
 
+use super::Operator;
 use gamekeeper_rundir::Timing;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ pub struct Settings {
     /// Small sizes make rare code paths frequent.
     pub sizes: Sizes,
     pub workloads: Vec<Workload>,
+    pub operator: Operator,
 }
 
 impl fmt::Display for Settings {
@@ -49,7 +51,8 @@ impl fmt::Display for Settings {
                 format!("{} {} ({} keys){near}", w.clients, w.kind.name(), w.keys)
             })
             .collect();
-        writeln!(f, "clients    {}", workload.join(", "))
+        writeln!(f, "clients    {}", workload.join(", "))?;
+        write!(f, "{}", self.operator)
     }
 }
 

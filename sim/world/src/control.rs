@@ -112,6 +112,11 @@ impl World {
         self.net(Net::heal_all);
     }
 
+    /// How often one host has tried to connect to another.
+    pub fn dials(&self, from: HostId, to: HostId) -> u64 {
+        self.net(|net, _| net.routes.get_mut(from, to).dials)
+    }
+
     /// Number of connections, including half-open ones.
     pub fn connections(&self) -> usize {
         self.net(|net, _| net.open())

@@ -42,6 +42,7 @@ impl World {
         };
         let state = State {
             hosts: vec![conductor],
+            aliases: Default::default(),
             net,
             directories: Vec::new(),
             panic: None,
@@ -83,6 +84,14 @@ impl World {
             });
             HostId::at(state.hosts.len() - 1)
         })
+    }
+
+    /// Makes `name` resolve to a host. With `None` the name no longer resolves.
+    pub fn set_alias(&self, name: &str, host: Option<HostId>) {
+        self.inner.with(|state, _| match host {
+            Some(host) => state.aliases.insert(name.to_string(), host),
+            None => state.aliases.remove(name),
+        });
     }
 
     /// Starts a host's program, which must not be running, and switches the machine on if

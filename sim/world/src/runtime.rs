@@ -115,17 +115,18 @@ impl Runtime for SimRuntime {
         stream::listen(&self.process, addr)
     }
 
-    /// Only addresses can be resolved.
+    /// Resolves IP addresses, the names of hosts and their aliases.
     async fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(addr) = name.parse() {
             return Ok(vec![addr]);
         }
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no host for {name}"));
-        let (host, port) = name.rsplit_once(':').ok_or_else(unknown)?;
+        let (name, port) = name.rsplit_once(':').ok_or_else(unknown)?;
         let port = port.parse().map_err(|_| unknown())?;
         let ip = self.process.inner.with(|state, _| {
-            let host = state.hosts.iter().find(|known| known.name == host);
-            host.map(|host| host.ip)
+            let host = state.hosts.iter().find(|known| known.name == name);
+            let aliased = state.aliases.get(name).map(|host| state.host(*host));
+            host.or(aliased).map(|host| host.ip)
         });
         Ok(vec![SocketAddr::new(ip.ok_or_else(unknown)?, port)])
     }

@@ -64,6 +64,8 @@ pub(super) struct HostProgram {
 
 pub(super) struct State {
     pub(super) hosts: Vec<Host>,
+    /// Host names that resolve in addition to the names of `hosts`.
+    pub(super) aliases: std::collections::BTreeMap<String, HostId>,
     pub(super) net: Net,
     pub(super) directories: Vec<Directory>,
     /// The first panic of a program.

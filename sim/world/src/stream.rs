@@ -173,7 +173,12 @@ pub(super) async fn connect(
 ) -> io::Result<(SimRead, SimWrite)> {
     let dial = process.act(|state, env| {
         let to = state.hosts.iter().position(|host| host.ip == addr.ip());
-        let to = HostId::at(to?);
+        // As on Linux, the wildcard address reaches the dialling host.
+        let to = if addr.ip().is_unspecified() {
+            process.host
+        } else {
+            HostId::at(to?)
+        };
         let from_ip = SocketAddr::new(state.host(process.host).ip, 0);
         let dial = Dial {
             port: addr.port(),

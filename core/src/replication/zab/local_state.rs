@@ -184,10 +184,7 @@ impl LocalState {
     fn update_members(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         let (since, members) = self.members.last().expect("there are always some");
         self.links.set_members(members, now.mono);
-        let event = Event::Members {
-            since: *since,
-            majorities: members.majorities().to_vec(),
-        };
+        let event = members.event(*since);
         out.push(event.into());
     }
 
@@ -254,6 +251,9 @@ impl LocalState {
         );
         let before = std::mem::replace(&mut self.epochs, record);
         self.saving = None;
+        if record.data == DataId::FOUNDER && before.data != record.data {
+            out.push(Event::Probe("became an initial member").into());
+        }
         self.bootstrap = bootstrap_of(record);
         if record.accepted > before.accepted {
             out.push(Event::EpochAccepted(record.accepted).into());

@@ -81,6 +81,16 @@ impl Membership {
         }
     }
 
+    /// The event that reports this configuration.
+    pub fn event(&self, since: crate::base::Zxid) -> crate::base::Event {
+        crate::base::Event::Members {
+            since,
+            majorities: self.majorities.clone(),
+            data: self.data.clone(),
+            observers: self.observers.clone(),
+        }
+    }
+
     pub fn name(&self, server: ServerId) -> Option<Arc<str>> {
         self.names.get(&server).cloned()
     }

@@ -44,6 +44,15 @@ pub enum Adjustment {
     Drift(u16),
 }
 
+impl Adjustment {
+    pub fn server(self) -> u16 {
+        let (Adjustment::Latency(server)
+        | Adjustment::DiskLatency(server)
+        | Adjustment::Drift(server)) = self;
+        server
+    }
+}
+
 /// Damage to durable bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Damage {

@@ -12,7 +12,8 @@ const DOWN: Skipped = "the server was down";
 const ALONE: Skipped = "there is nobody else";
 
 impl Nemesis {
-    pub(super) fn inject(
+    /// Injects a fault now, if it is possible, and counts it.
+    pub fn inject(
         &mut self,
         now_ns: u64,
         planned: &PlannedFault,
@@ -385,8 +386,8 @@ impl Nemesis {
     /// Splits the servers into `server` with up to `keeps` others (observers first) and the rest,
     /// which has a quorum of voters.
     fn split(&self, server: u16, keeps: u16) -> (Vec<u16>, Vec<u16>) {
-        let is_voter = |s: &u16| *s <= self.voters;
-        let spare = usize::from((self.voters - 1) / 2);
+        let is_voter = |s: &u16| self.voters.contains(s);
+        let spare = (self.voters.len() - 1) / 2;
         let mut kept = vec![server];
         for other in self.all().into_iter().rev().filter(|s| *s != server) {
             let voters = kept.iter().filter(|s| is_voter(s)).count();

@@ -12,6 +12,7 @@
 mod damage_budget;
 mod fault_injector;
 mod inject;
+mod maintenance;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -57,7 +58,8 @@ pub enum LinkFault {
 pub struct Nemesis {
     seed: u64,
     servers: u16,
-    voters: u16,
+    /// The servers that vote at the moment, sorted.
+    voters: Vec<u16>,
     clients: u32,
     restart_ns: u64,
     /// After this time without an answer from its followers a leader gives up.
@@ -102,6 +104,8 @@ impl FaultCounts {
 #[derive(Clone, Copy, Debug, Default)]
 struct TrackedServer {
     down: bool,
+    /// It is down until [`Nemesis::start_server`] is called.
+    stopped: bool,
     /// The epoch in which it leads.
     leading: Option<u64>,
     armed: Option<Armed>,
@@ -155,7 +159,7 @@ impl Nemesis {
         let mut nemesis = Nemesis {
             seed: scenario.seed,
             servers,
-            voters: scenario.cluster.voters,
+            voters: (1..=scenario.cluster.voters).collect(),
             clients,
             restart_ns: subject.restart_ms * NS_PER_MS,
             leader_timeout_ns: subject.leader_timeout_ms * NS_PER_MS,
@@ -170,6 +174,10 @@ impl Nemesis {
             adjustments: BTreeMap::new(),
             counts: FaultCounts::default(),
         };
+        for spare in scenario.cluster.members() + 1..=servers {
+            let tracked = nemesis.server_mut(spare);
+            (tracked.down, tracked.stopped) = (true, true);
+        }
         for planned in &scenario.plan {
             let at_ns = chaos_ns + planned.at_ms * NS_PER_MS;
             nemesis.schedule_action(at_ns, Action::Inject(planned.clone()));
@@ -241,11 +249,8 @@ impl Nemesis {
             }
         }
         for (adjustment, amounts) in &self.adjustments {
-            let (Adjustment::Latency(server)
-            | Adjustment::DiskLatency(server)
-            | Adjustment::Drift(server)) = adjustment;
             if !amounts.is_empty() {
-                slowed.insert(*server);
+                slowed.insert(adjustment.server());
             }
         }
         for server in slowed {
@@ -318,6 +323,15 @@ impl Nemesis {
     /// Ends all faults. Starts every server again, or all but as many voters as may be missing, and
     /// returns the servers that have to work from now on.
     pub fn heal(&mut self, injector: &mut dyn FaultInjector) -> Vec<u16> {
+        self.end_faults(self.heal_core_only, injector)
+    }
+
+    /// Ends all faults and starts every server that a fault has killed.
+    pub fn heal_all(&mut self, injector: &mut dyn FaultInjector) {
+        self.end_faults(false, injector);
+    }
+
+    fn end_faults(&mut self, core_only: bool, injector: &mut dyn FaultInjector) -> Vec<u16> {
         self.schedule.clear();
         for (condition, _) in std::mem::take(&mut self.conditions) {
             injector.set(condition, false);
@@ -326,7 +340,11 @@ impl Nemesis {
             injector.adjust(adjustment, 0);
         }
         let mut draws = gamekeeper_world::random::fork(self.seed, "core");
-        let dead = self.choose_dead(&mut draws);
+        let dead = if core_only {
+            self.choose_dead(&mut draws, injector)
+        } else {
+            Vec::new()
+        };
         // The others then know only what is durable, and none of them leads already.
         let power_fails = !dead.is_empty() && draws.chance(500);
         for server in self.all() {
@@ -354,17 +372,22 @@ impl Nemesis {
     /// Half of the time servers that are down already, else those that are up: then the others, which may
     /// be far behind, have to work with what is left. Never a damaged one: dead and damaged voters
     /// together must not be more than f.
-    fn choose_dead(&self, draws: &mut RandomStream) -> Vec<u16> {
-        if !self.heal_core_only {
-            return Vec::new();
-        }
-        let mut voters: Vec<u16> = (1..=self.voters).collect();
+    fn choose_dead(&self, draws: &mut RandomStream, injector: &dyn FaultInjector) -> Vec<u16> {
+        let mut voters = self.voters.clone();
         draws.shuffle(&mut voters);
         voters.retain(|server| !self.damage_budget.is_damaged(*server));
         let chosen_down = draws.chance(500);
         voters.sort_by_key(|server| self.tracked[server].down != chosen_down);
-        voters.truncate(self.damage_budget.spare_voters());
-        voters
+        let mut dead = Vec::new();
+        for server in voters {
+            let is_lost = |id| self.damage_budget.is_damaged(id) || dead.contains(&id);
+            if dead.len() < self.damage_budget.spare_voters()
+                && injector.is_spared(server, &is_lost)
+            {
+                dead.push(server);
+            }
+        }
+        dead
     }
 
     fn perform(&mut self, now_ns: u64, action: Action, injector: &mut dyn FaultInjector) {
@@ -491,7 +514,8 @@ impl Nemesis {
     }
 
     fn start(&mut self, server: u16, injector: &mut dyn FaultInjector) {
-        if std::mem::take(&mut self.server_mut(server).down) {
+        let tracked = self.server_mut(server);
+        if !tracked.stopped && std::mem::take(&mut tracked.down) {
             injector.start(server);
         }
     }
@@ -522,13 +546,23 @@ impl Nemesis {
             .expect("only servers of the scenario are reported")
     }
 
-    fn resolve(&self, target: Target) -> u16 {
+    /// The server that a target means at the moment. A fault for a server that was stopped for
+    /// maintenance hits a voter instead.
+    pub fn resolve(&self, target: Target) -> u16 {
         match target {
+            Target::Server(id) if self.tracked[&id].stopped => {
+                self.voters[usize::from(id) % self.voters.len()]
+            }
             Target::Server(id) => id,
             Target::Leader => self.leader(),
             Target::Follower(nth) => {
                 let leader = self.leader();
-                let others: Vec<u16> = (1..=self.voters).filter(|s| *s != leader).collect();
+                let others: Vec<u16> = self
+                    .voters
+                    .iter()
+                    .copied()
+                    .filter(|s| *s != leader)
+                    .collect();
                 match others.len() {
                     0 => leader,
                     len => others[(usize::from(nth) - 1) % len],
@@ -543,9 +577,9 @@ impl Nemesis {
         let latest = led.max_by_key(|(_, p)| p.leading);
         match latest {
             Some((server, p)) if p.leading.is_some() => *server,
-            Some(_) | None => (1..=self.voters)
+            Some(_) | None => (self.voters.iter().copied())
                 .find(|s| !self.tracked[s].down)
-                .unwrap_or(1),
+                .unwrap_or(self.voters[0]),
         }
     }
 }

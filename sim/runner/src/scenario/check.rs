@@ -82,6 +82,7 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
         &[
             ("voters", voters, 1, SERVERS_MAX),
             ("observers", observers, 0, SERVERS_MAX),
+            ("spares", cluster.spares.into(), 0, SERVERS_MAX),
         ],
     );
     let network = &scenario.network;
@@ -281,6 +282,8 @@ fn needs_duration(fault: &Fault) -> bool {
 }
 
 fn size_of(cluster: Cluster) -> String {
-    let Cluster { voters, observers } = cluster;
+    let Cluster {
+        voters, observers, ..
+    } = cluster;
     format!("`cluster` has {voters} voters and {observers} observers")
 }

@@ -117,6 +117,9 @@ impl ScenarioFile {
         if is_set("cluster.voters") {
             cluster.voters = scenario.cluster.voters;
         }
+        if is_set("cluster.spares") {
+            cluster.spares = scenario.cluster.spares;
+        }
         if is_set("cluster.observers") {
             cluster.observers = scenario.cluster.observers;
         }

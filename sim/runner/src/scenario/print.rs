@@ -21,6 +21,9 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
                 writeln!(f, "ensemble   {voters}, {}", counted(observers, "observer"))
             }
         }?;
+        if self.cluster.spares > 0 {
+            writeln!(f, "spares     {}", counted(self.cluster.spares, "machine"))?;
+        }
         write!(f, "{}", self.settings)?;
         writeln!(
             f,

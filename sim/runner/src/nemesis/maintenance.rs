@@ -1,0 +1,67 @@
+//! Maintenance: the system under test stops, starts and wipes servers on its own schedule. It does so
+//! through the nemesis, so that faults and the damage budget take it into account.
+
+use super::{Action, Condition, Damage, Endpoint, FaultInjector, Nemesis};
+use crate::plan::{Death, Fault, PlannedFault, Target};
+
+impl Nemesis {
+    /// Sets the servers that targets such as `follower 1` choose from.
+    pub fn set_voters(&mut self, voters: Vec<u16>) {
+        assert!(!voters.is_empty(), "an ensemble has a voter");
+        self.voters = voters;
+    }
+
+    /// Adds a fault to the plan.
+    pub fn schedule_fault(&mut self, at_ns: u64, planned: PlannedFault) {
+        self.schedule_action(at_ns, Action::Inject(planned));
+    }
+
+    /// Kills a server. It stays down until [`Nemesis::start_server`], also when a fault ends.
+    pub fn stop_server(&mut self, server: u16, injector: &mut dyn FaultInjector) {
+        self.server_mut(server).stopped = true;
+        if !self.server_mut(server).down {
+            self.mark_down(server, injector);
+            // An odd draw closes the connections, as the exit of a process does.
+            injector.kill(server, Death::Crash, 1);
+        }
+    }
+
+    pub fn start_server(&mut self, server: u16, injector: &mut dyn FaultInjector) {
+        self.server_mut(server).stopped = false;
+        self.start(server, injector);
+    }
+
+    pub fn is_stopped(&self, server: u16) -> bool {
+        self.tracked[&server].stopped
+    }
+
+    pub fn is_damaged(&self, server: u16) -> bool {
+        self.damage_budget.is_damaged(server)
+    }
+
+    /// True if the server runs and no fault affects its process, disk, clock or links to other servers.
+    /// Damaged data does not count.
+    pub fn is_reachable(&self, server: u16) -> bool {
+        let affects = |condition: &Condition| match *condition {
+            Condition::Cut(Endpoint::Server(a), Endpoint::Server(b))
+            | Condition::Clogged(a, b)
+            | Condition::Corrupting(a, b) => a == server || b == server,
+            Condition::Refusing(id)
+            | Condition::Paused(id)
+            | Condition::DiskFull(id)
+            | Condition::DiskStuck(id) => id == server,
+            Condition::Cut(..) | Condition::Armed(..) => false,
+        };
+        let mut adjusted = self.adjustments.iter();
+        !self.tracked[&server].down
+            && !self.conditions.keys().any(affects)
+            && !adjusted.any(|(what, amounts)| what.server() == server && !amounts.is_empty())
+    }
+
+    /// Empties the disk of a stopped server. The caller has checked that a quorum remains.
+    pub fn wipe(&mut self, server: u16, injector: &mut dyn FaultInjector) {
+        injector.damage(server, Damage::Replace, 0);
+        let target = Target::Server(server);
+        (self.damage_budget).record_damage(server, &Fault::ReplaceDisk { target });
+    }
+}

@@ -1,0 +1,122 @@
+//! The simulator's own model of configurations and quorums. It shares no code with the server's.
+
+use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// A server id and the incarnation of its data directory.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Replica {
+    pub server: ServerId,
+    /// `None` for a voter whose incarnation the configuration does not know.
+    pub incarnation: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Configuration {
+    /// The voters; in a joint configuration the outgoing and the incoming ones.
+    pub voter_sets: Vec<BTreeSet<Replica>>,
+    pub observers: BTreeSet<ServerId>,
+}
+
+impl Configuration {
+    /// The configuration that an event reports, and the zxid from which it applies.
+    pub fn of(event: &Event) -> Option<(Zxid, Configuration)> {
+        let Event::Members {
+            since,
+            majorities,
+            data,
+            observers,
+        } = event
+        else {
+            return None;
+        };
+        let replica = |id: &ServerId| Replica {
+            server: ServerId(id.0 & 0x7fff),
+            incarnation: id.has_data().then(|| {
+                data.get(id)
+                    .unwrap_or(&gamekeeper_core::base::DataId::FOUNDER)
+                    .0
+                    .into()
+            }),
+        };
+        let voter_sets = majorities
+            .iter()
+            .map(|ids| ids.iter().map(replica).collect());
+        let configuration = Configuration {
+            voter_sets: voter_sets.collect(),
+            observers: observers.clone(),
+        };
+        Some((*since, configuration))
+    }
+
+    pub fn is_joint(&self) -> bool {
+        self.voter_sets.len() > 1
+    }
+
+    /// True if `holds` is true for a majority of each set of voters.
+    pub fn is_quorum(&self, holds: impl Fn(&Replica) -> bool) -> bool {
+        let mut sets = self.voter_sets.iter();
+        sets.all(|voters| voters.iter().filter(|voter| holds(voter)).count() > voters.len() / 2)
+    }
+}
+
+impl fmt::Display for Replica {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.incarnation {
+            Some(incarnation) => write!(f, "{}/{incarnation:x}", self.server),
+            None => write!(f, "{}/unknown", self.server),
+        }
+    }
+}
+
+/// Formats replicas as `[1/5f3a, 2/77ab]`.
+pub fn list<'r>(replicas: impl IntoIterator<Item = &'r Replica>) -> String {
+    let names: Vec<String> = replicas.into_iter().map(Replica::to_string).collect();
+    format!("[{}]", names.join(", "))
+}
+
+impl fmt::Display for Configuration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sets: Vec<String> = self.voter_sets.iter().map(list).collect();
+        f.write_str(&sets.join(" and "))
+    }
+}
+
+/// All logs of an ensemble as one tree. An epoch continues the history with which its leader was
+/// established, so the last zxid of a log determines all of its entries.
+#[derive(Debug, Default)]
+pub struct LogTree {
+    /// The last zxid before each established epoch.
+    pub(super) parents: BTreeMap<Epoch, Zxid>,
+    pub(super) configurations: BTreeMap<Zxid, Configuration>,
+}
+
+impl LogTree {
+    /// The last zxid of each epoch in the log that ends at `last`, newest first.
+    fn epoch_ends(&self, last: Zxid) -> impl Iterator<Item = Zxid> {
+        let parent = |end: &Zxid| self.parents.get(&end.epoch()).copied().filter(|p| p < end);
+        std::iter::successors(Some(last), parent)
+    }
+
+    /// The last configuration entry in the log that ends at `last`.
+    pub fn configuration_at(&self, last: Zxid) -> Option<(&Zxid, &Configuration)> {
+        let in_epoch = |end: Zxid| {
+            self.configurations
+                .range(Zxid::new(end.epoch(), 0)..=end)
+                .next_back()
+        };
+        self.epoch_ends(last).find_map(in_epoch)
+    }
+
+    /// The last entry that the logs ending at `a` and at `b` have in common.
+    pub fn common_prefix(&self, a: Zxid, b: Zxid) -> Zxid {
+        let shared = |end: Zxid| {
+            let other = self
+                .epoch_ends(b)
+                .find(|other| other.epoch() <= end.epoch())?;
+            (other.epoch() == end.epoch()).then(|| end.min(other))
+        };
+        self.epoch_ends(a).find_map(shared).unwrap_or(Zxid::ZERO)
+    }
+}

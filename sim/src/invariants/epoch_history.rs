@@ -1,0 +1,24 @@
+//! `EpochHasHistory`: a replica stores a current epoch only when it holds that epoch's history durably.
+//!
+//! Elections compare current epochs first, so a replica that breaks this rule can win with a short log. This
+//! module knows where each history ends; the server's monitor compares that with the disk.
+
+use gamekeeper_core::base::{Epoch, Zxid};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default)]
+pub struct EpochHistories(BTreeMap<Epoch, Zxid>);
+
+impl EpochHistories {
+    /// A prospective leader whose log ends at `last` proposes an epoch. Of several servers that propose the
+    /// same epoch at most one succeeds, so the shortest log is a lower bound.
+    pub fn propose(&mut self, epoch: Epoch, last: Zxid) {
+        let end = self.0.entry(epoch).or_insert(last);
+        *end = last.min(*end);
+    }
+
+    /// The zxid that a log must reach before its replica stores this current epoch.
+    pub fn end_of(&self, epoch: Epoch) -> Option<Zxid> {
+        self.0.get(&epoch).copied()
+    }
+}

@@ -1,0 +1,218 @@
+//! The invariants that depend on the configuration.
+//!
+//! * `CommittedLogIsDurable`: when a transaction is first delivered, a quorum has acknowledged it as durable.
+//! * `EstablishedQuorum`: when a leader is established, a quorum has stored its epoch as the current epoch.
+//! * `ConfigurationInLog`: a server uses the last configuration in its own log.
+//! * `CommittedIsKept`: no truncation and no snapshot removes a committed entry from a log.
+//!
+//! A quorum is a set of replicas in the configuration of the deciding leader's log. An acknowledgement of
+//! another incarnation of the same server does not count.
+
+use super::configuration::{Configuration, LogTree, Replica, list};
+use super::{EventSource, Invariant, Recovery, Violation};
+use gamekeeper_core::base::{Epoch, ServerId, Zxid};
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+
+#[derive(Debug, Default)]
+pub struct Quorums {
+    logs: LogTree,
+    committed: Zxid,
+    /// The replica that each server is at the moment.
+    replicas: BTreeMap<ServerId, Replica>,
+    /// The last durable zxid and the current epoch of every replica that ever existed.
+    durable: BTreeMap<Replica, Zxid>,
+    current: BTreeMap<Replica, Epoch>,
+    /// The configuration that each server uses, and the zxid from which it applies.
+    used: BTreeMap<ServerId, (Zxid, Configuration)>,
+    proposed: BTreeMap<ServerId, Zxid>,
+}
+
+impl Quorums {
+    /// The server no longer has the data directory that it had.
+    pub fn forget(&mut self, server: ServerId) {
+        self.replicas.remove(&server);
+    }
+
+    /// True if the server of this replica still has that incarnation, as far as it has reported.
+    pub fn exists(&self, replica: &Replica) -> bool {
+        self.replicas.get(&replica.server) == Some(replica)
+    }
+
+    pub fn configuration_count(&self) -> usize {
+        self.logs.configurations.len()
+    }
+
+    /// The configurations that may be in force: the last committed one, and later ones that a leader may
+    /// still commit.
+    pub fn in_force(&self) -> impl Iterator<Item = &Configuration> {
+        let epoch = self
+            .logs
+            .parents
+            .keys()
+            .next_back()
+            .copied()
+            .unwrap_or_default();
+        self.since(self.committed, self.committed.max(Zxid::new(epoch, 0)))
+    }
+
+    /// The configuration at `zxid`, and all configurations after `after`.
+    fn since(&self, zxid: Zxid, after: Zxid) -> impl Iterator<Item = &Configuration> {
+        let later = self.logs.configurations.range((Excluded(after), Unbounded));
+        let all = self.logs.configuration_at(zxid).into_iter().chain(later);
+        all.map(|(_, configuration)| configuration)
+    }
+
+    fn set_durable(&mut self, server: ServerId, change: impl FnOnce(Zxid) -> Zxid) {
+        if let Some(replica) = self.replicas.get(&server) {
+            let durable = self.durable.entry(*replica).or_default();
+            *durable = change(*durable);
+        }
+    }
+
+    /// Checks the configuration of a server whose log contains `zxid`.
+    fn check_used(&self, by: EventSource, zxid: Zxid) -> Result<(), Violation> {
+        let Some((since, used)) = self.used.get(&by.server) else {
+            return Ok(());
+        };
+        match self.logs.configuration_at(zxid.max(*since)) {
+            Some((at, logged)) if logged != used => Err(Violation::new(
+                "ConfigurationInLog",
+                vec![
+                    format!("{by} uses the configuration {used}"),
+                    format!("the last configuration in its log is {logged}, at zxid {at}"),
+                ],
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a server that discards its log after `zxid`.
+    fn check_kept(&mut self, by: EventSource, zxid: Zxid, how: &str) -> Result<(), Violation> {
+        let replica = self.replicas.get(&by.server);
+        let held = replica.and_then(|replica| self.durable.get(replica));
+        let committed = self
+            .logs
+            .common_prefix(held.copied().unwrap_or_default(), self.committed);
+        if committed <= zxid {
+            return Ok(());
+        }
+        let what =
+            format!("{by} {how} zxid {zxid}, but it held committed entries up to zxid {committed}");
+        Err(Violation::new("CommittedIsKept", vec![what]))
+    }
+}
+
+impl Invariant for Quorums {
+    fn recovered(&mut self, by: EventSource, found: Recovery) -> Result<(), Violation> {
+        let replica = Replica {
+            server: by.server,
+            incarnation: Some(found.incarnation),
+        };
+        self.replicas.insert(by.server, replica);
+        self.used.remove(&by.server);
+        self.proposed.remove(&by.server);
+        self.durable.insert(replica, found.last);
+        self.epoch_current(by, found.current)
+    }
+
+    fn configured(
+        &mut self,
+        by: EventSource,
+        since: Zxid,
+        used: &Configuration,
+    ) -> Result<(), Violation> {
+        if self.proposed.get(&by.server) == Some(&since) || self.logs.configurations.is_empty() {
+            self.logs
+                .configurations
+                .entry(since)
+                .or_insert_with(|| used.clone());
+        }
+        self.used.insert(by.server, (since, used.clone()));
+        Ok(())
+    }
+
+    fn proposed(&mut self, by: EventSource, zxid: Zxid, _: u32) -> Result<(), Violation> {
+        self.proposed.insert(by.server, zxid);
+        Ok(())
+    }
+
+    fn epoch_current(&mut self, by: EventSource, epoch: Epoch) -> Result<(), Violation> {
+        if let Some(replica) = self.replicas.get(&by.server) {
+            self.current.insert(*replica, epoch);
+        }
+        Ok(())
+    }
+
+    fn acked(&mut self, by: EventSource, zxid: Zxid) -> Result<(), Violation> {
+        self.set_durable(by.server, |durable| durable.max(zxid));
+        self.check_used(by, zxid)
+    }
+
+    fn snapshot_installed(&mut self, by: EventSource, zxid: Zxid, _: u64) -> Result<(), Violation> {
+        self.check_kept(by, zxid, "installed a snapshot at")?;
+        self.set_durable(by.server, |_| zxid);
+        Ok(())
+    }
+
+    fn truncated(&mut self, by: EventSource, zxid: Zxid) -> Result<(), Violation> {
+        self.check_kept(by, zxid, "truncated its log after")?;
+        self.set_durable(by.server, |durable| durable.min(zxid));
+        Ok(())
+    }
+
+    fn established(&mut self, by: EventSource, epoch: Epoch, last: Zxid) -> Result<(), Violation> {
+        self.check_used(by, last)?;
+        self.logs.parents.insert(epoch, last);
+        // `EpochHasHistory` ensures that a quorum with this epoch has the whole history.
+        self.committed = self.committed.max(last);
+        let holds = |replica: &Replica| {
+            self.current
+                .get(replica)
+                .is_some_and(|current| *current >= epoch)
+        };
+        match self.logs.configuration_at(last) {
+            Some((_, configuration)) if !configuration.is_quorum(holds) => Err(Violation::new(
+                "EstablishedQuorum",
+                vec![
+                    format!("{by} was established as leader of epoch {epoch} without a quorum"),
+                    format!("the voters are {configuration}"),
+                    format!(
+                        "the epoch is stored by {}",
+                        list(self.current.keys().filter(|r| holds(r)))
+                    ),
+                ],
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    fn delivered(&mut self, by: EventSource, zxid: Zxid, _: u32) -> Result<(), Violation> {
+        if zxid <= self.committed {
+            return Ok(());
+        }
+        self.committed = zxid;
+        let holds = |replica: &Replica| {
+            self.durable
+                .get(replica)
+                .is_some_and(|durable| *durable >= zxid)
+        };
+        // The leader may have logged another configuration before or after it decided.
+        if self
+            .since(zxid, zxid)
+            .any(|configuration| configuration.is_quorum(holds))
+        {
+            return Ok(());
+        }
+        let mut records = vec![format!(
+            "{by} delivered zxid {zxid}, which no quorum has on disk"
+        )];
+        records.extend(
+            self.since(zxid, zxid)
+                .map(|voters| format!("the voters are {voters}")),
+        );
+        let holders = self.durable.keys().filter(|replica| holds(replica));
+        records.push(format!("it was acknowledged by {}", list(holders)));
+        Err(Violation::new("CommittedLogIsDurable", records))
+    }
+}

@@ -1,0 +1,130 @@
+//! What the operator controls: the servers' configuration files, their host names, and the desired membership.
+
+use crate::scenario::Operator;
+use gamekeeper_core::base::ServerId;
+use gamekeeper_rundir::Cluster;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Server ids with their roles.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Roster {
+    pub voters: BTreeSet<ServerId>,
+    pub observers: BTreeSet<ServerId>,
+}
+
+impl Roster {
+    pub fn members(&self) -> impl Iterator<Item = ServerId> {
+        self.voters.union(&self.observers).copied()
+    }
+
+    pub fn contains(&self, server: ServerId) -> bool {
+        self.voters.contains(&server) || self.observers.contains(&server)
+    }
+}
+
+/// A `server.N` line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Line {
+    pub host: String,
+    pub observes: bool,
+}
+
+/// The `zoo.cfg` of a server. A process reads it when it starts.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ServerFile {
+    pub lines: BTreeMap<ServerId, Line>,
+    pub reconfig_enabled: bool,
+    pub standalone_enabled: bool,
+    /// The server listens on a client port that the workload does not know, because it may serve another tree.
+    pub is_hidden: bool,
+}
+
+impl ServerFile {
+    pub fn voters(&self) -> impl Iterator<Item = ServerId> {
+        let voters = self.lines.iter().filter(|(_, line)| !line.observes);
+        voters.map(|(id, _)| *id)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Deployment {
+    pub settings: Operator,
+    /// The membership that the operator has asked for.
+    pub desired: Roster,
+    /// The current host name of each machine.
+    pub hosts: BTreeMap<ServerId, String>,
+    pub files: BTreeMap<ServerId, ServerFile>,
+    /// Voters that the operator keeps stopped until a reconfiguration is committed.
+    pub absent: BTreeSet<ServerId>,
+    /// A server whose new host name is not in all files yet.
+    pub moving: Option<ServerId>,
+}
+
+impl Deployment {
+    pub fn new(cluster: Cluster, settings: Operator) -> Deployment {
+        let desired = Roster {
+            voters: (1..=cluster.voters).map(ServerId).collect(),
+            observers: (cluster.voters + 1..=cluster.members())
+                .map(ServerId)
+                .collect(),
+        };
+        Deployment::named("zk", cluster.servers(), desired, settings)
+    }
+
+    /// A deployment whose host names start with `prefix`, and whose files list `desired`.
+    pub fn named(prefix: &str, machines: u16, desired: Roster, settings: Operator) -> Deployment {
+        let hosts = (1..=machines).map(|id| (ServerId(id), format!("{prefix}{id}")));
+        let mut deployment = Deployment {
+            settings,
+            desired,
+            hosts: hosts.collect(),
+            files: BTreeMap::new(),
+            absent: BTreeSet::new(),
+            moving: None,
+        };
+        for server in (1..=machines).map(ServerId) {
+            deployment.update_file(server);
+        }
+        deployment
+    }
+
+    /// A file for `server` that lists the desired members, and the server itself in any case.
+    pub fn current_file(&self, server: ServerId) -> ServerFile {
+        let line = |id: ServerId| {
+            let is_wildcard = id == server && self.settings.wildcard;
+            let host = if is_wildcard {
+                "0.0.0.0"
+            } else {
+                &self.hosts[&id]
+            };
+            let observes = !self.desired.voters.contains(&id);
+            (
+                id,
+                Line {
+                    host: host.into(),
+                    observes,
+                },
+            )
+        };
+        ServerFile {
+            lines: self.desired.members().chain([server]).map(line).collect(),
+            reconfig_enabled: self.settings.reconfig_enabled,
+            standalone_enabled: self.settings.standalone_enabled,
+            is_hidden: false,
+        }
+    }
+
+    pub fn update_file(&mut self, server: ServerId) {
+        self.files.insert(server, self.current_file(server));
+    }
+
+    /// A server got an empty disk. If its file names no other current voter, the file is updated too: empty
+    /// servers that know only each other may bootstrap an ensemble, which is a documented limit.
+    pub fn disk_replaced(&mut self, server: ServerId) {
+        let file = &self.files[&server];
+        let is_peer = |id| id != server && self.desired.voters.contains(&id);
+        if !file.is_hidden && !file.voters().any(is_peer) {
+            self.update_file(server);
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! Creates the hosts of servers and clients. A server reads its configuration file at each start.
+
+use super::config;
+use super::message_counts::MessageCounts;
+use super::processor::{Processor, WorkNs, compute};
+use super::run_state::{RunStateHandle, Signal};
+use super::server_io::ServerIo;
+use super::server_log::ServerLog;
+use super::server_monitor::{MonitorContext, ServerMonitor, Trigger};
+use super::sim_machine::SimMachine;
+use super::start_state::{self, first_zxid};
+use crate::scenario::Scenario;
+use gamekeeper_core::base::{ServerId, Zxid};
+use gamekeeper_runner::Keep;
+use gamekeeper_runtime::Runtime;
+use gamekeeper_server::serve;
+use gamekeeper_workload::{ClientTask, Recorder, Stats, Stop, client_stream};
+use gamekeeper_world::random::fork;
+use gamekeeper_world::{DiskControl, DiskImage, HostId, SimRuntime, World, lock};
+use std::future::{Future, pending};
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+
+const NS_PER_MS: u64 = 1_000_000;
+
+/// What each client does, as a function of what it may use.
+pub type ClientProgram = Arc<
+    dyn Fn(ClientTask<SimRuntime>) -> Pin<Box<dyn Future<Output = Stats> + Send>> + Send + Sync,
+>;
+
+/// The results of all clients that have finished.
+#[derive(Default)]
+pub struct ClientResults {
+    pub clients: u64,
+    pub stats: Stats,
+}
+
+struct ServerContext {
+    world: World,
+    host: HostId,
+}
+
+impl MonitorContext for ServerContext {
+    fn now_ns(&self) -> u64 {
+        self.world.now_ns()
+    }
+
+    fn note(&self, numbers: [u64; 3]) {
+        self.world.note_numbers(self.host, numbers);
+    }
+
+    fn disk(&self) -> Option<DiskControl> {
+        Some(self.world.disk(self.host))
+    }
+}
+
+/// A machine for a server.
+pub struct Machine {
+    pub server: ServerId,
+    /// The name in the trace.
+    pub name: String,
+    pub ip: IpAddr,
+    pub trigger: Trigger,
+    /// The content of its disk at the first start.
+    pub image: Option<DiskImage>,
+}
+
+#[derive(Clone)]
+pub struct WorldBuilder {
+    pub world: World,
+    pub scenario: Arc<Scenario>,
+    pub keep: Keep,
+    pub state: RunStateHandle,
+    pub message_counts: MessageCounts,
+    pub server_log: ServerLog,
+}
+
+impl WorldBuilder {
+    pub fn servers(&self, triggers: &[Trigger]) -> Vec<HostId> {
+        let machine = |(server, trigger): (ServerId, &Trigger)| Machine {
+            server,
+            name: format!("s{server}"),
+            ip: config::server_ip(server),
+            trigger: trigger.clone(),
+            image: None,
+        };
+        let numbered = (1..).map(ServerId).zip(triggers);
+        numbered
+            .map(|numbered| self.server(machine(numbered)))
+            .collect()
+    }
+
+    pub fn server(&self, machine: Machine) -> HostId {
+        let alias = self.state.lock().deployment.hosts[&machine.server].clone();
+        let (name, ip) = (machine.name.clone(), machine.ip);
+        let (builder, machine) = (self.clone(), Arc::new(machine));
+        let boot = move |runtime| builder.clone().run_server(machine.clone(), runtime);
+        let host = self.world.host(&name, ip, boot);
+        self.world.set_alias(&alias, Some(host));
+        host
+    }
+
+    async fn run_server(self, machine: Arc<Machine>, runtime: SimRuntime) {
+        let WorldBuilder {
+            world,
+            scenario,
+            keep,
+            state,
+            message_counts,
+            server_log,
+        } = self;
+        let (server, host) = (machine.server, runtime.host());
+        let file = state.lock().deployment.files[&server].clone();
+        let context = Arc::new(ServerContext {
+            world: world.clone(),
+            host,
+        });
+        let trigger = machine.trigger.clone();
+        let monitor = ServerMonitor::new(server, state.clone(), trigger, context, server_log);
+        let process = monitor.process();
+        // Copies of a server must not repeat its random numbers.
+        let label = format!("{} {process}", machine.name);
+        let recovery_ms_max = scenario.settings.timing.recovery_ms_max;
+        let recovery_ms =
+            fork(scenario.seed, &format!("recovery {label}")).range(0, recovery_ms_max);
+        let work_ns = WorkNs::new((recovery_ms * NS_PER_MS).into());
+        let server_config = config::server_config(&scenario, server, &file, &label);
+        let host_config = config::host_config(&scenario, server, &file, machine.ip);
+        let sim_machine = SimMachine {
+            server: Box::new(gamekeeper_core::server::Server::new(server_config)),
+            message_counts,
+            processor: Processor::new(server, state.clone(), work_ns.clone()),
+            server_io: (keep == Keep::Everything)
+                .then(|| ServerIo::new(server, process, state.clone(), world.clone())),
+        };
+        let start = scenario.settings.start;
+        let is_imported = first_zxid(start) != Zxid::ZERO && server.0 <= scenario.cluster.members();
+        if let (1, Some(image)) = (process, &machine.image) {
+            // Opening the directory creates it.
+            drop(runtime.disk(&host_config.data_dir, None));
+            world.disk(host).restore(image);
+        } else if process == 1 && is_imported {
+            let store = config::store_config(&scenario);
+            start_state::prepare(&runtime, &host_config.data_dir, store, start).await;
+        }
+        let served = serve(
+            runtime.clone(),
+            host_config,
+            sim_machine,
+            monitor,
+            pending(),
+        );
+        let halted = compute(&runtime, work_ns, served).await;
+        // The sockets and the disk of a simulated host can always be opened.
+        halted.unwrap_or_else(|error| panic!("server {server} cannot start: {error}"));
+        state.signal(Signal::Halted(server));
+    }
+
+    pub fn clients(
+        &self,
+        program: &ClientProgram,
+        recorder: &Recorder,
+        stop: &Stop,
+        results: &Arc<Mutex<ClientResults>>,
+    ) -> Vec<HostId> {
+        let mut clients = Vec::new();
+        for (number, client) in config::clients_of(&self.scenario).into_iter().enumerate() {
+            let number = number as u32;
+            let (recorder, stop, results) = (recorder.clone(), stop.clone(), results.clone());
+            let program = program.clone();
+            let boot = move |runtime: SimRuntime| {
+                let work = program(ClientTask {
+                    rt: runtime,
+                    spec: client.spec.clone(),
+                    index: client.index,
+                    servers: client.servers.clone(),
+                    rng: client_stream(client.key, client.index),
+                    recorder: recorder.clone(),
+                    stop: stop.clone(),
+                });
+                let results = results.clone();
+                async move {
+                    let stats = work.await;
+                    let mut results = lock(&results);
+                    results.clients += 1;
+                    results.stats += stats;
+                }
+            };
+            let name = format!("c{number}");
+            let host = self.world.host(&name, config::client_ip(number), boot);
+            clients.push(host);
+        }
+        clients
+    }
+}

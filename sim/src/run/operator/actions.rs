@@ -1,0 +1,428 @@
+//! Turns an action into steps, and decides whether it is safe at the moment.
+
+use super::client::Change;
+use super::{Operator, Step};
+use crate::run::deployment::{Roster, ServerFile};
+use crate::run::run_state::RunState;
+use crate::run::voter_sets::VoterSet;
+use crate::scenario::{Action, PlannedAction, Scenario, election_ms_max};
+use gamekeeper_core::base::ServerId;
+use gamekeeper_runner::nemesis::Nemesis;
+use gamekeeper_runner::plan::{Death, Fault, Target};
+use gamekeeper_world::random::{RandomStream, fork};
+use std::collections::BTreeSet;
+
+const VOTERS_MAX: usize = 7;
+/// How long a rolling restart waits for a server before it continues with the next one.
+const READY_MS_MAX: u64 = 1_500;
+
+/// Why an action is not carried out.
+pub enum Obstacle {
+    Temporary(&'static str),
+    Lasting(&'static str),
+}
+
+const NO_QUORUM: Obstacle = Obstacle::Temporary("no quorum would remain");
+const WRONG_SIZE: Obstacle = Obstacle::Lasting("not possible with this many voters");
+
+type Steps = Result<Vec<Step>, Obstacle>;
+
+/// The circumstances in which an action begins.
+struct Situation<'s> {
+    scenario: &'s Scenario,
+    state: &'s mut RunState,
+    nemesis: &'s Nemesis,
+    /// Depends only on the seed and the action, so the shrinker can remove other actions.
+    draws: RandomStream,
+    current: Roster,
+}
+
+impl Operator {
+    pub(super) fn expand(&self, planned: &PlannedAction, nemesis: &Nemesis) -> Steps {
+        let scenario = &self.builder.scenario;
+        let mut state = self.state();
+        let mut situation = Situation {
+            scenario,
+            current: state.deployment.desired.clone(),
+            state: &mut state,
+            nemesis,
+            draws: fork(scenario.seed, &format!("operator {:?}", planned.action)),
+        };
+        situation.expand(planned.action)
+    }
+}
+
+impl Situation<'_> {
+    fn expand(&mut self, action: Action) -> Steps {
+        match action {
+            Action::Wait {} => Ok(Vec::new()),
+            Action::Move { target } => Ok(self.move_one(self.member(target))),
+            Action::MoveAll {} => Ok(self.move_all()),
+            _ if !self.state.has_desired_membership() => {
+                Err(Obstacle::Temporary("no ensemble yet"))
+            }
+            Action::Add { count, absentee } => self.add(count, absentee),
+            Action::Remove {
+                target,
+                count,
+                stop_first,
+            } => self.remove(self.member(target), count, stop_first),
+            Action::ChangeRole { target } => self.change_role(self.member(target)),
+            Action::StartRemoved {} => self.start_removed(),
+            Action::ReplaceDisk { target } => self.replace_disk(self.member(target)),
+            Action::Standalone {
+                target,
+                starts,
+                wipe,
+            } => self.standalone(self.member(target), starts, wipe),
+            Action::RestoreCopy {} => Ok(vec![
+                Step::StartCopy,
+                Step::AwaitCopy,
+                Step::Sleep(1_000),
+                Step::StopCopy,
+            ]),
+            Action::CorruptCandidate {} => self.corrupt_candidate(),
+        }
+    }
+
+    /// The member that a target means.
+    fn member(&self, target: Target) -> ServerId {
+        let server = ServerId(self.nemesis.resolve(target));
+        if self.current.contains(server) {
+            server
+        } else {
+            ServerId(self.nemesis.resolve(Target::Leader))
+        }
+    }
+
+    fn shuffled(&mut self, servers: impl IntoIterator<Item = ServerId>) -> Vec<ServerId> {
+        let mut servers: Vec<ServerId> = servers.into_iter().collect();
+        self.draws.shuffle(&mut servers);
+        servers
+    }
+
+    fn outsiders(&mut self) -> Vec<ServerId> {
+        let machines = (1..=self.scenario.cluster.servers()).map(ServerId);
+        let outsiders: Vec<ServerId> = machines.filter(|id| !self.current.contains(*id)).collect();
+        self.shuffled(outsiders)
+    }
+
+    fn followers(&mut self) -> Vec<ServerId> {
+        let mut voters = self.shuffled(self.current.voters.clone());
+        voters.retain(|id| Some(*id) != self.state.leader());
+        voters
+    }
+
+    fn can_lose(&self, servers: &[ServerId]) -> bool {
+        self.state
+            .survives(|id| servers.contains(&id) || self.nemesis.is_damaged(id.0))
+    }
+
+    fn downtime(&mut self) -> Step {
+        Step::Sleep(self.draws.log_range(5, 600))
+    }
+
+    /// Restarts a server, with a step while it is down.
+    fn restart(&mut self, server: ServerId, step: Step) -> [Step; 5] {
+        let ready = Step::AwaitServing(server, self.draws.log_range(50, READY_MS_MAX));
+        [
+            Step::Stop(server),
+            step,
+            self.downtime(),
+            Step::Start(server),
+            ready,
+        ]
+    }
+
+    fn add(&mut self, count: u16, absentee: bool) -> Steps {
+        let mut outsiders = self.outsiders();
+        outsiders.sort_by_key(|id| self.nemesis.is_damaged(id.0));
+        let count = usize::from(count).min(VOTERS_MAX.saturating_sub(self.current.voters.len()));
+        let mut next = self.current.clone();
+        next.voters.extend(outsiders.into_iter().take(count));
+        let mut absent = self.followers();
+        absent.truncate(usize::from(absentee && self.current.voters.len() > 2));
+        let mut steps = self.reconfigure(next, &absent)?;
+        for server in absent {
+            steps.extend([Step::Failover, Step::Sleep(500), Step::Start(server)]);
+        }
+        Ok(steps)
+    }
+
+    fn remove(&mut self, server: ServerId, count: u16, stop_first: bool) -> Steps {
+        let mut leaving = self.shuffled(self.current.voters.clone());
+        leaving.retain(|id| *id != server);
+        leaving.insert(0, server);
+        leaving.truncate(usize::from(count).min(self.current.voters.len() / 2).max(1));
+        let mut next = self.current.clone();
+        next.voters.retain(|id| !leaving.contains(id));
+        next.observers.remove(&server);
+        let absent = if stop_first && self.can_lose(&leaving) {
+            &leaving[..]
+        } else {
+            &[]
+        };
+        let mut steps = self.reconfigure(next, absent)?;
+        // Some removed servers are forgotten and keep running.
+        leaving.retain(|_| self.draws.chance(700));
+        steps.extend(leaving.into_iter().map(Step::Stop));
+        Ok(steps)
+    }
+
+    fn change_role(&mut self, server: ServerId) -> Steps {
+        let mut next = self.current.clone();
+        if next.voters.remove(&server) {
+            next.observers.insert(server);
+        } else {
+            next.observers.remove(&server);
+            next.voters.insert(server);
+        }
+        self.reconfigure(next, &[])
+    }
+
+    /// Changes the membership while the servers in `absent` are stopped.
+    fn reconfigure(&mut self, next: Roster, absent: &[ServerId]) -> Steps {
+        let settings = &self.state.deployment.settings;
+        let by_request = settings.reconfig_enabled;
+        let voters_min = if by_request && settings.standalone_enabled {
+            2
+        } else {
+            1
+        };
+        let is_standalone = voters_min == 2 && self.current.members().count() == 1;
+        if next == self.current
+            || is_standalone
+            || !(voters_min..=VOTERS_MAX).contains(&next.voters.len())
+        {
+            return Err(WRONG_SIZE);
+        }
+        let sets =
+            [&self.current, &next].map(|roster| VoterSet::majority_of(roster.voters.clone()));
+        // A server that is removed keeps its old file, so it never reports the new list.
+        let mut updated: BTreeSet<ServerId> =
+            next.members().filter(|id| !absent.contains(id)).collect();
+        let suffice = |updated: &BTreeSet<ServerId>| {
+            sets.iter()
+                .all(|set| set.is_met(|id| updated.contains(&id)))
+        };
+        if !by_request && !suffice(&updated) {
+            return Err(WRONG_SIZE);
+        }
+        let is_available = |id: ServerId| !absent.contains(&id) && !self.nemesis.is_damaged(id.0);
+        if !self.can_lose(absent) || !sets[1].is_met(is_available) {
+            return Err(NO_QUORUM);
+        }
+        self.state.deployment.desired = next.clone();
+        self.state.deployment.absent = absent.iter().copied().collect();
+        let mut steps: Vec<Step> = absent.iter().copied().map(Step::Stop).collect();
+        if by_request {
+            steps.extend(self.by_request(&next));
+        } else {
+            for stale in self.shuffled(self.current.members().collect::<Vec<_>>()) {
+                if self.draws.chance(300) && updated.remove(&stale) && !suffice(&updated) {
+                    updated.insert(stale);
+                }
+            }
+            for server in self.shuffled(updated) {
+                steps.extend(self.restart(server, Step::UpdateFile(server)));
+            }
+        }
+        steps.push(Step::AwaitMembership);
+        Ok(steps)
+    }
+
+    fn by_request(&mut self, next: &Roster) -> Vec<Step> {
+        let mut steps = Vec::new();
+        let joining: Vec<ServerId> = next
+            .members()
+            .filter(|id| !self.current.contains(*id))
+            .collect();
+        for server in joining {
+            let mut file = self.state.deployment.current_file(server);
+            // The manual allows lines for the new server and for only some of the others.
+            if self.draws.chance(400) {
+                let known = self.shuffled(self.current.voters.clone())[0];
+                file.lines.retain(|id, _| [server, known].contains(id));
+            }
+            steps.extend(self.restart(server, Step::Write(server, file)));
+        }
+        let deployment = &self.state.deployment;
+        let change = Change::new(
+            &self.current,
+            next,
+            &deployment.hosts,
+            self.draws.chance(600),
+        );
+        steps.extend([Step::Reconfig(change), Step::AwaitClient]);
+        steps
+    }
+
+    fn start_removed(&mut self) -> Steps {
+        let mut removed = self.outsiders();
+        removed
+            .retain(|id| self.state.statuses[id].incarnation > 0 && self.nemesis.is_stopped(id.0));
+        let server = *removed
+            .first()
+            .ok_or(Obstacle::Lasting("no removed server is stopped"))?;
+        let restart_all = Step::Inject(
+            Fault::KillAll {
+                death: Death::Crash,
+            },
+            self.draws.log_range(5, 300),
+        );
+        Ok(vec![restart_all, Step::Start(server)])
+    }
+
+    fn move_one(&mut self, server: ServerId) -> Vec<Step> {
+        let mut steps = vec![
+            Step::SetMoving(Some(server)),
+            Step::Stop(server),
+            Step::Rename(server),
+        ];
+        for member in self.shuffled(self.current.members().collect::<Vec<_>>()) {
+            steps.extend(self.restart(member, Step::UpdateFile(member)));
+        }
+        steps.push(Step::SetMoving(None));
+        steps
+    }
+
+    fn move_all(&mut self) -> Vec<Step> {
+        let members = self.shuffled(self.current.members().collect::<Vec<_>>());
+        let each = |step: fn(ServerId) -> Step| members.iter().copied().map(step);
+        let mut steps: Vec<Step> = each(Step::Stop)
+            .chain(each(Step::Rename))
+            .chain(each(Step::UpdateFile))
+            .collect();
+        for start in each(Step::Start) {
+            steps.extend([self.downtime(), start]);
+        }
+        steps
+    }
+
+    fn replace_disk(&mut self, target: ServerId) -> Steps {
+        let files = &self.state.deployment.files;
+        let lone = self
+            .current
+            .members()
+            .find(|id| files[id].lines.len() == 1 && files[id].reconfig_enabled);
+        let server = lone.unwrap_or(target);
+        let file = ServerFile {
+            is_hidden: true,
+            ..files[&server].clone()
+        };
+        if self.current.voters.len() < 3 && self.current.voters.contains(&server) {
+            return Err(WRONG_SIZE);
+        }
+        if !self.can_lose(&[server]) {
+            return Err(NO_QUORUM);
+        }
+        // The protection for such a server is that the ensemble dials it, unless it is standalone.
+        if lone.is_none() || file.standalone_enabled {
+            return Ok(self.restart(server, Step::Wipe(server)).into());
+        }
+        let mut others = self.current.voters.iter().copied();
+        let witness = others
+            .find(|id| *id != server && self.state.serves(*id) && self.nemesis.is_reachable(id.0));
+        let witness = witness.ok_or(Obstacle::Temporary("no member is reachable"))?;
+        let mut steps = vec![
+            Step::Stop(server),
+            Step::Write(server, file),
+            Step::Wipe(server),
+            self.downtime(),
+            Step::Start(server),
+            Step::AwaitClaim { server, witness },
+        ];
+        steps.extend(self.reinstate(server));
+        Ok(steps)
+    }
+
+    fn standalone(&mut self, server: ServerId, starts: u16, wipe: bool) -> Steps {
+        if self.current.voters.len() < 2 {
+            return Err(WRONG_SIZE);
+        }
+        let wipe = wipe && self.can_lose(&[server]);
+        let mistake = ServerFile {
+            standalone_enabled: true,
+            is_hidden: true,
+            ..ServerFile::default()
+        };
+        let mut steps = vec![Step::Stop(server), Step::Write(server, mistake)];
+        if wipe {
+            steps.extend([Step::Wipe(server), Step::AllowBootstrap(server, true)]);
+        }
+        let writes = wipe && self.draws.chance(700);
+        for _ in 0..starts {
+            steps.push(Step::Start(server));
+            steps.extend(writes.then_some(Step::WriteStandalone(server)));
+            steps.extend([
+                Step::Sleep(self.draws.range(100, 500)),
+                Step::StopClient,
+                Step::Stop(server),
+            ]);
+        }
+        let corrected = ServerFile {
+            is_hidden: true,
+            ..self.state.deployment.current_file(server)
+        };
+        steps.extend([Step::Write(server, corrected), Step::Start(server)]);
+        if self.draws.chance(500) {
+            steps.extend([Step::Sleep(self.draws.range(0, 500)), Step::Failover]);
+        }
+        let election_ms = election_ms_max(&self.scenario.settings.timing);
+        steps.push(Step::AwaitServing(server, election_ms / 2));
+        steps.extend(self.reinstate(server));
+        Ok(steps)
+    }
+
+    /// Returns a server to service that may have bootstrapped an ensemble of its own.
+    fn reinstate(&mut self, server: ServerId) -> [Step; 6] {
+        [
+            Step::Stop(server),
+            Step::WipeIfForeign(server),
+            Step::AllowBootstrap(server, false),
+            Step::UpdateFile(server),
+            self.downtime(),
+            Step::Start(server),
+        ]
+    }
+
+    fn corrupt_candidate(&mut self) -> Steps {
+        let voters = self.current.voters.len();
+        if voters < 3 {
+            return Err(WRONG_SIZE);
+        }
+        // The highest id wins an election among equal logs, so it is not paused.
+        let mut paused = self.shuffled(
+            self.current
+                .voters
+                .iter()
+                .copied()
+                .take(voters - 1)
+                .collect::<Vec<_>>(),
+        );
+        paused.truncate((voters - 1) / 2);
+        let timing = self.scenario.settings.timing;
+        let lead_ms = timing.recovery_ms_max + self.draws.range(1_000, 2_500);
+        let pause_ms = lead_ms + self.draws.log_range(20, 500);
+        let pause = |id: &ServerId| {
+            Step::Inject(
+                Fault::Pause {
+                    target: Target::Server(id.0),
+                },
+                pause_ms,
+            )
+        };
+        let mut steps = vec![
+            Step::Inject(
+                Fault::KillAll {
+                    death: Death::Crash,
+                },
+                1,
+            ),
+            Step::Sleep(self.draws.log_range(10, 400)),
+        ];
+        steps.extend(paused.iter().map(pause));
+        steps.extend([Step::Sleep(lead_ms), Step::CorruptLeader(paused)]);
+        Ok(steps)
+    }
+}

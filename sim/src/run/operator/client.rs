@@ -1,0 +1,253 @@
+//! The operator's client programs. Each runs on a host of its own.
+
+use super::Operator;
+use crate::run::config::{self, CLIENT_PORT, HIDDEN_CLIENT_PORT, PEER_PORT};
+use crate::run::deployment::Roster;
+use crate::run::run_state::RunStateHandle;
+use bytes::Bytes;
+use gamekeeper_client::{Client, ClientConfig, ClientError, State};
+use gamekeeper_core::base::ServerId;
+use gamekeeper_core::proto::{
+    Acl, CreateMode, ErrorCode, ReconfigRequest, Request, Response, WriteRequest,
+};
+use gamekeeper_runtime::Runtime;
+use gamekeeper_workload::{Recorder, SUPER_CREDENTIALS, Server};
+use gamekeeper_world::SimRuntime;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::net::{IpAddr, SocketAddr};
+
+const CONFIG: &str = "/zookeeper/config";
+const RETRY_MS: u64 = 200;
+/// The operator's session timeout, in ticks.
+const TIMEOUT_TICKS: u64 = 10;
+
+/// A reconfiguration by request.
+#[derive(Clone, Debug)]
+pub struct Change {
+    next: Roster,
+    request: ReconfigRequest,
+}
+
+impl Change {
+    pub fn new(
+        current: &Roster,
+        next: &Roster,
+        hosts: &BTreeMap<ServerId, String>,
+        is_incremental: bool,
+    ) -> Change {
+        let line = |id: ServerId| {
+            let role = if next.voters.contains(&id) {
+                "participant"
+            } else {
+                "observer"
+            };
+            format!(
+                "server.{id}={}:{PEER_PORT}:{PEER_PORT}:{role};{CLIENT_PORT}",
+                hosts[&id]
+            )
+        };
+        let join = |parts: Vec<String>| (!parts.is_empty()).then(|| parts.join(","));
+        let mut request = ReconfigRequest::default();
+        if is_incremental {
+            let differs = |id: &ServerId| {
+                !current.contains(*id) || current.voters.contains(id) != next.voters.contains(id)
+            };
+            let leaving = current.members().filter(|id| !next.contains(*id));
+            request.joining = join(next.members().filter(differs).map(line).collect());
+            request.leaving = join(leaving.map(|id| id.to_string()).collect());
+        } else {
+            request.members = join(next.members().map(line).collect());
+        }
+        Change {
+            next: next.clone(),
+            request,
+        }
+    }
+}
+
+/// The members and the version in the text of `/zookeeper/config`.
+fn parse(data: Option<Bytes>) -> Option<(Roster, i64)> {
+    let (mut roster, mut version) = (Roster::default(), None);
+    for line in std::str::from_utf8(&data?).ok()?.lines() {
+        let (key, value) = line.split_once('=')?;
+        match key.strip_prefix("server.") {
+            Some(id) if value.contains(":observer") => {
+                _ = roster.observers.insert(ServerId(id.parse().ok()?))
+            }
+            Some(id) => _ = roster.voters.insert(ServerId(id.parse().ok()?)),
+            None => version = i64::from_str_radix(value, 16).ok(),
+        }
+    }
+    Some((roster, version?))
+}
+
+/// Sends a `reconfig` request until it has taken effect, and checks `ReconfigReply`.
+#[derive(Clone)]
+struct Reconfig {
+    change: Change,
+    servers: Vec<Server>,
+    timeout_ms: u32,
+    recorder: Recorder,
+    state: RunStateHandle,
+    /// The outcome of an earlier request is unknown, so it may take effect at any time.
+    is_in_doubt: bool,
+    rejection: Option<ErrorCode>,
+}
+
+impl Reconfig {
+    async fn run(mut self, runtime: SimRuntime) {
+        loop {
+            // Another server each time: the last one may have been removed.
+            self.servers.rotate_left(1);
+            let config = client_config(
+                self.servers.iter().map(|server| server.addr).collect(),
+                self.timeout_ms,
+            );
+            let tap = self
+                .recorder
+                .session_recorder(self.servers.iter().map(|server| server.id).collect());
+            let (client, _) = Client::open(&runtime, config, tap);
+            if let State::Connected { .. } = client.ready().await {
+                let is_done = self.attempt(&client).await == Ok(true);
+                let _closed = client.close().await;
+                if is_done {
+                    return;
+                }
+            }
+            runtime
+                .sleep_until(runtime.now().mono.plus_ms(RETRY_MS))
+                .await;
+        }
+    }
+
+    /// Returns true if the change has taken effect.
+    async fn attempt(&mut self, client: &Client) -> Result<bool, ClientError> {
+        client
+            .add_auth("digest", Bytes::from_static(SUPER_CREDENTIALS.as_bytes()))
+            .await?;
+        client.sync("/").await?;
+        let Some((roster, version)) = parse(client.get(CONFIG, false).await?.0) else {
+            return Ok(false);
+        };
+        if roster == self.change.next {
+            if let Some(code) = self.rejection.filter(|_| !self.is_in_doubt) {
+                self.violated(format!(
+                    "a reconfig was rejected with {code:?}, but took effect"
+                ));
+            }
+            return Ok(true);
+        }
+        // The version keeps a delayed request from undoing a later change.
+        let request = ReconfigRequest {
+            version,
+            ..self.change.request.clone()
+        };
+        let reconfig = client
+            .send(Request::Write(WriteRequest::Reconfig(request)))
+            .await?;
+        // A write directly behind it must not get its reply.
+        let write = client.delete("/no-such-node", -1).await;
+        if write.is_ok() {
+            self.violated(
+                "the write after a reconfig succeeded, although its node does not exist".into(),
+            );
+        }
+        match reconfig.outcome().await {
+            Ok((_, Response::GetData { data, .. }))
+                if parse(data.clone()).is_some_and(|(roster, _)| roster == self.change.next) =>
+            {
+                return Ok(true);
+            }
+            Err(ClientError::Server(
+                code @ (ErrorCode::NewConfigNoQuorum
+                | ErrorCode::ReconfigInProgress
+                | ErrorCode::BadVersion),
+            )) => self.rejection = Some(code),
+            reply @ (Ok(_)
+            | Err(ClientError::Server(ErrorCode::BadArguments | ErrorCode::NoNode))) => {
+                self.violated(format!(
+                    "the reply to {:?} is {reply:?}",
+                    self.change.request
+                ));
+            }
+            Err(_) => self.is_in_doubt = true,
+        }
+        Ok(false)
+    }
+
+    fn violated(&self, what: String) {
+        self.state.violated("ReconfigReply", vec![what]);
+    }
+}
+
+fn client_config(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
+    ClientConfig {
+        servers,
+        timeout_ms,
+        rest_ms: 20,
+        read_only: false,
+    }
+}
+
+impl Operator {
+    pub(super) fn start_reconfig(&mut self, change: Change) {
+        let reconfig = Reconfig {
+            change,
+            servers: config::servers_of(&self.builder.scenario),
+            timeout_ms: self.timeout_ms(),
+            recorder: self.recorder.clone(),
+            state: self.builder.state.clone(),
+            is_in_doubt: false,
+            rejection: None,
+        };
+        self.start_client(move |runtime| reconfig.clone().run(runtime));
+    }
+
+    /// The history does not record this client, because it uses another tree.
+    pub(super) fn start_standalone_write(&mut self, server: ServerId) {
+        let addr = SocketAddr::new(config::server_ip(server), HIDDEN_CLIENT_PORT);
+        let timeout_ms = self.timeout_ms();
+        self.start_client(move |runtime| async move {
+            let (client, _) = Client::open(&runtime, client_config(vec![addr], timeout_ms), ());
+            let _created = client
+                .create(
+                    "/standalone",
+                    Bytes::new(),
+                    CreateMode::default(),
+                    Acl::open(),
+                )
+                .await;
+        });
+    }
+
+    fn timeout_ms(&self) -> u32 {
+        let timing = self.builder.scenario.settings.timing;
+        let timeout_ms = timing
+            .session_timeout_ms
+            .max(TIMEOUT_TICKS * timing.tick_ms);
+        u32::try_from(timeout_ms).expect("checked with the scenario")
+    }
+
+    fn start_client<P>(&mut self, program: impl Fn(SimRuntime) -> P + Send + Sync + 'static)
+    where
+        P: Future<Output = ()> + Send + 'static,
+    {
+        self.stop_client();
+        self.serial += 1;
+        let (world, [high, low]) = (&self.builder.world, self.serial.to_be_bytes());
+        let host = world.host(
+            &format!("operator{}", self.serial),
+            IpAddr::from([10, 3, high, low]),
+            program,
+        );
+        world.start(host);
+        self.client = Some(host);
+    }
+
+    pub(super) fn stop_client(&mut self) {
+        if let Some(host) = self.client.take() {
+            self.builder.world.crash_closing(host);
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! A second ensemble on the same network, restored from copies of the members' disks.
+//!
+//! The copy has the original's server ids, incarnations and ensemble id, and its own files. `CopyIsolation`
+//! demands that neither dials the other, and the copy has to elect a leader of its own. No fault hits it.
+
+use crate::run::deployment::Deployment;
+use crate::run::hosts::{Machine, WorldBuilder};
+use crate::run::run_state::{RunStateHandle, ServerStatus};
+use gamekeeper_runner::Keep;
+use gamekeeper_world::HostId;
+use std::net::IpAddr;
+
+pub struct RestoredCopy {
+    original: WorldBuilder,
+    original_hosts: Vec<HostId>,
+    state: RunStateHandle,
+    hosts: Vec<HostId>,
+}
+
+impl RestoredCopy {
+    /// `serial` makes names and addresses unique.
+    pub fn start(original: &WorldBuilder, original_hosts: &[HostId], serial: u16) -> RestoredCopy {
+        let Deployment {
+            desired, settings, ..
+        } = original.state.lock().deployment.clone();
+        let (prefix, machines) = (
+            format!("copy{serial}-"),
+            original.scenario.cluster.servers(),
+        );
+        let state = RunStateHandle::of(
+            Deployment::named(&prefix, machines, desired.clone(), settings),
+            false,
+        );
+        // The invariants of one ensemble need its history from the start.
+        state.lock().invariants.suspend();
+        let builder = WorldBuilder {
+            keep: Keep::Outcome,
+            state: state.clone(),
+            server_log: Default::default(),
+            ..original.clone()
+        };
+        let world = &original.world;
+        let [high, low] = serial.to_be_bytes();
+        let machines = desired.members().map(|server| Machine {
+            server,
+            name: format!("{prefix}{server}"),
+            ip: IpAddr::from([11, high, low, server.0 as u8]),
+            trigger: Default::default(),
+            image: Some(
+                world
+                    .disk(original_hosts[usize::from(server.0) - 1])
+                    .image(),
+            ),
+        });
+        let hosts: Vec<HostId> = machines.map(|machine| builder.server(machine)).collect();
+        hosts.iter().for_each(|host| world.start(*host));
+        RestoredCopy {
+            original: original.clone(),
+            original_hosts: original_hosts.to_vec(),
+            state,
+            hosts,
+        }
+    }
+
+    /// Reports violations. Returns true once the copy has a leader; it must have one when `is_due`.
+    pub fn check(&self, is_due: bool) -> bool {
+        self.check_isolation();
+        let state = self.state.lock();
+        let has_leader = state.leader().is_some();
+        if is_due && !has_leader {
+            let mut records = vec!["the restored copy elected no leader".to_string()];
+            records.extend(state.statuses.iter().map(ServerStatus::line));
+            self.original.state.violated("Liveness", records);
+        }
+        has_leader || is_due
+    }
+
+    fn check_isolation(&self) {
+        let world = &self.original.world;
+        for (server, original) in (1..).zip(&self.original_hosts) {
+            let dials =
+                |copy: &HostId| world.dials(*copy, *original) + world.dials(*original, *copy);
+            if self.hosts.iter().any(|copy| dials(copy) > 0) {
+                let what = format!(
+                    "a server of the restored copy and server {server} of the original have dialled each other"
+                );
+                self.original.state.violated("CopyIsolation", vec![what]);
+            }
+        }
+    }
+
+    pub fn stop(self) {
+        self.check_isolation();
+        self.hosts
+            .iter()
+            .for_each(|host| self.original.world.crash(*host));
+    }
+}

@@ -1,0 +1,437 @@
+//! The operator: carries out the actions of the scenario's plan, one at a time.
+//!
+//! When an action is due, [`actions`] turns it into steps for the membership of that moment. The operator then
+//! performs the steps in order, while the nemesis injects faults. An action that would endanger a quorum is
+//! postponed, and skipped after a while. When the faults end, only the current action is finished.
+
+mod actions;
+mod client;
+mod copy;
+
+use super::deployment::ServerFile;
+use super::hosts::WorldBuilder;
+use super::run_state::RunState;
+use crate::scenario::{Aim, PlannedAction, election_ms_max};
+use copy::RestoredCopy;
+use gamekeeper_core::base::ServerId;
+use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
+use gamekeeper_runner::plan::{Death, Direction, Fault, PlannedFault, Target};
+use gamekeeper_workload::Recorder;
+use gamekeeper_world::HostId;
+use std::collections::VecDeque;
+use std::sync::MutexGuard;
+
+const NS_PER_MS: u64 = 1_000_000;
+/// How often the operator checks a condition that it waits for.
+const POLL_MS: u64 = 50;
+/// How long an action may be postponed.
+const POSTPONE_MS_MAX: u64 = 4_000;
+
+/// The means to stop, start and disturb servers.
+pub struct Controls<'c> {
+    pub nemesis: &'c mut Nemesis,
+    pub injector: &'c mut dyn FaultInjector,
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Stop(ServerId),
+    Start(ServerId),
+    Wipe(ServerId),
+    /// Wipes a stopped server if its directory belongs to another ensemble.
+    WipeIfForeign(ServerId),
+    Write(ServerId, ServerFile),
+    /// Writes the desired members and their current host names to a server's file.
+    UpdateFile(ServerId),
+    /// Gives a machine a new host name. The old one no longer resolves.
+    Rename(ServerId),
+    SetMoving(Option<ServerId>),
+    AllowBootstrap(ServerId, bool),
+    Sleep(u64),
+    /// Waits until the server serves clients, for at most this many milliseconds.
+    AwaitServing(ServerId, u64),
+    /// Like `AwaitServing`, for an empty server whose file lists only itself. It may bootstrap an ensemble only
+    /// if a fault separates it from the witness, a member that serves clients.
+    AwaitClaim {
+        server: ServerId,
+        witness: ServerId,
+    },
+    /// Sends `reconfig` requests until the ensemble has the desired membership.
+    Reconfig(client::Change),
+    /// Creates a node on a server that runs standalone.
+    WriteStandalone(ServerId),
+    AwaitClient,
+    StopClient,
+    AwaitMembership,
+    /// Stops the leader, and starts it again when another server has had the time to take over.
+    Failover,
+    /// Injects a fault for this many milliseconds, unless the faults have ended.
+    Inject(Fault, u64),
+    /// Corrupts the leader's log, and crashes the voters other than these.
+    CorruptLeader(Vec<ServerId>),
+    StartCopy,
+    AwaitCopy,
+    StopCopy,
+}
+
+pub struct Operator {
+    builder: WorldBuilder,
+    servers: Vec<HostId>,
+    recorder: Recorder,
+    plan: VecDeque<PlannedAction>,
+    steps: VecDeque<Step>,
+    /// When the first of `steps` began, or the last action ended.
+    since_ns: u64,
+    aim: Option<Aim>,
+    are_faults_over: bool,
+    /// The host of the last client program.
+    client: Option<HostId>,
+    copy: Option<RestoredCopy>,
+    /// Makes new host names and addresses unique.
+    serial: u16,
+}
+
+impl Operator {
+    pub fn new(builder: WorldBuilder, servers: Vec<HostId>, recorder: Recorder) -> Operator {
+        Operator {
+            plan: builder
+                .scenario
+                .settings
+                .operator
+                .plan
+                .iter()
+                .copied()
+                .collect(),
+            builder,
+            servers,
+            recorder,
+            steps: VecDeque::new(),
+            since_ns: 0,
+            aim: None,
+            are_faults_over: false,
+            client: None,
+            copy: None,
+            serial: 0,
+        }
+    }
+
+    pub fn is_busy(&self) -> bool {
+        !self.steps.is_empty()
+    }
+
+    /// What the operator is doing, for a report.
+    pub fn describe(&self) -> String {
+        let desired = self.state().deployment.desired.clone();
+        let ids = |ids: &std::collections::BTreeSet<ServerId>| {
+            ids.iter().map(|id| id.0).collect::<Vec<_>>()
+        };
+        let (voters, observers) = (ids(&desired.voters), ids(&desired.observers));
+        match self.steps.front() {
+            Some(Step::AwaitMembership) => {
+                format!("waits for voters {voters:?} and observers {observers:?}")
+            }
+            Some(Step::AwaitClient) => {
+                format!("waits for the reply to a reconfig to voters {voters:?}")
+            }
+            step => format!("performs {step:?}"),
+        }
+    }
+
+    /// The time that the remaining steps may spend in bounded waits.
+    pub fn waits_ms(&self) -> u64 {
+        self.steps
+            .iter()
+            .filter_map(|step| self.wait_ms(step))
+            .sum()
+    }
+
+    /// Drops the actions that have not begun, and injects no more faults.
+    pub fn end_plan(&mut self) {
+        self.plan.clear();
+        self.aim = None;
+        self.are_faults_over = true;
+    }
+
+    /// When [`Operator::step`] has to be called next.
+    pub fn next_ns(&self) -> Option<u64> {
+        let now_ns = self.now_ns();
+        let poll_ns = now_ns + POLL_MS * NS_PER_MS;
+        match self.steps.front() {
+            Some(Step::Sleep(ms)) => Some(self.since_ns + ms * NS_PER_MS),
+            Some(_) => Some(poll_ns),
+            None => {
+                let due_ns = self.due_ns(self.plan.front()?);
+                Some(if due_ns > now_ns { due_ns } else { poll_ns })
+            }
+        }
+    }
+
+    /// Does everything that is due.
+    pub fn step(&mut self, controls: &mut Controls<'_>) {
+        loop {
+            if let Some(step) = self.steps.pop_front() {
+                if !self.perform(&step, controls) {
+                    return self.steps.push_front(step);
+                }
+                self.since_ns = self.now_ns();
+            } else if !self.begin_action(controls) {
+                return;
+            }
+        }
+    }
+
+    /// A server has created a configuration entry.
+    pub fn observe_configuration(
+        &mut self,
+        server: ServerId,
+        is_joint: bool,
+        controls: &mut Controls<'_>,
+    ) {
+        let Some(aim) = self.aim.take_if(|aim| aim.joint == is_joint) else {
+            return;
+        };
+        let target = Target::Server(server.0);
+        let isolate = Fault::Isolate {
+            target,
+            way: Direction::Both,
+        };
+        self.inject(isolate, aim.for_ms, controls);
+        if aim.crash {
+            // Later, so that the entry can reach the disk.
+            let kill = PlannedFault {
+                at_ms: self.now_ns() / NS_PER_MS,
+                for_ms: aim.for_ms,
+                fault: Fault::Kill {
+                    target,
+                    death: Death::Crash,
+                },
+            };
+            controls
+                .nemesis
+                .schedule_fault(self.now_ns() + 20 * NS_PER_MS, kill);
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, RunState> {
+        self.builder.state.lock()
+    }
+
+    fn now_ns(&self) -> u64 {
+        self.builder.world.now_ns()
+    }
+
+    fn host(&self, server: ServerId) -> HostId {
+        self.servers[usize::from(server.0) - 1]
+    }
+
+    fn due_ns(&self, planned: &PlannedAction) -> u64 {
+        let warmup_ms = self.builder.scenario.phases.warmup_ms;
+        self.since_ns.max((warmup_ms + planned.at_ms) * NS_PER_MS)
+    }
+
+    /// Begins or skips the next action. Returns false if there is nothing to do yet.
+    fn begin_action(&mut self, controls: &mut Controls<'_>) -> bool {
+        let now_ns = self.now_ns();
+        let Some(planned) = self
+            .plan
+            .front()
+            .copied()
+            .filter(|planned| self.due_ns(planned) <= now_ns)
+        else {
+            return false;
+        };
+        let kind = planned.action.kind();
+        match self.expand(&planned, controls.nemesis) {
+            Ok(steps) => {
+                if !steps.is_empty() {
+                    let mut state = self.state();
+                    let mode = if state.deployment.settings.reconfig_enabled {
+                        "reconfig"
+                    } else {
+                        "files"
+                    };
+                    let reconfigures = steps
+                        .iter()
+                        .any(|step| matches!(step, Step::AwaitMembership));
+                    let name = if reconfigures {
+                        format!("{kind}-by-{mode}")
+                    } else {
+                        kind.into()
+                    };
+                    *state.actions.entry(name).or_default() += 1;
+                }
+                self.log(HostId::CONDUCTOR, format_args!("{:?}", planned.action));
+                self.steps = steps.into();
+                self.aim = planned.aim.or(self.aim);
+            }
+            Err(actions::Obstacle::Temporary(_))
+                if now_ns < self.due_ns(&planned) + POSTPONE_MS_MAX * NS_PER_MS =>
+            {
+                return false;
+            }
+            Err(actions::Obstacle::Temporary(reason) | actions::Obstacle::Lasting(reason)) => {
+                let name = format!("operator {kind} ({reason})");
+                *self.state().skipped_actions.entry(name).or_default() += 1;
+            }
+        }
+        self.plan.pop_front();
+        self.since_ns = now_ns;
+        true
+    }
+
+    fn log(&self, host: HostId, what: std::fmt::Arguments<'_>) {
+        self.builder
+            .world
+            .log_line(host, format_args!("operator: {what}"));
+    }
+
+    fn election_ms(&self) -> u64 {
+        election_ms_max(&self.builder.scenario.settings.timing)
+    }
+
+    /// The longest time that a step takes, if it waits for a bounded time.
+    fn wait_ms(&self, step: &Step) -> Option<u64> {
+        match step {
+            Step::Sleep(ms) | Step::AwaitServing(_, ms) => Some(*ms),
+            Step::AwaitClaim { .. } => Some(self.election_ms()),
+            Step::AwaitCopy => Some(3 * self.election_ms()),
+            _ => None,
+        }
+    }
+
+    /// Returns false if the step has to wait.
+    fn perform(&mut self, step: &Step, controls: &mut Controls<'_>) -> bool {
+        let waited_ms = (self.now_ns() - self.since_ns) / NS_PER_MS;
+        let is_over = self.wait_ms(step).is_some_and(|ms| waited_ms >= ms);
+        let Controls { nemesis, injector } = controls;
+        match step {
+            Step::Stop(server) => nemesis.stop_server(server.0, *injector),
+            Step::Start(server) => nemesis.start_server(server.0, *injector),
+            Step::Wipe(server) => nemesis.wipe(server.0, *injector),
+            Step::WipeIfForeign(server) => {
+                if self.state().invariants.is_foreign(*server) {
+                    nemesis.wipe(server.0, *injector);
+                }
+            }
+            Step::Write(server, file) => self.write(*server, file.clone()),
+            Step::UpdateFile(server) => {
+                let file = self.state().deployment.current_file(*server);
+                self.write(*server, file);
+            }
+            Step::Rename(server) => self.rename(*server),
+            Step::SetMoving(server) => self.state().deployment.moving = *server,
+            Step::AllowBootstrap(server, is_allowed) => self
+                .state()
+                .invariants
+                .allow_bootstrap(*server, *is_allowed),
+            Step::Sleep(_) => return is_over,
+            Step::AwaitServing(server, _) => return is_over || self.state().serves(*server),
+            Step::AwaitClaim { server, witness } => {
+                let mut state = self.state();
+                if !nemesis.is_reachable(server.0) || !nemesis.is_reachable(witness.0) {
+                    state.invariants.allow_bootstrap(*server, true);
+                }
+                return is_over || state.serves(*server);
+            }
+            Step::Reconfig(change) => self.start_reconfig(change.clone()),
+            Step::WriteStandalone(server) => self.start_standalone_write(*server),
+            Step::AwaitClient => {
+                return !self
+                    .client
+                    .is_some_and(|host| self.builder.world.is_up(host));
+            }
+            Step::StopClient => self.stop_client(),
+            Step::AwaitMembership => {
+                let mut state = self.state();
+                if !state.has_desired_membership() {
+                    return false;
+                }
+                state.deployment.absent.clear();
+                nemesis.set_voters(
+                    state
+                        .deployment
+                        .desired
+                        .voters
+                        .iter()
+                        .map(|id| id.0)
+                        .collect(),
+                );
+            }
+            Step::Failover => {
+                let leader = self.state().leader();
+                let steps = leader.map(|id| [Step::Start(id), Step::Sleep(100), Step::Stop(id)]);
+                steps
+                    .into_iter()
+                    .flatten()
+                    .for_each(|step| self.steps.push_front(step));
+            }
+            Step::Inject(fault, for_ms) => self.inject(fault.clone(), *for_ms, controls),
+            Step::CorruptLeader(spared) => self.corrupt_leader(spared, controls),
+            Step::StartCopy => {
+                self.serial += 1;
+                self.copy = Some(RestoredCopy::start(
+                    &self.builder,
+                    &self.servers,
+                    self.serial,
+                ));
+            }
+            Step::AwaitCopy => return self.copy.as_ref().is_none_or(|copy| copy.check(is_over)),
+            Step::StopCopy => self.copy.take().into_iter().for_each(RestoredCopy::stop),
+        }
+        true
+    }
+
+    fn write(&self, server: ServerId, file: ServerFile) {
+        let describe = |(id, line): (&ServerId, &super::deployment::Line)| {
+            format!(
+                "{id}={}{}",
+                line.host,
+                if line.observes { ":observer" } else { "" }
+            )
+        };
+        let lines: Vec<String> = file.lines.iter().map(describe).collect();
+        self.log(
+            self.host(server),
+            format_args!("zoo.cfg lists [{}]", lines.join(", ")),
+        );
+        self.state().deployment.files.insert(server, file);
+    }
+
+    fn rename(&mut self, server: ServerId) {
+        self.serial += 1;
+        let (name, world) = (format!("zk{server}-{}", self.serial), &self.builder.world);
+        world.set_alias(&name, Some(self.host(server)));
+        let old = self.state().deployment.hosts.insert(server, name);
+        world.set_alias(&old.expect("every machine has a name"), None);
+    }
+
+    fn inject(&self, fault: Fault, for_ms: u64, controls: &mut Controls<'_>) {
+        let now_ns = self.now_ns();
+        let at_ms = now_ns / NS_PER_MS;
+        if !self.are_faults_over {
+            let planned = PlannedFault {
+                at_ms,
+                for_ms,
+                fault,
+            };
+            controls.nemesis.inject(now_ns, &planned, controls.injector);
+        }
+    }
+
+    fn corrupt_leader(&self, spared: &[ServerId], controls: &mut Controls<'_>) {
+        let leader = self.state().leader();
+        let voters = self.state().deployment.desired.voters.clone();
+        for voter in voters.into_iter().filter(|id| !spared.contains(id)) {
+            let (target, death) = (Target::Server(voter.0), Death::Crash);
+            if Some(voter) == leader {
+                self.inject(Fault::RotLog { target }, 1, controls);
+            } else {
+                self.inject(
+                    Fault::Kill { target, death },
+                    self.election_ms() / 2,
+                    controls,
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Which servers an ensemble needs, for the damage budget and for the liveness checks.
+
+use super::deployment::Roster;
+use super::run_state::RunState;
+use crate::invariants::configuration::{Configuration, Replica};
+use gamekeeper_core::base::ServerId;
+use std::collections::BTreeSet;
+
+/// A set of voters of which the ensemble needs some.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct VoterSet {
+    /// The voters that still have the incarnation with which they were admitted.
+    pub intact: BTreeSet<ServerId>,
+    pub needed: usize,
+}
+
+impl VoterSet {
+    pub fn majority_of(voters: BTreeSet<ServerId>) -> VoterSet {
+        VoterSet {
+            needed: voters.len() / 2 + 1,
+            intact: voters,
+        }
+    }
+
+    pub fn is_met(&self, is_available: impl Fn(ServerId) -> bool) -> bool {
+        self.intact.iter().filter(|id| is_available(**id)).count() >= self.needed
+    }
+}
+
+impl RunState {
+    fn in_force(&self) -> impl Iterator<Item = &Configuration> {
+        let main = self.invariants.main().into_iter();
+        main.flat_map(|invariants| invariants.quorums.in_force())
+    }
+
+    /// The voters of every configuration that may be in force.
+    fn voter_sets(&self) -> Vec<VoterSet> {
+        let main = self.invariants.main();
+        let exists = |replica: &&Replica| main.is_some_and(|main| main.quorums.exists(replica));
+        let sets = self
+            .in_force()
+            .flat_map(|configuration| &configuration.voter_sets);
+        sets.map(|voters| VoterSet {
+            intact: voters
+                .iter()
+                .filter(exists)
+                .map(|replica| replica.server)
+                .collect(),
+            needed: voters.len() / 2 + 1,
+        })
+        .collect()
+    }
+
+    /// The servers that must be healthy for the ensemble to make progress.
+    pub(super) fn needed_for_progress(&self) -> Vec<VoterSet> {
+        let deployment = &self.deployment;
+        if self.invariants.elections() == 0 {
+            // Bootstrap needs every listed voter.
+            let intact = deployment.desired.voters.clone();
+            return vec![VoterSet {
+                needed: intact.len(),
+                intact,
+            }];
+        }
+        let mut sets = self.voter_sets();
+        // A sole voter waits for a majority of the voters in its file.
+        if sets.iter().any(|set| set.needed == 1) && !deployment.settings.reconfig_enabled {
+            sets.push(VoterSet::majority_of(deployment.desired.voters.clone()));
+        }
+        sets
+    }
+
+    /// True if the current and the desired voters keep a quorum without the servers that are lost.
+    pub(super) fn survives(&self, is_lost: impl Fn(ServerId) -> bool) -> bool {
+        let is_available = |id| !is_lost(id) && !self.deployment.absent.contains(&id);
+        let desired = VoterSet::majority_of(self.deployment.desired.voters.clone());
+        let mut sets = self.voter_sets().into_iter().chain([desired]);
+        sets.all(|set| set.is_met(is_available))
+    }
+
+    /// True if every configuration that may be in force has the desired ids and roles.
+    pub(super) fn has_desired_membership(&self) -> bool {
+        let Roster { voters, observers } = &self.deployment.desired;
+        let has_voters =
+            |set: &BTreeSet<Replica>| set.iter().map(|replica| &replica.server).eq(voters);
+        let is_desired = |configuration: &Configuration| {
+            configuration.observers == *observers && configuration.voter_sets.iter().all(has_voters)
+        };
+        self.invariants.elections() > 0 && self.in_force().all(is_desired)
+    }
+
+    /// True if every voter of every configuration that may be in force has its admitted incarnation.
+    pub(super) fn are_voters_admitted(&self) -> bool {
+        let voters = &self.deployment.desired.voters;
+        self.voter_sets().iter().all(|set| set.intact == *voters)
+    }
+}

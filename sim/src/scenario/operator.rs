@@ -1,0 +1,313 @@
+//! The operator of a scenario: the settings in the servers' configuration files, and a plan of actions.
+//!
+//! Actions name their servers relative to the membership at the time when they run, so a plan fits every
+//! cluster, and the shrinker can remove any action.
+
+use super::Scenario;
+use gamekeeper_rundir::Cluster;
+use gamekeeper_runner::plan::Target;
+use gamekeeper_world::random::{RandomStream, fork};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Share of the seeds that have an operator plan.
+const OPERATED_PERMILLE: u64 = 700;
+/// Share of the operator plans whose run has no warm-up.
+const NO_WARMUP_PERMILLE: u64 = 400;
+/// Most machines in a generated scenario.
+const MACHINES_MAX: u16 = 8;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Operator {
+    /// `reconfigEnabled`. The operator changes the membership with `reconfig` requests if it is set, and by
+    /// editing the files if not.
+    pub reconfig_enabled: bool,
+    /// `standaloneEnabled`.
+    pub standalone_enabled: bool,
+    /// Servers can rewrite their files after a `reconfig`.
+    pub files_writable: bool,
+    /// Each server's file has `0.0.0.0` in the server's own line.
+    pub wildcard: bool,
+    /// Actions run one at a time, in this order.
+    pub plan: Vec<PlannedAction>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlannedAction {
+    /// Earliest start, in milliseconds after the start of the fault phase.
+    pub at_ms: u64,
+    pub action: Action,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aim: Option<Aim>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
+pub enum Action {
+    /// Does nothing. Its aim hits the next configuration entry, such as that of the bootstrap.
+    Wait {},
+    /// Adds voters: spares, or removed servers with their old data.
+    Add {
+        count: u16,
+        /// A follower is down during the change and keeps its file. It returns after a failover.
+        #[serde(default)]
+        absentee: bool,
+    },
+    /// Removes the target and `count - 1` other voters.
+    Remove {
+        target: Target,
+        count: u16,
+        /// The servers are stopped before the change.
+        #[serde(default)]
+        stop_first: bool,
+    },
+    /// Turns a voter into an observer, or an observer into a voter.
+    ChangeRole { target: Target },
+    /// Starts a removed server with its old data and file, while all members restart.
+    StartRemoved {},
+    /// Gives a server a new host name, and edits the files one at a time.
+    Move { target: Target },
+    /// Stops all members, gives each a new host name, and starts them.
+    MoveAll {},
+    /// Replaces a disk and keeps the file. Prefers a server whose stale file lists only itself.
+    ReplaceDisk { target: Target },
+    /// Starts a server several times without its `server.N` lines, and then corrects the file.
+    Standalone {
+        target: Target,
+        starts: u16,
+        /// The disk is replaced first.
+        #[serde(default)]
+        wipe: bool,
+    },
+    /// Restores copies of all disks as a second ensemble with its own files, on the same network.
+    RestoreCopy {},
+    /// Pauses a minority during an election. Later corrupts the leader's log and crashes the other voters,
+    /// so that the paused servers meet only the corrupt one.
+    CorruptCandidate {},
+}
+
+/// A fault that hits the next server that creates a configuration entry, before its peers have the entry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Aim {
+    /// Whether the entry is a joint configuration.
+    pub joint: bool,
+    /// The server crashes; otherwise it is isolated.
+    pub crash: bool,
+    pub for_ms: u64,
+}
+
+impl Action {
+    /// The name in files and output.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Action::Wait {} => "wait",
+            Action::Add { .. } => "add",
+            Action::Remove { .. } => "remove",
+            Action::ChangeRole { .. } => "change-role",
+            Action::StartRemoved {} => "start-removed",
+            Action::Move { .. } => "move",
+            Action::MoveAll {} => "move-all",
+            Action::ReplaceDisk { .. } => "replace-disk",
+            Action::Standalone { .. } => "standalone",
+            Action::RestoreCopy {} => "restore-copy",
+            Action::CorruptCandidate {} => "corrupt-candidate",
+        }
+    }
+
+    pub fn target(&self) -> Option<Target> {
+        match *self {
+            Action::Remove { target, .. }
+            | Action::ChangeRole { target }
+            | Action::Move { target }
+            | Action::ReplaceDisk { target }
+            | Action::Standalone { target, .. } => Some(target),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Operator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "zoo.cfg    reconfigEnabled={} standaloneEnabled={} writable={} wildcard={}",
+            self.reconfig_enabled, self.standalone_enabled, self.files_writable, self.wildcard
+        )?;
+        if self.plan.is_empty() {
+            return Ok(());
+        }
+        let describe = |p: &PlannedAction| format!("{} at {} ms", p.action.kind(), p.at_ms);
+        let actions: Vec<String> = self.plan.iter().map(describe).collect();
+        writeln!(f, "operator   {}", actions.join(", "))
+    }
+}
+
+/// The settings of the files, without a plan.
+pub(super) fn draw_files(seed: u64) -> Operator {
+    let mut draws = fork(seed, "files");
+    let reconfig_enabled = draws.chance(550);
+    Operator {
+        reconfig_enabled,
+        standalone_enabled: draws.chance(if reconfig_enabled { 200 } else { 700 }),
+        files_writable: draws.chance(500),
+        wildcard: draws.chance(200),
+        plan: Vec::new(),
+    }
+}
+
+pub(super) fn is_operated(seed: u64) -> bool {
+    fork(seed, "operated").chance(OPERATED_PERMILLE)
+}
+
+/// Generates a plan, and the cluster and warm-up for it unless the scenario file sets them.
+pub(super) fn draw_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let draws = &mut fork(scenario.seed, "operator");
+    let voters = 1 + draws.weighted(&[5, 4, 8, 3, 3, 1, 1]) as u16;
+    let cluster = &mut scenario.cluster;
+    if !is_set("cluster.voters") && !names_servers(is_set) {
+        cluster.voters = voters;
+        if !is_set("cluster.observers") {
+            cluster.observers = cluster.observers.min(MACHINES_MAX - 1 - voters);
+        }
+    }
+    if !is_set("cluster.spares") {
+        cluster.spares = MACHINES_MAX.saturating_sub(cluster.members()).min(3);
+    }
+    let cluster = *cluster;
+    let operator = &mut scenario.settings.operator;
+    // As in ZooKeeper, a standalone server cannot be reconfigured.
+    if operator.reconfig_enabled && cluster.voters < 3 && !is_set("operator.standalone_enabled") {
+        operator.standalone_enabled = false;
+    }
+    let mut at_ms = draws.log_range(1, 8_000);
+    // An import takes place at the first start, and must not be interrupted.
+    let is_import = scenario.settings.start.epoch > 0;
+    if draws.chance(NO_WARMUP_PERMILLE) && !is_import && !is_set("phases.warmup_ms") {
+        scenario.phases.warmup_ms = 1;
+        let aim = draws.chance(600).then(|| Aim {
+            joint: false,
+            ..draw_aim(draws)
+        });
+        let action = Action::Wait {};
+        operator.plan.extend(aim.map(|_| PlannedAction {
+            at_ms: 0,
+            action,
+            aim,
+        }));
+    }
+    let chaos_ms = scenario.phases.chaos_ms;
+    let mut actions = opening(draws, cluster).into_iter();
+    let pause_ms = draws.range(4_000, 20_000);
+    while at_ms < chaos_ms {
+        let action = actions
+            .next()
+            .unwrap_or_else(|| draw_action(draws, cluster));
+        let reconfigures = matches!(
+            action,
+            Action::Add { .. }
+                | Action::Remove { .. }
+                | Action::ChangeRole { .. }
+                | Action::ReplaceDisk { .. }
+        );
+        let aim = (reconfigures && draws.chance(500)).then(|| draw_aim(draws));
+        operator.plan.push(PlannedAction { at_ms, action, aim });
+        at_ms += draws.range(pause_ms / 4, pause_ms * 7 / 4);
+    }
+    // No later fault causes a failover that would hide a server that cannot find the leader.
+    if draws.chance(250) {
+        let at_ms = chaos_ms.saturating_sub(500);
+        operator.plan.retain(|planned| planned.at_ms <= at_ms);
+        let action = Action::Add {
+            count: 1,
+            absentee: true,
+        };
+        operator.plan.push(PlannedAction {
+            at_ms,
+            action,
+            aim: None,
+        });
+    }
+}
+
+/// True if the scenario file has values that depend on the size of the cluster.
+pub(super) fn names_servers(is_set: &dyn Fn(&str) -> bool) -> bool {
+    let pins_clients = (0..16).any(|index| is_set(&format!("workloads[{index}].servers")));
+    is_set("plan") || is_set("network.links") || pins_clients
+}
+
+/// A sequence of actions that is risky for a cluster of this size; may be empty.
+fn opening(draws: &mut RandomStream, cluster: Cluster) -> Vec<Action> {
+    let remove = |target, stop_first| Action::Remove {
+        target,
+        count: 1,
+        stop_first,
+    };
+    match cluster.voters {
+        _ if draws.chance(300) => Vec::new(),
+        1 => vec![
+            Action::Add {
+                count: 2,
+                absentee: false,
+            },
+            Action::ReplaceDisk {
+                target: Target::Server(1),
+            },
+        ],
+        2 => vec![remove(Target::Leader, false)],
+        _ if draws.chance(500) => vec![Action::CorruptCandidate {}],
+        _ => vec![remove(Target::Follower(1), true), Action::StartRemoved {}],
+    }
+}
+
+fn draw_action(draws: &mut RandomStream, cluster: Cluster) -> Action {
+    let target = match draws.below(3) {
+        0 => Target::Leader,
+        1 => Target::Follower(draws.range(1, 4) as u16),
+        _ => Target::Server(draws.range(1, cluster.servers().into()) as u16),
+    };
+    let count = draws.pick(&[1, 1, 2]);
+    let actions = [
+        (
+            8,
+            Action::Add {
+                count,
+                absentee: draws.chance(250),
+            },
+        ),
+        (
+            7,
+            Action::Remove {
+                target,
+                count,
+                stop_first: draws.chance(400),
+            },
+        ),
+        (3, Action::ChangeRole { target }),
+        (3, Action::StartRemoved {}),
+        (3, Action::Move { target }),
+        (1, Action::MoveAll {}),
+        (2, Action::ReplaceDisk { target }),
+        (
+            4,
+            Action::Standalone {
+                target,
+                starts: draws.log_range(1, 12) as u16,
+                wipe: draws.chance(750),
+            },
+        ),
+        (2, Action::RestoreCopy {}),
+        (2, Action::CorruptCandidate {}),
+    ];
+    actions[draws.weighted(&actions.map(|(weight, _)| weight))].1
+}
+
+fn draw_aim(draws: &mut RandomStream) -> Aim {
+    Aim {
+        joint: draws.chance(350),
+        crash: draws.chance(300),
+        for_ms: draws.log_range(500, 8_000),
+    }
+}
