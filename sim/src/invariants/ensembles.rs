@@ -29,6 +29,7 @@ struct Directory {
     ensemble: Option<u64>,
     /// The events of an empty server since its start, for the ensemble that it joins.
     pending: Vec<(EventSource, Event)>,
+    leads: bool,
     /// The leader with which the server synchronises, and that leader's ensemble.
     leader: Option<(ServerId, u64)>,
 }
@@ -159,6 +160,10 @@ impl Invariant for Ensembles {
         if matches!(event, Event::Recovered { .. }) {
             directory.pending.clear();
         }
+        if let Event::Role(Role::Electing { leader }) = event {
+            directory.leads = *leader == by.server;
+        }
+        let directory_leads = directory.leads;
         if directory.ensemble.is_none() {
             if *event == Event::Probe("became an initial member") {
                 for (_, event) in &mut directory.pending {
@@ -171,7 +176,7 @@ impl Invariant for Ensembles {
                 directory.pending.push((by, event.clone()));
                 return Ok(());
             }
-            let is_second = self.elections() > 0 && leader.is_none();
+            let is_second = self.elections() > 0 && directory_leads;
             let own = if is_second {
                 self.by_id.len() as u64
             } else {

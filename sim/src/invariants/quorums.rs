@@ -216,3 +216,134 @@ impl Invariant for Quorums {
         Err(Violation::new("CommittedLogIsDurable", records))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::z;
+    use super::*;
+    use gamekeeper_core::base::event::DiskCondition;
+
+    fn by(server: u16) -> EventSource {
+        EventSource {
+            at_ns: 0,
+            server: ServerId(server),
+            incarnation: 1,
+        }
+    }
+
+    fn voters(ids: &[u16]) -> Configuration {
+        let replica = |id: &u16| Replica {
+            server: ServerId(*id),
+            incarnation: Some(1),
+        };
+        Configuration {
+            voter_sets: vec![ids.iter().map(replica).collect()],
+            observers: Default::default(),
+        }
+    }
+
+    fn recover(quorums: &mut Quorums, server: u16, incarnation: u64) {
+        let (snapshot, last, accepted, current) = (Zxid::ZERO, z(0, 1), Epoch(1), Epoch(1));
+        let condition = DiskCondition::Whole;
+        let found = Recovery {
+            snapshot,
+            last,
+            accepted,
+            current,
+            incarnation,
+            condition,
+        };
+        quorums.recovered(by(server), found).unwrap();
+        quorums
+            .configured(by(server), last, &voters(&[1, 2, 3]))
+            .unwrap();
+    }
+
+    /// Server 1 leads voters 1 to 3 in epoch 1. Server 4 is no voter.
+    fn ensemble() -> Quorums {
+        let mut quorums = Quorums::default();
+        (1..=4).for_each(|server| recover(&mut quorums, server, 1));
+        quorums.established(by(1), Epoch(1), z(0, 1)).unwrap();
+        quorums
+    }
+
+    fn commit(quorums: &mut Quorums, zxid: Zxid, holders: &[u16]) -> Result<(), &'static str> {
+        let acked = holders
+            .iter()
+            .try_for_each(|server| quorums.acked(by(*server), zxid));
+        acked
+            .and_then(|()| quorums.delivered(by(1), zxid, 0))
+            .map_err(|violation| violation.invariant)
+    }
+
+    #[test]
+    fn commit_needs_a_majority_of_the_admitted_replicas() {
+        assert_eq!(commit(&mut ensemble(), z(1, 1), &[1, 2]), Ok(()));
+        assert_eq!(
+            commit(&mut ensemble(), z(1, 1), &[1, 4]),
+            Err("CommittedLogIsDurable")
+        );
+        let mut quorums = ensemble();
+        recover(&mut quorums, 2, 7);
+        assert_eq!(
+            commit(&mut quorums, z(1, 1), &[1, 2]),
+            Err("CommittedLogIsDurable")
+        );
+    }
+
+    #[test]
+    fn stale_configuration_is_no_quorum_and_must_not_be_used() {
+        let reconfigured = |servers: &[u16]| {
+            let mut quorums = ensemble();
+            quorums.proposed(by(1), z(1, 1), 0).unwrap();
+            for server in servers {
+                quorums
+                    .configured(by(*server), z(1, 1), &voters(&[1, 3, 4]))
+                    .unwrap();
+            }
+            quorums
+        };
+        assert_eq!(commit(&mut reconfigured(&[1, 4]), z(1, 2), &[1, 4]), Ok(()));
+        assert_eq!(
+            commit(&mut reconfigured(&[1, 2]), z(1, 2), &[1, 2]),
+            Err("CommittedLogIsDurable")
+        );
+        assert_eq!(
+            commit(&mut reconfigured(&[1]), z(1, 2), &[1, 3]),
+            Err("ConfigurationInLog")
+        );
+    }
+
+    #[test]
+    fn corrupt_leader_does_not_count_itself() {
+        for (incarnation, is_quorum) in [(1, true), (7, false)] {
+            let mut quorums = ensemble();
+            recover(&mut quorums, 3, incarnation);
+            for server in [2, 3] {
+                quorums.epoch_current(by(server), Epoch(2)).unwrap();
+            }
+            assert_eq!(
+                quorums.established(by(3), Epoch(2), z(0, 1)).is_ok(),
+                is_quorum
+            );
+        }
+    }
+
+    #[test]
+    fn only_uncommitted_entries_may_be_discarded() {
+        let mut quorums = ensemble();
+        commit(&mut quorums, z(1, 1), &[1, 2]).unwrap();
+        quorums.acked(by(1), z(1, 2)).unwrap();
+        for server in [2, 3] {
+            quorums.epoch_current(by(server), Epoch(2)).unwrap();
+        }
+        quorums.established(by(2), Epoch(2), z(1, 1)).unwrap();
+        commit(&mut quorums, z(2, 1), &[2, 3]).unwrap();
+        assert_eq!(quorums.truncated(by(1), z(1, 1)), Ok(()));
+        assert_eq!(
+            quorums.truncated(by(2), z(1, 1)).unwrap_err().invariant,
+            "CommittedIsKept"
+        );
+        assert!(quorums.snapshot_installed(by(3), z(1, 1), 0).is_err());
+    }
+}

@@ -26,6 +26,8 @@ const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 struct Head {
     begin: usize,
     end: usize,
+    /// Bytes of payload.
+    len: usize,
     zxid: Zxid,
     synced_upto: u64,
 }
@@ -58,6 +60,7 @@ fn head(bytes: &[u8], at: usize) -> Option<Head> {
     (len <= PAYLOAD_BYTES_MAX && end <= bytes.len()).then_some(Head {
         begin: at,
         end,
+        len,
         zxid,
         synced_upto,
     })
@@ -108,6 +111,14 @@ impl Segment {
     pub fn end_of(&self, zxid: Zxid) -> Option<u64> {
         let head = self.heads.iter().find(|head| head.zxid == zxid)?;
         Some(head.end as u64)
+    }
+
+    /// The zxid of each record, and the range of its payload.
+    pub fn payloads(&self) -> impl Iterator<Item = (Zxid, Range<usize>)> {
+        let payload = |head: &Head| head.begin + HEAD_BYTES..head.begin + HEAD_BYTES + head.len;
+        self.heads
+            .iter()
+            .map(move |head| (head.zxid, payload(head)))
     }
 
     pub fn places(&self) -> Vec<Range<u64>> {

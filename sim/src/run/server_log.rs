@@ -1,6 +1,6 @@
 //! The transaction log of the cluster: which request got which zxid.
 //!
-//! It is reconstructed from proposals between the servers and from the events of their delivery.
+//! It is reconstructed from proposals between the servers, from log writes (a sole voter sends no proposals), and from the events of their delivery.
 //! The checker uses it to find out what happened to requests whose answer was lost, but never as
 //! the only evidence of a violation.
 //!
@@ -29,7 +29,7 @@ struct SeenTxns {
 pub struct ServerLog(Arc<Mutex<SeenTxns>>);
 
 impl ServerLog {
-    /// A server sent this transaction to another one.
+    /// A server sent this transaction to another one, or wrote it to its log.
     pub fn propose(&self, zxid: Zxid, payload: Bytes) {
         let mut seen = self.lock();
         if seen.committed.contains_key(&zxid) {

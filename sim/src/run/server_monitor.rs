@@ -1,7 +1,7 @@
 //! Monitors one server: reports its events and what it tells others, and stops the process at the
 //! crash point it is armed for.
 
-use super::disk_damage::LOG_PREFIX;
+use super::disk_damage::{LOG_PREFIX, Segment};
 use super::log_writes::LogWrites;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
@@ -312,6 +312,11 @@ impl Monitor for ServerMonitor {
             && file.starts_with(LOG_PREFIX)
         {
             self.state.wrote_log(self.server, data.len() as u64);
+            if !self.state.lock().invariants.is_foreign(self.server) {
+                for (zxid, payload) in Segment::read(data).payloads() {
+                    self.server_log.propose(zxid, data.slice(payload));
+                }
+            }
             if let Some(zxid) = self.log_writes.wrote(file, *offset, data) {
                 let zxid = rundir::Zxid(zxid.0);
                 let (now_ns, event) = (self.context.now_ns(), rundir::Event::Logged { zxid });
