@@ -14,7 +14,7 @@ use super::total_order::TotalOrder;
 use super::tree_digest::TreeDigest;
 use super::{EventSource, Invariant, Violation};
 use gamekeeper_core::base::event::DiskCondition;
-use gamekeeper_core::base::{DataId, Event, ServerId};
+use gamekeeper_core::base::{Event, Incarnation, ServerId};
 use std::collections::BTreeMap;
 
 /// Probes of a server that got what no correct server sends. All servers are of one version, and a
@@ -41,7 +41,7 @@ pub struct Invariants {
     explained_damage: ExplainedDamage,
     tree_digest: TreeDigest,
     monotonic: Monotonic,
-    data: BTreeMap<ServerId, DataId>,
+    incarnations: BTreeMap<ServerId, Incarnation>,
     suspended: bool,
 }
 
@@ -56,6 +56,7 @@ impl Invariants {
         self.durable_ack.forget(server);
         self.monotonic.forget(server);
         self.quorums.forget(server);
+        self.incarnations.remove(&server);
     }
 
     /// A fault outside the fault model removed durable data, so the invariants
@@ -76,10 +77,10 @@ impl Invariants {
 impl Invariant for Invariants {
     fn observe(&mut self, by: EventSource, event: &Event) -> Result<(), Violation> {
         let mut recovered = None;
-        if let Event::Recovered { data, .. } = event {
+        if let Event::Recovered { incarnation, .. } = event {
             // An earlier process can have found the damage, and ended before it could say so.
-            let before = self.data.insert(by.server, *data);
-            let is_new = *data != DataId::FOUNDER && before != Some(*data);
+            let before = self.incarnations.insert(by.server, *incarnation);
+            let is_new = before.is_some_and(|before| before != *incarnation);
             recovered = is_new.then(|| event.clone());
         }
         if let Some(Event::Recovered { condition, .. }) = &mut recovered
@@ -106,7 +107,10 @@ impl Invariant for Invariants {
         self.integrity.observe(by, event)?;
         self.total_order.observe(by, event)?;
         // Before `PrefixConsistency`, which cannot tell who of two servers is right.
-        self.primary_order.observe(by, event)?;
+        // The first configuration is logged before there is a leader.
+        if self.elections() > 0 || !matches!(event, Event::Proposed { .. }) {
+            self.primary_order.observe(by, event)?;
+        }
         self.prefix_consistency.observe(by, event)?;
         self.leadership.observe(by, event)?;
         self.durable_ack.observe(by, event)?;

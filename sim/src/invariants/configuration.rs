@@ -1,6 +1,7 @@
 //! The simulator's own model of configurations and quorums. It shares no code with the server's.
 
 use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
+use gamekeeper_core::members::Seats;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -22,32 +23,28 @@ pub struct Configuration {
 impl Configuration {
     /// The configuration that an event reports, and the zxid from which it applies.
     pub fn of(event: &Event) -> Option<(Zxid, Configuration)> {
-        let Event::Members {
-            since,
-            majorities,
-            data,
-            observers,
-        } = event
-        else {
+        let Event::Configuration(reported) = event else {
             return None;
         };
-        let replica = |id: &ServerId| Replica {
-            server: ServerId(id.0 & 0x7fff),
-            incarnation: id.has_data().then(|| {
-                data.get(id)
-                    .unwrap_or(&gamekeeper_core::base::DataId::FOUNDER)
-                    .0
-                    .into()
-            }),
+        let voters = |seats: &Seats| {
+            let voters = seats.iter().filter(|(_, seat)| !seat.observes);
+            let replicas = voters.map(|(server, seat)| Replica {
+                server: *server,
+                incarnation: seat.incarnation.map(|id| id.to_wire() as u64),
+            });
+            replicas.collect()
         };
-        let voter_sets = majorities
-            .iter()
-            .map(|ids| ids.iter().map(replica).collect());
+        let observers = reported.members.iter().filter(|(_, seat)| seat.observes);
         let configuration = Configuration {
-            voter_sets: voter_sets.collect(),
-            observers: observers.clone(),
+            voter_sets: reported
+                .outgoing
+                .iter()
+                .chain([&reported.members])
+                .map(voters)
+                .collect(),
+            observers: observers.map(|(server, _)| *server).collect(),
         };
-        Some((*since, configuration))
+        Some((reported.zxid, configuration))
     }
 
     pub fn is_joint(&self) -> bool {
@@ -57,8 +54,18 @@ impl Configuration {
     /// True if `holds` is true for a majority of each set of voters.
     pub fn is_quorum(&self, holds: impl Fn(&Replica) -> bool) -> bool {
         let mut sets = self.voter_sets.iter();
-        sets.all(|voters| voters.iter().filter(|voter| holds(voter)).count() > voters.len() / 2)
+        sets.all(|voters| voters.iter().filter(|voter| holds(voter)).count() >= majority(voters))
     }
+}
+
+/// How many of the voters are a majority. A voter counts only once its incarnation is admitted.
+pub fn majority(voters: &BTreeSet<Replica>) -> usize {
+    voters
+        .iter()
+        .filter(|voter| voter.incarnation.is_some())
+        .count()
+        / 2
+        + 1
 }
 
 impl fmt::Display for Replica {

@@ -7,14 +7,15 @@
 use super::all::Invariants;
 use super::{EventSource, Invariant, Violation};
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Event, ServerId, Zxid};
+use gamekeeper_core::base::{EnsembleId, Event, ServerId, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
 pub struct Ensembles {
-    by_id: BTreeMap<u64, Invariants>,
-    /// The ensemble that clients use.
-    main: u64,
+    by_id: BTreeMap<EnsembleId, Invariants>,
+    /// The ensemble that clients use comes last, after those that `recover` has replaced. Empty until a leader
+    /// is established.
+    lineage: Vec<EnsembleId>,
     directories: BTreeMap<ServerId, Directory>,
     /// Servers that may bootstrap an ensemble of their own.
     may_bootstrap: BTreeSet<ServerId>,
@@ -26,18 +27,17 @@ pub struct Ensembles {
 #[derive(Debug, Default)]
 struct Directory {
     /// `None` while the directory is empty.
-    ensemble: Option<u64>,
+    ensemble: Option<EnsembleId>,
     /// The events of an empty server since its start, for the ensemble that it joins.
     pending: Vec<(EventSource, Event)>,
-    leads: bool,
-    /// The leader with which the server synchronises, and that leader's ensemble.
-    leader: Option<(ServerId, u64)>,
+    /// The ensemble of the leader with which the server synchronises.
+    leader_ensemble: Option<EnsembleId>,
 }
 
 impl Ensembles {
     /// The invariants of the ensemble that clients use.
     pub fn main(&self) -> Option<&Invariants> {
-        self.by_id.get(&self.main)
+        self.by_id.get(self.lineage.last()?)
     }
 
     /// The invariants of the ensemble to which a server's directory belongs.
@@ -46,21 +46,39 @@ impl Ensembles {
         self.by_id.get_mut(&id)
     }
 
-    fn id_of(&self, server: ServerId) -> Option<u64> {
+    fn id_of(&self, server: ServerId) -> Option<EnsembleId> {
         self.directories.get(&server)?.ensemble
     }
 
     /// True if the server's directory belongs to an ensemble that clients do not use.
     pub fn is_foreign(&self, server: ServerId) -> bool {
-        self.id_of(server).is_some_and(|id| id != self.main)
+        self.id_of(server)
+            .is_some_and(|id| self.lineage.last().is_some_and(|main| id != *main))
+    }
+
+    fn used(&self) -> impl Iterator<Item = &Invariants> {
+        self.lineage.iter().filter_map(|id| self.by_id.get(id))
+    }
+
+    /// `recover` has replaced the ensemble that clients use.
+    pub fn replace_main(&mut self, id: EnsembleId) {
+        self.lineage.push(id);
+    }
+
+    /// How many configuration entries servers have created.
+    pub fn configuration_count(&self) -> usize {
+        self.by_id
+            .values()
+            .map(|invariants| invariants.quorums.configuration_count())
+            .sum()
     }
 
     pub fn commits(&self) -> u64 {
-        self.main().map_or(0, Invariants::commits)
+        self.used().map(Invariants::commits).sum()
     }
 
     pub fn elections(&self) -> u64 {
-        self.main().map_or(0, Invariants::elections)
+        self.used().map(Invariants::elections).sum()
     }
 
     pub fn allow_bootstrap(&mut self, server: ServerId, is_allowed: bool) {
@@ -102,7 +120,7 @@ impl Ensembles {
         self.by_id.values_mut().for_each(Invariants::suspend);
     }
 
-    fn join(&mut self, server: ServerId, id: u64) -> Result<(), Violation> {
+    fn join(&mut self, server: ServerId, id: EnsembleId) -> Result<(), Violation> {
         let invariants = self.by_id.entry(id).or_insert_with(|| {
             let mut invariants = Invariants::default();
             self.damaged
@@ -119,77 +137,123 @@ impl Ensembles {
         pending.try_for_each(|(by, event)| invariants.observe(by, &event))
     }
 
-    fn check(&self, by: EventSource, event: &Event, id: u64) -> Result<(), Violation> {
-        let leader = self.directories[&by.server].leader;
-        match (event, leader) {
-            (Event::Established { .. }, _)
-                if id != self.main && !self.may_bootstrap.contains(&by.server) =>
+    fn check(&self, by: EventSource, event: &Event, id: EnsembleId) -> Result<(), Violation> {
+        let source = match event {
+            Event::Established { .. }
+                if self.is_foreign(by.server) && !self.may_bootstrap.contains(&by.server) =>
             {
-                let what = format!("{by} leads ensemble {id:x} beside ensemble {:x}", self.main);
-                Err(Violation::new("SingleEnsemble", vec![what]))
+                let what = format!("{by} leads ensemble {id} beside the one that clients use");
+                return Err(Violation::new("SingleEnsemble", vec![what]));
             }
-            (
-                Event::EpochAccepted(_)
-                | Event::Truncated { .. }
-                | Event::SnapshotInstalled { .. }
-                | Event::Acked { .. },
-                Some((leader, other)),
-            ) if other != id => Err(Violation::new(
-                "EnsembleIsolation",
-                vec![format!(
-                    "{by} of ensemble {id:x} accepted {event:?} from server {leader} of ensemble {other:x}"
-                )],
-            )),
-            _ => Ok(()),
-        }
+            Event::Configuration(configuration) => Some(configuration.ensemble),
+            Event::EpochAccepted(_)
+            | Event::Truncated { .. }
+            | Event::SnapshotInstalled { .. }
+            | Event::Acked { .. } => self.directories[&by.server].leader_ensemble,
+            _ => None,
+        };
+        let Some(other) = source.filter(|other| *other != id) else {
+            return Ok(());
+        };
+        let what = format!("{by} of ensemble {id} accepted data from ensemble {other}");
+        Err(Violation::new(
+            "EnsembleIsolation",
+            vec![what, format!("{event:?}")],
+        ))
     }
 }
 
 impl Invariant for Ensembles {
     fn observe(&mut self, by: EventSource, event: &Event) -> Result<(), Violation> {
-        let leader = match *event {
-            Event::Role(Role::Electing { leader }) => Some(leader).zip(self.id_of(leader)),
-            Event::Role(Role::Looking) | Event::Recovered { .. } => None,
-            _ => self
-                .directories
-                .get(&by.server)
-                .and_then(|directory| directory.leader),
-        };
-        let directory = self.directories.entry(by.server).or_default();
-        directory.leader = leader;
-        if matches!(event, Event::Recovered { .. }) {
-            directory.pending.clear();
-        }
-        if let Event::Role(Role::Electing { leader }) = event {
-            directory.leads = *leader == by.server;
-        }
-        let directory_leads = directory.leads;
-        if directory.ensemble.is_none() {
-            if *event == Event::Probe("became an initial member") {
-                for (_, event) in &mut directory.pending {
-                    if let Event::Recovered { data, .. } = event {
-                        *data = gamekeeper_core::base::DataId::FOUNDER;
-                    }
+        let server = by.server;
+        let reported = match event {
+            Event::Recovered { ensemble, .. } => {
+                if *ensemble != self.id_of(server) {
+                    self.of(server)
+                        .into_iter()
+                        .for_each(|left| left.quorums.forget(server));
                 }
+                self.directories.remove(&server);
+                *ensemble
             }
-            if !matches!(event, Event::EpochAccepted(_)) {
-                directory.pending.push((by, event.clone()));
-                return Ok(());
-            }
-            let is_second = self.elections() > 0 && directory_leads;
-            let own = if is_second {
-                self.by_id.len() as u64
-            } else {
-                0
-            };
-            self.join(by.server, leader.map_or(own, |(_, id)| id))?;
+            Event::Configuration(configuration) => Some(configuration.ensemble),
+            _ => None,
+        };
+        let leader_ensemble = match event {
+            Event::Role(Role::Electing { leader }) => self.id_of(*leader),
+            _ => None,
+        };
+        let directory = self.directories.entry(server).or_default();
+        if matches!(event, Event::Role(Role::Electing { .. } | Role::Looking)) {
+            directory.leader_ensemble = leader_ensemble;
         }
-        let id = self.id_of(by.server).expect("it has joined");
+        let Some(id) = directory.ensemble.or(reported) else {
+            directory.pending.push((by, event.clone()));
+            return Ok(());
+        };
+        if matches!(event, Event::Established { .. }) && self.lineage.is_empty() {
+            self.lineage.push(id);
+        }
+        self.join(server, id)?;
         if !self.suspended {
             self.check(by, event, id)?;
         }
-        self.of(by.server)
-            .expect("it has joined")
-            .observe(by, event)
+        self.of(server).expect("it has joined").observe(by, event)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{Report, observe_all, recovered};
+    use super::*;
+    use gamekeeper_core::base::Epoch;
+
+    fn starts(server: u16, id: u64) -> Report {
+        let mut event = recovered(Zxid::ZERO, Zxid::ZERO, 0);
+        if let Event::Recovered { ensemble, .. } = &mut event {
+            *ensemble = Some(EnsembleId::new(id));
+        }
+        (server, 1, event)
+    }
+
+    #[test]
+    fn second_ensemble_leads_only_if_it_is_allowed() {
+        let established = Event::Established {
+            epoch: Epoch(1),
+            history_last: Zxid::ZERO,
+        };
+        let events = [
+            starts(1, 10),
+            starts(2, 20),
+            (1, 1, established.clone()),
+            (2, 1, established),
+        ];
+        let violation = observe_all(&mut Ensembles::default(), &events).unwrap_err();
+        assert_eq!(violation.invariant, "SingleEnsemble");
+        let mut ensembles = Ensembles::default();
+        ensembles.allow_bootstrap(ServerId(2), true);
+        assert_eq!(
+            observe_all(&mut ensembles, &events),
+            Ok(()),
+            "each has its own epoch 1"
+        );
+        assert!(ensembles.is_foreign(ServerId(2)));
+    }
+
+    #[test]
+    fn epoch_of_another_ensemble_is_not_accepted() {
+        for (id, verdict) in [(10, Ok(())), (20, Err("EnsembleIsolation"))] {
+            let follows = Event::Role(Role::Electing {
+                leader: ServerId(1),
+            });
+            let events = [
+                starts(1, 10),
+                starts(2, id),
+                (2, 1, follows),
+                (2, 1, Event::EpochAccepted(Epoch(1))),
+            ];
+            let result = observe_all(&mut Ensembles::default(), &events);
+            assert_eq!(result.map_err(|violation| violation.invariant), verdict);
+        }
     }
 }

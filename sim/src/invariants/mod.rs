@@ -166,7 +166,8 @@ pub trait Invariant {
                 last,
                 accepted,
                 current,
-                data,
+                incarnation,
+                ensemble: _,
                 condition,
             } => self.recovered(
                 by,
@@ -175,7 +176,7 @@ pub trait Invariant {
                     last,
                     accepted,
                     current,
-                    incarnation: data.0.into(),
+                    incarnation: incarnation.to_wire() as u64,
                     condition,
                 },
             ),
@@ -192,7 +193,8 @@ pub trait Invariant {
             Event::Truncated { zxid } => self.truncated(by, zxid),
             Event::SnapshotInstalled { zxid, digest } => self.snapshot_installed(by, zxid, digest),
             Event::Notice(_)
-            | Event::Members { .. }
+            | Event::Configuration(_)
+            | Event::RewriteFile { .. }
             | Event::Role(_)
             | Event::SnapshotTaken { .. }
             | Event::SessionExpiring(_)
@@ -208,7 +210,7 @@ pub(crate) mod testing {
 
     use super::{EventSource, Invariant, Violation};
     use gamekeeper_core::base::event::DiskCondition;
-    use gamekeeper_core::base::{DataId, Epoch, Event, ServerId, Zxid};
+    use gamekeeper_core::base::{EnsembleId, Epoch, Event, Incarnation, ServerId, Zxid};
 
     /// Number of the server, number of its process, event.
     pub type Report = (u16, u32, Event);
@@ -243,7 +245,8 @@ pub(crate) mod testing {
             last,
             accepted: Epoch(epoch),
             current: Epoch(epoch),
-            data: DataId::FOUNDER,
+            incarnation: Incarnation::new(1),
+            ensemble: Some(EnsembleId::new(1)),
             condition: DiskCondition::Whole,
         }
     }

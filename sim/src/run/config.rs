@@ -6,10 +6,10 @@ use super::start_state::first_zxid;
 use crate::scenario::{Scenario, TIMEOUT_TICKS_MIN, Workload};
 use gamekeeper_checker::history::{Header, Start, SyncPromise, World as Openness};
 use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, Limits, WatchLimits};
-use gamekeeper_core::base::{DataId, ServerId, Zxid};
+use gamekeeper_core::base::{EnsembleId, Incarnation, ProcessId, ServerId, Zxid};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::replication::log::StoreConfig;
-use gamekeeper_core::replication::zab::{Membership, ZabConfig};
+use gamekeeper_core::replication::zab::{self, ZabConfig};
 use gamekeeper_core::server::ServerConfig;
 use gamekeeper_core::service::auth::Accounts;
 use gamekeeper_core::service::reconfig::MemberConfig;
@@ -24,7 +24,6 @@ pub const CLIENT_PORT: u16 = 2181;
 pub const HIDDEN_CLIENT_PORT: u16 = 2182;
 /// Port between servers; the only one whose bytes may be corrupted.
 pub const PEER_PORT: u16 = 2888;
-const CLUSTER_ID: u64 = 0x6761_6d65;
 /// Longest session timeout that a server grants, ticks.
 pub const TIMEOUT_TICKS_MAX: u64 = 20;
 /// First wait before a link is dialled again.
@@ -44,25 +43,20 @@ pub fn server_config(
     let size = |number: u64| usize::try_from(number).expect("checked with the scenario");
     let ms = |number: u64| u32::try_from(number).expect("checked with the scenario");
     let mut draws = fork(scenario.seed, &format!("process {label}"));
-    let founding = founding(file);
+    let mut server_file = zab::ServerFile::new(me, members(file));
+    server_file.reconfig_enabled = file.reconfig_enabled;
+    let mut member_config = MemberConfig::default();
+    member_config.voters_min = if file.standalone_enabled { 2 } else { 1 };
     ServerConfig {
         zab: ZabConfig {
             me,
-            members: if founding.0.is_empty() {
-                Membership::new([me], [])
-            } else {
-                Membership::of(&gamekeeper_core::members::Configuration {
-                    members: founding.clone(),
-                    version: Zxid::ZERO,
-                    ensemble: 0,
-                    next: None,
-                })
-            },
+            file: server_file,
+            process: ProcessId::new(draws.word()),
+            new_ensemble: EnsembleId::new(draws.word()),
             tick_ms: timing.tick_ms,
             init_limit: timing.init_limit,
             sync_limit: timing.sync_limit,
             finalize_wait_ms: timing.finalize_wait_ms,
-            notify_wait_ms: (timing.notify_wait_ms_min, timing.notify_wait_ms_max),
             redial_wait_ms: (REDIAL_MS_MIN, timing.notify_wait_ms_max.max(REDIAL_MS_MIN)),
             history_entries_max: size(sizes.history_entries_max),
             history_bytes_max: size(sizes.history_bytes_max),
@@ -87,7 +81,7 @@ pub fn server_config(
             },
         },
         store: StoreConfig {
-            new_data: DataId::new(draws.word() as u32),
+            new_incarnation: Incarnation::new(draws.word()),
             ..store_config(scenario)
         },
         snapshot_txns: sizes.snapshot_every_txns,
@@ -105,12 +99,7 @@ pub fn server_config(
                 super_digest: Some(super_identity().id.to_string()),
                 ..Accounts::default()
             },
-            members: MemberConfig {
-                founding,
-                ensemble: draws.word(),
-                may_change: file.reconfig_enabled,
-                voters_min: if file.standalone_enabled { 2 } else { 1 },
-            },
+            members: member_config,
             // The checker does not know such reads.
             read_only_wait_ms: None,
             audit: None,
@@ -120,18 +109,18 @@ pub fn server_config(
     }
 }
 
-pub fn member(line: &Line) -> Member {
+fn member(line: &Line) -> Member {
     Member {
         host: line.host.clone(),
         port: PEER_PORT,
         election_port: PEER_PORT,
         observes: line.observes,
         client: Some((None, CLIENT_PORT)),
-        data: DataId::FOUNDER,
     }
 }
 
-fn founding(file: &ServerFile) -> Members {
+/// The server lines; none for a standalone server.
+fn members(file: &ServerFile) -> Members {
     if file.lines.len() < 2 && file.standalone_enabled {
         return Members::default();
     }
@@ -151,8 +140,9 @@ pub fn store_config(scenario: &Scenario) -> StoreConfig {
         batch_bytes_max: size(sizes.batch_bytes_max),
         snapshots_kept: size(sizes.snapshots_kept),
         read_bytes: sizes.read_bytes,
-        voters: 0,
-        new_data: DataId::NONE,
+        is_sole_voter: false,
+        new_incarnation: Incarnation::new(scenario.seed),
+        reads_format_1: false,
     }
 }
 
@@ -185,15 +175,9 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
     let mut config = HostConfig::new(
         me,
         SocketAddr::new(ip, client_port),
-        SocketAddr::new(ip, PEER_PORT),
-        file.lines
-            .iter()
-            .map(|(id, line)| (*id, member(line).name()))
-            .collect(),
+        (!members(file).0.is_empty()).then_some(SocketAddr::new(ip, PEER_PORT)),
         "data",
-        CLUSTER_ID,
     );
-    config.may_get_peers = !founding(file).0.is_empty();
     let sizes = &scenario.settings.sizes;
     config.drain_max = sizes.drain_limit as usize;
     config.link_backlog_bytes_max = sizes.link_backlog_bytes_max as usize;

@@ -2,6 +2,7 @@
 
 use crate::scenario::Operator;
 use gamekeeper_core::base::ServerId;
+use gamekeeper_core::members::{Member, Members};
 use gamekeeper_rundir::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,6 +59,8 @@ pub struct Deployment {
     pub absent: BTreeSet<ServerId>,
     /// A server whose new host name is not in all files yet.
     pub moving: Option<ServerId>,
+    /// The machine that runs `gamekeeper recover` instead of its server when it is started.
+    pub recovering: Option<ServerId>,
 }
 
 impl Deployment {
@@ -81,6 +84,7 @@ impl Deployment {
             files: BTreeMap::new(),
             absent: BTreeSet::new(),
             moving: None,
+            recovering: None,
         };
         for server in (1..=machines).map(ServerId) {
             deployment.update_file(server);
@@ -116,6 +120,26 @@ impl Deployment {
 
     pub fn update_file(&mut self, server: ServerId) {
         self.files.insert(server, self.current_file(server));
+    }
+
+    /// A server rewrites its file after a `reconfig`. Returns false if the file is not writable.
+    pub fn rewrite_file(&mut self, server: ServerId, members: &Members) -> bool {
+        if self.settings.files_writable {
+            let line = |member: &Member| Line {
+                host: member.host.clone(),
+                observes: member.observes,
+            };
+            let file = self
+                .files
+                .get_mut(&server)
+                .expect("every machine has a file");
+            file.lines = members
+                .0
+                .iter()
+                .map(|(id, member)| (*id, line(member)))
+                .collect();
+        }
+        self.settings.files_writable
     }
 
     /// A server got an empty disk. If its file names no other current voter, the file is updated too: empty

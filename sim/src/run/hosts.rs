@@ -1,6 +1,5 @@
 //! Creates the hosts of servers and clients. A server reads its configuration file at each start.
 
-use super::config;
 use super::message_counts::MessageCounts;
 use super::processor::{Processor, WorkNs, compute};
 use super::run_state::{RunStateHandle, Signal};
@@ -9,6 +8,7 @@ use super::server_log::ServerLog;
 use super::server_monitor::{MonitorContext, ServerMonitor, Trigger};
 use super::sim_machine::SimMachine;
 use super::start_state::{self, first_zxid};
+use super::{config, offline};
 use crate::scenario::Scenario;
 use gamekeeper_core::base::{ServerId, Zxid};
 use gamekeeper_runner::Keep;
@@ -127,6 +127,11 @@ impl WorldBuilder {
         let work_ns = WorkNs::new((recovery_ms * NS_PER_MS).into());
         let server_config = config::server_config(&scenario, server, &file, &label);
         let host_config = config::host_config(&scenario, server, &file, machine.ip);
+        if state.lock().deployment.recovering == Some(server) {
+            let (dir, id) = (&host_config.data_dir, server_config.zab.new_ensemble);
+            offline::recover(&runtime, dir, server_config.store, server, id).await;
+            return state.lock().invariants.replace_main(id);
+        }
         let sim_machine = SimMachine {
             server: Box::new(gamekeeper_core::server::Server::new(server_config)),
             message_counts,

@@ -8,6 +8,7 @@
 //! | `hosts` | the programs of servers and clients |
 //! | [`deployment`] | configuration files, host names and the desired membership |
 //! | `operator` | carries out the operator's plan |
+//! | `offline` | import and recovery on the disk of a stopped server |
 //! | `voter_sets` | which servers the ensemble needs |
 //! | `file_faults` | damages the files of a server |
 //! | [`disk_damage`] | which durable bytes may be damaged |
@@ -34,6 +35,7 @@ mod file_faults;
 mod hosts;
 pub mod log_writes;
 pub mod message_counts;
+mod offline;
 mod operator;
 mod phases;
 mod processor;

@@ -62,6 +62,8 @@ pub(super) struct Conductor {
     undisturbed_quorum: Option<UndisturbedQuorum>,
     undisturbed_clients: UndisturbedClients,
     stop: Stop,
+    /// The client that has written after the faults, and its node.
+    writer: Option<(HostId, String)>,
     client_results: Arc<Mutex<ClientResults>>,
     pub(super) liveness_failure: Option<LivenessFailure>,
 }
@@ -127,6 +129,7 @@ impl Conductor {
             undisturbed_quorum,
             undisturbed_clients,
             stop,
+            writer: None,
             client_results,
             liveness_failure: None,
         }
@@ -158,6 +161,49 @@ impl Conductor {
             self.do_final_reads(&survivors).await;
             self.check_disks(&survivors);
         }
+        if self.scenario.settings.operator.recover
+            && self.liveness_failure.is_none()
+            && !self.is_violated()
+        {
+            self.lose_majority(&survivors).await;
+        }
+    }
+
+    /// Ends the history, loses a majority, and waits until the recovered ensemble has all members again.
+    async fn lose_majority(&mut self, survivors: &[ServerId]) {
+        let (writer, path) = self.writer.clone().expect("the ensemble has converged");
+        if !self.operator.begin_recovery(survivors, path, &self.nemesis) {
+            return;
+        }
+        self.world.crash(writer);
+        self.server_log.close();
+        if self.await_operator("the majority was lost").await {
+            let members: Vec<ServerId> = self.state.lock().deployment.desired.members().collect();
+            let deadline_ns =
+                self.world.now_ns() + self.scenario.phases.converge_ms_max * NS_PER_MS;
+            if !self
+                .run_until_done(deadline_ns, |conductor| conductor.trees_are_equal(&members))
+                .await
+            {
+                self.fail_liveness("the servers' trees were not equal after the recovery".into());
+            }
+        }
+    }
+
+    /// Waits until the operator has finished its steps. Returns false if the run has failed.
+    async fn await_operator(&mut self, since: &str) -> bool {
+        let bound_ms = self.scenario.phases.converge_ms_max + self.operator.waits_ms();
+        let deadline_ns = self.world.now_ns() + bound_ms * NS_PER_MS;
+        let is_done = self
+            .run_until_done(deadline_ns, |conductor| !conductor.operator.is_busy())
+            .await;
+        if !is_done {
+            let waits = self.operator.describe();
+            self.fail_liveness(format!(
+                "{bound_ms} ms after {since} the operator still {waits}"
+            ));
+        }
+        is_done
     }
 
     /// Ends the faults, and lets the operator finish the current action. Returns the members that have to serve
@@ -168,16 +214,7 @@ impl Conductor {
         if self.operator.is_busy() {
             self.nemesis.heal_all(&mut self.injector);
             self.injector.heal();
-            let bound_ms = self.scenario.phases.converge_ms_max + self.operator.waits_ms();
-            let deadline_ns = self.world.now_ns() + bound_ms * NS_PER_MS;
-            if !self
-                .run_until_done(deadline_ns, |conductor| !conductor.operator.is_busy())
-                .await
-            {
-                let waits = self.operator.describe();
-                self.fail_liveness(format!(
-                    "the operator still {waits} {bound_ms} ms after the faults ended"
-                ));
+            if !self.await_operator("the faults ended").await {
                 return None;
             }
         }
@@ -332,21 +369,24 @@ impl Conductor {
     /// Waits until a new write commits, all clients have finished, and all trees are equal.
     async fn converge(&mut self, survivors: &[ServerId], deadline_ns: u64) {
         let bound_ms = self.scenario.phases.converge_ms_max;
-        let wrote: Arc<Mutex<bool>> = Arc::default();
+        let wrote: Arc<Mutex<Option<String>>> = Arc::default();
         let (result, recorder) = (wrote.clone(), self.recorder.clone());
         let servers = self.addresses_of(survivors);
         let timeout_ms = self.timeout_ms();
-        self.run_client("writer", WRITER_IP, move |runtime| {
+        let writer = self.run_client("writer", WRITER_IP, move |runtime| {
             let (result, recorder, servers) = (result.clone(), recorder.clone(), servers.clone());
             async move {
-                let _client = write_until_done(&runtime, servers, recorder, timeout_ms).await;
-                *lock(&result) = true;
+                let (_client, path) =
+                    write_until_done(&runtime, servers, recorder, timeout_ms).await;
+                *lock(&result) = Some(path);
                 // Its session goes on. That must keep no other one alive.
                 pending().await
             }
         });
-        let wrote = self.run_until_done(deadline_ns, |_| *lock(&wrote)).await;
-        if !wrote {
+        self.run_until_done(deadline_ns, |_| lock(&wrote).is_some())
+            .await;
+        self.writer = lock(&wrote).take().map(|path| (writer, path));
+        if self.writer.is_none() {
             return self.fail_liveness(format!(
                 "no write was committed within {bound_ms} ms after the faults ended"
             ));
@@ -446,11 +486,13 @@ impl Conductor {
         name: &str,
         ip: [u8; 4],
         program: impl Fn(SimRuntime) -> P + Send + Sync + 'static,
-    ) where
+    ) -> HostId
+    where
         P: Future<Output = ()> + Send + 'static,
     {
         let host = self.world.host(name, IpAddr::from(ip), program);
         self.world.start(host);
+        host
     }
 
     fn addresses_of(&self, survivors: &[ServerId]) -> Vec<Server> {
@@ -470,7 +512,7 @@ async fn write_until_done(
     servers: Vec<Server>,
     recorder: Recorder,
     timeout_ms: u32,
-) -> Client {
+) -> (Client, String) {
     let mut attempt = 0;
     loop {
         attempt += 1;
@@ -493,7 +535,7 @@ async fn write_until_done(
         };
         let deadline = runtime.now().mono.plus_ms(u64::from(timeout_ms) * 4);
         if let Either::First(true) = race(write, runtime.sleep_until(deadline)).await {
-            return client;
+            return (client, path);
         }
         drop(client);
         runtime.sleep_until(runtime.now().mono.plus_ms(100)).await;

@@ -165,7 +165,7 @@ impl Processor {
                 }
                 Output::ClientClose { conn } => drop(self.clients.remove(conn)),
                 Output::ClientNeedsRoom { .. }
-                | Output::Dial { .. }
+                | Output::Dial { .. } | Output::PeerAddresses(_) | Output::Listen(_)
                 | Output::LinkSend { .. }
                 | Output::LinkClose { .. }
                 | Output::Disk(_)

@@ -9,7 +9,7 @@ use crate::invariants::configuration::Configuration;
 use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
-use gamekeeper_core::base::event::{DiskCondition, Role};
+use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::{Event, ServerId, Zxid};
 use gamekeeper_rundir as rundir;
 use gamekeeper_world::lock;
@@ -261,9 +261,10 @@ impl RunStateHandle {
         {
             state.record(by.at_ns, by.server, by.incarnation, event);
         }
-        let known = state.configuration_count();
+        let known = state.invariants.configuration_count();
         self.check(&mut state, |invariants| invariants.observe(by, event));
-        let created = Configuration::of(event).filter(|_| state.configuration_count() > known);
+        let created =
+            Configuration::of(event).filter(|_| state.invariants.configuration_count() > known);
         let configured = created.map(|(_, configuration)| Signal::Configured {
             server: by.server,
             is_joint: configuration.is_joint(),
@@ -296,11 +297,6 @@ impl RunStateHandle {
 }
 
 impl RunState {
-    fn configuration_count(&self) -> usize {
-        let main = self.invariants.main();
-        main.map_or(0, |main| main.quorums.configuration_count())
-    }
-
     /// The running leader with the latest epoch.
     pub(super) fn leader(&self) -> Option<ServerId> {
         let leads = |(id, status): (&ServerId, &ServerStatus)| match status.role {
@@ -442,7 +438,8 @@ impl RunState {
             Event::Notice(_)
             | Event::EpochAccepted(_)
             | Event::EpochCurrent(_)
-            | Event::Members { .. }
+            | Event::Configuration(_)
+            | Event::RewriteFile { .. }
             | Event::Acked { .. }
             | Event::Truncated { .. }
             | Event::SnapshotTaken { .. }
@@ -451,17 +448,21 @@ impl RunState {
     }
 }
 
-/// An event as the run directory has it; `None` for notices, which say nothing new.
+/// An event as the run directory has it; `None` for most notices, which say nothing new.
 fn recorded(event: &Event) -> Option<rundir::Event> {
     let id = |zxid: &Zxid| rundir::Zxid(zxid.0);
     Some(match event {
-        Event::Notice(_) => return None,
+        Event::Notice(Notice::Problem(problem)) => rundir::Event::Probe {
+            name: format!("problem: {problem:?}"),
+        },
+        Event::Notice(_) | Event::RewriteFile { .. } => return None,
         Event::Recovered {
             snapshot,
             last,
             accepted,
             current,
-            data: _,
+            incarnation: _,
+            ensemble: _,
             condition,
         } => rundir::Event::Recovered {
             snapshot: id(snapshot),
@@ -492,7 +493,7 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
         }),
         Event::EpochAccepted(epoch) => rundir::Event::EpochAccepted { epoch: epoch.0 },
         Event::EpochCurrent(epoch) => rundir::Event::EpochCurrent { epoch: epoch.0 },
-        Event::Members { .. } => {
+        Event::Configuration(_) => {
             let (since, configuration) = Configuration::of(event)?;
             let sets = configuration.voter_sets.iter();
             let ids = sets.map(|voters| voters.iter().map(|replica| replica.server.0).collect());

@@ -10,15 +10,17 @@ use bytes::Bytes;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{DiskLane, DiskOp, DiskRequest, Event, Now, ServerId};
 use gamekeeper_core::committed_log::Entry;
+use gamekeeper_core::members::Members;
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::replication::zab::wire;
-use gamekeeper_core::server::Output;
+use gamekeeper_core::server::{Input, Output};
 use gamekeeper_rundir as rundir;
 use gamekeeper_runner::plan::CrashPoint;
-use gamekeeper_server::{Flow, Monitor};
+use gamekeeper_server::{Flow, Monitor, Question};
 use gamekeeper_world::DiskControl;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::{Context, Poll, Waker};
 
 /// After this many writes of a snapshot the process is stopped for `CrashPoint::InSnapshot`.
 const SNAPSHOT_WRITES_BEFORE_CRASH: u32 = 2;
@@ -81,6 +83,9 @@ pub struct ServerMonitor {
     operations_left: Option<u64>,
     /// It is elected, and not established yet.
     is_candidate: bool,
+    /// The lines that were written to the file, until the server is told.
+    rewritten: Option<Members>,
+    waker: Option<Waker>,
     log_writes: LogWrites,
     server_log: ServerLog,
 }
@@ -106,6 +111,8 @@ impl ServerMonitor {
             snapshot_renamed: false,
             operations_left: None,
             is_candidate: false,
+            rewritten: None,
+            waker: None,
             log_writes: LogWrites::default(),
             server_log,
         }
@@ -264,7 +271,8 @@ fn numbers_of(event: &Event) -> Option<[u64; 3]> {
         | Event::Role(_)
         | Event::EpochAccepted(_)
         | Event::EpochCurrent(_)
-        | Event::Members { .. }
+        | Event::Configuration(_)
+        | Event::RewriteFile { .. }
         | Event::Proposed { .. }
         | Event::Acked { .. }
         | Event::Truncated { .. }
@@ -302,6 +310,24 @@ impl Monitor for ServerMonitor {
         self.state.event(by, event);
         self.check_log(event);
         self.check_epoch(event);
+        if let Event::RewriteFile { members, .. } = event
+            && self
+                .state
+                .lock()
+                .deployment
+                .rewrite_file(self.server, members)
+        {
+            self.rewritten = Some(members.clone());
+            self.waker.take().into_iter().for_each(Waker::wake);
+        }
+    }
+
+    fn poll_question(&mut self, cx: &mut Context<'_>) -> Poll<Question> {
+        let Some(members) = self.rewritten.take() else {
+            self.waker.get_or_insert_with(|| cx.waker().clone());
+            return Poll::Pending;
+        };
+        Poll::Ready(Box::new(|_, _| Some(Input::FileRewritten(members))))
     }
 
     fn before(&mut self, _now: Now, output: &Output) -> Flow {

@@ -2,7 +2,7 @@
 
 use super::deployment::Roster;
 use super::run_state::RunState;
-use crate::invariants::configuration::{Configuration, Replica};
+use crate::invariants::configuration::{Configuration, Replica, majority};
 use gamekeeper_core::base::ServerId;
 use std::collections::BTreeSet;
 
@@ -46,7 +46,7 @@ impl RunState {
                 .filter(exists)
                 .map(|replica| replica.server)
                 .collect(),
-            needed: voters.len() / 2 + 1,
+            needed: majority(voters),
         })
         .collect()
     }

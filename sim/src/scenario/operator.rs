@@ -29,6 +29,8 @@ pub struct Operator {
     pub files_writable: bool,
     /// Each server's file has `0.0.0.0` in the server's own line.
     pub wildcard: bool,
+    /// After the final reads a majority is lost for good, and the operator runs `gamekeeper recover`.
+    pub recover: bool,
     /// Actions run one at a time, in this order.
     pub plan: Vec<PlannedAction>,
 }
@@ -136,11 +138,13 @@ impl fmt::Display for Operator {
             "zoo.cfg    reconfigEnabled={} standaloneEnabled={} writable={} wildcard={}",
             self.reconfig_enabled, self.standalone_enabled, self.files_writable, self.wildcard
         )?;
-        if self.plan.is_empty() {
+        let describe = |p: &PlannedAction| format!("{} at {} ms", p.action.kind(), p.at_ms);
+        let mut actions: Vec<String> = self.plan.iter().map(describe).collect();
+        actions.extend(self.recover.then(|| "recover at the end".into()));
+        if actions.is_empty() {
             return Ok(());
         }
-        let describe = |p: &PlannedAction| format!("{} at {} ms", p.action.kind(), p.at_ms);
-        let actions: Vec<String> = self.plan.iter().map(describe).collect();
+
         writeln!(f, "operator   {}", actions.join(", "))
     }
 }
@@ -154,6 +158,7 @@ pub(super) fn draw_files(seed: u64) -> Operator {
         standalone_enabled: draws.chance(if reconfig_enabled { 200 } else { 700 }),
         files_writable: draws.chance(500),
         wildcard: draws.chance(200),
+        recover: false,
         plan: Vec::new(),
     }
 }
@@ -181,6 +186,9 @@ pub(super) fn draw_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) 
     // As in ZooKeeper, a standalone server cannot be reconfigured.
     if operator.reconfig_enabled && cluster.voters < 3 && !is_set("operator.standalone_enabled") {
         operator.standalone_enabled = false;
+    }
+    if !is_set("operator.recover") {
+        operator.recover = fork(scenario.seed, "recover").chance(250);
     }
     let mut at_ms = draws.log_range(1, 8_000);
     // An import takes place at the first start, and must not be interrupted.

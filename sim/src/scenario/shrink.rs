@@ -15,6 +15,7 @@ pub(crate) fn drop_work(shrinker: &mut Shrinker<'_, Gamekeeper>) {
             shrinker.try_with(|s| s.settings.operator.plan[at].at_ms /= 2);
         }
     }
+    shrinker.try_with(|s| s.settings.operator.recover = false);
     shrinker.try_with(|s| s.settings.operator.wildcard = false);
     let mut at = shrinker.best().settings.workloads.len();
     while at > 0 {

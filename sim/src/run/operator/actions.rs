@@ -216,7 +216,7 @@ impl Situation<'_> {
         self.state.deployment.absent = absent.iter().copied().collect();
         let mut steps: Vec<Step> = absent.iter().copied().map(Step::Stop).collect();
         if by_request {
-            steps.extend(self.by_request(&next));
+            steps.extend(self.by_request(&next, absent));
         } else {
             for stale in self.shuffled(self.current.members().collect::<Vec<_>>()) {
                 if self.draws.chance(300) && updated.remove(&stale) && !suffice(&updated) {
@@ -231,7 +231,7 @@ impl Situation<'_> {
         Ok(steps)
     }
 
-    fn by_request(&mut self, next: &Roster) -> Vec<Step> {
+    fn by_request(&mut self, next: &Roster, absent: &[ServerId]) -> Vec<Step> {
         let mut steps = Vec::new();
         let joining: Vec<ServerId> = next
             .members()
@@ -241,7 +241,10 @@ impl Situation<'_> {
             let mut file = self.state.deployment.current_file(server);
             // The manual allows lines for the new server and for only some of the others.
             if self.draws.chance(400) {
-                let known = self.shuffled(self.current.voters.clone())[0];
+                let mut running = self.shuffled(self.current.voters.clone()).into_iter();
+                let known = running
+                    .find(|id| !absent.contains(id))
+                    .expect("a quorum runs");
                 file.lines.retain(|id, _| [server, known].contains(id));
             }
             steps.extend(self.restart(server, Step::Write(server, file)));

@@ -221,6 +221,39 @@ impl Operator {
         });
     }
 
+    /// The history has ended, so it does not record this client.
+    pub(super) fn start_verification(&mut self, path: String) {
+        let servers = config::servers_of(&self.builder.scenario);
+        let config = client_config(
+            servers.iter().map(|server| server.addr).collect(),
+            self.timeout_ms(),
+        );
+        let state = self.builder.state.clone();
+        self.start_client(move |runtime| {
+            let (config, path, state) = (config.clone(), path.clone(), state.clone());
+            async move {
+                loop {
+                    let (client, _) = Client::open(&runtime, config.clone(), ());
+                    match client.delete(&path, i32::MAX).await {
+                        // The rejection is a committed transaction.
+                        Err(ClientError::Server(ErrorCode::BadVersion)) => return,
+                        Err(ClientError::Server(ErrorCode::NoNode)) => {
+                            let what = format!(
+                                "{path} was on the survivor, but is missing after the recovery"
+                            );
+                            return state.violated("CommittedIsKept", vec![what]);
+                        }
+                        _ => {
+                            runtime
+                                .sleep_until(runtime.now().mono.plus_ms(RETRY_MS))
+                                .await
+                        }
+                    }
+                }
+            }
+        });
+    }
+
     fn timeout_ms(&self) -> u32 {
         let timing = self.builder.scenario.settings.timing;
         let timeout_ms = timing

@@ -7,6 +7,7 @@
 mod actions;
 mod client;
 mod copy;
+mod recovery;
 
 use super::deployment::ServerFile;
 use super::hosts::WorldBuilder;
@@ -69,6 +70,12 @@ enum Step {
     Inject(Fault, u64),
     /// Corrupts the leader's log, and crashes the voters other than these.
     CorruptLeader(Vec<ServerId>),
+    /// The next start of this machine runs `gamekeeper recover`.
+    SetRecovering(Option<ServerId>),
+    /// Waits until the program on this machine has ended.
+    AwaitExit(ServerId),
+    /// Checks that the recovered ensemble has this node, and commits a write.
+    Verify(String),
     StartCopy,
     AwaitCopy,
     StopCopy,
@@ -131,7 +138,7 @@ impl Operator {
                 format!("waits for voters {voters:?} and observers {observers:?}")
             }
             Some(Step::AwaitClient) => {
-                format!("waits for the reply to a reconfig to voters {voters:?}")
+                format!("waits for its client, with the desired voters {voters:?}")
             }
             step => format!("performs {step:?}"),
         }
@@ -367,6 +374,9 @@ impl Operator {
             }
             Step::Inject(fault, for_ms) => self.inject(fault.clone(), *for_ms, controls),
             Step::CorruptLeader(spared) => self.corrupt_leader(spared, controls),
+            Step::SetRecovering(server) => self.state().deployment.recovering = *server,
+            Step::AwaitExit(server) => return !self.builder.world.is_up(self.host(*server)),
+            Step::Verify(path) => self.start_verification(path.clone()),
             Step::StartCopy => {
                 self.serial += 1;
                 self.copy = Some(RestoredCopy::start(
