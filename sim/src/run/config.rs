@@ -24,6 +24,8 @@ pub const CLIENT_PORT: u16 = 2181;
 pub const HIDDEN_CLIENT_PORT: u16 = 2182;
 /// Port between servers; the only one whose bytes may be corrupted.
 pub const PEER_PORT: u16 = 2888;
+/// Only appears in server lines.
+pub const ELECTION_PORT: u16 = 3888;
 /// Longest session timeout that a server grants, ticks.
 pub const TIMEOUT_TICKS_MAX: u64 = 20;
 /// First wait before a link is dialled again.
@@ -113,7 +115,7 @@ fn member(line: &Line) -> Member {
     Member {
         host: line.host.clone(),
         port: PEER_PORT,
-        election_port: PEER_PORT,
+        election_port: ELECTION_PORT,
         observes: line.observes,
         client: Some((None, CLIENT_PORT)),
     }

@@ -165,7 +165,9 @@ impl Processor {
                 }
                 Output::ClientClose { conn } => drop(self.clients.remove(conn)),
                 Output::ClientNeedsRoom { .. }
-                | Output::Dial { .. } | Output::PeerAddresses(_) | Output::Listen(_)
+                | Output::Dial { .. }
+                | Output::PeerAddresses(_)
+                | Output::Listen(_)
                 | Output::LinkSend { .. }
                 | Output::LinkClose { .. }
                 | Output::Disk(_)

@@ -1,7 +1,7 @@
 //! The operator's client programs. Each runs on a host of its own.
 
 use super::Operator;
-use crate::run::config::{self, CLIENT_PORT, HIDDEN_CLIENT_PORT, PEER_PORT};
+use crate::run::config::{self, CLIENT_PORT, ELECTION_PORT, HIDDEN_CLIENT_PORT, PEER_PORT};
 use crate::run::deployment::Roster;
 use crate::run::run_state::RunStateHandle;
 use bytes::Bytes;
@@ -43,7 +43,7 @@ impl Change {
                 "observer"
             };
             format!(
-                "server.{id}={}:{PEER_PORT}:{PEER_PORT}:{role};{CLIENT_PORT}",
+                "server.{id}={}:{PEER_PORT}:{ELECTION_PORT}:{role};{CLIENT_PORT}",
                 hosts[&id]
             )
         };
