@@ -21,7 +21,7 @@ use crate::replication::log::{
     StoreOut,
 };
 use crate::replication::zab::message::Message;
-use crate::replication::zab::{Boot, Zab, ZabConfig, ZabInput, ZabOutput, wire};
+use crate::replication::zab::{Boot, StatusCache, Zab, ZabConfig, ZabInput, ZabOutput};
 use bytes::{Bytes, BytesMut};
 use snapshot_schedule::SnapshotSchedule;
 use std::mem::{swap, take};
@@ -48,6 +48,7 @@ pub struct Replication {
     /// What the directory will hold once an unused first configuration is removed from it.
     emptied: Option<Recovered>,
     new_incarnation: Incarnation,
+    codec: StatusCache,
     incoming: Option<IncomingSnapshot>,
     schedule: SnapshotSchedule,
     /// The service was asked for the chunk of this step.
@@ -81,6 +82,7 @@ impl Replication {
             recovered: None,
             emptied: None,
             new_incarnation: store.new_incarnation,
+            codec: StatusCache::default(),
             incoming: None,
             schedule: SnapshotSchedule::new(snapshot_txns, snapshot_log_bytes, store.segment_bytes),
             chunk_asked: false,
@@ -133,7 +135,7 @@ impl Replication {
     }
 
     pub fn link_message(&mut self, now: Now, link: LinkId, message: &Bytes, out: &mut Outbox) {
-        match wire::decode(message) {
+        match self.codec.decode(message) {
             Ok(message) => self.step(now, ZabInput::Message { link, message }),
             Err(_) => {
                 // The checksum was right, so the sender runs another version.
@@ -282,7 +284,7 @@ impl Replication {
         if matches!(message, Message::Diff { .. } | Message::Trunc { .. }) {
             self.diffs_sent += 1;
         }
-        let message = wire::encode(message);
+        let message = self.codec.encode(message);
         out.push(Output::LinkSend { link, message });
     }
 

@@ -219,6 +219,16 @@ impl Links {
         }
     }
 
+    /// Records a heartbeat if a trusted link repeats its status. Returns false if the status is news.
+    pub fn repeated(&mut self, id: LinkId, status: &Arc<Status>, now: Mono) -> bool {
+        let link = self.links.get_mut(&id).expect("the link is open");
+        let is_repeated = link.trust == Trust::Trusted && link.status.as_ref() == Some(status);
+        if is_repeated {
+            link.heard_at = now;
+        }
+        is_repeated
+    }
+
     /// A status has arrived on an election link.
     pub fn received(
         &mut self,

@@ -27,6 +27,7 @@ mod reconfiguration;
 mod roles;
 mod server_file;
 pub mod status;
+mod status_cache;
 pub mod syncplan;
 pub mod wire;
 
@@ -49,6 +50,7 @@ pub use boot::{Boot, BootError};
 pub use leader::SyncedLearner;
 pub use roles::Zab;
 pub use server_file::ServerFile;
+pub(super) use status_cache::StatusCache;
 
 use crate::base::Event;
 pub use crate::base::LinkKind;

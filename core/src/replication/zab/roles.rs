@@ -305,6 +305,7 @@ impl Zab {
             }
             (LinkKind::Election, Message::Status(status), _) if status.replica.server == peer => {
                 self.status_received(link, status, now, out);
+                return Transition::None;
             }
             (LinkKind::Election, Message::Duplicate, _) => local.links.rejected(link, now.mono),
             (LinkKind::Election | LinkKind::Learner, ..) => local.links.close(link, now.mono, out),
@@ -325,13 +326,16 @@ impl Zab {
         if !is_foreign && !local.believes(peer, status.state.epoch(), now, out) {
             return;
         }
-        local.suspect.take_if(|suspect| *suspect == peer);
+        local.is_changed |= local.suspect.take_if(|suspect| *suspect == peer).is_some();
         // A server that has left this leader ignores its last status.
         let may_ignore = !is_foreign && matches!(status.state, PeerState::Looking { .. });
         if may_ignore && matches!(self.state, RoleState::Leading(_)) && !link.is_dialled() {
             local.send(link, Message::Status(self.status.clone()), out);
         }
-        local.links.received(link, status, now.mono, out);
+        if is_foreign || !local.links.repeated(link, &status, now.mono) {
+            local.links.received(link, status, now.mono, out);
+            local.is_changed = true;
+        }
     }
 
     fn timer(&mut self, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
