@@ -110,10 +110,14 @@ pub(super) fn refresh_addresses(
     };
     let edited = reports.iter().filter(is_edited);
     let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
+    // A new member may lead before its fingerprint is recorded. The stored lines are still this deployment's if
+    // they are valid for a synced peer, which would relay them anyway.
+    let is_vouched_for = (reports.iter())
+        .any(|(server, report)| draft.has_addresses_for(*server, report.fingerprints));
     let keeps_stored = is_trusted && local.config.file.reconfig_enabled;
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
     for (&server, seat) in sides.flatten() {
-        let stored = seat.line.as_ref().filter(|_| is_trusted);
+        let stored = seat.line.as_ref().filter(|_| is_vouched_for);
         let own = reports.get(&server);
         let chosen = if keeps_stored && stored.is_some() {
             edited_line(server, own, &edited).or(stored)
