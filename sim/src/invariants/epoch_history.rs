@@ -22,3 +22,18 @@ impl EpochHistories {
         self.0.get(&epoch).copied()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::z;
+    use super::*;
+
+    #[test]
+    fn history_ends_with_the_shortest_log_of_its_proposers() {
+        let mut histories = EpochHistories::default();
+        histories.propose(Epoch(2), z(1, 4));
+        histories.propose(Epoch(2), z(1, 9));
+        assert_eq!(histories.end_of(Epoch(2)), Some(z(1, 4)));
+        assert_eq!(histories.end_of(Epoch(3)), None);
+    }
+}

@@ -37,7 +37,9 @@ pub fn check(
     }
     // The log reaches back to the oldest snapshot that is kept, or a little further.
     let needed_txns = (sizes.snapshots_kept + 2) * sizes.snapshot_every_txns;
-    if state.invariants.commits() < 4 * needed_txns {
+    // A server that was added late has logged only a part of the transactions.
+    let logged = state.statuses[&server].log_records;
+    if state.invariants.commits().min(logged) < 4 * needed_txns {
         return Ok(());
     }
     let log = files

@@ -51,6 +51,8 @@ pub struct ServerStatus {
     steps: (u64, u64),
     /// Bytes written to the log since the start of the run, by all processes.
     log_bytes: u64,
+    /// The records in those bytes.
+    pub log_records: u64,
     /// Why a process halted since the server last served clients.
     halted: Option<String>,
 }
@@ -198,6 +200,7 @@ impl RunStateHandle {
         *status = ServerStatus {
             incarnation: status.incarnation + 1,
             log_bytes: status.log_bytes,
+            log_records: status.log_records,
             halted: status.halted.take(),
             ..ServerStatus::default()
         };
@@ -247,8 +250,11 @@ impl RunStateHandle {
         }
     }
 
-    pub fn wrote_log(&self, server: ServerId, bytes: u64) {
-        self.lock().status(server).log_bytes += bytes;
+    pub fn wrote_log(&self, server: ServerId, bytes: u64, records: u64) {
+        let mut state = self.lock();
+        let status = state.status(server);
+        status.log_bytes += bytes;
+        status.log_records += records;
     }
 
     pub fn event(&self, by: EventSource, event: &Event) {

@@ -337,9 +337,12 @@ impl Monitor for ServerMonitor {
         }) = output
             && file.starts_with(LOG_PREFIX)
         {
-            self.state.wrote_log(self.server, data.len() as u64);
+            let segment = Segment::read(data);
+            let records = segment.payloads().count() as u64;
+            self.state
+                .wrote_log(self.server, data.len() as u64, records);
             if !self.state.lock().invariants.is_foreign(self.server) {
-                for (zxid, payload) in Segment::read(data).payloads() {
+                for (zxid, payload) in segment.payloads() {
                     self.server_log.propose(zxid, data.slice(payload));
                 }
             }

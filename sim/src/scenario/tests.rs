@@ -137,7 +137,7 @@ fault.target = 'server 4'
 ",
     );
     let expected = [
-        "line 2: `cluster.votrs`: no such key, only one of `observers`, `voters`",
+        "line 2: `cluster.votrs`: no such key, only one of `observers`, `spares`, `voters`",
         "line 6: `sizes.read_bytes`: must be an integer from 0, not integer `-1`",
         "line 7: `sizes.drain_limit`: must be 1 to 1048576, not 0",
         "line 9: `workloads[0].clients`: must be an integer from 0, not string \"many\"",
@@ -342,4 +342,39 @@ fn scenario_that_does_not_fail_is_refused() {
     )
     .unwrap_err();
     assert!(error.contains("vacuous"), "{error}");
+}
+
+#[test]
+fn most_seeds_have_an_operator_and_every_size_occurs() {
+    let scenarios: Vec<Scenario> = (0..300)
+        .map(|seed| generate(seed, INTENSITY_NORMAL))
+        .collect();
+    let operated = scenarios
+        .iter()
+        .filter(|s| !s.settings.operator.plan.is_empty());
+    assert!(operated.clone().count() >= 180);
+    assert!((1..=7).all(|voters| operated.clone().any(|s| s.cluster.voters == voters)));
+    assert!(operated.filter(|s| s.phases.warmup_ms == 1).count() >= 50);
+}
+
+#[test]
+fn handwritten_scenario_has_an_operator_only_if_it_asks_for_one() {
+    for (text, is_operated) in [
+        ("plan = []", false),
+        ("cluster = { voters = 3 }", false),
+        ("cluster = { voters = 3 }\n[operator]", true),
+        ("[operator]\nplan = []", false),
+    ] {
+        let file = ScenarioFile::parse(text).unwrap();
+        for seed in 0..20 {
+            let scenario = file
+                .complete(&Gamekeeper::default(), seed, INTENSITY_NORMAL)
+                .unwrap();
+            assert_eq!(
+                !scenario.settings.operator.plan.is_empty(),
+                is_operated,
+                "{text}"
+            );
+        }
+    }
 }

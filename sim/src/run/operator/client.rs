@@ -64,6 +64,11 @@ impl Change {
             request,
         }
     }
+
+    /// True if this text of `/zookeeper/config` has the requested ids and roles.
+    fn is_shown_by(&self, data: Option<Bytes>) -> bool {
+        parse(data).is_some_and(|(roster, _)| roster == self.next)
+    }
 }
 
 /// The members and the version in the text of `/zookeeper/config`.
@@ -154,9 +159,7 @@ impl Reconfig {
             );
         }
         match reconfig.outcome().await {
-            Ok((_, Response::GetData { data, .. }))
-                if parse(data.clone()).is_some_and(|(roster, _)| roster == self.change.next) =>
-            {
+            Ok((_, Response::GetData { data, .. })) if self.change.is_shown_by(data.clone()) => {
                 return Ok(true);
             }
             Err(ClientError::Server(
@@ -282,5 +285,27 @@ impl Operator {
         if let Some(host) = self.client.take() {
             self.builder.world.crash_closing(host);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reply_must_show_the_requested_membership() {
+        let roster = |voters: &[u16]| Roster {
+            voters: voters.iter().copied().map(ServerId).collect(),
+            ..Roster::default()
+        };
+        let change = Change::new(&roster(&[1, 2]), &roster(&[1]), &BTreeMap::new(), true);
+        assert_eq!(change.request.leaving.as_deref(), Some("2"));
+        let shows = |text: &'static str| change.is_shown_by(Some(Bytes::from(text)));
+        assert!(shows("server.1=a:1:2:participant\nversion=5"));
+        assert!(!shows(
+            "server.1=a:1:2:participant\nserver.2=b:1:2:participant\nversion=1"
+        ));
+        assert!(!shows("server.1=a:1:2:observer\nversion=5"));
+        assert!(!shows("the data of another node"));
     }
 }

@@ -43,7 +43,7 @@ impl RestoredCopy {
         let [high, low] = serial.to_be_bytes();
         let machines = desired.members().map(|server| Machine {
             server,
-            name: format!("{prefix}{server}"),
+            name: format!("copy{serial}.{server}"),
             ip: IpAddr::from([11, high, low, server.0 as u8]),
             trigger: Default::default(),
             image: Some(
@@ -94,5 +94,46 @@ impl RestoredCopy {
         self.hosts
             .iter()
             .for_each(|host| self.original.world.crash(*host));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Gamekeeper;
+    use gamekeeper_runner::System;
+    use gamekeeper_world::{World, WorldConfig};
+
+    #[test]
+    fn copy_that_reaches_the_original_is_a_violation() {
+        for is_misdirected in [false, true] {
+            let found = gamekeeper_world::run(WorldConfig::new(1), async move |world: World| {
+                let builder = WorldBuilder {
+                    world: world.clone(),
+                    scenario: Gamekeeper::default().generate(1, 0).into(),
+                    keep: Keep::Outcome,
+                    state: RunStateHandle::new(3, 3, false),
+                    message_counts: Default::default(),
+                    server_log: Default::default(),
+                };
+                let hosts = builder.servers(&vec![Default::default(); 3]);
+                let copy = RestoredCopy::start(&builder, &hosts, 1);
+                if is_misdirected {
+                    world.set_alias("copy1-2", Some(hosts[1]));
+                }
+                world.sleep_ms(5_000).await;
+                copy.stop();
+                builder
+                    .state
+                    .lock()
+                    .violation
+                    .clone()
+                    .map(|violation| violation.invariant)
+            });
+            assert_eq!(
+                found.expect("runs"),
+                is_misdirected.then_some("CopyIsolation")
+            );
+        }
     }
 }
