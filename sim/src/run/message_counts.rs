@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Message types, sorted by their number on the wire, which starts with 1.
-pub const MESSAGES: [&str; 19] = [
-    "Notification",
+pub const MESSAGES: [&str; 20] = [
+    "Status",
     "LearnerInfo",
     "LeaderInfo",
     "AckEpoch",
@@ -26,6 +26,7 @@ pub const MESSAGES: [&str; 19] = [
     "Ping",
     "Pong",
     "App",
+    "Duplicate",
 ];
 
 /// Messages delivered to all servers of a run. Clones share the counts.

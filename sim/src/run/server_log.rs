@@ -1,6 +1,6 @@
 //! The transaction log of the cluster: which request got which zxid.
 //!
-//! It is reconstructed from proposals between the servers and from the events of their delivery.
+//! It is reconstructed from proposals between the servers, from log writes (a sole voter sends no proposals), and from the events of their delivery.
 //! The checker uses it to find out what happened to requests whose answer was lost, but never as
 //! the only evidence of a violation.
 //!
@@ -10,7 +10,6 @@
 use bytes::Bytes;
 use gamekeeper_checker::history::{History, Txn, TxnKind};
 use gamekeeper_core::base::Zxid;
-use gamekeeper_core::members::CONFIG;
 use gamekeeper_core::txn::{self, Txn as Body};
 use gamekeeper_world::lock;
 use std::collections::BTreeMap;
@@ -22,6 +21,7 @@ struct SeenTxns {
     proposed: BTreeMap<Zxid, Vec<Bytes>>,
     /// Delivered by some server; `None` if no matching proposal was seen.
     committed: BTreeMap<Zxid, Option<Txn>>,
+    is_closed: bool,
 }
 
 /// Clones share the log.
@@ -29,7 +29,7 @@ struct SeenTxns {
 pub struct ServerLog(Arc<Mutex<SeenTxns>>);
 
 impl ServerLog {
-    /// A server sent this transaction to another one.
+    /// A server sent this transaction to another one, or wrote it to its log.
     pub fn propose(&self, zxid: Zxid, payload: Bytes) {
         let mut seen = self.lock();
         if seen.committed.contains_key(&zxid) {
@@ -44,7 +44,7 @@ impl ServerLog {
     /// A server delivered the transaction with this checksum.
     pub fn deliver(&self, zxid: Zxid, hash: u32) {
         let mut seen = self.lock();
-        if seen.committed.contains_key(&zxid) {
+        if seen.is_closed || seen.committed.contains_key(&zxid) {
             return;
         }
         let proposed = seen.proposed.remove(&zxid).unwrap_or_default();
@@ -53,6 +53,11 @@ impl ServerLog {
             .filter(|payload| crc32fast::hash(payload) == hash);
         let txn = fitting.next().and_then(|payload| txn_of(payload));
         seen.committed.insert(zxid, txn);
+    }
+
+    /// The history has ended: later transactions are ignored.
+    pub fn close(&self) {
+        self.lock().is_closed = true;
     }
 
     /// How often a client got this session, also if it was not told.
@@ -92,7 +97,7 @@ fn kind_of(body: &Body) -> TxnKind {
         Body::CloseSession { .. } => TxnKind::Close,
         Body::Error { .. } => TxnKind::Refused,
         // To the checker the members are what each server says.
-        Body::SetData { path, .. } if **path == *CONFIG => TxnKind::Refused,
+        Body::Configuration(_) => TxnKind::Refused,
         // A multi with a failed part changes nothing.
         Body::Multi(parts) if parts.iter().any(|part| matches!(part, Body::Error { .. })) => {
             TxnKind::Refused
