@@ -1,6 +1,6 @@
 //! An address for a server that starts later.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// An address that nobody listens on, another one each time. The port is below those that the kernel
@@ -10,7 +10,8 @@ pub fn free_addr() -> SocketAddr {
     loop {
         let n = std::process::id() * 100 + GIVEN.fetch_add(1, Ordering::Relaxed);
         let addr = SocketAddr::from(([127, 0, 0, 1], 10_000 + (n % 20_000) as u16));
-        if TcpListener::bind(addr).is_ok() {
+        // A listener bound as a probe could live on in a process that another thread is spawning.
+        if TcpStream::connect(addr).is_err() {
             return addr;
         }
     }

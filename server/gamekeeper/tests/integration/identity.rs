@@ -5,7 +5,7 @@ use crate::deployment::{
     wait_until,
 };
 use std::io::ErrorKind;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 const CLAIMED: &str = "another ensemble lists it as a member";
@@ -184,6 +184,9 @@ fn restored_copies_never_contact_the_original_ensemble() {
             assert_eq!(dialled, Err(ErrorKind::WouldBlock), "{settings}");
         }
 
+        // A process that another test is spawning holds the listeners until its `exec`.
+        let is_free = |host: &Host| TcpStream::connect(host.quorum).is_err();
+        wait_until("the ports to close", || production.iter().all(is_free));
         start_all(&production);
         production[0].create("/production");
         assert_nodes(&production, &["data", "production"]);
