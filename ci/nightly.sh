@@ -101,7 +101,8 @@ scenarios() {
 # What every change runs with 120 seeds.
 zab() {
     ZAB_SEEDS=$first..$((first + 10000 * scale / 100 + 1)) \
-        part zab cargo test --release --quiet --locked -p gamekeeper-core random_runs
+        part zab cargo test --release --quiet --locked -p gamekeeper-core --lib -- \
+        --include-ignored random_runs first_start_and_one_crash
 }
 
 determinism() { part determinism ci/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }

@@ -8,6 +8,7 @@
 //!
 //! * Connecting, pings and statuses are handled at once, in one order. A search may exempt the statuses that reach
 //!   one server while it is looking for a leader, so that this server acts on stale votes.
+//! * An epoch record that changes only flags is durable at once.
 //! * A server crashes only directly after one of its own steps: nobody could tell a later crash from
 //!   that one.
 //! * Time passes only when nothing else can happen, so no timeout overtakes a message.
@@ -18,6 +19,7 @@ use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
 use crate::base::{LinkId, ServerId};
 use crate::members::Roles;
+use crate::replication::log::EpochRecord;
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hasher};
@@ -82,7 +84,11 @@ impl State {
                 }
                 steps.push(Step::Receive(*id, link));
             }
-            if !server.disk.saves.is_empty() {
+            if let Some(next) = server.disk.saves.front() {
+                let promises = |r: EpochRecord| (r.incarnation, r.accepted, r.current);
+                if server.disk.epochs.map(promises) == Some(promises(*next)) {
+                    return vec![Step::FinishSave(*id)];
+                }
                 steps.push(Step::FinishSave(*id));
             }
             if !server.disk.ops.is_empty() {
@@ -207,7 +213,7 @@ impl State {
 
     fn fingerprint(&self) -> u64 {
         let mut text = HashedText(DefaultHasher::new());
-        let (servers, invariants) = (&self.cluster.servers, &self.cluster.invariants);
+        let (servers, invariants) = (&self.cluster.servers, self.cluster.invariants.history());
         let left = (self.proposals, self.crashes, &self.request);
         write!(text, "{left:?} {servers:?} {invariants:?}").expect("hashing never fails");
         text.0.finish()
@@ -339,6 +345,7 @@ fn first_start_and_one_transaction() {
 }
 
 #[test]
+#[ignore = "long; part of ci/nightly.sh"]
 fn first_start_and_one_crash() {
     search(started(8), 0, 1);
 }

@@ -76,6 +76,16 @@ impl InvariantChecker {
         );
     }
 
+    /// What later checks depend on, apart from disks that no longer exist.
+    pub fn history(&self) -> impl std::fmt::Debug {
+        (
+            &self.order,
+            &self.established,
+            &self.promised,
+            &self.histories,
+        )
+    }
+
     /// Keeps a disk that is about to lose data.
     pub fn remember(&mut self, id: ServerId, disk: &Disk) {
         self.former_disks.push((id, disk.clone()));
