@@ -1,17 +1,18 @@
 //! An address for a server that starts later.
 
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// An address that nobody listens on, another one each time. The port is below those that the kernel
 /// gives to outgoing connections, which could take it before the server does.
+#[allow(clippy::disallowed_types, reason = "it probes the real network")]
 pub fn free_addr() -> SocketAddr {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
     loop {
         let n = std::process::id() * 100 + GIVEN.fetch_add(1, Ordering::Relaxed);
         let addr = SocketAddr::from(([127, 0, 0, 1], 10_000 + (n % 20_000) as u16));
         // A listener bound as a probe could live on in a process that another thread is spawning.
-        if TcpStream::connect(addr).is_err() {
+        if std::net::TcpStream::connect(addr).is_err() {
             return addr;
         }
     }
