@@ -53,8 +53,9 @@ pub enum Problem {
     )]
     SoleVoterWaits(Roles),
     #[error(
-        "this server bootstrapped alone, but another ensemble lists it as a member, so it has stopped serving. \
-         Move its data directory away to rejoin that ensemble, or run `gamekeeper recover` to keep it separate"
+        "this server is the only voter of its ensemble, but another ensemble lists it as a member, so it has stopped \
+         serving. To keep this server's data, stop the other ensemble's servers and, if this message remains, run \
+         `gamekeeper recover` here. To rejoin the other ensemble instead, move this data directory away"
     )]
     Claimed,
     #[error(

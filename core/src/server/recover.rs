@@ -9,9 +9,9 @@ use crate::service::database::Database;
 use crate::txn::{Txn, TxnHeader};
 use thiserror::Error;
 
-/// How far the epoch is raised. The lost servers may have had later epochs, and clients refuse a server whose zxid
-/// is below one that they have seen.
-const EPOCH_JUMP: u32 = 1000;
+/// The least number by which the epoch is raised. The lost servers may have had later epochs, and clients refuse a
+/// server whose zxid is below one that they have seen. It is small because a later import must exceed it in turn.
+const EPOCH_JUMP: u32 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum RecoverError {
@@ -38,7 +38,8 @@ pub fn found_ensemble(
 ) -> Result<EpochRecord, RecoverError> {
     let old = database.configuration().ok_or(RecoverError::NoEnsemble)?;
     let known = accepted.max(database.last_zxid().epoch());
-    let epoch = Epoch(known.0.saturating_add(EPOCH_JUMP));
+    let below_an_import = Epoch::of_import(time_ms).0.saturating_sub(EPOCH_JUMP);
+    let epoch = Epoch(known.0.saturating_add(EPOCH_JUMP).max(below_an_import));
     if epoch.0 >= EPOCH_MAX {
         return Err(RecoverError::EpochsUsedUp);
     }
@@ -61,6 +62,7 @@ pub fn found_ensemble(
     Ok(EpochRecord {
         accepted: epoch,
         current: epoch,
+        server: Some(survivor.server),
         incarnation: Some(survivor.incarnation),
         ensemble: Some(id),
         is_sole_voter: true,

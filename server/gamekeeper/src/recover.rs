@@ -46,7 +46,7 @@ pub async fn recover(
     let statuses = survey.values().flatten();
     let members = statuses.filter(|status| status.ensemble == Some(old.ensemble));
     let epochs = members.map(|status| status.state.epoch());
-    let accepted = epochs.fold(data.accepted.max(Epoch::of_import(now_ms)), Epoch::max);
+    let accepted = epochs.fold(data.accepted, Epoch::max);
     let id = EnsembleId::new(rand::random());
     let record = found_ensemble(&mut data.database, me, accepted, id, now_ms);
     let record = record.map_err(|error| error.to_string())?;

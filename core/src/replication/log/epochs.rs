@@ -12,7 +12,7 @@ use super::names::{self, EPOCH_A, EPOCH_B, NUMBER_END};
 use super::record::{u32_at, u64_at};
 use super::{EpochRecord, LogEvent, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
-use crate::base::ids::{EnsembleId, Epoch, Incarnation};
+use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId};
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -52,14 +52,16 @@ impl EpochCopy {
             record.is_claimed,
             record.is_retired,
             record.has_met_peers,
+            record.server.is_some(),
         ];
         let flags = flags
             .iter()
-            .rfold(0, |bits, flag| bits << 1 | u32::from(*flag));
+            .rfold(0, |bits, flag| bits << 1 | u16::from(*flag));
         let mut buf = BytesMut::with_capacity(COPY_BYTES);
         buf.put_u64_le(MAGIC);
         buf.put_u32_le(FORMAT);
-        buf.put_u32_le(flags);
+        buf.put_u16_le(flags);
+        buf.put_u16_le(record.server.map_or(0, |server| server.0));
         buf.put_u64_le(self.seq);
         buf.put_u32_le(record.accepted.0);
         buf.put_u32_le(record.current.0);
@@ -88,6 +90,7 @@ impl EpochCopy {
                 is_claimed: flag(2),
                 is_retired: flag(3),
                 has_met_peers: flag(4),
+                server: flag(5).then(|| ServerId(u16::from_le_bytes([bytes[14], bytes[15]]))),
             },
         })
     }
@@ -253,6 +256,7 @@ mod tests {
                 current: Epoch(8),
                 incarnation: Some(Incarnation::new(7)),
                 ensemble: Some(EnsembleId::new(6)),
+                server: Some(ServerId(300)),
                 is_claimed: true,
                 ..EpochRecord::default()
             },

@@ -54,7 +54,7 @@ pub use store::Store;
 
 use crate::base::disk::DiskRequest;
 use crate::base::event::DiskCondition;
-use crate::base::ids::{EnsembleId, Epoch, Incarnation, Zxid};
+use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
 use crate::committed_log::Entry;
 use bytes::Bytes;
 
@@ -65,7 +65,9 @@ pub struct EpochRecord {
     pub accepted: Epoch,
     /// The epoch of the last leader whose NEWLEADER was acknowledged (`currentEpoch`).
     pub current: Epoch,
-    /// `None` until a server has run on this directory, for example after an import.
+    /// The server that the directory belongs to. Like the incarnation, it is `None` until a server has run on the
+    /// directory, for example after an import.
+    pub server: Option<ServerId>,
     pub incarnation: Option<Incarnation>,
     /// Stored once a configuration is committed, so that it survives the loss of the log.
     pub ensemble: Option<EnsembleId>,

@@ -116,10 +116,8 @@ impl Boot {
         let Some(last) = self.configuration() else {
             return Ok(());
         };
-        let mut seats = last.sides().flatten();
-        let owner = seats.find(|(_, seat)| seat.incarnation == Some(self.replica.incarnation));
-        match owner {
-            Some((owner, _)) if !last.is_voter(self.replica) => Err(BootError::OtherServer(*owner)),
+        match self.epochs.server {
+            Some(owner) if owner != config.me => Err(BootError::OtherServer(owner)),
             _ if config.file.is_standalone() && !last.is_sole_voter(self.replica) => {
                 Err(BootError::NotStandalone(last.roles()))
             }

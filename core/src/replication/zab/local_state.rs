@@ -61,6 +61,8 @@ pub struct LocalState {
     pub(super) suspect: Option<ServerId>,
     /// Processes that led with a history that lacks entries committed here.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
+    /// A connected server of another ensemble lists this sole voter as a member.
+    has_claimant: bool,
     /// This process has served as a member.
     has_served_as_member: bool,
     /// The lines that the file should have, and that the listeners follow.
@@ -98,13 +100,17 @@ impl LocalState {
             highest_reported: Epoch::ZERO,
             suspect: None,
             contradicting: BTreeMap::new(),
+            has_claimant: false,
             has_served_as_member: false,
             wanted_lines: config.file.members().clone(),
             is_changed: true,
             config,
         };
         local.save(
-            |record| record.incarnation = Some(boot.replica.incarnation),
+            |record| {
+                (record.server, record.incarnation) =
+                    (Some(boot.replica.server), Some(boot.replica.incarnation))
+            },
             out,
         );
         local.configuration_changed(out);
@@ -181,7 +187,7 @@ impl LocalState {
     }
 
     pub(super) fn is_claimed(&self) -> bool {
-        self.newest_record().is_claimed && !self.config.file.is_standalone()
+        (self.has_claimant || self.newest_record().is_claimed) && !self.config.file.is_standalone()
     }
 
     /// True if another ensemble has made this server stop taking part in its own.
@@ -192,7 +198,7 @@ impl LocalState {
     /// Records that there are peers. Fences this server if another ensemble has retired its ensemble, or claims it
     /// while it is the sole voter.
     pub(super) fn check_peers(&mut self, out: &mut Vec<ZabOutput>) {
-        let (mut is_retired, mut is_claimed) = (false, false);
+        let (mut is_retired, mut is_claimed, mut has_claimant) = (false, false, false);
         for (peer, has_dialled) in self.links.foreigners() {
             is_retired |= self
                 .ensemble()
@@ -201,12 +207,27 @@ impl LocalState {
                 own.is_sole_voter(self.replica)
                     && peer.ensemble.is_some_and(|id| !own.retired.contains(&id))
             };
-            is_claimed |= has_dialled
+            let claims = has_dialled
                 && peer.members.contains(&self.me())
                 // An ensemble whose only voter was this server can never serve again.
                 && peer.voters.iter().any(|voter| *voter != self.me())
                 && self.configuration().is_some_and(is_alone);
+            has_claimant |= claims;
+            // A claimant without a leader may be the leftover of an ensemble that was given up.
+            is_claimed |= claims
+                && matches!(
+                    peer.state,
+                    PeerState::Leading { .. } | PeerState::Following { .. }
+                );
         }
+        self.has_claimant = has_claimant;
+        // A rejected process gets another chance once it may have caught up.
+        self.contradicting.retain(|server, process| {
+            let peer = self.links.peer(*server);
+            peer.is_some_and(|peer| {
+                peer.process == *process && !matches!(peer.state, PeerState::Following { .. })
+            })
+        });
         let has_peers = self.links.peers().next().is_some();
         let fence = |record: &mut EpochRecord| {
             record.has_met_peers |= has_peers;

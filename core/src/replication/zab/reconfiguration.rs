@@ -114,7 +114,7 @@ pub(super) fn refresh_addresses(
     // they are valid for a synced peer, which would relay them anyway.
     let is_vouched_for = (reports.iter())
         .any(|(server, report)| draft.has_addresses_for(*server, report.fingerprints));
-    let keeps_stored = is_trusted && local.config.file.reconfig_enabled;
+    let keeps_stored = is_vouched_for && local.config.file.reconfig_enabled;
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
     for (&server, seat) in sides.flatten() {
         let stored = seat.line.as_ref().filter(|_| is_vouched_for);
@@ -135,7 +135,7 @@ pub(super) fn refresh_addresses(
         let files = match own {
             Some(report) => report.fingerprints.to_vec(),
             // The member's own file may be more recent than this leader's. It counts as edited when it returns.
-            None if !is_trusted && line != seat.line => vec![Fingerprint(0)],
+            None if (!is_trusted || keeps_stored) && line != seat.line => vec![Fingerprint(0)],
             None => seat.files.clone(),
         };
         *seat = Seat {
@@ -146,14 +146,14 @@ pub(super) fn refresh_addresses(
     }
 }
 
-/// The line of a member in a file that was edited by hand: in its own file, or in any file if the member calls
-/// itself by a wildcard address.
+/// The line of a member in a file that was edited by hand: in its own file, or in any file if the member is
+/// absent or calls itself by a wildcard address.
 fn edited_line<'a>(
     server: ServerId,
     own: Option<&Report<'_>>,
     edited: &'a BTreeMap<ServerId, Report<'_>>,
 ) -> Option<&'a Member> {
-    match own?.line(server) {
+    match own.and_then(|own| own.line(server)) {
         Some(_) => edited.get(&server)?.line(server),
         None => edited.values().find_map(|report| report.line(server)),
     }
