@@ -190,7 +190,8 @@ impl System for Simulation {
     fn smallest_cluster(&self) -> Cluster {
         Cluster {
             voters: self.servers,
-            observers: 0, spares: 0
+            observers: 0,
+            spares: 0,
         }
     }
 
