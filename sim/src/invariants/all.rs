@@ -167,6 +167,7 @@ mod tests {
         let mut events = Vec::new();
         for server in 1..=3 {
             events.push((server, 1, recovered(Zxid::ZERO, Zxid::ZERO, 0)));
+            events.push((server, 1, configured(3)));
             events.push((server, 1, Event::EpochAccepted(Epoch(1))));
             events.push((server, 1, Event::EpochCurrent(Epoch(1))));
         }

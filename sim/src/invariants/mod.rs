@@ -211,6 +211,7 @@ pub(crate) mod testing {
     use super::{EventSource, Invariant, Violation};
     use gamekeeper_core::base::event::DiskCondition;
     use gamekeeper_core::base::{EnsembleId, Epoch, Event, Incarnation, ServerId, Zxid};
+    use gamekeeper_core::members::{Configuration, Seat};
 
     /// Number of the server, number of its process, event.
     pub type Report = (u16, u32, Event);
@@ -225,6 +226,18 @@ pub(crate) mod testing {
             invariant.observe(by, event)?;
         }
         Ok(())
+    }
+
+    /// The first configuration of ensemble 1, whose voters all have incarnation 1.
+    pub fn configured(voters: u16) -> Event {
+        let seat = Seat {
+            incarnation: Some(Incarnation::new(1)),
+            ..Seat::default()
+        };
+        let seats = (1..=voters)
+            .map(|id| (ServerId(id), seat.clone()))
+            .collect();
+        Event::Configuration(Configuration::first(Zxid::ZERO, EnsembleId::new(1), seats).into())
     }
 
     pub fn z(epoch: u32, counter: u32) -> Zxid {

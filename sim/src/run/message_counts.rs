@@ -74,13 +74,14 @@ mod tests {
                 named += 1;
             }
         }
-        assert_eq!(named, MESSAGES.len());
+        // Status, LearnerInfo and LeaderInfo contain ids that cannot be zero.
+        assert_eq!(named + 3, MESSAGES.len());
     }
 
     #[test]
     fn unknown_types_are_not_counted() {
         let message_counts = MessageCounts::default();
-        for bytes in [&[][..], &[0], &[20], &[255], &[17, 0]] {
+        for bytes in [&[][..], &[0], &[21], &[255], &[17, 0]] {
             message_counts.deliver(bytes);
         }
         let counts: Vec<_> = message_counts.counts().into_iter().collect();

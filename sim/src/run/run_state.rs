@@ -590,9 +590,11 @@ mod tests {
         let state = RunStateHandle::new(3, 3, false);
         let process = state.begin(ServerId(1));
         let zxid = Zxid::new(Epoch(1), 1);
+        state.event(by(process), &crate::invariants::testing::configured(1));
+        state.signals();
         state.event(by(process), &Event::Delivered { zxid, hash: 1 });
         assert_eq!(state.signals(), [Signal::InvariantViolated]);
         let violation = state.lock().violation.clone().unwrap();
-        assert_eq!(violation.invariant, "Integrity");
+        assert_eq!(violation.invariant, "CommittedLogIsDurable");
     }
 }

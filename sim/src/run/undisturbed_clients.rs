@@ -189,8 +189,7 @@ impl UndisturbedClients {
 
 #[cfg(test)]
 mod tests {
-    use super::super::run_state::RunStateHandle;
-    use super::super::undisturbed_quorum::tests::undisturbed;
+    use super::super::undisturbed_quorum::tests::{bootstrapped, undisturbed};
     use super::*;
     use crate::Gamekeeper;
     use crate::invariants::EventSource;
@@ -199,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_client_that_loses_its_server_without_a_fault_is_found() {
-        let state = RunStateHandle::new(3, 3, false);
+        let state = bootstrapped();
         for (server, role) in [
             (1, Role::Leading { epoch: Epoch(1) }),
             (

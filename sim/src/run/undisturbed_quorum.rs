@@ -178,6 +178,7 @@ pub mod tests {
     use super::*;
     use crate::Gamekeeper;
     use crate::invariants::EventSource;
+    use crate::invariants::testing::{configured, recovered};
     use crate::run::run_state::RunStateHandle;
     use gamekeeper_core::base::{Epoch, Event, Zxid};
     use gamekeeper_runner::System;
@@ -190,6 +191,31 @@ pub mod tests {
             breaks: 0,
         };
         (1..=3).map(|id| (id, works.clone())).collect()
+    }
+
+    /// Three voters that have had a leader, and have none at the moment.
+    pub fn bootstrapped() -> RunStateHandle {
+        let state = RunStateHandle::new(3, 3, false);
+        for server in (1..=3).map(ServerId) {
+            let by = EventSource {
+                at_ns: 0,
+                server,
+                incarnation: state.begin(server),
+            };
+            state.event(by, &recovered(Zxid::ZERO, Zxid::ZERO, 1));
+            state.event(by, &configured(3));
+            if server.0 == 3 {
+                let (epoch, history_last) = (Epoch(1), Zxid::ZERO);
+                state.event(
+                    by,
+                    &Event::Established {
+                        epoch,
+                        history_last,
+                    },
+                );
+            }
+        }
+        state
     }
 
     /// Checks every second for longer than the bound.
@@ -206,7 +232,7 @@ pub mod tests {
 
     #[test]
     fn quorum_without_a_leader_is_found_unless_a_fault_disturbs_it() {
-        let state = RunStateHandle::new(3, 3, false);
+        let state = bootstrapped();
         assert!(finds(&undisturbed(), &state));
         let cut = |all: &mut Disturbances, a, b| {
             for (from, to) in [(a, b), (b, a)] {
@@ -225,7 +251,7 @@ pub mod tests {
 
     #[test]
     fn leader_that_does_not_commit_is_found() {
-        let state = RunStateHandle::new(3, 3, false);
+        let state = bootstrapped();
         let by = EventSource {
             at_ns: 0,
             server: ServerId(1),
