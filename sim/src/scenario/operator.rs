@@ -6,6 +6,7 @@
 use super::Scenario;
 use gamekeeper_rundir::Cluster;
 use gamekeeper_runner::plan::Target;
+use gamekeeper_runner::scenario::MS_MAX;
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -14,6 +15,8 @@ use std::fmt;
 const OPERATED_PERMILLE: u64 = 700;
 /// Share of the operator plans whose run has no warm-up.
 const NO_WARMUP_PERMILLE: u64 = 400;
+/// Most actions in a generated plan. The length of the fault phase is not validated yet when it is generated.
+const ACTIONS_MAX: usize = 1_000;
 /// Most machines in a generated scenario.
 const MACHINES_MAX: u16 = 8;
 
@@ -206,10 +209,10 @@ pub(super) fn draw_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) 
             aim,
         }));
     }
-    let chaos_ms = scenario.phases.chaos_ms;
+    let chaos_ms = scenario.phases.chaos_ms.min(MS_MAX);
     let mut actions = opening(draws, cluster).into_iter();
     let pause_ms = draws.range(4_000, 20_000);
-    while at_ms < chaos_ms {
+    while at_ms < chaos_ms && operator.plan.len() < ACTIONS_MAX {
         let action = actions
             .next()
             .unwrap_or_else(|| draw_action(draws, cluster));
@@ -274,7 +277,7 @@ fn draw_action(draws: &mut RandomStream, cluster: Cluster) -> Action {
     let target = match draws.below(3) {
         0 => Target::Leader,
         1 => Target::Follower(draws.range(1, 4) as u16),
-        _ => Target::Server(draws.range(1, cluster.servers().into()) as u16),
+        _ => Target::Server(draws.range(1, cluster.servers().max(1).into()) as u16),
     };
     let count = draws.pick(&[1, 1, 2]);
     let actions = [
