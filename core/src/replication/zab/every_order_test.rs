@@ -54,6 +54,8 @@ struct State {
     request: Option<Roles>,
     /// The server that may receive statuses late.
     lagging: Option<ServerId>,
+    /// A crash also loses the messages that the server has sent and that have not arrived.
+    loses_messages: bool,
 }
 
 impl State {
@@ -65,6 +67,7 @@ impl State {
             old_disk: None,
             request: None,
             lagging: None,
+            loses_messages: false,
         }
     }
 
@@ -174,6 +177,11 @@ impl State {
             Step::Wait => self.wait(),
             Step::Crash(id, ops, saves) => {
                 self.crashes -= 1;
+                if self.loses_messages {
+                    for link in cluster.servers[&id].ends.clone().into_keys() {
+                        cluster.break_link(id, link, (0, 0));
+                    }
+                }
                 cluster.crash(id, ops, saves);
                 if let Some(disk) = self.old_disk.take() {
                     if id != IDS[0] {
@@ -425,6 +433,7 @@ fn reconfigure(cluster: &mut TestCluster, ids: &[u16]) {
 fn search_reconfiguration(cluster: TestCluster, ids: &[u16], proposals: u8) {
     search_from(State {
         request: Some(voters(ids)),
+        loses_messages: true,
         ..State::new(cluster, proposals, 1)
     });
 }
