@@ -20,6 +20,9 @@ pub struct Seat {
     pub incarnation: Option<Incarnation>,
     /// The member's addresses, if they are known.
     pub line: Option<Member>,
+    /// A `reconfig` request has set the line, so it replaces those in the files. Other lines were copied from one
+    /// file, and may not be valid on another host, for example behind NAT.
+    pub is_requested: bool,
     /// The member may use the addresses in this configuration while its file has one of these fingerprints.
     pub files: Vec<Fingerprint>,
 }
@@ -79,7 +82,7 @@ impl Configuration {
                 observes,
                 incarnation: incarnation.filter(|_| !observes),
                 line: old.line.map(|line| Member { observes, ..line }),
-                files: old.files,
+                ..old
             };
             (*id, seat)
         };
@@ -216,6 +219,7 @@ impl Seat {
         if let Some(line) = &self.line {
             out.string(&line.to_string());
         }
+        out.bool(self.is_requested);
         out.vector(&self.files, |out, file| out.long(file.0 as i64));
     }
 
@@ -226,6 +230,7 @@ impl Seat {
             observes,
             incarnation: Incarnation::from_wire(from.long()?).filter(|_| !observes),
             line: from.bool()?.then(|| Member::read(from)).transpose()?,
+            is_requested: from.bool()?,
             files: from.vector(read_file)?.unwrap_or_default(),
         })
     }
@@ -270,6 +275,7 @@ mod tests {
                 observes: line.observes,
                 incarnation: (!line.observes).then(|| Incarnation::new(1)),
                 line: Some(line),
+                is_requested: id.0 == 1,
                 files: vec![Fingerprint(7)],
             };
             (id, seat)

@@ -44,21 +44,14 @@ pub fn found_ensemble(
         return Err(RecoverError::EpochsUsedUp);
     }
     let first = old.successor(Zxid::new(epoch, 1), id, survivor);
-    let sessions = database.sessions().iter();
-    let closes = sessions.map(|(session, _)| (session, Txn::CloseSession { paths: None }));
-    let first = (SessionId::NONE, Txn::Configuration(first.into()));
-    let txns: Vec<_> = std::iter::once(first).chain(closes).collect();
-    for (counter, (session, txn)) in (1..).zip(txns) {
-        let zxid = Zxid::new(epoch, counter);
-        let header = TxnHeader {
-            session,
-            cxid: 0,
-            zxid,
-            time_ms,
-        };
-        let applied = database.apply_txn(zxid, header, txn);
-        applied.expect("these transactions apply to every state");
-    }
+    apply(
+        database,
+        first.zxid,
+        SessionId::NONE,
+        Txn::Configuration(first.into()),
+        time_ms,
+    );
+    close_sessions(database, time_ms);
     Ok(EpochRecord {
         accepted: epoch,
         current: epoch,
@@ -68,4 +61,30 @@ pub fn found_ensemble(
         is_sole_voter: true,
         ..EpochRecord::default()
     })
+}
+
+/// Closes every session, with transactions that continue the epoch of the last one.
+pub fn close_sessions(database: &mut Database, time_ms: i64) {
+    let sessions: Vec<SessionId> = database.sessions().iter().map(|(id, _)| id).collect();
+    for session in sessions {
+        let zxid = Zxid(database.last_zxid().0 + 1);
+        apply(
+            database,
+            zxid,
+            session,
+            Txn::CloseSession { paths: None },
+            time_ms,
+        );
+    }
+}
+
+fn apply(database: &mut Database, zxid: Zxid, session: SessionId, txn: Txn, time_ms: i64) {
+    let header = TxnHeader {
+        session,
+        cxid: 0,
+        zxid,
+        time_ms,
+    };
+    let applied = database.apply_txn(zxid, header, txn);
+    applied.expect("these transactions apply to every state");
 }

@@ -60,6 +60,7 @@ pub fn draft(
         if has_no_port || line.is_wildcard() && !line.observes {
             return Err(ErrorCode::BadArguments);
         }
+        seat.is_requested |= seat.line.as_ref() != Some(line);
         seat.line = Some(line.clone());
     }
     let lines = joint.members.iter();

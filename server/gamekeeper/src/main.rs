@@ -96,6 +96,9 @@ enum Command {
         /// Its dataLogDir [default: the same as the other]
         #[arg(long, value_name = "DIR")]
         from_logs: Option<PathBuf>,
+        /// End all sessions. Use this to restore a backup, which lacks the locks that clients took since
+        #[arg(long)]
+        end_sessions: bool,
     },
     /// Write a snapshot from which Apache ZooKeeper starts, also while this server runs
     ///
@@ -171,6 +174,7 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
             config,
             from,
             from_logs,
+            end_sessions,
         } => {
             let cfg = read(config)?;
             if from.is_none() && cfg.servers.len() > 1 {
@@ -180,7 +184,7 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
-            say(&data::import(&cfg, store(&cfg), from, from_logs).await?);
+            say(&data::import(&cfg, store(&cfg), from, from_logs, *end_sessions).await?);
         }
         Command::Export {
             config,

@@ -37,7 +37,7 @@ pub async fn recover(
     };
     let survey = survey(cfg, runtime, &old).await;
     report(&data, &old, &survey);
-    check(me, &old, &survey)?;
+    check(me, position(&data), &old, &survey)?;
     if !accept_loss {
         say("Nothing was changed. Run the command again with --accept-loss to continue.");
         return Ok(());
@@ -100,12 +100,16 @@ async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Su
     survey
 }
 
+fn position(data: &ServerData) -> Position {
+    Position {
+        current: data.current,
+        last: data.database.last_zxid(),
+    }
+}
+
 fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
     let (last, tree) = (data.database.last_zxid(), data.database.tree());
-    let own = Position {
-        current: data.current,
-        last,
-    };
+    let own = position(data);
     say(&format!("Ensemble {} has {}.", old.ensemble, old.roles()));
     say(&format!(
         "This server has {} nodes, up to zxid {last}.",
@@ -140,7 +144,7 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
 }
 
 /// Rejects a recovery that would create a second ensemble beside a working one.
-fn check(me: ReplicaId, old: &Configuration, survey: &Survey) -> Result<(), String> {
+fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> Result<(), String> {
     let statuses = || survey.values().flatten();
     if let Some(status) = statuses().find(|status| status.retired.contains(&old.ensemble)) {
         return Err(format!(
@@ -159,6 +163,22 @@ fn check(me: ReplicaId, old: &Configuration, survey: &Survey) -> Result<(), Stri
     if has_leader || old.is_quorum(is_reachable) && !old.is_sole_voter(me) {
         let remedy = "start this server instead. Nothing was changed";
         return Err(format!("a quorum of the ensemble is reachable: {remedy}"));
+    }
+    let voters = old
+        .sides()
+        .flatten()
+        .filter_map(|(id, seat)| seat.incarnation.and(Some(*id)));
+    let voters: Vec<ServerId> = voters.collect();
+    let knows_more = |status: &&Arc<Status>| {
+        status.voters != voters
+            && matches!(status.state, PeerState::Looking { position, .. } if position > own)
+    };
+    if let Some(status) = members().find(knows_more) {
+        return Err(format!(
+            "server {} has a more recent membership, which may still have a quorum: start this server, and run \
+             the command there if no leader is elected. Nothing was changed",
+            status.replica.server
+        ));
     }
     let claims = |status: &&Arc<Status>| {
         status.members.contains(&me.server) && matches!(status.state, PeerState::Leading { .. })

@@ -73,11 +73,12 @@ pub struct LocalState {
 
 impl LocalState {
     pub(super) fn new(
-        config: ZabConfig,
+        mut config: ZabConfig,
         boot: Boot,
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> LocalState {
+        config.file.bind_to(config.process);
         let limits = HistoryLimits {
             entries: config.history_entries_max,
             bytes: config.history_bytes_max,

@@ -6,6 +6,9 @@ use crate::base::{ReplicaId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, Members, Roles, Seat};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Replaces the fingerprints of an absent member whose line was changed, so that its own line counts when it returns.
+const UNKNOWN_FILE: Fingerprint = Fingerprint(0);
+
 /// What a server reports about its file.
 #[derive(Clone, Copy)]
 struct Report<'a> {
@@ -110,6 +113,8 @@ pub(super) fn refresh_addresses(
     };
     let edited = reports.iter().filter(is_edited);
     let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
+    let mut by_hand = edited.clone();
+    by_hand.retain(|server, _| !draft.has_addresses_for(*server, &[UNKNOWN_FILE]));
     // A new member may lead before its fingerprint is recorded. The stored lines are still this deployment's if
     // they are valid for a synced peer, which would relay them anyway.
     let is_vouched_for = (reports.iter())
@@ -120,7 +125,12 @@ pub(super) fn refresh_addresses(
         let stored = seat.line.as_ref().filter(|_| is_vouched_for);
         let own = reports.get(&server);
         let chosen = if keeps_stored && stored.is_some() {
-            edited_line(server, own, &edited).or(stored)
+            // The member's own edit counts. Other files count if it is absent or calls itself by a wildcard address.
+            let edit = match own.and_then(|own| own.line(server)) {
+                Some(line) => edited.contains_key(&server).then_some(line),
+                None => by_hand.values().find_map(|report| report.line(server)),
+            };
+            edit.or(stored)
         } else {
             listed_line(server, local.me(), stored, &reports)
         };
@@ -134,28 +144,17 @@ pub(super) fn refresh_addresses(
         });
         let files = match own {
             Some(report) => report.fingerprints.to_vec(),
-            // The member's own file may be more recent than this leader's. It counts as edited when it returns.
-            None if (!is_trusted || keeps_stored) && line != seat.line => vec![Fingerprint(0)],
+            None if (!is_trusted || keeps_stored) && line != seat.line => vec![UNKNOWN_FILE],
             None => seat.files.clone(),
         };
         *seat = Seat {
+            is_requested: seat.is_requested
+                && keeps_stored
+                && line.as_ref().map(Member::name) == stored.map(Member::name),
             line,
             files,
             ..*seat
         };
-    }
-}
-
-/// The line of a member in a file that was edited by hand: in its own file, or in any file if the member is
-/// absent or calls itself by a wildcard address.
-fn edited_line<'a>(
-    server: ServerId,
-    own: Option<&Report<'_>>,
-    edited: &'a BTreeMap<ServerId, Report<'_>>,
-) -> Option<&'a Member> {
-    match own.and_then(|own| own.line(server)) {
-        Some(_) => edited.get(&server)?.line(server),
-        None => edited.values().find_map(|report| report.line(server)),
     }
 }
 

@@ -3,7 +3,7 @@
 //! Invariant: an address from the log is dialled, relayed or written to a file only while the configuration
 //! records a fingerprint of this server's file.
 
-use crate::base::{Addresses, ServerId};
+use crate::base::{Addresses, ProcessId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
 
 /// How many fingerprints a process reports.
@@ -55,6 +55,15 @@ impl ServerFile {
 
     pub fn lists_other_voters(&self) -> bool {
         self.roles().voters.iter().any(|voter| *voter != self.me)
+    }
+
+    /// A file with nothing but a wildcard line is the same in every deployment, and keeps that line while its ensemble
+    /// grows by `reconfig`. It must not make the addresses valid that another process has stored.
+    pub(super) fn bind_to(&mut self, process: ProcessId) {
+        let is_generic = !self.is_standalone() && self.members.0.values().all(Member::is_wildcard);
+        if is_generic && self.reconfig_enabled {
+            self.fingerprints[0].0 ^= process.to_wire() as u64;
+        }
     }
 
     pub(super) fn set_members(&mut self, members: Members) {
@@ -112,11 +121,14 @@ impl ServerFile {
         let lines = seats.filter_map(|(id, seat)| {
             let listed = self.members.0.get(id);
             let stored = seat.line.as_ref().filter(|_| is_trusted);
-            let mut line = if self.reconfig_enabled {
+            let mut line = if self.reconfig_enabled && seat.is_requested {
                 stored.or(listed)?.clone()
             } else {
                 listed.or(stored)?.clone()
             };
+            if self.reconfig_enabled {
+                line.client = line.client.or_else(|| stored?.client.clone());
+            }
             line.observes = seat.observes;
             if let Some(own) = listed.filter(|_| *id == self.me) {
                 // The address at which the peers reach this server may not be one that it can bind.

@@ -15,6 +15,7 @@ use crate::zoo_cfg::ZooCfg;
 use bytes::Bytes;
 use gamekeeper_core::base::{Epoch, Zxid};
 use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
+use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, path};
 use gamekeeper_tokio::disk::TokioDisk;
@@ -84,16 +85,20 @@ pub async fn import(
     config: StoreConfig,
     from: &Path,
     from_logs: &Path,
+    ends_sessions: bool,
 ) -> Result<String, String> {
     if has_data(cfg) {
         let dir = own_dir(&cfg.data_dir);
         let cure = "move it away if it may be replaced";
         return Err(format!("{} holds data already: {cure}", dir.display()));
     }
-    let database = match from.is_file() {
+    let mut database = match from.is_file() {
         true => read_single(from)?,
         false => read_apache(&from.join(APACHE_DIR), &from_logs.join(APACHE_DIR))?,
     };
+    if ends_sessions {
+        close_sessions(&mut database, 0);
+    }
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
     become_owner(cfg)?;
     // The record is that of a server which has not been in an ensemble yet.
