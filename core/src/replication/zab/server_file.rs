@@ -142,3 +142,22 @@ impl ServerFile {
         Members(lines.collect())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_with_only_a_wildcard_line_has_another_fingerprint_in_every_process() {
+        let fingerprint = |line, process| {
+            let members = Members::parse([line]).expect("it parses");
+            let mut file = ServerFile::new(ServerId(1), members);
+            file.reconfig_enabled = true;
+            file.bind_to(ProcessId::new(process));
+            file.fingerprints[0]
+        };
+        let (generic, named) = ("server.1=0.0.0.0:2888:3888", "server.1=zk1:2888:3888");
+        assert_ne!(fingerprint(generic, 1), fingerprint(generic, 2));
+        assert_eq!(fingerprint(named, 1), fingerprint(named, 2));
+    }
+}

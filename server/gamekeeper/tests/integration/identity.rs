@@ -95,6 +95,31 @@ fn a_server_that_bootstrapped_alone_stops_serving_when_its_ensemble_claims_it() 
     all[0].wait_unready(CLAIMED);
 }
 
+#[test]
+fn a_claimant_without_a_leader_stops_a_sole_voter_only_while_it_runs() {
+    let all = grown_ensemble_without_its_first_disk();
+    kill_all(&all);
+    configure_all(&all[..1], RECONFIG);
+    start_all(&all[..1]);
+    all[1].start();
+    all[0].wait_unready(CLAIMED);
+    all[1].kill();
+    all[0].wait_ready();
+}
+
+#[test]
+fn a_copy_of_a_directory_does_not_run_under_another_id() {
+    let all = hosts::<2>();
+    write_standalone(&all[0], "/data");
+    all[1].copy_disk_of(&all[0]);
+    for lines in [String::new(), lines(&all)] {
+        all[1].configure(&lines, "");
+        all[1].start();
+        assert_eq!(all[1].wait_exit(), Some(1));
+        all[1].wait_log("belongs to server 1");
+    }
+}
+
 /// Runs the server standalone and creates a node.
 fn write_standalone(host: &Host, path: &str) {
     host.configure("", "");

@@ -181,3 +181,14 @@ fn a_new_server_finds_a_leader_that_its_file_does_not_name() {
     new.wait_ready();
     assert_nodes(&all, &["data"]);
 }
+
+#[test]
+fn new_servers_become_ready_before_a_standalone_server_with_a_line_restarts() {
+    let all = hosts::<3>();
+    bootstrap(&all[..1], "");
+    configure_all(&all, "");
+    start_all(&all[1..]);
+    assert_nodes(&all, &["data"]);
+    rolling_restart(&all[..1]);
+    wait_agreed(&all);
+}

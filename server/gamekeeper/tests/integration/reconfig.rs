@@ -278,3 +278,63 @@ fn the_end_of_a_reconfig_is_not_the_reply_to_a_later_write_with_the_same_xid() {
     sent.expect("is open");
     assert_eq!(new.reply(), Some((2, 0)), "there is no second reply");
 }
+
+#[test]
+fn a_follower_that_has_moved_its_quorum_port_can_lead() {
+    let mut all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    let old_leader = usize::from(leader(&all).id - 1);
+    // With equal logs, the greatest id wins.
+    let moved = if old_leader == 2 { 1 } else { 2 };
+    all[moved].quorum = free_addr();
+    all[old_leader].reconfig(&all[moved].line(), "");
+    all.iter()
+        .for_each(|host| host.wait_rewritten(&lines(&all)));
+    all[old_leader].kill();
+    assert_eq!(all[moved].nodes(), ["data"]);
+}
+
+#[test]
+fn one_outdated_file_does_not_revert_the_address_of_another_server() {
+    let mut all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    let outdated = lines(&all);
+    all[0].quorum = free_addr();
+    all[1].reconfig(&all[0].line(), "");
+    all.iter()
+        .for_each(|host| host.wait_rewritten(&lines(&all)));
+    kill_all(&all);
+    all[2].configure(
+        &format!("{outdated}{}\n", observer_line(&Host::new(4))),
+        RECONFIG,
+    );
+    start_all(&all);
+    all[2].wait_rewritten(&lines(&all));
+    assert_eq!(all[0].published_lines(), lines(&all));
+}
+
+/// Behind NAT, a server's own line differs from the line that its peers have for it.
+#[test]
+fn a_reconfig_leaves_the_lines_that_it_does_not_name_as_each_file_has_them() {
+    let all = hosts::<4>();
+    let view = |own: &Host, hosts: &[Host]| -> String {
+        let line = |host: &Host| {
+            let is_remote = host.id != own.id && host.id < 4;
+            let name = if is_remote {
+                "=localhost"
+            } else {
+                "=127.0.0.1"
+            };
+            host.line().replace("=127.0.0.1", name) + "\n"
+        };
+        hosts.iter().map(line).collect()
+    };
+    for host in &all[..3] {
+        host.configure(&view(host, &all[..3]), RECONFIG);
+    }
+    start_all(&all[..3]);
+    all[0].reconfig(&all[3].line(), "");
+    for host in &all[..3] {
+        host.wait_rewritten(&view(host, &all));
+    }
+}

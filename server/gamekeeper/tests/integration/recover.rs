@@ -3,6 +3,8 @@
 use crate::deployment::{
     Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, start_all,
 };
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
 #[track_caller]
 fn recover(host: &Host, options: &[&str], expected_code: i32, expected_text: &str) {
@@ -107,4 +109,48 @@ fn a_shrink_to_one_server_needs_a_recovery() {
     recover(&kept[0], &["--accept-loss"], 0, "is retired");
     start_all(kept);
     assert_nodes(kept, &["data"]);
+}
+
+#[test]
+fn recovery_is_rejected_if_a_reachable_server_knows_a_later_membership() {
+    let all = hosts::<5>();
+    bootstrap(&all[..3], RECONFIG);
+    all[0].kill();
+    configure_all(&all, RECONFIG);
+    all[3..].iter().for_each(Host::start);
+    all[3..]
+        .iter()
+        .for_each(|host| assert_eq!(host.nodes(), ["data"]));
+    all[1].reconfig(&format!("{},{}", all[3].line(), all[4].line()), "");
+    assert_nodes(&all[1..], &["data"]);
+    kill_all(&all[1..3]);
+    all[3..]
+        .iter()
+        .for_each(|host| host.wait_unready("no leader"));
+    recover(&all[0], &["--accept-loss"], 2, "more recent membership");
+}
+
+#[test]
+fn a_restore_can_end_the_sessions_in_the_backup() {
+    let [host] = hosts::<1>();
+    host.configure("", "gamekeeper.sessionPasswords=computed");
+    host.start();
+    host.wait_ready();
+    // A ConnectRequest with a timeout of 60 s and no session.
+    let mut connect = [0; 48];
+    (connect[3], connect[18], connect[19], connect[31]) = (44, 0xea, 0x60, 16);
+    let mut client = TcpStream::connect(host.clients).expect("connects");
+    client.write_all(&connect).expect("sends");
+    client.read_exact(&mut [0; 4]).expect("gets a session");
+    host.kill();
+    let backup = host.path("backup").display().to_string();
+    assert_eq!(host.run("export", &["--to", &backup]).0, Some(0));
+    for (options, expected) in [
+        (&["--from", &backup][..], "1 sessions"),
+        (&["--from", &backup, "--end-sessions"], "0 sessions"),
+    ] {
+        host.wipe();
+        let (_, text) = host.run("import", options);
+        assert!(text.contains(expected), "{text}");
+    }
 }
