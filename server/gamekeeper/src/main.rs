@@ -410,7 +410,11 @@ async fn rewrite_files(
             continue;
         };
         let file = path.display();
-        match block_in_place(|| zoo_cfg::rewrite::rewrite(path, &listed, &members, version)) {
+        let rewrite = || {
+            members.0.get(&cfg.me).map_or(Ok(()), check_is_local)?;
+            zoo_cfg::rewrite::rewrite(path, &listed, &members, version)
+        };
+        match block_in_place(rewrite) {
             Ok(()) => {
                 info!(%file, %version, "rewrote the server lines");
                 listed.clone_from(&members);
@@ -420,6 +424,17 @@ async fn rewrite_files(
             Err(error) => warn!(%file, %version, %error, "cannot rewrite the server lines"),
         }
     }
+}
+
+/// Fails if a line names an IP address that this host does not have. A file with it would prevent the next start.
+fn check_is_local(line: &Member) -> std::io::Result<()> {
+    let client = line.client.as_ref().and_then(|(host, _)| host.as_ref());
+    let hosts = client.into_iter().chain([&line.host]);
+    for ip in hosts.filter_map(|host| host.parse::<std::net::IpAddr>().ok()) {
+        std::net::TcpListener::bind((ip, 0))
+            .map_err(|error| std::io::Error::other(format!("cannot listen on {ip}: {error}")))?;
+    }
+    Ok(())
 }
 
 fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {

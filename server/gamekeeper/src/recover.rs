@@ -6,8 +6,8 @@ use crate::{host_config, say};
 use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId};
 use gamekeeper_core::members::Configuration;
 use gamekeeper_core::replication::log::StoreConfig;
-use gamekeeper_core::replication::zab::ServerFile;
 use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
+use gamekeeper_core::replication::zab::{BootError, ServerFile};
 use gamekeeper_core::server::recover::{RecoverError, found_ensemble};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::probe;
@@ -28,6 +28,9 @@ pub async fn recover(
     runtime: &TokioRuntime,
     accept_loss: bool,
 ) -> Result<(), String> {
+    if cfg.members().0.is_empty() {
+        return Err(BootError::RecoveredWithoutLine.to_string());
+    }
     let (lock, mut data) = data::read_stopped(cfg, store).await?;
     let old = data.database.configuration().cloned();
     let old = old.ok_or(RecoverError::NoEnsemble.to_string())?;

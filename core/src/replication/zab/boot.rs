@@ -27,6 +27,11 @@ pub enum BootError {
          export` and `gamekeeper import`"
     )]
     NotStandalone(crate::members::Roles),
+    #[error(
+        "a recovered server needs its own server.N line in zoo.cfg, with its old address. Without a quorum port \
+         it cannot stop old servers that return, and they would form a second ensemble"
+    )]
+    RecoveredWithoutLine,
 }
 
 /// The durable state of a server at the start of a process.
@@ -120,6 +125,9 @@ impl Boot {
             Some(owner) if owner != config.me => Err(BootError::OtherServer(owner)),
             _ if config.file.is_standalone() && !last.is_sole_voter(self.replica) => {
                 Err(BootError::NotStandalone(last.roles()))
+            }
+            _ if config.file.is_standalone() && !last.retired.is_empty() => {
+                Err(BootError::RecoveredWithoutLine)
             }
             Some(_) | None => Ok(()),
         }

@@ -338,3 +338,14 @@ fn a_reconfig_leaves_the_lines_that_it_does_not_name_as_each_file_has_them() {
         host.wait_rewritten(&view(host, &all));
     }
 }
+
+#[test]
+fn a_server_does_not_write_an_address_that_it_cannot_bind_into_its_file() {
+    let all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    all[2].reconfig(&all[0].line().replace("=127.0.0.1", "=203.0.113.77"), "");
+    all[0].wait_log("cannot listen on 203.0.113.77");
+    assert_eq!(all[0].dynamic_file(), None);
+    all[0].restart();
+    assert_eq!(all[0].nodes(), ["data"]);
+}

@@ -154,3 +154,19 @@ fn a_restore_can_end_the_sessions_in_the_backup() {
         assert!(text.contains(expected), "{text}");
     }
 }
+
+#[test]
+fn a_recovered_server_needs_a_quorum_port() {
+    const NEEDS_LINE: &str = "needs its own server.N line";
+    let all = hosts::<3>();
+    bootstrap(&all, "");
+    kill_all(&all);
+    all[0].configure("", "");
+    recover(&all[0], &["--accept-loss"], 2, NEEDS_LINE);
+    configure_all(&all[..1], "");
+    recover(&all[0], &["--accept-loss"], 0, "is retired");
+    all[0].configure("", "");
+    all[0].start();
+    assert_eq!(all[0].wait_exit(), Some(1));
+    all[0].wait_log(NEEDS_LINE);
+}
