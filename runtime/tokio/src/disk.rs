@@ -273,6 +273,20 @@ impl Directory {
                      have the data, move {path} away; else save what is left with `gamekeeper export --accept-loss`"
                 )));
             }
+            // Recovery would take such a log for corrupt, and replace it.
+            let has_state = |name: &str| name.starts_with("epoch.") || name.starts_with("snap.");
+            if !note.exists()
+                && !files.iter().any(|(name, _)| has_state(name))
+                && files_of(log)?
+                    .iter()
+                    .any(|(name, _)| name.starts_with("log."))
+            {
+                let (log, path) = (log.display(), path.display());
+                return Err(io::Error::other(format!(
+                    "{path} is empty, but {log} holds a log: is the disk of dataDir mounted? If it was replaced, \
+                     and other servers have the data, move {log} away"
+                )));
+            }
             fs::write(&note, log.as_os_str().as_encoded_bytes())?;
             File::open(&note)?.sync_all()?;
         }

@@ -411,7 +411,10 @@ async fn rewrite_files(
         };
         let file = path.display();
         let rewrite = || {
-            members.0.get(&cfg.me).map_or(Ok(()), check_is_local)?;
+            members
+                .0
+                .get(&cfg.me)
+                .map_or(Ok(()), |line| check_is_local(line, &cfg))?;
             zoo_cfg::rewrite::rewrite(path, &listed, &members, version)
         };
         match block_in_place(rewrite) {
@@ -426,13 +429,16 @@ async fn rewrite_files(
     }
 }
 
-/// Fails if a line names an IP address that this host does not have. A file with it would prevent the next start.
-fn check_is_local(line: &Member) -> std::io::Result<()> {
+/// Fails if a line makes this server listen on an address that its host does not have. A file with that line would
+/// prevent the next start.
+fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     let client = line.client.as_ref().and_then(|(host, _)| host.as_ref());
-    let hosts = client.into_iter().chain([&line.host]);
-    for ip in hosts.filter_map(|host| host.parse::<std::net::IpAddr>().ok()) {
-        std::net::TcpListener::bind((ip, 0))
-            .map_err(|error| std::io::Error::other(format!("cannot listen on {ip}: {error}")))?;
+    // For a host name, the quorum port listens on all interfaces.
+    let is_bound =
+        !cfg.peer_addr.ip().is_unspecified() && line.host.parse::<std::net::IpAddr>().is_ok();
+    for host in client.into_iter().chain(is_bound.then_some(&line.host)) {
+        std::net::TcpListener::bind((host.as_str(), 0))
+            .map_err(|error| std::io::Error::other(format!("cannot listen on {host}: {error}")))?;
     }
     Ok(())
 }

@@ -274,3 +274,22 @@ fn data_in_format_1_is_rejected_untouched_with_the_commands_that_convert_it() {
     start_all(&all);
     assert_nodes(&all, &["a", "b", "c", "d", "e", "f", "g"]);
 }
+
+#[test]
+fn a_server_whose_data_disk_is_not_mounted_leaves_its_log_alone() {
+    let [host] = hosts::<1>();
+    host.configure("", &format!("dataLogDir={}", host.path("wal").display()));
+    host.start();
+    host.create("/data");
+    host.kill();
+    let rename = |from, to| std::fs::rename(host.path(from), host.path(to)).expect("renames");
+    rename("data", "unmounted");
+    host.wipe();
+    host.start();
+    assert_ne!(host.wait_exit(), Some(0));
+    host.wait_log("is the disk of dataDir mounted?");
+    rename("data", "mountpoint");
+    rename("unmounted", "data");
+    host.start();
+    assert_eq!(host.nodes(), ["data"]);
+}
