@@ -153,11 +153,12 @@ fn standalone_data_does_not_replace_the_data_of_an_ensemble() {
     assert_nodes(&all[1..], &["data", "later"]);
 
     // The error names the command that keeps the standalone data in service.
-    all[0].kill();
-    all[0].configure("", "");
+    kill_all(&all);
+    configure_all(&all[..1], "");
     let (code, text) = all[0].run("recover", &["--accept-loss"]);
     assert_eq!(code, Some(0), "{text}");
-    assert_standalone_nodes(&all[0], "standalone");
+    all[0].start();
+    assert_eq!(all[0].nodes(), ["standalone"]);
 }
 
 #[test]

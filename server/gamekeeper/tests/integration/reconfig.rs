@@ -309,8 +309,11 @@ fn one_outdated_file_does_not_revert_the_address_of_another_server() {
         RECONFIG,
     );
     start_all(&all);
-    all[2].wait_rewritten(&lines(&all));
-    assert_eq!(all[0].published_lines(), lines(&all));
+    // The outdated line may be used until server 1 has caught up.
+    wait_until("the current address", || {
+        all[0].published_lines() == lines(&all)
+    });
+    assert_eq!(all[0].dynamic_file(), Some(lines(&all)));
 }
 
 /// Behind NAT, a server's own line differs from the line that its peers have for it.
