@@ -120,6 +120,14 @@ impl Ensembles {
         self.by_id.values_mut().for_each(Invariants::suspend);
     }
 
+    /// An ensemble ends when its last directory is emptied and it has committed only its first configuration.
+    fn end_if_unused(&mut self, id: EnsembleId) {
+        let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
+        if self.lineage == [id] && !is_held && self.commits() <= 1 {
+            self.lineage.clear();
+        }
+    }
+
     fn join(&mut self, server: ServerId, id: EnsembleId) -> Result<(), Violation> {
         let invariants = self.by_id.entry(id).or_insert_with(|| {
             let mut invariants = Invariants::default();
@@ -173,7 +181,10 @@ impl Invariant for Ensembles {
                         .into_iter()
                         .for_each(|left| left.quorums.forget(server));
                 }
-                self.directories.remove(&server);
+                let left = self.directories.remove(&server);
+                if let (Some(left), None) = (left.and_then(|left| left.ensemble), ensemble) {
+                    self.end_if_unused(left);
+                }
                 *ensemble
             }
             Event::Configuration(configuration) => Some(configuration.ensemble),
