@@ -191,6 +191,7 @@ impl System for Simulation {
         Cluster {
             voters: self.servers,
             observers: 0,
+            spares: 0,
         }
     }
 

@@ -9,6 +9,7 @@ mod data;
 mod environment;
 mod four_letter_commands;
 mod metrics;
+mod recover;
 mod server_stats;
 mod status;
 mod zoo_cfg;
@@ -20,11 +21,10 @@ use data::own_dir;
 use environment::{ENVIRONMENT, user};
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::limits::{CLIENTS_MAX, FRAME_BYTES_CEILING, peer_frame_bytes_max};
-use gamekeeper_core::base::{Event, Input, Now};
-use gamekeeper_core::members::Member;
+use gamekeeper_core::base::{Event, Input, Now, Zxid};
+use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
-use gamekeeper_core::service::reconfig::MemberConfig;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::{HostConfig, Monitor, Question, serve};
 use gamekeeper_tokio::tls::Tls;
@@ -40,7 +40,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::block_in_place;
 use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
 use zoo_cfg::{AuditTarget, Notes, ZooCfg};
@@ -48,9 +49,6 @@ use zoo_cfg::{AuditTarget, Notes, ZooCfg};
 /// A write allocates a few dozen times, and takes a sixth less time with this one than with glibc's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// The cluster id in hellos, until it can be configured.
-const CLUSTER_ID: u64 = 0;
 
 /// Most questions of operators that wait for the driver.
 const QUESTIONS_MAX: usize = 16;
@@ -98,6 +96,9 @@ enum Command {
         /// Its dataLogDir [default: the same as the other]
         #[arg(long, value_name = "DIR")]
         from_logs: Option<PathBuf>,
+        /// End all sessions. Use this to restore a backup, which lacks the locks that clients took since
+        #[arg(long)]
+        end_sessions: bool,
     },
     /// Write a snapshot from which Apache ZooKeeper starts, also while this server runs
     ///
@@ -113,11 +114,23 @@ enum Command {
         #[arg(long)]
         accept_loss: bool,
     },
+    /// Create a new ensemble from this stopped server after a majority is lost for good
+    ///
+    /// Without --accept-loss, only report what would be kept and what may be lost, and exit with 1.
+    Recover {
+        /// The configuration file of the surviving server
+        #[arg(value_name = "ZOO.CFG")]
+        config: PathBuf,
+        /// Carry it out: writes that this server lacks are lost, and all sessions end
+        #[arg(long)]
+        accept_loss: bool,
+    },
     /// Print a log or snapshot file as JSON lines, of this server or of Apache ZooKeeper
     Dump { file: PathBuf },
     /// Ask every member of an ensemble what it does: who leads, who lags, who has no vote
     ///
-    /// The exit code is 1 if one of them does not serve clients, or has no vote yet.
+    /// The exit code is 1 if one of them does not serve clients, has no vote yet, or reports a problem
+    /// with the membership, such as a zoo.cfg that lists other servers.
     Status {
         /// The configuration file of any member
         #[arg(value_name = "ZOO.CFG")]
@@ -161,6 +174,7 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
             config,
             from,
             from_logs,
+            end_sessions,
         } => {
             let cfg = read(config)?;
             if from.is_none() && cfg.servers.len() > 1 {
@@ -170,7 +184,7 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
-            say(&data::import(&cfg, store(&cfg), from, from_logs).await?);
+            say(&data::import(&cfg, store(&cfg), from, from_logs, *end_sessions).await?);
         }
         Command::Export {
             config,
@@ -180,6 +194,15 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
             let cfg = read(config)?;
             let to = to.as_ref().unwrap_or(&cfg.data_dir);
             say(&data::export(&cfg, store(&cfg), to, *accept_loss).await?);
+        }
+        Command::Recover {
+            config,
+            accept_loss,
+        } => {
+            let cfg = read(config)?;
+            let runtime = TokioRuntime::with_tls(encrypted(&cfg)?);
+            recover::recover(&cfg, store(&cfg), &runtime, *accept_loss).await?;
+            return Ok(ExitCode::from(u8::from(!accept_loss)));
         }
         Command::Dump { file } => data::dump(file, &mut io::stdout().lock())?,
         Command::Status { config } => {
@@ -326,12 +349,15 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         1024
     });
     let runtime = TokioRuntime::with_tls(encrypted);
+    let cfg = &without_unusable_line(cfg, &runtime).await;
     let peer = Server::new(peer_config(cfg, runtime.now()));
     let mut config = host_config(cfg);
     // The log, other servers and operators need some, too.
     let for_clients = usize::try_from(files / 2).unwrap_or(usize::MAX);
     config.clients_max = config.clients_max.min(for_clients);
     let (questions, asked) = mpsc::channel(QUESTIONS_MAX);
+    let (rewrites, wanted) = watch::channel(None);
+    operators.spawn(rewrite_files(cfg.clone(), wanted, questions.clone()));
     let admin = Admin {
         questions,
         cfg: Arc::new(cfg.clone()),
@@ -354,6 +380,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         cfg: Arc::clone(&admin.cfg),
         clients: None,
         questions: asked,
+        rewrites,
         audit: audit.clone(),
     };
     let halted = serve(runtime, config, peer, operator, stop).await;
@@ -368,6 +395,52 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         }
         Some(_logged) => Ok(ExitCode::FAILURE),
     }
+}
+
+/// Rewrites the files whenever the server asks for it, and tells the server about each success.
+async fn rewrite_files(
+    cfg: ZooCfg,
+    mut wanted: watch::Receiver<Option<(Members, Zxid)>>,
+    questions: mpsc::Sender<Question>,
+) {
+    let mut listed = cfg.members();
+    while wanted.changed().await.is_ok() {
+        let latest = wanted.borrow_and_update().clone();
+        let (Some(path), Some((members, version))) = (&cfg.path, latest) else {
+            continue;
+        };
+        let file = path.display();
+        let rewrite = || {
+            members
+                .0
+                .get(&cfg.me)
+                .map_or(Ok(()), |line| check_is_local(line, &cfg))?;
+            zoo_cfg::rewrite::rewrite(path, &listed, &members, version)
+        };
+        match block_in_place(rewrite) {
+            Ok(()) => {
+                info!(%file, %version, "rewrote the server lines");
+                listed.clone_from(&members);
+                let told = questions.send(Box::new(|_, _| Some(Input::FileRewritten(members))));
+                let _stopped = told.await;
+            }
+            Err(error) => warn!(%file, %version, %error, "cannot rewrite the server lines"),
+        }
+    }
+}
+
+/// Fails if a line makes this server listen on an address that its host does not have. A file with that line would
+/// prevent the next start.
+fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
+    let client = line.client.as_ref().and_then(|(host, _)| host.as_ref());
+    // For a host name, the quorum port listens on all interfaces.
+    let is_bound =
+        !cfg.peer_addr.ip().is_unspecified() && line.host.parse::<std::net::IpAddr>().is_ok();
+    for host in client.into_iter().chain(is_bound.then_some(&line.host)) {
+        std::net::TcpListener::bind((host.as_str(), 0))
+            .map_err(|error| std::io::Error::other(format!("cannot listen on {host}: {error}")))?;
+    }
+    Ok(())
 }
 
 fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
@@ -422,29 +495,36 @@ fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.service.read_only_wait_ms = cfg.read_only_mode.then_some(wait_ms);
     config.service.frame_bytes_max = cfg.frame_bytes_max;
     config.service.accounts = cfg.accounts.clone();
-    config.service.members = MemberConfig {
-        founding: cfg.founding(),
-        ensemble: rand::random(),
-        may_change: cfg.may_reconfigure,
-        voters_min: if cfg.standalone { 2 } else { 1 },
-    };
+    config.service.members.voters_min = if cfg.standalone { 2 } else { 1 };
+    config.zab.file.reconfig_enabled = cfg.may_reconfigure;
+    config.zab.file.may_bootstrap = cfg.may_bootstrap;
+    config.set_random_ids(rand::random());
     config.service.audit = cfg.audit.as_ref().map(|_| user());
     config
 }
 
+/// A standalone server with a line opens its quorum port, so that new servers can join it. ZooKeeper ignores that
+/// line, so an address that cannot be bound must not prevent the start.
+async fn without_unusable_line(cfg: &ZooCfg, runtime: &TokioRuntime) -> ZooCfg {
+    let mut cfg = cfg.clone();
+    if cfg.is_standalone()
+        && !cfg.members().0.is_empty()
+        && let Err(error) = runtime.listen(cfg.peer_addr).await
+    {
+        warn!(
+            "cannot open the quorum port {}, so no server can join this one: {error}",
+            cfg.peer_addr
+        );
+        cfg.servers.clear();
+    }
+    cfg
+}
+
 fn host_config(cfg: &ZooCfg) -> HostConfig {
-    let peers = cfg.servers.iter().map(|(id, server)| (*id, server.name()));
     let dir = |dir: &PathBuf| own_dir(dir).display().to_string();
-    let mut config = HostConfig::new(
-        cfg.me,
-        cfg.client_addr,
-        cfg.peer_addr,
-        peers.collect(),
-        dir(&cfg.data_dir),
-        CLUSTER_ID,
-    );
+    let peer_addr = (!cfg.members().0.is_empty()).then_some(cfg.peer_addr);
+    let mut config = HostConfig::new(cfg.me, cfg.client_addr, peer_addr, dir(&cfg.data_dir));
     config.log_dir = cfg.log_dir.as_ref().map(dir);
-    config.may_get_peers = !cfg.founding().0.is_empty();
     config.client_frame_bytes_max = cfg.frame_bytes_max;
     // Others may have, or may have had, a greater `jute.maxbuffer`.
     config.peer_frame_bytes_max = peer_frame_bytes_max(FRAME_BYTES_CEILING);
@@ -468,6 +548,7 @@ struct Operator {
     cfg: Arc<ZooCfg>,
     clients: Option<SocketAddr>,
     questions: mpsc::Receiver<Question>,
+    rewrites: watch::Sender<Option<(Members, Zxid)>>,
     audit: AuditLog,
 }
 
@@ -496,6 +577,10 @@ impl Monitor for Operator {
     fn event(&mut self, _now: Now, event: &Event) {
         if let Event::Notice(Notice::Audited(line)) = event {
             self.audit.write(line);
+        }
+        if let Event::RewriteFile { members, version } = event {
+            self.rewrites
+                .send_replace(Some((members.clone(), *version)));
         }
         if *event == Event::Role(Role::Looking) && self.clients.is_some() {
             tokio::spawn(async {

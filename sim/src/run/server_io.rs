@@ -7,9 +7,10 @@
 use super::run_state::RunStateHandle;
 use bytes::Bytes;
 use gamekeeper_core::base::{
-    DataId, DiskDone, DiskError, DiskOp, DiskRequest, DiskToken, LinkId, ServerId, Zxid,
+    DiskDone, DiskError, DiskOp, DiskRequest, DiskToken, LinkId, ServerId, Zxid,
 };
 use gamekeeper_core::replication::zab::message::Message;
+use gamekeeper_core::replication::zab::status::PeerState;
 use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
@@ -112,33 +113,27 @@ fn operation(op: &DiskOp) -> String {
 pub fn words(message: &Bytes) -> Option<String> {
     let history = |zxids: &[Zxid]| zxids.last().copied().unwrap_or_default();
     Some(match wire::decode(message).ok()? {
-        Message::Notification {
-            state, vote, round, ..
-        } => match vote {
-            Some(vote) => format!(
-                "Notification {state:?}, votes for server {}, history up to {} of epoch {}, round {round}",
-                vote.leader, vote.zxid, vote.epoch
-            ),
-            None => format!("Notification {state:?}, gives no vote, round {round}"),
+        Message::Status(status) => match status.state {
+            PeerState::Looking { position, vote } => {
+                let vote = vote.map_or("gives no vote".into(), |vote| {
+                    format!("votes for server {}", vote.server)
+                });
+                format!(
+                    "Status Looking, {vote}, history up to {} of epoch {}",
+                    position.last, position.current
+                )
+            }
+            PeerState::Elected { .. } => "Status Elected".into(),
+            PeerState::Unavailable => "Status Unavailable".into(),
+            // They are repeated every tick.
+            PeerState::Following { .. } | PeerState::Leading { .. } => return None,
         },
-        Message::LearnerInfo {
-            accepted,
-            data,
-            needs_snapshot,
-            ensemble: _,
-        } => {
-            let founder = match data {
-                DataId::FOUNDER => String::new(),
-                DataId(number) => format!(", has directory {number:x}"),
-            };
-            let needs = if needs_snapshot {
-                ", needs a snapshot"
-            } else {
-                ""
-            };
-            format!("LearnerInfo accepted epoch {accepted}{founder}{needs}")
-        }
-        Message::LeaderInfo { epoch } => format!("LeaderInfo new epoch {epoch}"),
+        Message::Duplicate => "Duplicate another process answers at your address".into(),
+        Message::LearnerInfo(info) => format!(
+            "LearnerInfo accepted epoch {}, incarnation {}",
+            info.accepted, info.incarnation
+        ),
+        Message::LeaderInfo(info) => format!("LeaderInfo new epoch {}", info.epoch),
         Message::AckEpoch {
             promised,
             current,
@@ -243,6 +238,14 @@ fn txn_words(txn: &Txn) -> String {
         Txn::Delete { path } | Txn::DeleteContainer { path } => format!("delete {path}"),
         Txn::SetData { path, version, .. } => format!("set {path} to version {version}"),
         Txn::SetAcl { path, .. } => format!("set the ACL of {path}"),
+        Txn::Configuration(configuration) => {
+            let kind = if configuration.is_joint() {
+                "joint"
+            } else {
+                "final"
+            };
+            format!("{kind} configuration with {}", configuration.roles())
+        }
         Txn::Check { path, .. } => format!("check {path}"),
         Txn::Multi(parts) => {
             let parts: Vec<String> = parts.iter().map(txn_words).collect();

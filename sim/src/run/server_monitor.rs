@@ -1,23 +1,26 @@
 //! Monitors one server: reports its events and what it tells others, and stops the process at the
 //! crash point it is armed for.
 
-use super::disk_damage::LOG_PREFIX;
+use super::disk_damage::{LOG_PREFIX, Segment};
 use super::log_writes::LogWrites;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use crate::invariants::EventSource;
 use bytes::Bytes;
+use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{DiskLane, DiskOp, DiskRequest, Event, Now, ServerId};
 use gamekeeper_core::committed_log::Entry;
+use gamekeeper_core::members::Members;
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::replication::zab::wire;
-use gamekeeper_core::server::Output;
+use gamekeeper_core::server::{Input, Output};
 use gamekeeper_rundir as rundir;
 use gamekeeper_runner::plan::CrashPoint;
-use gamekeeper_server::{Flow, Monitor};
+use gamekeeper_server::{Flow, Monitor, Question};
 use gamekeeper_world::DiskControl;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::{Context, Poll, Waker};
 
 /// After this many writes of a snapshot the process is stopped for `CrashPoint::InSnapshot`.
 const SNAPSHOT_WRITES_BEFORE_CRASH: u32 = 2;
@@ -78,6 +81,11 @@ pub struct ServerMonitor {
     snapshot_renamed: bool,
     /// So many more disk operations are carried out.
     operations_left: Option<u64>,
+    /// It is elected, and not established yet.
+    is_candidate: bool,
+    /// The lines that were written to the file, until the server is told.
+    rewritten: Option<Members>,
+    waker: Option<Waker>,
     log_writes: LogWrites,
     server_log: ServerLog,
 }
@@ -102,8 +110,54 @@ impl ServerMonitor {
             snapshot_writes: 0,
             snapshot_renamed: false,
             operations_left: None,
+            is_candidate: false,
+            rewritten: None,
+            waker: None,
             log_writes: LogWrites::default(),
             server_log,
+        }
+    }
+
+    /// The number of the process on its server, from 1.
+    pub fn process(&self) -> u32 {
+        self.incarnation
+    }
+
+    /// Checks `EpochHasHistory` against the disk.
+    fn check_epoch(&mut self, event: &Event) {
+        let epoch = match *event {
+            Event::Role(role) => {
+                self.is_candidate = role
+                    == Role::Electing {
+                        leader: self.server,
+                    };
+                return;
+            }
+            Event::EpochAccepted(epoch) | Event::EpochCurrent(epoch) => epoch,
+            _ => return,
+        };
+        let mut state = self.state.lock();
+        let is_checked = !state.invariants.is_suspended();
+        let Some(invariants) = state.invariants.of(self.server).filter(|_| is_checked) else {
+            return;
+        };
+        let histories = &mut invariants.epoch_histories;
+        if *event == Event::EpochAccepted(epoch) {
+            if self.is_candidate {
+                histories.propose(epoch, self.log_writes.last());
+            }
+            return;
+        }
+        let end = histories.end_of(epoch);
+        drop(state);
+        if let (Some(zxid), Some(disk)) = (end, self.context.disk())
+            && let Some(lack) = self.log_writes.lacks(zxid, &disk)
+        {
+            let by = self.source();
+            let what = format!(
+                "{by} stored current epoch {epoch}, whose history ends at zxid {zxid}, but {lack}"
+            );
+            self.state.violated("EpochHasHistory", vec![what]);
         }
     }
 
@@ -131,7 +185,10 @@ impl ServerMonitor {
         }
         match wire::decode(message) {
             // What counts is what others are told, also if no event says so.
-            Ok(Message::Ack { zxid }) => self.check_log(&Event::Acked { zxid }),
+            Ok(Message::Ack { zxid }) => {
+                self.check_log(&Event::Acked { zxid });
+                self.state.sent_ack(self.source(), zxid);
+            }
             Ok(Message::Propose(entries)) => {
                 for Entry { zxid, payload } in entries {
                     self.server_log.propose(zxid, payload);
@@ -214,7 +271,8 @@ fn numbers_of(event: &Event) -> Option<[u64; 3]> {
         | Event::Role(_)
         | Event::EpochAccepted(_)
         | Event::EpochCurrent(_)
-        | Event::Members { .. }
+        | Event::Configuration(_)
+        | Event::RewriteFile { .. }
         | Event::Proposed { .. }
         | Event::Acked { .. }
         | Event::Truncated { .. }
@@ -244,11 +302,32 @@ impl Monitor for ServerMonitor {
         if let Some(numbers) = numbers_of(event) {
             self.context.note(numbers);
         }
-        if let Event::Delivered { zxid, hash } = event {
+        if let Event::Delivered { zxid, hash } = event
+            && !self.state.lock().invariants.is_foreign(self.server)
+        {
             self.server_log.deliver(*zxid, *hash);
         }
         self.state.event(by, event);
         self.check_log(event);
+        self.check_epoch(event);
+        if let Event::RewriteFile { members, .. } = event
+            && self
+                .state
+                .lock()
+                .deployment
+                .rewrite_file(self.server, members)
+        {
+            self.rewritten = Some(members.clone());
+            self.waker.take().into_iter().for_each(Waker::wake);
+        }
+    }
+
+    fn poll_question(&mut self, cx: &mut Context<'_>) -> Poll<Question> {
+        let Some(members) = self.rewritten.take() else {
+            self.waker.get_or_insert_with(|| cx.waker().clone());
+            return Poll::Pending;
+        };
+        Poll::Ready(Box::new(|_, _| Some(Input::FileRewritten(members))))
     }
 
     fn before(&mut self, _now: Now, output: &Output) -> Flow {
@@ -258,7 +337,15 @@ impl Monitor for ServerMonitor {
         }) = output
             && file.starts_with(LOG_PREFIX)
         {
-            self.state.wrote_log(self.server, data.len() as u64);
+            let segment = Segment::read(data);
+            let records = segment.payloads().count() as u64;
+            self.state
+                .wrote_log(self.server, data.len() as u64, records);
+            if !self.state.lock().invariants.is_foreign(self.server) {
+                for (zxid, payload) in segment.payloads() {
+                    self.server_log.propose(zxid, data.slice(payload));
+                }
+            }
             if let Some(zxid) = self.log_writes.wrote(file, *offset, data) {
                 let zxid = rundir::Zxid(zxid.0);
                 let (now_ns, event) = (self.context.now_ns(), rundir::Event::Logged { zxid });

@@ -1,0 +1,135 @@
+//! What Zab starts from, and the checks of a data directory against the server's configuration.
+
+use super::ZabConfig;
+use super::local_state::RETIRED;
+use crate::base::{EnsembleId, Epoch, Incarnation, ReplicaId, ServerId, Zxid};
+use crate::committed_log::{Entry, Lineage};
+use crate::members::Configuration;
+use crate::replication::log::{EpochRecord, Recovered};
+use std::sync::Arc;
+use thiserror::Error;
+
+/// Why a server does not start on a data directory.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum BootError {
+    #[error("the configuration at zxid {0} does not parse: {1}")]
+    Configuration(Zxid, crate::txn::TxnError),
+    #[error("{RETIRED}")]
+    Retired,
+    #[error(
+        "the data directory belongs to server {0}: correct the file myid, or mount the right disk. To add this \
+         server to an ensemble under its new id, move the directory `gamekeeper` out of dataDir and dataLogDir"
+    )]
+    OtherServer(ServerId),
+    #[error(
+        "the data directory belongs to an ensemble with {0}, but zoo.cfg lists no other server. Add the server.N \
+         lines. If the other servers are lost, run `gamekeeper recover`. For an independent copy, use `gamekeeper \
+         export` and `gamekeeper import`"
+    )]
+    NotStandalone(crate::members::Roles),
+    #[error(
+        "a recovered server needs its own server.N line in zoo.cfg, with its old address. Without a quorum port \
+         it cannot stop old servers that return, and they would form a second ensemble"
+    )]
+    RecoveredWithoutLine,
+}
+
+/// The durable state of a server at the start of a process.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Boot {
+    pub replica: ReplicaId,
+    pub epochs: EpochRecord,
+    /// The zxid of the state that was loaded from a snapshot.
+    pub snapshot: Zxid,
+    /// The lineage of that snapshot.
+    pub lineage: Lineage,
+    /// The log after the snapshot: durable, but perhaps not committed.
+    pub tail: Vec<Entry>,
+    /// The configurations in `tail`.
+    pub configurations: Vec<Arc<Configuration>>,
+    /// A lower bound for the commit index.
+    pub committed: Zxid,
+}
+
+impl Boot {
+    /// Interprets the result of recovery. `new_incarnation` is used if the directory has none.
+    ///
+    /// # Errors
+    /// If a configuration does not parse.
+    pub fn new(
+        server: ServerId,
+        new_incarnation: Incarnation,
+        found: Recovered,
+        lineage: Lineage,
+    ) -> Result<Boot, BootError> {
+        let mut configurations = Vec::new();
+        for entry in &found.tail {
+            let parsed = entry.configuration();
+            configurations.extend(parsed.map_err(|e| BootError::Configuration(entry.zxid, e))?);
+        }
+        let incarnation = found.epochs.incarnation.unwrap_or(new_incarnation);
+        Ok(Boot {
+            replica: ReplicaId {
+                server,
+                incarnation,
+            },
+            epochs: found.epochs,
+            snapshot: found.snapshot.map_or(Zxid::ZERO, |(zxid, _)| zxid),
+            lineage,
+            tail: found.tail,
+            configurations,
+            committed: found.committed,
+        })
+    }
+
+    /// The last configuration in the snapshot or the log.
+    pub fn configuration(&self) -> Option<&Configuration> {
+        let last = self.configurations.last();
+        last.or(self.lineage.configuration.as_ref())
+            .map(Arc::as_ref)
+    }
+
+    pub fn ensemble(&self) -> Option<EnsembleId> {
+        let in_log = self.configuration().map(|last| last.ensemble);
+        in_log.or(self.epochs.ensemble)
+    }
+
+    pub fn last(&self) -> Zxid {
+        self.tail.last().map_or(self.snapshot, |entry| entry.zxid)
+    }
+
+    /// True if the directory has to be emptied, because it holds only a first configuration that no client or peer
+    /// has used: the server never became leader, or it ran alone and now has other voters or another id. The epoch
+    /// record is cleared first, so the result remains true if the process is killed halfway.
+    pub fn is_unused(&self, config: &ZabConfig) -> bool {
+        let ([first], [_], None) = (
+            &self.configurations[..],
+            &self.tail[..],
+            &self.lineage.configuration,
+        ) else {
+            return false;
+        };
+        let is_outdated = config.file.lists_other_voters() || !first.is_voter(self.replica);
+        self.epochs.accepted == Epoch::ZERO || !self.epochs.has_met_peers && is_outdated
+    }
+
+    /// Checks that a server with this configuration may run on the directory.
+    pub fn check(&self, config: &ZabConfig) -> Result<(), BootError> {
+        if self.epochs.is_retired {
+            return Err(BootError::Retired);
+        }
+        let Some(last) = self.configuration() else {
+            return Ok(());
+        };
+        match self.epochs.server {
+            Some(owner) if owner != config.me => Err(BootError::OtherServer(owner)),
+            _ if config.file.is_standalone() && !last.is_sole_voter(self.replica) => {
+                Err(BootError::NotStandalone(last.roles()))
+            }
+            _ if config.file.is_standalone() && !last.retired.is_empty() => {
+                Err(BootError::RecoveredWithoutLine)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}

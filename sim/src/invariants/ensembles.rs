@@ -1,0 +1,270 @@
+//! Keeps the invariants of each ensemble apart, and checks those between ensembles.
+//!
+//! * `EnsembleIsolation`: a replica accepts no epoch and no data from a leader of another ensemble.
+//! * `SingleEnsemble`: only the ensemble that clients use elects a leader, unless the operator has allowed a
+//!   server to bootstrap another one.
+
+use super::all::Invariants;
+use super::{EventSource, Invariant, Violation};
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{EnsembleId, Event, ServerId, Zxid};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Debug, Default)]
+pub struct Ensembles {
+    by_id: BTreeMap<EnsembleId, Invariants>,
+    /// The ensemble that clients use comes last, after those that `recover` has replaced. Empty until a leader
+    /// is established.
+    lineage: Vec<EnsembleId>,
+    directories: BTreeMap<ServerId, Directory>,
+    /// Servers that may bootstrap an ensemble of their own.
+    may_bootstrap: BTreeSet<ServerId>,
+    /// Servers whose disks a fault has damaged.
+    damaged: BTreeSet<ServerId>,
+    suspended: bool,
+}
+
+#[derive(Debug, Default)]
+struct Directory {
+    /// `None` while the directory is empty.
+    ensemble: Option<EnsembleId>,
+    /// The events of an empty server since its start, for the ensemble that it joins.
+    pending: Vec<(EventSource, Event)>,
+    /// The ensemble of the leader with which the server synchronises.
+    leader_ensemble: Option<EnsembleId>,
+}
+
+impl Ensembles {
+    /// The invariants of the ensemble that clients use.
+    pub fn main(&self) -> Option<&Invariants> {
+        self.by_id.get(self.lineage.last()?)
+    }
+
+    /// The invariants of the ensemble to which a server's directory belongs.
+    pub fn of(&mut self, server: ServerId) -> Option<&mut Invariants> {
+        let id = self.id_of(server)?;
+        self.by_id.get_mut(&id)
+    }
+
+    fn id_of(&self, server: ServerId) -> Option<EnsembleId> {
+        self.directories.get(&server)?.ensemble
+    }
+
+    /// True if the server's directory belongs to an ensemble that clients do not use.
+    pub fn is_foreign(&self, server: ServerId) -> bool {
+        self.id_of(server)
+            .is_some_and(|id| self.lineage.last().is_some_and(|main| id != *main))
+    }
+
+    fn used(&self) -> impl Iterator<Item = &Invariants> {
+        self.lineage.iter().filter_map(|id| self.by_id.get(id))
+    }
+
+    /// `recover` has replaced the ensemble that clients use.
+    pub fn replace_main(&mut self, id: EnsembleId) {
+        self.lineage.push(id);
+    }
+
+    /// How many configuration entries servers have created.
+    pub fn configuration_count(&self) -> usize {
+        self.by_id
+            .values()
+            .map(|invariants| invariants.quorums.configuration_count())
+            .sum()
+    }
+
+    pub fn commits(&self) -> u64 {
+        self.used().map(Invariants::commits).sum()
+    }
+
+    pub fn elections(&self) -> u64 {
+        self.used().map(Invariants::elections).sum()
+    }
+
+    pub fn allow_bootstrap(&mut self, server: ServerId, is_allowed: bool) {
+        if is_allowed {
+            self.may_bootstrap.insert(server);
+        } else {
+            self.may_bootstrap.remove(&server);
+        }
+    }
+
+    /// A fault within the fault model damaged the disk of this server.
+    pub fn disk_damaged(&mut self, server: ServerId) {
+        self.damaged.insert(server);
+        self.by_id
+            .values_mut()
+            .for_each(|invariants| invariants.disk_damaged(server));
+    }
+
+    pub fn disk_replaced(&mut self, server: ServerId) {
+        self.directories.remove(&server);
+        self.by_id
+            .values_mut()
+            .for_each(|invariants| invariants.disk_replaced(server));
+    }
+
+    pub fn sent_ack(&mut self, by: EventSource, zxid: Zxid) -> Result<(), Violation> {
+        let is_checked = !self.suspended;
+        let invariants = self.of(by.server).filter(|_| is_checked);
+        invariants.map_or(Ok(()), |invariants| invariants.quorums.acked(by, zxid))
+    }
+
+    pub fn is_suspended(&self) -> bool {
+        self.suspended
+    }
+
+    /// Stops checking. Commits and elections are still counted.
+    pub fn suspend(&mut self) {
+        self.suspended = true;
+        self.by_id.values_mut().for_each(Invariants::suspend);
+    }
+
+    /// An ensemble ends when its last directory is emptied and it has committed only its first configuration.
+    fn end_if_unused(&mut self, id: EnsembleId) {
+        let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
+        if self.lineage == [id] && !is_held && self.commits() <= 1 {
+            self.lineage.clear();
+        }
+    }
+
+    fn join(&mut self, server: ServerId, id: EnsembleId) -> Result<(), Violation> {
+        let invariants = self.by_id.entry(id).or_insert_with(|| {
+            let mut invariants = Invariants::default();
+            self.damaged
+                .iter()
+                .for_each(|server| invariants.disk_damaged(*server));
+            if self.suspended {
+                invariants.suspend();
+            }
+            invariants
+        });
+        let directory = self.directories.entry(server).or_default();
+        directory.ensemble = Some(id);
+        let mut pending = directory.pending.drain(..);
+        pending.try_for_each(|(by, event)| invariants.observe(by, &event))
+    }
+
+    fn check(&self, by: EventSource, event: &Event, id: EnsembleId) -> Result<(), Violation> {
+        let source = match event {
+            Event::Established { .. }
+                if self.is_foreign(by.server) && !self.may_bootstrap.contains(&by.server) =>
+            {
+                let what = format!("{by} leads ensemble {id} beside the one that clients use");
+                return Err(Violation::new("SingleEnsemble", vec![what]));
+            }
+            Event::Configuration(configuration) => Some(configuration.ensemble),
+            Event::EpochAccepted(_)
+            | Event::Truncated { .. }
+            | Event::SnapshotInstalled { .. }
+            | Event::Acked { .. } => self.directories[&by.server].leader_ensemble,
+            _ => None,
+        };
+        let Some(other) = source.filter(|other| *other != id) else {
+            return Ok(());
+        };
+        let what = format!("{by} of ensemble {id} accepted data from ensemble {other}");
+        Err(Violation::new(
+            "EnsembleIsolation",
+            vec![what, format!("{event:?}")],
+        ))
+    }
+}
+
+impl Invariant for Ensembles {
+    fn observe(&mut self, by: EventSource, event: &Event) -> Result<(), Violation> {
+        let server = by.server;
+        let reported = match event {
+            Event::Recovered { ensemble, .. } => {
+                if *ensemble != self.id_of(server) {
+                    self.of(server)
+                        .into_iter()
+                        .for_each(|left| left.quorums.forget(server));
+                }
+                let left = self.directories.remove(&server);
+                if let (Some(left), None) = (left.and_then(|left| left.ensemble), ensemble) {
+                    self.end_if_unused(left);
+                }
+                *ensemble
+            }
+            Event::Configuration(configuration) => Some(configuration.ensemble),
+            _ => None,
+        };
+        let leader_ensemble = match event {
+            Event::Role(Role::Electing { leader }) => self.id_of(*leader),
+            _ => None,
+        };
+        let directory = self.directories.entry(server).or_default();
+        if matches!(event, Event::Role(Role::Electing { .. } | Role::Looking)) {
+            directory.leader_ensemble = leader_ensemble;
+        }
+        let Some(id) = directory.ensemble.or(reported) else {
+            directory.pending.push((by, event.clone()));
+            return Ok(());
+        };
+        if matches!(event, Event::Established { .. }) && self.lineage.is_empty() {
+            self.lineage.push(id);
+        }
+        self.join(server, id)?;
+        if !self.suspended {
+            self.check(by, event, id)?;
+        }
+        self.of(server).expect("it has joined").observe(by, event)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{Report, observe_all, recovered};
+    use super::*;
+    use gamekeeper_core::base::Epoch;
+
+    fn starts(server: u16, id: u64) -> Report {
+        let mut event = recovered(Zxid::ZERO, Zxid::ZERO, 0);
+        if let Event::Recovered { ensemble, .. } = &mut event {
+            *ensemble = Some(EnsembleId::new(id));
+        }
+        (server, 1, event)
+    }
+
+    #[test]
+    fn second_ensemble_leads_only_if_it_is_allowed() {
+        let established = Event::Established {
+            epoch: Epoch(1),
+            history_last: Zxid::ZERO,
+        };
+        let events = [
+            starts(1, 10),
+            starts(2, 20),
+            (1, 1, established.clone()),
+            (2, 1, established),
+        ];
+        let violation = observe_all(&mut Ensembles::default(), &events).unwrap_err();
+        assert_eq!(violation.invariant, "SingleEnsemble");
+        let mut ensembles = Ensembles::default();
+        ensembles.allow_bootstrap(ServerId(2), true);
+        assert_eq!(
+            observe_all(&mut ensembles, &events),
+            Ok(()),
+            "each has its own epoch 1"
+        );
+        assert!(ensembles.is_foreign(ServerId(2)));
+    }
+
+    #[test]
+    fn epoch_of_another_ensemble_is_not_accepted() {
+        for (id, verdict) in [(10, Ok(())), (20, Err("EnsembleIsolation"))] {
+            let follows = Event::Role(Role::Electing {
+                leader: ServerId(1),
+            });
+            let events = [
+                starts(1, 10),
+                starts(2, id),
+                (2, 1, follows),
+                (2, 1, Event::EpochAccepted(Epoch(1))),
+            ];
+            let result = observe_all(&mut Ensembles::default(), &events);
+            assert_eq!(result.map_err(|violation| violation.invariant), verdict);
+        }
+    }
+}
