@@ -351,8 +351,9 @@ impl Situation<'_> {
         };
         let mut steps = vec![Step::Stop(server), Step::Write(server, mistake)];
         if wipe {
-            steps.extend([Step::Wipe(server), Step::AllowBootstrap(server, true)]);
+            steps.push(Step::Wipe(server));
         }
+        steps.push(Step::AllowBootstrapIfEmpty(server));
         let writes = wipe && self.draws.chance(700);
         for _ in 0..starts {
             steps.push(Step::Start(server));
@@ -382,7 +383,7 @@ impl Situation<'_> {
         [
             Step::Stop(server),
             Step::WipeIfForeign(server),
-            Step::AllowBootstrap(server, false),
+            Step::ForbidBootstrap(server),
             Step::UpdateFile(server),
             self.downtime(),
             Step::Start(server),

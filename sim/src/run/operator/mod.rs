@@ -47,7 +47,9 @@ enum Step {
     /// Gives a machine a new host name. The old one no longer resolves.
     Rename(ServerId),
     SetMoving(Option<ServerId>),
-    AllowBootstrap(ServerId, bool),
+    ForbidBootstrap(ServerId),
+    /// An empty server without `server.N` lines cannot know its ensemble, which is a documented limit.
+    AllowBootstrapIfEmpty(ServerId),
     Sleep(u64),
     /// Waits until the server serves clients, for at most this many milliseconds.
     AwaitServing(ServerId, u64),
@@ -327,10 +329,15 @@ impl Operator {
             }
             Step::Rename(server) => self.rename(*server),
             Step::SetMoving(server) => self.state().deployment.moving = *server,
-            Step::AllowBootstrap(server, is_allowed) => self
-                .state()
-                .invariants
-                .allow_bootstrap(*server, *is_allowed),
+            Step::ForbidBootstrap(server) => {
+                self.state().invariants.allow_bootstrap(*server, false)
+            }
+            Step::AllowBootstrapIfEmpty(server) => {
+                let invariants = &mut self.state().invariants;
+                if invariants.of(*server).is_none() {
+                    invariants.allow_bootstrap(*server, true);
+                }
+            }
             Step::Sleep(_) => return is_over,
             Step::AwaitServing(server, _) => return is_over || self.state().serves(*server),
             Step::AwaitClaim { server, witness } => {
