@@ -45,7 +45,7 @@ pub fn server_config(
     let size = |number: u64| usize::try_from(number).expect("checked with the scenario");
     let ms = |number: u64| u32::try_from(number).expect("checked with the scenario");
     let mut draws = fork(scenario.seed, &format!("process {label}"));
-    let mut server_file = zab::ServerFile::new(me, members(file));
+    let mut server_file = zab::ServerFile::new(me, members(me, file));
     server_file.reconfig_enabled = file.reconfig_enabled;
     let mut member_config = MemberConfig::default();
     member_config.voters_min = if file.standalone_enabled { 2 } else { 1 };
@@ -121,9 +121,9 @@ fn member(line: &Line) -> Member {
     }
 }
 
-/// The server lines; none for a standalone server.
-fn members(file: &ServerFile) -> Members {
-    if file.lines.len() < 2 && file.standalone_enabled {
+/// The server lines. A standalone server ignores a single line with another id.
+fn members(me: ServerId, file: &ServerFile) -> Members {
+    if file.lines.len() < 2 && file.standalone_enabled && !file.lines.contains_key(&me) {
         return Members::default();
     }
     Members(
@@ -177,7 +177,7 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
     let mut config = HostConfig::new(
         me,
         SocketAddr::new(ip, client_port),
-        (!members(file).0.is_empty()).then_some(SocketAddr::new(ip, PEER_PORT)),
+        (!members(me, file).0.is_empty()).then_some(SocketAddr::new(ip, PEER_PORT)),
         "data",
     );
     let sizes = &scenario.settings.sizes;
