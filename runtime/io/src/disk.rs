@@ -97,8 +97,8 @@ pub enum DiskError {
     NotFound,
     #[error("file exists")]
     Exists,
-    /// EACCES. The bytes may be good, so they must not be taken for damaged.
-    #[error("permission denied")]
+    /// EACCES, EMFILE, ENFILE or ENOMEM. The bytes may be intact, so they must not be treated as corrupt.
+    #[error("permission denied, or out of file descriptors or memory")]
     Denied,
 }
 

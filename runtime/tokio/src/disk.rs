@@ -287,8 +287,15 @@ impl Directory {
                      and other servers have the data, move {log} away"
                 )));
             }
-            fs::write(&note, log.as_os_str().as_encoded_bytes())?;
-            File::open(&note)?.sync_all()?;
+            if note.exists() {
+                return Ok(directory);
+            }
+            // A crash must not leave a note that names no directory.
+            let temp = note.with_extension("tmp");
+            fs::write(&temp, log.as_os_str().as_encoded_bytes())?;
+            File::open(&temp)?.sync_all()?;
+            fs::rename(temp, note)?;
+            directory.handle.sync_all()?;
         }
         Ok(directory)
     }
@@ -490,9 +497,13 @@ fn forget(open: &mut Vec<OpenFile>, name: &str) -> Vec<OpenFile> {
 }
 
 fn disk_error(error: &io::Error) -> DiskError {
+    // `ErrorKind` has no variant for these. Their numbers are the same on Linux, macOS and the BSDs.
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
     match error.kind() {
+        _ if matches!(error.raw_os_error(), Some(ENFILE | EMFILE)) => DiskError::Denied,
         io::ErrorKind::NotFound => DiskError::NotFound,
-        io::ErrorKind::PermissionDenied => DiskError::Denied,
+        io::ErrorKind::PermissionDenied | io::ErrorKind::OutOfMemory => DiskError::Denied,
         io::ErrorKind::AlreadyExists => DiskError::Exists,
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => DiskError::NoSpace,
         _ => DiskError::Io,
