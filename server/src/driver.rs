@@ -26,7 +26,8 @@ use crate::shared::{IoEvent, ReadEnd, Shared};
 use crate::wire::{FrameError, put_client_frame, put_peer_frame, take_peer_frame};
 use crate::write_buffer::{Outgoing, WriteBuffer};
 use bytes::Bytes;
-use gamekeeper_core::base::{ConnId, LinkId, Mono, Now, ServerId, earlier};
+use gamekeeper_core::base::{ConnId, Event, LinkId, Mono, Now, ServerId, earlier};
+use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_core::server::{Input, Machine, Outbox, Output};
 use gamekeeper_runtime::{Disk, Runtime, Timer};
@@ -69,6 +70,15 @@ struct Draining<W> {
     backlog: usize,
 }
 
+/// A move of the listeners that is not complete. The files are not rewritten before it is, because a file with a
+/// port that cannot be opened would prevent the next start.
+struct PortMove {
+    line: Member,
+    ports_left: usize,
+    /// The latest [`Event::RewriteFile`].
+    rewrite: Option<Event>,
+}
+
 /// The machine has halted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Halted {
@@ -99,6 +109,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     links: BTreeMap<LinkId, PeerLink<R::Write>>,
     dialling: BTreeMap<LinkId, ReadControl>,
     draining: VecDeque<Draining<R::Write>>,
+    port_move: Option<PortMove>,
     /// Connections that got output in this round.
     staged: Vec<SocketId>,
     /// Connections whose socket was full.
@@ -145,6 +156,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             links: BTreeMap::new(),
             dialling: BTreeMap::new(),
             draining: VecDeque::new(),
+            port_move: None,
             staged: Vec::new(),
             blocked: Vec::new(),
             turns: VecDeque::new(),
@@ -468,6 +480,15 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     self.step(now, Input::LinkDown { link });
                 }
             }
+            IoEvent::PortMoved { line } => {
+                let moved = self.port_move.take_if(|port_move| {
+                    port_move.ports_left -= usize::from(port_move.line == line);
+                    port_move.ports_left == 0
+                });
+                if let Some(rewrite) = moved.and_then(|moved| moved.rewrite) {
+                    self.carry_out(now, Output::Event(rewrite));
+                }
+            }
         }
     }
 
@@ -568,7 +589,14 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 address,
             } => self.dial(link, to, kind, address),
             Output::PeerAddresses(addresses) => *self.shared.peers() = addresses,
-            Output::Listen(line) => drop(self.shared.own_line.send_replace(Some(line))),
+            Output::Listen(line) => {
+                self.shared.own_line.send_replace(Some(line.clone()));
+                self.port_move = Some(PortMove {
+                    line,
+                    ports_left: 1 + usize::from(self.shared.config.peer_addr.is_some()),
+                    rewrite: None,
+                });
+            }
             Output::LinkSend { link, message } => self.send_link(link, &message),
             Output::LinkClose { link } => {
                 // The machine closes the link itself, so it need not be told that it has ended.
@@ -581,6 +609,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             }
             Output::Disk(request) => self.disk.submit(request),
             Output::Event(event) => {
+                if let (Event::RewriteFile { .. }, Some(port_move)) = (&event, &mut self.port_move)
+                {
+                    port_move.rewrite = Some(event);
+                    return;
+                }
                 log::log(now, &event, &mut self.repeated);
                 self.monitor.event(now, &event);
             }

@@ -1,6 +1,6 @@
 //! A listening socket that moves when a reconfiguration changes this server's line.
 
-use crate::shared::Shared;
+use crate::shared::{IoEvent, Shared};
 use gamekeeper_core::members::{Member, join_host};
 use gamekeeper_runtime::{Either, Listener, Runtime, race};
 use std::io;
@@ -45,10 +45,11 @@ impl<R: Runtime> Port<R> {
                 Either::First(()) => return None,
                 Either::Second(Either::First(_)) => {
                     let line = self.own_line.borrow_and_update().clone();
-                    if let Some(line) = line
-                        && let Err(error) = self.follow(&shared.runtime, &line).await
-                    {
-                        error!(port = ?self.kind, %line, %error, "cannot listen at the reconfigured address; the old port stays open until a restart");
+                    let Some(line) = line else { continue };
+                    if let Err(error) = self.follow(&shared.runtime, &line).await {
+                        error!(port = ?self.kind, %line, %error, "cannot listen at the reconfigured address; the old port stays open and the files are not rewritten");
+                    } else {
+                        let _ended = shared.link_events.send(IoEvent::PortMoved { line }).await;
                     }
                 }
                 Either::Second(Either::Second(Ok(accepted))) => return Some(accepted),

@@ -48,6 +48,8 @@ pub(crate) enum IoEvent<W> {
     LinkFrames { link: LinkId, frames: Bytes },
     /// Reading from a link has ended, or it could not be dialled.
     LinkGone { link: LinkId },
+    /// One of the ports listens at the address in this line.
+    PortMoved { line: Member },
 }
 
 /// Why reading has ended.

@@ -9,7 +9,7 @@ use gamekeeper_core::jute::{Reader, Record, Writer};
 use gamekeeper_core::proto::{Acl, ErrorCode, OpCode, ReconfigRequest};
 use std::fs::{self, Permissions};
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 
 fn observer_line(host: &Host) -> String {
@@ -348,6 +348,21 @@ fn a_server_does_not_write_an_address_that_it_cannot_bind_into_its_file() {
     bootstrap(&all, RECONFIG);
     all[2].reconfig(&all[0].line().replace("=127.0.0.1", "=203.0.113.77"), "");
     all[0].wait_log("cannot listen on 203.0.113.77");
+    assert_eq!(all[0].dynamic_file(), None);
+    all[0].restart();
+    assert_eq!(all[0].nodes(), ["data"]);
+}
+
+#[test]
+fn a_server_does_not_write_a_port_that_is_in_use_into_its_file() {
+    let all = hosts::<3>();
+    bootstrap(&all, RECONFIG);
+    let other_program = TcpListener::bind(free_addr()).expect("binds");
+    let busy = other_program.local_addr().expect("is bound").to_string();
+    let line = all[0].line().replace(&all[0].clients.to_string(), &busy);
+    all[2].reconfig(&line, "");
+    all[0].wait_log("cannot listen at the reconfigured address");
+    all[1].wait_rewritten(&format!("{line}\n{}", lines(&all[1..])));
     assert_eq!(all[0].dynamic_file(), None);
     all[0].restart();
     assert_eq!(all[0].nodes(), ["data"]);
