@@ -86,6 +86,8 @@ pub enum Update {
     /// This server leads: proposals are accepted, beginning with the first zxid of this epoch.
     Lead {
         epoch: Epoch,
+        /// No leader of a later epoch was established before this time.
+        elected_at: Mono,
         /// A draft that has to be the first proposal; see [`Update::Configure`].
         configuration: Option<Configuration>,
     },
@@ -109,12 +111,16 @@ pub enum Update {
     Confirmed {
         committed: Zxid,
     },
-    /// The leader has pinged this server: time to tell it which clients are alive.
+    /// The leader has pinged this server, or is this server and has pinged the others: time to report which clients
+    /// are alive.
     Pinged,
     /// A quorum still followed this leader at this time.
     Followed {
         at: Mono,
+        committed: Zxid,
     },
+    /// Whether this server has a leader, or takes part in an election with a quorum of the voters. Initially false.
+    ExpectsLeader(bool),
     /// The replicas that are caught up with this leader, the leader included.
     Synced(BTreeMap<ServerId, Incarnation>),
     /// Open a snapshot of the state, which is at this zxid.

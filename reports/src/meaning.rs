@@ -5,7 +5,7 @@ use gamekeeper_checker::Property;
 /// Invariants by their names in a verdict. Most have the name of the property in the TLA+ specification
 /// of Zab.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 34] = [
+const INVARIANTS: [(&str, &str, &str); 38] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF without a record, or a log that was not cut"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not cut"),
@@ -35,6 +35,10 @@ const INVARIANTS: [(&str, &str, &str); 34] = [
     ("liveness", "once the faults have ended, a write commits and all trees become equal", "a server that waits for something that will not come"),
     ("BoundedWork", "a server handles a limited number of inputs in a second", "a timer that is always due"),
     ("BoundedDelay", "no client waits long while the server computes for others", "a turn without a limit"),
+    ("SessionLease", "no server serves a session after its expiry is committed", "a lease that was renewed without a quorum"),
+    ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that goes on serving without a leader, or with a hung disk"),
+    ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit", "a disk timeout that another event restarts"),
+    ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     ("NothingLeft", "a server keeps nothing of clients whose sessions have ended", "an entry of a table that is not removed when its client goes"),
     ("BoundedDisk", "the files on a disk stay within their bounds", "old logs or snapshots that are not deleted"),
     ("panic", "no program stops with a panic", "an assertion that does not hold"),

@@ -73,6 +73,9 @@ pub struct SweepSummary {
     /// Kinds of operator actions, with the number of runs that had them.
     #[serde(default)]
     pub actions: BTreeMap<String, u64>,
+    /// For each liveness check, the virtual time in which it was armed, over all runs.
+    #[serde(default)]
+    pub armed_ns: BTreeMap<String, u64>,
     /// Rare code paths, with the number of runs that executed them.
     pub probes: BTreeMap<String, u64>,
     /// Rare code paths that no run executed.
@@ -221,6 +224,7 @@ impl Tally {
         s.checker_ns += outcome.checker_ns;
         add_all(&mut s.faults, &outcome.faults);
         add_all(&mut s.skipped, &outcome.skipped);
+        add_all(&mut s.armed_ns, &outcome.armed_ns);
         add_all(&mut s.messages, &outcome.messages);
         s.operated_runs += u64::from(!outcome.actions.is_empty());
         for kind in outcome.actions.keys() {
@@ -485,6 +489,12 @@ impl SweepSummary {
         if self.operated_runs > 0 {
             let (runs, kinds) = (self.operated_runs, counts(&self.actions));
             writeln!(f, "operator   {runs} of {} runs: {kinds}", self.runs)?;
+        }
+        if !self.armed_ns.is_empty() {
+            let percent_ns = (self.virtual_ns / 100).max(1);
+            let share = |(check, ns): (&String, &u64)| format!("{check} {} %", ns / percent_ns);
+            let shares: Vec<String> = self.armed_ns.iter().map(share).collect();
+            writeln!(f, "armed      {}", shares.join(", "))?;
         }
         if !self.probes.is_empty() {
             writeln!(f, "probes     {}", counts(&self.probes))?;

@@ -8,7 +8,7 @@ use crate::dial::{check_certificate, within};
 use crate::hello::{HELLO_BYTES, Hello, LinkError};
 use crate::log::Repeated;
 use crate::pending_links::PendingLinks;
-use crate::port::{Port, PortKind};
+use crate::port::Port;
 use crate::read_control::permit;
 use crate::reader::{read_client, read_link};
 use crate::shared::{IoEvent, Shared};
@@ -28,8 +28,7 @@ use tracing::debug;
 pub static CONNECTIONS_REJECTED: AtomicU64 = AtomicU64::new(0);
 
 /// Accepts clients until the driver has ended.
-pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, listener: R::Listener) {
-    let mut port = Port::new(&shared, listener, PortKind::Clients);
+pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>) {
     let mut slots = ClientSlots::default();
     let mut repeated = Repeated::default();
     let mut accepted = 0;
@@ -61,8 +60,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, listener: R::Lis
 }
 
 /// Accepts other servers until the driver has ended.
-pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, listener: R::Listener) {
-    let mut port = Port::new(&shared, listener, PortKind::Quorum);
+pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>) {
     let free_slots = Arc::new(Semaphore::new(shared.config.links_accepted_max));
     let mut pending = PendingLinks::default();
     let mut accepted = 0;
@@ -118,6 +116,7 @@ async fn introduce<R: Runtime>(
         link,
         peer,
         kind,
+        source: Some(addr.ip().to_canonical()),
         write,
         control: Some(control),
     };

@@ -11,10 +11,12 @@ use bytes::Buf;
 use gamekeeper_core::base::{LinkId, LinkKind, ServerId};
 use gamekeeper_core::replication::zab::{message::Message, status::Status, wire};
 use gamekeeper_runtime::{Either, Runtime, race};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// Checks that the other side's certificate, if there are certificates, names `peer` or the host of one of its
@@ -64,7 +66,13 @@ pub(crate) async fn dial<R: Runtime>(
     let peer = hello.to;
     let (read, write) = match race(
         permit.closed(),
-        connect(&shared.runtime, &shared.config, hello, &name),
+        connect(
+            &shared.runtime,
+            &shared.config,
+            &shared.known_addresses,
+            hello,
+            &name,
+        ),
     )
     .await
     {
@@ -81,6 +89,7 @@ pub(crate) async fn dial<R: Runtime>(
         link,
         peer,
         kind: hello.kind,
+        source: None,
         write,
         control: None,
     };
@@ -105,7 +114,7 @@ pub async fn probe<R: Runtime>(
         to,
         kind: LinkKind::Election,
     };
-    let connected = connect(runtime, config, hello, address).await;
+    let connected = connect(runtime, config, &KnownAddresses::default(), hello, address).await;
     let (mut read, _write) = connected.map_err(|(_, error)| error.to_string())?;
     let first_message = async {
         let mut frame = vec![0; PEER_HEADER_BYTES];
@@ -122,20 +131,61 @@ pub async fn probe<R: Runtime>(
     }
 }
 
-/// Tries the addresses of `name` one after the other. An error comes with the place that it is about.
+/// How long a dial waits for the name server before it tries the last address that worked, ms.
+const RESOLVE_WAIT_MS: u64 = 100;
+
+/// For each peer, the name that was last dialled successfully and its address.
+#[derive(Default)]
+pub(crate) struct KnownAddresses(Mutex<BTreeMap<ServerId, (Arc<str>, SocketAddr)>>);
+
+impl KnownAddresses {
+    fn get(&self, peer: ServerId, name: &Arc<str>) -> Option<SocketAddr> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, addr) = all.get(&peer).filter(|(known, _)| known == name)?;
+        Some(*addr)
+    }
+
+    fn set(&self, peer: ServerId, name: &Arc<str>, addr: SocketAddr) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(peer, (name.clone(), addr));
+    }
+}
+
+/// Tries the addresses of `name` in order. If the name does not resolve promptly, the last address that worked is tried
+/// meanwhile, so an ensemble survives an outage of its name servers. An error comes with the place that it is about.
 async fn connect<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
+    known: &KnownAddresses,
     hello: Hello,
     name: &Arc<str>,
 ) -> Result<(R::Read, R::Write), (String, LinkError)> {
     let resolve = async { Ok(runtime.resolve(name).await?) };
-    let addrs = within(runtime, config.connect_ms_max, resolve).await;
+    let mut resolve = pin!(within(runtime, config.connect_ms_max, resolve));
+    let mut resolved = None;
+    if let Some(addr) = known.get(hello.to, name) {
+        let wait = runtime.sleep_until(runtime.now().mono.plus_ms(RESOLVE_WAIT_MS));
+        if let Either::First(result) = race(resolve.as_mut(), wait).await {
+            resolved = Some(result);
+        }
+        if !matches!(resolved, Some(Ok(_)))
+            && let Ok(halves) = introduce(runtime, config, hello, name, addr).await
+        {
+            return Ok(halves);
+        }
+    }
+    let addrs = match resolved {
+        Some(result) => result,
+        None => resolve.await,
+    };
     let failed = |error| (name.to_string(), error);
     let mut last = failed(LinkError::Io(io::ErrorKind::AddrNotAvailable.into()));
     for addr in addrs.map_err(failed)? {
         match introduce(runtime, config, hello, name, addr).await {
-            Ok(halves) => return Ok(halves),
+            Ok(halves) => {
+                known.set(hello.to, name, addr);
+                return Ok(halves);
+            }
             Err(error) if addr.to_string() == **name => last = failed(error),
             Err(error) => last = (format!("{name} ({})", addr.ip()), error),
         }

@@ -458,6 +458,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 link,
                 peer,
                 kind,
+                source,
                 write,
                 control,
             } => {
@@ -471,7 +472,15 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 };
                 assert!(self.links.insert(link, up).is_none(), "{link:?} twice");
                 debug!(%peer, ?link, ?kind, "connected with a server");
-                self.step(now, Input::LinkUp { link, peer, kind });
+                self.step(
+                    now,
+                    Input::LinkUp {
+                        link,
+                        peer,
+                        kind,
+                        source,
+                    },
+                );
             }
             IoEvent::LinkFrames { link, frames } => self.link_frames(now, link, frames),
             IoEvent::LinkGone { link } => {
@@ -524,9 +533,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn link_frames(&mut self, now: Now, link: LinkId, mut batch: Bytes) {
-        if let Some(link) = self.links.get(&link) {
-            link.buffer.handled(batch.len());
+        let Some(up) = self.links.get(&link) else {
+            return;
+        };
+        if batch.is_empty() {
+            return self.step(now, Input::LinkActive { link });
         }
+        up.buffer.handled(batch.len());
         while self.links.contains_key(&link) {
             let Some(message) = take_peer_frame(&mut batch) else {
                 return;
@@ -590,10 +603,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             } => self.dial(link, to, kind, address),
             Output::PeerAddresses(addresses) => *self.shared.peers() = addresses,
             Output::Listen(line) => {
-                self.shared.own_line.send_replace(Some(line.clone()));
+                let ports = self.shared.ports();
+                for port in ports.iter() {
+                    let _ended = port.send(line.clone());
+                }
                 self.port_move = Some(PortMove {
                     line,
-                    ports_left: 1 + usize::from(self.shared.config.peer_addr.is_some()),
+                    ports_left: ports.len(),
                     rewrite: None,
                 });
             }

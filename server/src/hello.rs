@@ -16,7 +16,7 @@ pub const HELLO_MAGIC: u32 = u32::from_be_bytes(*b"GKPW");
 const TLS_BEGIN: u32 = 0x16_03_01;
 
 /// Version of the protocol between servers. Servers with different versions do not connect.
-pub const PEER_WIRE_VERSION: u16 = 7;
+pub const PEER_WIRE_VERSION: u16 = 8;
 
 /// Bytes.
 pub const HELLO_BYTES: usize = 24;

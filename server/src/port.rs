@@ -5,7 +5,7 @@ use gamekeeper_core::members::{Member, join_host};
 use gamekeeper_runtime::{Either, Listener, Runtime, race};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
-use tokio::sync::watch;
+use tokio::sync::mpsc;
 use tracing::{error, info};
 
 /// Wait after a failed accept, ms. If the process is out of file descriptors, an immediate retry would fail too.
@@ -20,13 +20,13 @@ pub(crate) enum PortKind {
 pub(crate) struct Port<R: Runtime> {
     listener: R::Listener,
     kind: PortKind,
-    own_line: watch::Receiver<Option<Member>>,
+    own_line: mpsc::UnboundedReceiver<Member>,
 }
 
 impl<R: Runtime> Port<R> {
     pub(crate) fn new(shared: &Shared<R>, listener: R::Listener, kind: PortKind) -> Port<R> {
-        let mut own_line = shared.own_line.subscribe();
-        own_line.mark_changed();
+        let (sender, own_line) = mpsc::unbounded_channel();
+        shared.ports().push(sender);
         Port {
             listener,
             kind,
@@ -40,12 +40,11 @@ impl<R: Runtime> Port<R> {
         shared: &Shared<R>,
     ) -> Option<(R::Read, R::Write, SocketAddr)> {
         loop {
-            let next = race(self.own_line.changed(), self.listener.accept());
+            let next = race(self.own_line.recv(), self.listener.accept());
             match race(shared.link_events.closed(), next).await {
                 Either::First(()) => return None,
-                Either::Second(Either::First(_)) => {
-                    let line = self.own_line.borrow_and_update().clone();
-                    let Some(line) = line else { continue };
+                Either::Second(Either::First(line)) => {
+                    let line = line?;
                     if let Err(error) = self.follow(&shared.runtime, &line).await {
                         error!(port = ?self.kind, %line, %error, "cannot listen at the reconfigured address; the old port stays open and the files are not rewritten");
                     } else {

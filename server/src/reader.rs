@@ -55,7 +55,7 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
         }
     }
 
-    /// The next batch, at least one frame. Waits while too much is not handled.
+    /// The next batch; see [`Framing::REPORTS_PROGRESS`] for empty ones. Waits while too much is not handled.
     pub(crate) async fn batch(&mut self) -> Result<Bytes, ReadEnd> {
         loop {
             if let Some(error) = self.error {
@@ -70,7 +70,7 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
                 Ok(need) => self.need = need,
                 Err(error) => self.error = Some(error),
             }
-            if cut.whole > 0 {
+            if cut.whole > 0 || F::REPORTS_PROGRESS {
                 self.permit.read(cut.whole);
                 return Ok(self.buffer.split_to(cut.whole).freeze());
             }

@@ -4,6 +4,7 @@ use crate::accept;
 use crate::config::HostConfig;
 use crate::driver::{Driver, Halted};
 use crate::monitor::Monitor;
+use crate::port::{Port, PortKind};
 use crate::shared::Shared;
 use gamekeeper_core::server::Machine;
 use gamekeeper_runtime::{Either, Listener, Runtime, race};
@@ -14,7 +15,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use thiserror::Error;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tracing::info;
 
 /// Most batches of frames that wait for the driver. When it is reached, connections are not read.
@@ -69,12 +70,15 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         client_events,
         link_log: Mutex::default(),
         peers: Mutex::default(),
-        own_line: watch::Sender::new(None),
+        known_addresses: Default::default(),
+        ports: Mutex::default(),
         _alive: alive,
     });
     let runtime = shared.runtime.clone();
+    let clients = Port::new(&shared, clients, PortKind::Clients);
     runtime.spawn("accept-clients", accept::clients(shared.clone(), clients));
     if let Some((_, links)) = links {
+        let links = Port::new(&shared, links, PortKind::Quorum);
         runtime.spawn("accept-links", accept::links(shared.clone(), links));
     }
 

@@ -2,6 +2,7 @@
 
 use crate::client_slots::ClientSlot;
 use crate::config::HostConfig;
+use crate::dial::KnownAddresses;
 use crate::log::LinkLog;
 use crate::read_control::ReadControl;
 use crate::wire::FrameError;
@@ -12,10 +13,10 @@ use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::Runtime;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thiserror::Error;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
 /// Events from the tasks that accept and read connections.
 pub(crate) enum IoEvent<W> {
@@ -41,10 +42,12 @@ pub(crate) enum IoEvent<W> {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
+        /// Where an accepted link comes from.
+        source: Option<IpAddr>,
         write: W,
         control: Option<ReadControl>,
     },
-    /// Complete frames, with their headers; the checksums were verified.
+    /// Complete frames, with their headers; the checksums were verified. Empty if only a part of a frame has arrived.
     LinkFrames { link: LinkId, frames: Bytes },
     /// Reading from a link has ended, or it could not be dialled.
     LinkGone { link: LinkId },
@@ -76,8 +79,10 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) link_log: Mutex<LinkLog>,
     /// See [`Output::PeerAddresses`](gamekeeper_core::base::Output::PeerAddresses).
     pub(crate) peers: Mutex<Addresses>,
-    /// This server's line, once a reconfiguration has changed it.
-    pub(crate) own_line: watch::Sender<Option<Member>>,
+    pub(crate) known_addresses: KnownAddresses,
+    /// Tell each port of this server's line after a reconfiguration has changed it. (A `watch` channel wakes its
+    /// receivers in a random order, which the simulator cannot repeat.)
+    pub(crate) ports: Mutex<Vec<mpsc::UnboundedSender<Member>>>,
     /// `serve` returns when this is dropped, with the last reference.
     pub(crate) _alive: mpsc::Sender<Infallible>,
 }
@@ -85,6 +90,10 @@ pub(crate) struct Shared<R: Runtime> {
 impl<R: Runtime> Shared<R> {
     pub(crate) fn peers(&self) -> MutexGuard<'_, Addresses> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn ports(&self) -> MutexGuard<'_, Vec<mpsc::UnboundedSender<Member>>> {
+        self.ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn link_log(&self) -> MutexGuard<'_, LinkLog> {

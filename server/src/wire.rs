@@ -49,6 +49,9 @@ pub struct WholeFrames {
 
 /// How to find the frames of one direction of a connection.
 pub trait Framing: Send {
+    /// Whether the driver is told of bytes that do not complete a frame.
+    const REPORTS_PROGRESS: bool;
+
     /// Finds the complete frames at the start of `bytes`. The next call must start after them.
     fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames;
 }
@@ -61,6 +64,8 @@ pub struct ClientFraming {
 }
 
 impl Framing for ClientFraming {
+    const REPORTS_PROGRESS: bool = false;
+
     fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
         let mut whole = 0;
         loop {
@@ -95,7 +100,8 @@ pub fn put_client_frame(out: &mut Vec<u8>, payload: &[u8]) {
     out.put_slice(payload);
 }
 
-/// Frames between servers: length, checksum and payload.
+/// Frames between servers: length, its complement, checksum and payload. The complement reveals a corrupt length before
+/// the payload has arrived. Otherwise later frames would be taken for the rest of this one, and keep the link alive.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerFraming {
     /// Largest payload, bytes.
@@ -105,9 +111,11 @@ pub struct PeerFraming {
 }
 
 /// Bytes before a peer's payload.
-pub const PEER_HEADER_BYTES: usize = 8;
+pub const PEER_HEADER_BYTES: usize = 12;
 
 impl Framing for PeerFraming {
+    const REPORTS_PROGRESS: bool = true;
+
     fn find_frames(&mut self, bytes: &[u8]) -> WholeFrames {
         let mut whole = 0;
         loop {
@@ -116,7 +124,13 @@ impl Framing for PeerFraming {
                 let next = Ok(PEER_HEADER_BYTES);
                 return WholeFrames { whole, next };
             };
-            let (length, crc) = (header.get_u32() as usize, header.get_u32());
+            let (length, complement, crc) = (header.get_u32(), header.get_u32(), header.get_u32());
+            if length != !complement {
+                let sequence = self.sequence;
+                let next = Err(FrameError::Checksum { sequence });
+                return WholeFrames { whole, next };
+            }
+            let length = length as usize;
             if length > self.bytes_max {
                 let length = length as i64;
                 let next = Err(FrameError::Length { length });
@@ -152,6 +166,7 @@ pub fn take_peer_frame(batch: &mut Bytes) -> Option<Bytes> {
 pub fn put_peer_frame(out: &mut Vec<u8>, sequence: u64, payload: &[u8]) {
     let length = u32::try_from(payload.len()).expect("a message fits its length field");
     out.put_u32(length);
+    out.put_u32(!length);
     out.put_u32(peer_checksum(sequence, payload));
     out.put_slice(payload);
 }
@@ -248,6 +263,7 @@ mod tests {
             let mut changed = frame.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
             assert_eq!(peer(&changed).whole, 0, "bit {bit}");
+            assert!(peer(&changed).next.is_err(), "bit {bit} waits for more");
         }
     }
 

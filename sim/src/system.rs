@@ -5,7 +5,7 @@ use crate::run::{self, ClientProgram, explain_history};
 use crate::scenario::{self, Scenario, Settings};
 use gamekeeper_core::base::limits::LEADER_SILENCE_MS_MIN;
 use gamekeeper_rundir::Cluster;
-use gamekeeper_runner::plan::generate::generate;
+use gamekeeper_runner::plan::PlannedFault;
 use gamekeeper_runner::scenario::{Problems, program};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{Explanation, Keep, Milestones, Run, Subject, System};
@@ -55,16 +55,14 @@ impl System for Gamekeeper {
     }
 
     fn adjust(&self, scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+        scenario::profile::apply(scenario, is_set);
         scenario::add_operator(scenario, is_set);
+        scenario::profile::fit_cluster(scenario, is_set);
         scenario::adjust(scenario, is_set);
     }
 
-    fn generate(&self, seed: u64, intensity_permille: u32) -> Scenario {
-        let mut scenario = self.draw(seed);
-        scenario.intensity_permille = intensity_permille;
-        scenario::add_operator(&mut scenario, &|_| false);
-        scenario.plan = generate(&scenario, &self.subject(&scenario));
-        scenario
+    fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {
+        scenario::profile::plan(scenario, &self.subject(scenario))
     }
 
     fn check(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {

@@ -242,7 +242,7 @@ impl<R: Runtime> Actor<R> {
             read_only: false,
         };
         let servers = self.servers.iter().map(|s| s.id).collect();
-        self.application = Application::default();
+        self.application = Application::new(config.timeout_ms);
         let tap = self.recorder.session_recorder(servers);
         let tap = tap.for_application(self.application.clone());
         self.stats.sessions += 1;
@@ -360,6 +360,7 @@ impl<R: Runtime> Actor<R> {
         if let Some(client) = &client {
             let secret = Bytes::from(format!("{user}:{password}"));
             let answer_wait = self.answer_wait_ms();
+            self.application.adds_credential(secret.clone());
             // If the answer is lost, the client sends its credentials again after it reconnects.
             let _ = self
                 .time_limit

@@ -3,12 +3,14 @@
 //! The history has what the library sent and got. Whether that is what the application asked for, and whether it
 //! watches what it should, is compared here.
 
+use bytes::Bytes;
 use gamekeeper_client::WatchLists;
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::proto::{
     AddWatchMode, ErrorCode, EventType, ReadRequest, Request, Response, WatcherType,
 };
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The requests of an application to one client object. Clones share them.
@@ -21,6 +23,13 @@ struct Asked {
     requests: VecDeque<Request>,
     /// The zxids of successful answers that the application has not got yet.
     answers: VecDeque<Zxid>,
+    /// The session timeout that it asked for, ms.
+    timeout_ms: u64,
+    credentials: Vec<Bytes>,
+    /// How many of them the application had added when it asked for each unsent request.
+    credentials_needed: VecDeque<usize>,
+    /// How many of them were sent on the current connection.
+    credentials_sent: usize,
 }
 
 impl Application {
@@ -28,14 +37,64 @@ impl Application {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn new(timeout_ms: u32) -> Application {
+        let application = Application::default();
+        application.lock().timeout_ms = timeout_ms.into();
+        application
+    }
+
     pub(crate) fn asks(&self, request: Request) {
-        self.lock().requests.push_back(request);
+        let mut asked = self.lock();
+        let credentials = asked.credentials.len();
+        asked.requests.push_back(request);
+        asked.credentials_needed.push_back(credentials);
+    }
+
+    pub(crate) fn adds_credential(&self, secret: Bytes) {
+        self.lock().credentials.push(secret);
+    }
+
+    /// A new connection has a session. `granted` are the timeouts that servers grant.
+    ///
+    /// # Errors
+    /// The timeout is not the nearest one to what the application asked for.
+    pub(crate) fn is_connected(
+        &self,
+        timeout_ms: u64,
+        granted: RangeInclusive<u64>,
+    ) -> Result<(), String> {
+        let mut asked = self.lock();
+        asked.credentials_sent = 0;
+        let expected_ms = asked.timeout_ms.clamp(*granted.start(), *granted.end());
+        if timeout_ms == expected_ms {
+            return Ok(());
+        }
+        Err(format!(
+            "got a timeout of {timeout_ms} ms instead of {expected_ms} ms"
+        ))
+    }
+
+    /// # Errors
+    /// It is not the next one of the application's credentials.
+    pub(crate) fn is_credential_sent(&self, secret: &Bytes) -> Result<(), String> {
+        let mut asked = self.lock();
+        asked.credentials_sent += 1;
+        if asked.credentials.get(asked.credentials_sent - 1) == Some(secret) {
+            return Ok(());
+        }
+        Err("sent a credential that is not the next one of its application".into())
     }
 
     /// # Errors
     /// The application asked for something else before, or did not ask for this again.
     pub(crate) fn is_sent(&self, request: &Request) -> Result<(), String> {
-        match self.lock().requests.pop_front() {
+        let mut asked = self.lock();
+        if asked.credentials_needed.pop_front() > Some(asked.credentials_sent) {
+            return Err(format!(
+                "sent {request:?} before the credentials that were added earlier"
+            ));
+        }
+        match asked.requests.pop_front() {
             Some(asked) if asked == *request => Ok(()),
             asked => Err(format!("sent {request:?}, but was to send {asked:?}")),
         }
@@ -43,7 +102,9 @@ impl Application {
 
     /// The oldest request waited too long for a connection, and will not be sent.
     pub(crate) fn is_given_up(&self) {
-        self.lock().requests.pop_front();
+        let mut asked = self.lock();
+        asked.requests.pop_front();
+        asked.credentials_needed.pop_front();
     }
 
     pub(crate) fn is_answered(&self, zxid: Zxid) {

@@ -35,6 +35,6 @@ pub use final_reads::{FinalReads, final_reads, final_reads_below};
 pub use kinds::acls::USERS;
 pub use kinds::members::{SUPER_CREDENTIALS, super_identity};
 pub use kinds::mix::TTL_MS_MAX;
-pub use recorder::{LostConnection, Recorder, SessionRecorder};
+pub use recorder::{LostConnection, Outstanding, Recorder, SessionRecorder};
 pub use run::{ClientTask, client_stream, run, run_below, run_client};
 pub use spec::{WorkloadKind, WorkloadSpec};

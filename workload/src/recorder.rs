@@ -16,11 +16,11 @@ use crate::application::{Application, WatchModel};
 use crate::convert;
 use gamekeeper_client::{ClientError, Output, Reason, Sent, State, Tap};
 use gamekeeper_core::base::{SessionId, Xid, Zxid};
-use gamekeeper_core::proto::{ErrorCode, Request, Response, WriteRequest};
+use gamekeeper_core::proto::{ErrorCode, OpCode, Request, Response, WriteRequest};
 use gamekeeper_history::{
     Body, Header, History, Identity, SessionEvent, WatchMode, digest_identity,
 };
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::mem::replace;
 use std::ops::RangeInclusive;
@@ -41,6 +41,39 @@ struct Recording {
     processes: u32,
     protocol_error: Option<String>,
     lost_connections: Vec<LostConnection>,
+    /// By process.
+    outstanding: BTreeMap<u32, Outstanding>,
+    /// Whether granted timeouts are compared with the bounds in the header.
+    checks_timeouts: bool,
+}
+
+/// The oldest unanswered request of a connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Outstanding {
+    pub process: u32,
+    pub server: u32,
+    pub session: i64,
+    /// When the client began to connect, ns.
+    pub connected: u64,
+    pub xid: i32,
+    pub op: OpCode,
+    /// When it was sent, or the previous request was answered, ns.
+    pub since: u64,
+}
+
+impl fmt::Display for Outstanding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "client {} (session {:#x}) has waited since {} ms for the response to {:?} (xid {}) from server {}",
+            self.process,
+            self.session,
+            self.since / 1_000_000,
+            self.op,
+            self.xid,
+            self.server
+        )
+    }
 }
 
 /// A server closed a client's connection, or the client gave it up because no answer came.
@@ -53,6 +86,8 @@ pub struct LostConnection {
     pub connects: usize,
     /// Of the session, ms; 0 if it was never told on this connection.
     pub timeout_ms: u64,
+    /// When the client began to connect, ns.
+    pub connected: u64,
     /// When the server last did something: when it closed the connection, unless it was silent. In ns.
     pub since: u64,
     pub until: u64,
@@ -67,6 +102,8 @@ impl Recorder {
                 processes: NO_PROCESS,
                 protocol_error: None,
                 lost_connections: Vec::new(),
+                outstanding: BTreeMap::new(),
+                checks_timeouts: false,
             })),
             clock: Arc::new(clock),
         }
@@ -86,7 +123,8 @@ impl Recorder {
             closed: false,
             session: SessionId::NONE,
             pings: VecDeque::new(),
-            unanswered: 0,
+            unanswered: VecDeque::new(),
+            connected: 0,
             heard: 0,
             connects: 0,
             timeout_ms: 0,
@@ -112,6 +150,16 @@ impl Recorder {
     /// The connections that were lost since the last call.
     pub fn take_lost_connections(&self) -> Vec<LostConnection> {
         std::mem::take(&mut self.lock().lost_connections)
+    }
+
+    /// The oldest unanswered request of every connection that has one.
+    pub fn outstanding(&self) -> Vec<Outstanding> {
+        self.lock().outstanding.values().cloned().collect()
+    }
+
+    /// The header states exactly which timeouts the servers grant, so every granted one is checked.
+    pub fn check_timeouts(&self) {
+        self.lock().checks_timeouts = true;
     }
 
     /// `error` begins with the server that is to blame, if one is.
@@ -173,7 +221,9 @@ pub struct SessionRecorder {
     /// after two of them.
     pings: VecDeque<u64>,
     /// Requests that were sent, and neither answered nor given up.
-    unanswered: u64,
+    unanswered: VecDeque<(Xid, OpCode)>,
+    /// When the client began to connect.
+    connected: u64,
     /// When the server last sent something, or the client began to connect.
     heard: u64,
     /// How often the client was told that it has this session.
@@ -219,9 +269,29 @@ impl SessionRecorder {
             session: self.session.0,
             connects: self.connects,
             timeout_ms: self.timeout_ms,
+            connected: self.connected,
             since,
             until,
         });
+    }
+
+    /// The oldest unanswered request is another one.
+    fn publish_oldest(&self) {
+        let mut recording = self.recorder.lock();
+        let Some((xid, op)) = self.unanswered.front() else {
+            recording.outstanding.remove(&self.process);
+            return;
+        };
+        let oldest = Outstanding {
+            process: self.process,
+            server: self.servers[self.server],
+            session: self.session.0,
+            connected: self.connected,
+            xid: xid.0,
+            op: *op,
+            since: (self.recorder.clock)(),
+        };
+        recording.outstanding.insert(self.process, oldest);
     }
 
     fn sent(&mut self, what: &Sent) {
@@ -237,7 +307,10 @@ impl SessionRecorder {
                 })
             }
             Sent::Request { xid, request } => {
-                self.unanswered += 1;
+                self.unanswered.push_back((*xid, request.op()));
+                if self.unanswered.len() == 1 {
+                    self.publish_oldest();
+                }
                 return self.requested(*xid, request);
             }
             Sent::SetWatches { relative, lists } => {
@@ -250,9 +323,13 @@ impl SessionRecorder {
                     persistent: WatchMode::join(lists.persistent.clone(), lists.recursive.clone()),
                 })
             }
-            Sent::Auth { scheme, secret } => Body::Session(SessionEvent::Auth {
-                identity: identity(scheme, secret),
-            }),
+            Sent::Auth { scheme, secret } => {
+                if let Some(application) = &self.application {
+                    self.library(application.is_credential_sent(secret));
+                }
+                let identity = identity(scheme, secret);
+                Body::Session(SessionEvent::Auth { identity })
+            }
             Sent::Ping => {
                 self.pings.push_back((self.recorder.clock)());
                 return;
@@ -302,7 +379,8 @@ impl SessionRecorder {
         result: &Result<Response, ErrorCode>,
     ) {
         let is_close = *request == Request::Write(WriteRequest::CloseSession);
-        self.unanswered -= 1;
+        self.unanswered.pop_front();
+        self.publish_oldest();
         self.closed |= is_close && result.is_ok();
         self.watches.answered(request, result);
         if let Some(application) = &self.application
@@ -328,6 +406,12 @@ impl SessionRecorder {
                 ..
             } => {
                 self.timeout_ms = timeout_ms;
+                if let Some(application) = &self.application {
+                    let checked = application.is_connected(timeout_ms, self.recorder.timeouts_ms());
+                    if self.recorder.lock().checks_timeouts {
+                        self.library(checked);
+                    }
+                }
                 self.watches.connected();
                 let before = replace(&mut self.session, session);
                 self.connects = 1 + if before == session { self.connects } else { 0 };
@@ -378,13 +462,14 @@ impl Tap for SessionRecorder {
         }
         match output {
             Output::Connect { server } => {
-                if std::mem::take(&mut self.unanswered) > 0 {
+                if !std::mem::take(&mut self.unanswered).is_empty() {
                     let client = self.process;
                     let error = "did not tell its caller that requests were lost";
                     let error = format!("client {client} {error}");
                     self.recorder.report_protocol_error(error);
                 }
                 self.server = *server;
+                self.connected = self.heard;
                 self.handshake_sent = false;
                 self.timeout_ms = 0;
                 self.pings.clear();
@@ -415,7 +500,8 @@ impl Tap for SessionRecorder {
                 self.answered((*xid, *zxid), request, result);
             }
             Output::Lost { xid, .. } => {
-                self.unanswered -= 1;
+                self.unanswered.pop_front();
+                self.publish_oldest();
                 for xid in self.xids_of(*xid) {
                     self.write(Body::Lost { xid });
                 }

@@ -20,6 +20,12 @@ pub enum WorkloadKind {
     Multi,
     /// Digest identities and protected nodes.
     Acls,
+    /// Long pipelines of reads between two writes.
+    Bursts,
+    /// Only reads.
+    Reader,
+    /// Also accepts servers in read-only mode. Not in the history.
+    ReadOnly,
     /// Changes of the ensemble's members, by one client. Only for this server.
     Members,
     /// Nodes that only one client uses, with quotas. Only for this server, because the defaults of others
@@ -52,6 +58,9 @@ impl WorkloadKind {
             WorkloadKind::Watches => "watches",
             WorkloadKind::Multi => "multi",
             WorkloadKind::Acls => "acls",
+            WorkloadKind::Bursts => "bursts",
+            WorkloadKind::Reader => "reader",
+            WorkloadKind::ReadOnly => "read-only",
             WorkloadKind::Members => "members",
             WorkloadKind::Private => "private",
             WorkloadKind::Hostile => "hostile",

@@ -10,7 +10,7 @@ use super::time::Mono;
 use crate::members::{Member, Members};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The quorum addresses of servers as `host:port`, in the order in which they are tried.
@@ -61,11 +61,17 @@ pub enum Input {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
+        /// Where an accepted link comes from.
+        source: Option<IpAddr>,
     },
     /// A whole message from a link; its checksum has been verified.
     LinkMessage {
         link: LinkId,
         message: Bytes,
+    },
+    /// Bytes have arrived on a link, but not a whole message.
+    LinkActive {
+        link: LinkId,
     },
     /// A link has ended, or could not be dialled. No input for it follows.
     LinkDown {

@@ -161,8 +161,8 @@ pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 /// The last epoch: clients read zxids as signed numbers.
 pub const EPOCH_MAX: u32 = i32::MAX as u32;
 
-/// Longest time that clients wait for a leader, ms. Then they are disconnected: another server may have
-/// one.
+/// How long clients wait at a server that expects no leader, ms. Then they are disconnected, because another server may
+/// have one.
 pub const LEADER_WAIT_MS_MAX: u64 = 1_000;
 
 /// A busy machine may keep a leader from sending for as long as this, ms.
@@ -229,7 +229,7 @@ pub const ACL_ENTRIES_MAX: usize = 200;
 /// Most chunks of a snapshot sent to a learner and not acknowledged.
 pub const SNAPSHOT_CHUNKS_MAX: u32 = 8;
 
-/// Longest time a client connection may stay without a connect request, ms
+/// Longest time a client connection may stay without a session, ms
 /// (`zookeeper.nio.sessionlessCnxnTimeout`).
 pub const FRESH_CONN_MS_MAX: u64 = 10_000;
 

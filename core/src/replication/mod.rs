@@ -25,6 +25,7 @@ use crate::replication::zab::{Boot, StatusCache, Zab, ZabConfig, ZabInput, ZabOu
 use bytes::{Bytes, BytesMut};
 use snapshot_schedule::SnapshotSchedule;
 use std::mem::{swap, take};
+use std::net::IpAddr;
 
 /// A snapshot that the leader is sending.
 #[derive(Debug)]
@@ -126,12 +127,21 @@ impl Replication {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
+        source: Option<IpAddr>,
         out: &mut Outbox,
     ) {
         if self.zab.is_none() {
             out.push(Output::LinkClose { link });
         }
-        self.step(now, ZabInput::LinkUp { link, peer, kind });
+        self.step(
+            now,
+            ZabInput::LinkUp {
+                link,
+                peer,
+                kind,
+                source,
+            },
+        );
     }
 
     pub fn link_message(&mut self, now: Now, link: LinkId, message: &Bytes, out: &mut Outbox) {
@@ -143,6 +153,10 @@ impl Replication {
                 self.link_down(now, link);
             }
         }
+    }
+
+    pub fn link_active(&mut self, now: Now, link: LinkId) {
+        self.step(now, ZabInput::LinkActive { link });
     }
 
     pub fn link_down(&mut self, now: Now, link: LinkId) {

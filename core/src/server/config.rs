@@ -34,6 +34,7 @@ impl ServerConfig {
                 tick_ms: u64::from(tick_ms),
                 init_limit: 10,
                 sync_limit: 5,
+                session_ms_min: 2 * u64::from(tick_ms),
                 finalize_wait_ms: 200,
                 redial_wait_ms: (100, 2_000),
                 history_entries_max: 100_000,

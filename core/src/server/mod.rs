@@ -58,7 +58,7 @@ impl Server {
         service.members.may_change = zab.file.reconfig_enabled;
         service.members.file = Some(zab.file.members().fingerprint());
         Server {
-            service: Service::new(zab.me, zab.tick_ms, zab.limits, service),
+            service: Service::new(zab.me, zab.tick_ms, zab.sync_limit, zab.limits, service),
             replication: Replication::new(
                 zab.clone(),
                 config.store,
@@ -188,7 +188,7 @@ impl Machine for Server {
         }
         let before = out.len();
         let (replication, service) = (&mut self.replication, &mut self.service);
-        service.awake(now);
+        service.awake(now, out);
         match input {
             Input::Timer => {
                 replication.timer(now);
@@ -207,10 +207,16 @@ impl Machine for Server {
                 service.client_reads(now, conn, has_room, out);
             }
             Input::ClientClosed { conn } => service.client_closed(now, conn, out),
-            Input::LinkUp { link, peer, kind } => replication.link_up(now, link, peer, kind, out),
+            Input::LinkUp {
+                link,
+                peer,
+                kind,
+                source,
+            } => replication.link_up(now, link, peer, kind, source, out),
             Input::LinkMessage { link, message } => {
                 replication.link_message(now, link, &message, out);
             }
+            Input::LinkActive { link } => replication.link_active(now, link),
             Input::LinkDown { link } => replication.link_down(now, link),
             Input::Disk(done) => {
                 self.statistics.disk_done(now, &done);

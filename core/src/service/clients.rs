@@ -8,24 +8,28 @@
 //! server follows the next one, it has seen the whole log and knows which writes took effect. The others
 //! are sent again.
 //!
-//! What always holds: on each connection replies leave in the order of the requests; the
-//! notification of a transaction leaves before any reply that reflects it; nobody is answered whose
-//! session the ensemble may have expired without this server's knowledge.
+//! Invariants: on each connection replies leave in the order of the requests; the notification of a
+//! transaction leaves before any reply that reflects it; a connection is closed before its session can
+//! expire, and before this server can be more than `syncLimit` behind ([`super::lease`]).
 //!
 //! In ZooKeeper: `NIOServerCnxn`, `CommitProcessor`, `FinalRequestProcessor`.
 
 mod answers;
 mod handshake;
+mod leases;
 mod requests;
 
 use super::audit::Audit;
 use super::conn::{Conn, ConnectionStage};
+use super::credit::Credit;
 use super::forwarding::{ForwardedRequest, RequestId};
+use super::lease::Freshness;
 use super::reads::ChildrenNumbers;
+use super::request_queue::RequestQueue;
 use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
-use crate::base::limits::{FRESH_CONN_MS_MAX, LEADER_WAIT_MS_MAX, Limits};
+use crate::base::limits::{LEADER_WAIT_MS_MAX, Limits, unread_bytes};
 use crate::base::turns::Turns;
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
@@ -35,7 +39,7 @@ use crate::service::auth::{self, Accounts};
 use crate::service::session::SessionIds;
 use crate::service::watch::WatchTable;
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 /// What this server does for clients.
@@ -51,8 +55,6 @@ enum Serving {
     Everything,
 }
 
-const MAY_HAVE_EXPIRED: &str = "its session may have expired";
-
 #[derive(Debug)]
 pub struct ClientConnections {
     me: ServerId,
@@ -60,17 +62,19 @@ pub struct ClientConnections {
     limits: Limits,
     session_ids: SessionIds,
     serving: Serving,
-    /// When clients have waited long enough for a leader: other servers may have one.
-    wait_ends: Option<Mono>,
+    /// This server has a leader, or takes part in an election that can succeed.
+    expects_leader: bool,
+    /// When the clients that wait for a leader are disconnected.
+    release_at: Option<Mono>,
     leads: bool,
     leader_serves: bool,
     /// The fingerprint of the server lines in `zoo.cfg`.
     file: Option<Fingerprint>,
     /// `standaloneEnabled`.
     may_be_standalone: bool,
-    /// The leader knows which clients of this server were alive until then. As leader: when a quorum last
-    /// followed.
-    heard: Mono,
+    freshness: Freshness,
+    /// When the leader gets a report even if no client was active.
+    report_at: Mono,
     /// How long there has to be no leader before clients may read, ms; `None`: they never may.
     read_only_wait_ms: Option<u64>,
     /// When that time is over.
@@ -82,18 +86,17 @@ pub struct ClientConnections {
     watches: WatchTable,
     children_numbers: ChildrenNumbers,
     next_request: u32,
-    /// Number and bytes of the requests that the leader got since the last [`ForwardedRequest::Mark`], and
-    /// before it, as long as it has not replied to that.
-    forwarded: (usize, usize),
-    marked: (usize, usize),
+    credit: Credit,
     /// Connections whose next request waits because the leader has enough of this server's.
     turns: Turns,
     /// Connections with a confirmed sync that waits until this zxid is applied.
     syncing: BTreeSet<(Zxid, ConnId)>,
     /// What the reads of this step have cost, bytes.
     read_bytes: usize,
+    /// Sessions whose clients were active since the last report to the leader.
     touched: BTreeSet<SessionId>,
-    fresh: VecDeque<(Mono, ConnId)>,
+    /// When to check each connection; no later than it has to end.
+    expiries: BTreeSet<(Mono, ConnId)>,
     traffic: ServerTraffic,
     accounts: Accounts,
     audit: Audit,
@@ -104,19 +107,26 @@ pub struct ClientConnections {
 }
 
 impl ClientConnections {
-    pub fn new(me: ServerId, limits: Limits, config: &ServiceConfig) -> ClientConnections {
+    pub fn new(
+        me: ServerId,
+        staleness_ms_max: u64,
+        limits: Limits,
+        config: &ServiceConfig,
+    ) -> ClientConnections {
         ClientConnections {
             me,
             timeouts: config.timeouts,
             limits,
             session_ids: SessionIds::new(me, config.session_seed),
             serving: Serving::Nothing { decided_at: None },
-            wait_ends: None,
+            expects_leader: false,
+            release_at: None,
             leads: false,
             leader_serves: config.leader_serves,
             file: config.members.file,
             may_be_standalone: config.members.voters_min > 1,
-            heard: Mono(0),
+            freshness: Freshness::new(staleness_ms_max),
+            report_at: Mono(0),
             read_only_wait_ms: config.read_only_wait_ms,
             reads_from: None,
             stopping: false,
@@ -125,13 +135,12 @@ impl ClientConnections {
             watches: WatchTable::new(limits.watches, config.hash_key),
             children_numbers: ChildrenNumbers::default(),
             next_request: 0,
-            forwarded: (0, 0),
-            marked: (0, 0),
+            credit: Credit::new(&limits),
             turns: Turns::default(),
             syncing: BTreeSet::new(),
             read_bytes: 0,
             touched: BTreeSet::new(),
-            fresh: VecDeque::new(),
+            expiries: BTreeSet::new(),
             traffic: ServerTraffic::default(),
             accounts: config.accounts.clone(),
             audit: Audit::new(config.audit.clone()),
@@ -145,8 +154,8 @@ impl ClientConnections {
         self.close_readers(out.outbox);
         self.leads = leads;
         self.serving = Serving::Nothing { decided_at: None };
-        (self.wait_ends, self.reads_from) = (None, None);
-        (self.forwarded, self.marked) = ((0, 0), (0, 0));
+        self.reads_from = None;
+        self.credit = Credit::new(&self.limits);
         let at = out.now.mono;
         out.requests.push(ForwardedRequest::Begin { at });
     }
@@ -158,23 +167,10 @@ impl ClientConnections {
         }
         self.serving = Serving::Nothing { decided_at: None };
         self.leads = false;
-        if !self.conns.is_empty() {
-            self.wait(now);
-        }
         if self.reads_from.is_none() {
             let wait_ms = self.read_only_wait_ms;
             self.reads_from = wait_ms.map(|wait_ms| now.mono.plus_ms(wait_ms));
         }
-    }
-
-    fn wait(&mut self, now: Now) {
-        let ends = now.mono.plus_ms(LEADER_WAIT_MS_MAX);
-        self.wait_ends.get_or_insert(ends);
-    }
-
-    /// What this server's clients did before is known to the leader, or this leader had a quorum then.
-    pub fn heard(&mut self, at: Mono) {
-        self.heard = self.heard.max(at);
     }
 
     /// Serves clients once it is decided what became of all earlier writes.
@@ -184,7 +180,6 @@ impl ClientConnections {
             return;
         }
         self.serving = Serving::Everything;
-        self.wait_ends = None;
         self.turns = Turns::default();
         for conn in self.conns.keys().copied().collect::<Vec<_>>() {
             let c = self.conns.get_mut(&conn).expect("just seen");
@@ -197,7 +192,7 @@ impl ClientConnections {
                     }
                 }
                 ConnectionStage::Open | ConnectionStage::Ending | ConnectionStage::Gone => {
-                    c.send_again();
+                    c.queue.rewind();
                     self.send_waiting(conn, out);
                 }
             }
@@ -271,56 +266,43 @@ impl ClientConnections {
         watched.map(move |(path, conns)| (path, conns.filter_map(session).collect()))
     }
 
-    /// Sessions whose clients sent something since the last call.
-    pub fn take_touched(&mut self) -> Vec<SessionId> {
-        std::mem::take(&mut self.touched).into_iter().collect()
-    }
-
-    /// A new input is handled: as much may be read as in each step.
-    pub fn new_step(&mut self) {
+    /// Must be called first in each step.
+    pub fn begin_step(&mut self, now: Mono, outbox: &mut Outbox) {
         self.read_bytes = 0;
+        self.close_expired(now, outbox);
     }
 
     /// When [`ClientConnections::timer`] is needed next.
     pub fn deadline(&self) -> Option<Mono> {
         let at_once = (self.watches.needs_clean_up()).then_some(Mono::default());
-        let fresh = self.fresh.front().map(|(at, _)| *at);
-        let alone = earlier(self.wait_ends, self.reads_from);
-        earlier(at_once, earlier(fresh, alone))
+        let expiry = self.expiries.first().map(|(at, _)| *at);
+        let alone = earlier(self.release_at, self.reads_from);
+        earlier(at_once, earlier(expiry, alone))
     }
 
-    /// Cleans up some watches, closes connections that never sent a connect
-    /// request, and begins to answer reads when there was no leader for long enough.
+    /// Cleans up some watches, releases clients that wait for a leader, and enters read-only mode.
     pub fn timer(&mut self, out: &mut StepContext<'_>) {
         self.watches.clean_up();
         let (now, outbox) = (out.now, &mut *out.outbox);
-        if self.wait_ends.take_if(|at| *at <= now.mono).is_some() {
+        if self.release_at.take_if(|at| *at <= now.mono).is_some() {
             self.close_all(outbox);
         }
-        if self.reads_from.take_if(|at| *at <= now.mono).is_some() {
+        let is_due = self.reads_from.take_if(|at| *at <= now.mono).is_some();
+        if is_due && self.expects_leader && !self.by_session.is_empty() {
+            // Read-only mode would disconnect the clients that are held.
+            self.reads_from = Some(now.mono.plus_ms(LEADER_WAIT_MS_MAX));
+        } else if is_due {
+            outbox.push(Output::Event(Event::Probe("read-only mode")));
             self.close_all(outbox);
             self.serving = Serving::Reads;
-            self.wait_ends = None;
-        }
-        while let Some((at, conn)) = self.fresh.front().copied() {
-            if at > now.mono {
-                break;
-            }
-            self.fresh.pop_front();
-            if self
-                .conns
-                .get(&conn)
-                .is_some_and(|c| matches!(c.stage, ConnectionStage::Fresh) && !c.paused)
-            {
-                self.refuse(conn, "it never asked for a session", outbox);
-            }
+            self.release_at = None;
         }
     }
 
     pub fn opened(&mut self, now: Now, conn: ConnId, addr: SocketAddr) {
-        let deadline = now.mono.plus_ms(FRESH_CONN_MS_MAX);
-        self.fresh.push_back((deadline, conn));
-        let mut c = Conn::new(addr, now);
+        let queue = RequestQueue::new(unread_bytes(self.limits.client_backlog_bytes));
+        let mut c = Conn::new(addr, now, queue);
+        self.expiries.insert((self.end_of(&c).0, conn));
         auth::promote(&mut c.identities, &self.accounts);
         self.conns.insert(conn, c);
         self.watches.add_conn(conn, addr.ip());
@@ -346,9 +328,10 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
-        self.queued_bytes -= c.queued_bytes;
-        c.hang_up();
-        self.queued_bytes += c.queued_bytes;
+        self.queued_bytes -= c.queue.bytes();
+        c.stage = ConnectionStage::Gone;
+        c.queue.retain_writes();
+        self.queued_bytes += c.queue.bytes();
         self.watches.remove_conn(conn);
         self.send_waiting(conn, out);
         if too_much || self.conns[&conn].queue.is_empty() {
@@ -358,18 +341,12 @@ impl ClientConnections {
 
     /// A client reads what it is sent, so its session goes on. See [`Input::ClientReads`].
     pub fn reads(&mut self, conn: ConnId, has_room: bool, out: &mut StepContext<'_>) {
-        let Some(c) = self.conns.get_mut(&conn) else {
-            return;
-        };
-        let answer_until = c.is_alive(out.now.mono, self.heard, self.leads);
-        if c.stage == ConnectionStage::Open && self.serving != Serving::Reads {
-            if out.now.mono >= answer_until {
-                return self.refuse(conn, MAY_HAVE_EXPIRED, out.outbox);
-            }
-            self.touched.insert(c.session);
-        }
-        if has_room {
-            c.needs_room = false;
+        self.record_activity(conn, out.now.mono);
+        if let Some(c) = self.conns.get_mut(&conn)
+            && has_room
+        {
+            c.queue.set_needs_room(false);
+            c.queue.record_room();
             self.answer_within(conn, self.limits.answer_bytes_max, out);
         }
     }
@@ -385,13 +362,11 @@ impl ClientConnections {
         if self.stopping {
             return self.refuse(conn, "this server is stopping", out.outbox);
         }
-        let answer_until = c.is_alive(out.now.mono, self.heard, self.leads);
-        let is_late = out.now.mono >= answer_until && self.serving != Serving::Reads;
+        c.queue.record_room();
         match c.stage {
             ConnectionStage::Fresh => self.handshake(conn, frame, out),
             // The connection is paused until the handshake is done, so no frame can come.
             ConnectionStage::Handshaking { .. } => self.close(conn, out.outbox),
-            ConnectionStage::Open if is_late => self.refuse(conn, MAY_HAVE_EXPIRED, out.outbox),
             ConnectionStage::Open => self.request(conn, &frame, out),
             ConnectionStage::Ending | ConnectionStage::Gone => {}
         }
@@ -434,7 +409,7 @@ impl ClientConnections {
         let Some(c) = self.conns.remove(&conn) else {
             return;
         };
-        self.queued_bytes -= c.queued_bytes;
+        self.queued_bytes -= c.queue.bytes();
         self.watches.remove_conn(conn);
         if self.by_session.get(&c.session) == Some(&conn) {
             self.by_session.remove(&c.session);

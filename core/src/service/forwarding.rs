@@ -94,8 +94,8 @@ pub enum LeaderReply {
     /// applied or never will be.
     Begun {
         last_proposed: Zxid,
-        /// Since when the leader has led, or earlier, by the sender's clock. Then every session got its full
-        /// timeout.
+        /// When the leader was elected, or an earlier time, by the sender's clock. This leader and all later ones gave
+        /// every session its full timeout after that.
         led_at: Mono,
     },
     Marked,
@@ -104,9 +104,13 @@ pub enum LeaderReply {
     Refused {
         id: RequestId,
     },
-    /// The leader knows which of the sender's clients were alive until then.
+    /// The leader has restarted the timeouts of these sessions, and a quorum has followed it since.
     Touched {
+        sessions: Vec<SessionId>,
+        /// From the [`ForwardedRequest::Touch`].
         at: Mono,
+        /// Nothing after this zxid was committed before `at`.
+        committed: Zxid,
     },
     /// The session to be attached does not exist, or has another password.
     SessionUnknown {
@@ -154,6 +158,11 @@ fn request_id(r: &mut Reader<'_>) -> Result<RequestId, JuteError> {
 
 fn session(r: &mut Reader<'_>) -> Result<SessionId, JuteError> {
     r.long().map(SessionId)
+}
+
+fn sessions(r: &mut Reader<'_>) -> Result<Vec<SessionId>, JuteError> {
+    let count = r.int()?.clamp(0, TOUCH_MAX as i32);
+    (0..count).map(|_| session(r)).collect()
 }
 
 fn zxid(r: &mut Reader<'_>) -> Result<Zxid, JuteError> {
@@ -208,10 +217,7 @@ impl ForwardedRequest {
                 let mut w = Writer::new();
                 w.byte(TOUCH);
                 w.long(at.0 as i64);
-                w.count(sessions.len());
-                for session in sessions {
-                    w.long(session.0);
-                }
+                w.vector(sessions, |w, session| w.long(session.0));
                 w.finish()
             }
         }
@@ -241,9 +247,7 @@ impl ForwardedRequest {
             },
             TOUCH => {
                 let at = mono(r)?;
-                let count = r.int()?.clamp(0, TOUCH_MAX as i32);
-                let sessions = (0..count).map(|_| session(r));
-                let sessions = sessions.collect::<Result<_, _>>()?;
+                let sessions = sessions(r)?;
                 ForwardedRequest::Touch { sessions, at }
             }
             kind => {
@@ -306,10 +310,16 @@ impl LeaderReply {
                 w.long(led_at.0 as i64);
             }
             LeaderReply::Marked => return Bytes::from_static(&[MARKED]),
-            LeaderReply::Touched { at } => {
+            LeaderReply::Touched {
+                sessions,
+                at,
+                committed,
+            } => {
                 w = Writer::new();
                 w.byte(TOUCHED);
                 w.long(at.0 as i64);
+                w.long(committed.to_wire());
+                w.vector(sessions, |w, session| w.long(session.0));
             }
             LeaderReply::Refused { id } => w = begin(REFUSED, *id),
             LeaderReply::SessionUnknown { id } => w = begin(SESSION_UNKNOWN, *id),
@@ -329,7 +339,11 @@ impl LeaderReply {
                 led_at: mono(r)?,
             },
             MARKED => LeaderReply::Marked,
-            TOUCHED => LeaderReply::Touched { at: mono(r)? },
+            TOUCHED => LeaderReply::Touched {
+                at: mono(r)?,
+                committed: zxid(r)?,
+                sessions: sessions(r)?,
+            },
             REFUSED => LeaderReply::Refused { id: request_id(r)? },
             SESSION_UNKNOWN => LeaderReply::SessionUnknown { id: request_id(r)? },
             SYNCED => LeaderReply::Synced {

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | [`tree`], [`session`], [`watch`], [`auth`] | every server | znodes; sessions; watches; identities and ACLs |
 //! | [`clients`], [`conn`] | every server | client connections: handshake, request order, watches, replies |
+//! | [`lease`], [`request_queue`], [`credit`] | every server | how long a connection may be served; the order of its requests; flow control towards the leader |
 //! | [`reads`], [`reply`] | every server | answer reads from the applied state; the bytes of replies |
 //! | [`forwarding`] | between servers | the messages that carry clients' requests to the leader, and its replies |
 //! | [`proposer`] | the established leader | sessions, syncs, the order of writes |
@@ -21,15 +22,18 @@ pub mod audit;
 pub mod auth;
 pub mod clients;
 pub mod conn;
+pub mod credit;
 pub mod database;
 pub mod expiry;
 pub mod forwarding;
+pub mod lease;
 pub mod outstanding_changes;
 pub mod prep;
 pub mod proposer;
 pub mod reads;
 pub mod reconfig;
 pub mod reply;
+pub mod request_queue;
 pub mod session;
 pub mod snapshot_body;
 pub mod traffic;
@@ -44,8 +48,8 @@ use bytes::Bytes;
 use clients::ClientConnections;
 use database::{Database, DatabaseLoader, SnapshotId};
 use expiry::Expiry;
-use forwarding::{ForwardedRequest, LeaderReply, TOUCH_MAX};
-use proposer::Proposer;
+use forwarding::{ForwardedRequest, LeaderReply};
+use proposer::{Proposer, Term};
 use reconfig::MemberConfig;
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -130,12 +134,19 @@ pub struct Service {
 }
 
 impl Service {
-    pub fn new(me: ServerId, tick_ms: u64, limits: Limits, config: ServiceConfig) -> Service {
+    /// `sync_limit` is the number of ticks by which this server may be behind while it serves clients.
+    pub fn new(
+        me: ServerId,
+        tick_ms: u64,
+        sync_limit: u64,
+        limits: Limits,
+        config: ServiceConfig,
+    ) -> Service {
         Service {
             me,
             tick_ms,
             limits,
-            clients: ClientConnections::new(me, limits, &config),
+            clients: ClientConnections::new(me, sync_limit * tick_ms, limits, &config),
             database: Database::keyed(config.hash_key),
             expiry: Expiry::new(config.expiry_check_ms),
             config,
@@ -168,11 +179,11 @@ impl Service {
     // --- inputs -----------------------------------------------------------------------------
 
     /// Must be called first in each step.
-    pub fn awake(&mut self, now: Now) {
+    pub fn awake(&mut self, now: Now, out: &mut Outbox) {
         if let Leader::This(proposer) = &mut self.leader {
             proposer.awake(now);
         }
-        self.clients.new_step();
+        self.clients.begin_step(now.mono, out);
     }
 
     pub fn deadline(&self) -> Option<Mono> {
@@ -218,24 +229,13 @@ impl Service {
     ) {
         let (clients, _, mut context) = self.parts(now, out);
         clients.frame(conn, frame, received, &mut context);
-        self.touch(now);
         self.settle(now, out);
     }
 
     pub fn client_reads(&mut self, now: Now, conn: ConnId, has_room: bool, out: &mut Outbox) {
         let (clients, _, mut context) = self.parts(now, out);
         clients.reads(conn, has_room, &mut context);
-        self.touch(now);
         self.settle(now, out);
-    }
-
-    /// A learner sends its sessions with each pong instead.
-    fn touch(&mut self, now: Now) {
-        if let Leader::This(proposer) = &mut self.leader {
-            for session in self.clients.take_touched() {
-                proposer.touch(session, now);
-            }
-        }
     }
 
     pub fn client_closed(&mut self, now: Now, conn: ConnId, out: &mut Outbox) {
@@ -300,11 +300,12 @@ impl Service {
             }
             Update::Lead {
                 epoch,
+                elected_at,
                 configuration,
             } => {
                 let proposer = Proposer::new(
                     self.me,
-                    epoch,
+                    Term { epoch, elected_at },
                     self.tick_ms,
                     self.limits,
                     &self.config,
@@ -339,17 +340,21 @@ impl Service {
                     self.replies.extend(proposer.confirmed(committed));
                 }
             }
-            Update::Followed { at } => self.clients.heard(at),
+            Update::Followed { at, committed } => {
+                if let Leader::This(proposer) = &mut self.leader {
+                    proposer.followed(at, committed, &mut self.replies);
+                }
+            }
+            Update::ExpectsLeader(expects) => self.clients.set_expects_leader(expects, now.mono),
             Update::Synced(synced) => {
                 if let Leader::This(proposer) = &mut self.leader {
                     proposer.synced = synced;
                 }
             }
             Update::Pinged => {
-                let at = now.mono;
-                for sessions in self.clients.take_touched().chunks(TOUCH_MAX) {
-                    let sessions = sessions.to_vec();
-                    self.send_to_leader(&ForwardedRequest::Touch { sessions, at });
+                let (clients, leader, mut context) = self.parts(now, out);
+                if !matches!(leader, Leader::Nobody) {
+                    clients.report_activity(&mut context);
                 }
             }
             Update::SnapshotBegin { reader, zxid } => {

@@ -13,7 +13,7 @@
 use crate::base::limits::{CHANGE_BYTES, COUNTABLE_NODES_MAX};
 use crate::base::{SessionId, Zxid};
 use crate::proto::ErrorCode;
-use crate::service::tree::quota::{Usage, Usages};
+use crate::service::tree::quota::{Usage, Usages, quota_path};
 use crate::service::tree::{AclList, DataTree, PathHasher};
 use hashbrown::HashTable;
 use std::collections::{BTreeSet, VecDeque};
@@ -52,6 +52,8 @@ pub struct OutstandingChanges {
     changed_bytes: usize,
     /// How each transaction changes the usage of quotas.
     used: VecDeque<(Zxid, Usages)>,
+    /// The last outstanding transaction that creates, changes or deletes a quota.
+    quota_change: Option<Zxid>,
     /// What the open draft has replaced, in order.
     replaced: Vec<(Arc<str>, Option<LastChange>)>,
 }
@@ -128,6 +130,7 @@ impl OutstandingChanges {
 
     /// Removes the records whose last transaction is now applied.
     pub fn applied(&mut self, applied: Zxid) {
+        self.quota_change.take_if(|zxid| *zxid <= applied);
         while let Some((zxid, path)) = self.changed.pop_front_if(|(zxid, _)| *zxid <= applied) {
             self.changed_bytes -= CHANGE_BYTES + path.len();
             let last = self.last_change(&path).map(|(last, _)| *last);
@@ -144,6 +147,11 @@ impl OutstandingChanges {
                 }
             }
         }
+    }
+
+    /// True while the quotas of the applied tree are out of date.
+    pub fn changes_quota(&self) -> bool {
+        self.quota_change.is_some()
     }
 
     /// See [`CHANGES_BYTES_MAX`](crate::base::limits::CHANGES_BYTES_MAX).
@@ -224,6 +232,9 @@ impl Draft<'_> {
     pub fn keep(self) -> BTreeSet<Arc<str>> {
         let outstanding = self.outstanding;
         for (path, _) in outstanding.replaced.drain(..) {
+            if quota_path(&path).is_some() {
+                outstanding.quota_change = Some(self.zxid);
+            }
             outstanding.changed_bytes += CHANGE_BYTES + path.len();
             outstanding.changed.push_back((self.zxid, path));
         }

@@ -40,11 +40,27 @@ fn owner(server: ServerId, id: RequestId) -> SessionOwner {
     SessionOwner { server, conn }
 }
 
+/// A [`ForwardedRequest::Touch`] that waits until a quorum has answered a later ping.
+#[derive(Debug)]
+struct PendingTouch {
+    origin: ServerId,
+    received_at: Mono,
+    sessions: Vec<SessionId>,
+    sent_at: Mono,
+}
+
+/// A leadership, as replication reports it.
+#[derive(Clone, Copy, Debug)]
+pub struct Term {
+    pub epoch: Epoch,
+    pub elected_at: Mono,
+}
+
 #[derive(Debug)]
 pub struct Proposer {
     me: ServerId,
     epoch: Epoch,
-    led_since: Mono,
+    elected_at: Mono,
     limits: Limits,
     /// Largest transaction that may be proposed, bytes.
     txn_bytes_max: usize,
@@ -55,8 +71,9 @@ pub struct Proposer {
     /// much the others want.
     backlog: VecDeque<(ServerId, ForwardedRequest)>,
     /// Replies that are only valid if this server still leads. One [`Command::Confirm`] is under way for
-    /// each.
-    unconfirmed: VecDeque<(ServerId, LeaderReply)>,
+    /// each. `None` if its server has begun again since.
+    unconfirmed: VecDeque<Option<(ServerId, LeaderReply)>>,
+    touches: VecDeque<PendingTouch>,
     last_proposed: Zxid,
     /// What is proposed and not applied, so that it need not be decoded again.
     proposed: VecDeque<(TxnHeader, Txn)>,
@@ -78,7 +95,7 @@ impl Proposer {
     /// Starts a leadership. Every session gets its full timeout again (GEN-expire-after-election).
     pub fn new(
         me: ServerId,
-        epoch: Epoch,
+        Term { epoch, elected_at }: Term,
         tick_ms: u64,
         limits: Limits,
         config: &ServiceConfig,
@@ -93,13 +110,14 @@ impl Proposer {
         Proposer {
             me,
             epoch,
-            led_since: now.mono,
+            elected_at,
             limits,
             txn_bytes_max: txn_bytes_max(config.frame_bytes_max),
             tracker,
             outstanding: OutstandingChanges::new(config.hash_key),
             backlog: VecDeque::new(),
             unconfirmed: VecDeque::new(),
+            touches: VecDeque::new(),
             last_proposed: database.last_zxid(),
             proposed: VecDeque::new(),
             outstanding_bytes: 0,
@@ -129,7 +147,7 @@ impl Proposer {
     /// Syncs that wait until a quorum has confirmed this leader.
     pub fn pending_syncs(&self) -> usize {
         let is_sync = |reply: &LeaderReply| matches!(reply, LeaderReply::Synced { .. });
-        let pending = self.unconfirmed.iter();
+        let pending = self.unconfirmed.iter().flatten();
         pending.filter(|(_, reply)| is_sync(reply)).count()
     }
 
@@ -149,7 +167,8 @@ impl Proposer {
 
     /// When [`Proposer::timer`] is needed next.
     pub fn deadline(&self) -> Option<Mono> {
-        self.tracker.deadline()
+        let expiry = self.tracker.deadline()?;
+        Some(expiry.min(self.tracker.awake_by()))
     }
 
     /// Proposes the closing of sessions that have expired.
@@ -242,8 +261,12 @@ impl Proposer {
         match request {
             ForwardedRequest::Begin { at } => {
                 self.backlog.retain(|(other, _)| *other != origin);
+                self.touches.retain(|touch| touch.origin != origin);
+                for waiting in &mut self.unconfirmed {
+                    waiting.take_if(|(other, _)| *other == origin);
+                }
                 let last_proposed = self.last_proposed;
-                let led_ns = context.now.mono.0 - self.led_since.0;
+                let led_ns = context.now.mono.0 - self.elected_at.0;
                 let led_at = Mono(at.0.saturating_sub(led_ns));
                 let begun = LeaderReply::Begun {
                     last_proposed,
@@ -290,11 +313,14 @@ impl Proposer {
                 let upto = Zxid::ZERO;
                 self.confirm(origin, LeaderReply::Synced { id, upto }, context);
             }
-            ForwardedRequest::Touch { sessions, at } => {
-                for session in sessions {
-                    self.tracker.touch(session, context.now.mono);
-                }
-                context.replies.push((origin, LeaderReply::Touched { at }));
+            ForwardedRequest::Touch { mut sessions, at } => {
+                sessions.retain(|session| self.tracker.touch(*session, context.now.mono));
+                self.touches.push_back(PendingTouch {
+                    origin,
+                    received_at: context.now.mono,
+                    sessions,
+                    sent_at: at,
+                });
             }
         }
     }
@@ -302,13 +328,31 @@ impl Proposer {
     /// Replies once a quorum has confirmed that this server still leads.
     fn confirm(&mut self, origin: ServerId, reply: LeaderReply, context: &mut StepContext<'_>) {
         context.commands.push(Command::Confirm);
-        self.unconfirmed.push_back((origin, reply));
+        self.unconfirmed.push_back(Some((origin, reply)));
+    }
+
+    /// A quorum still followed this leader at `at`: confirms the reports that had arrived by then. A deposed leader
+    /// must not renew a lease, because its successor does not know of the report.
+    pub fn followed(
+        &mut self,
+        at: Mono,
+        committed: Zxid,
+        replies: &mut Vec<(ServerId, LeaderReply)>,
+    ) {
+        while let Some(touch) = self.touches.pop_front_if(|touch| touch.received_at <= at) {
+            let reply = LeaderReply::Touched {
+                sessions: touch.sessions,
+                at: touch.sent_at,
+                committed,
+            };
+            replies.push((touch.origin, reply));
+        }
     }
 
     /// A quorum still followed after the oldest [`Command::Confirm`]: the reply that waited for it, and
     /// to which server it goes.
     pub fn confirmed(&mut self, committed: Zxid) -> Option<(ServerId, LeaderReply)> {
-        let (origin, mut reply) = self.unconfirmed.pop_front()?;
+        let (origin, mut reply) = self.unconfirmed.pop_front()??;
         if let LeaderReply::Synced { upto, .. } = &mut reply {
             *upto = committed;
         }
@@ -418,10 +462,6 @@ impl Proposer {
         }
     }
 
-    pub fn touch(&mut self, session: SessionId, now: Now) {
-        self.tracker.touch(session, now.mono);
-    }
-
     /// How many transactions of this epoch there are up to this zxid.
     fn counter(&self, zxid: Zxid) -> u32 {
         match zxid.epoch() == self.epoch {
@@ -444,6 +484,8 @@ impl Proposer {
             && self.outstanding.bytes() < CHANGES_BYTES_MAX
             && self.outstanding_bytes < limits.proposal_bytes
             && proposed < limits.epoch_txns
+            // Writes are checked against the applied quotas.
+            && !(self.enforces_quotas && self.outstanding.changes_quota())
     }
 
     /// The next transaction of this leadership, when it is committed.

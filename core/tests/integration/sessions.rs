@@ -3,7 +3,7 @@
 use crate::server::{ONE, create, get, set};
 use crate::testbed::Cluster;
 use bytes::Bytes;
-use gamekeeper_core::base::{ConnId, Epoch, Mono, Now, Outbox, Output, ServerId, SessionId};
+use gamekeeper_core::base::{ConnId, Mono, Now, Outbox, Output, ServerId, SessionId};
 use gamekeeper_core::committed_log::Update;
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
@@ -298,9 +298,9 @@ fn a_new_leader_grants_the_timeout_that_the_client_has_now() {
 }
 
 #[test]
-fn clients_wait_as_long_for_the_second_leader_as_for_the_first() {
+fn clients_are_held_while_a_leader_is_expected_and_for_a_second_after_that() {
     let config = ServerConfig::new(ServerId(1), Members::default(), 500, 0);
-    let mut service = Service::new(ServerId(1), 500, config.zab.limits, config.service);
+    let mut service = Service::new(ServerId(1), 500, 5, config.zab.limits, config.service);
     let mut out = Outbox::new();
     let at = |ms| Now {
         mono: Mono::default().plus_ms(ms),
@@ -315,10 +315,10 @@ fn clients_wait_as_long_for_the_second_leader_as_for_the_first() {
         out.iter()
             .any(|output| matches!(output, Output::ClientClose { .. }))
     };
-    let (leader, epoch) = (ServerId(2), Epoch(1));
-    assert!(!closed_after(100, Some(Update::Stop)));
-    assert!(!closed_after(600, Some(Update::Follow { leader, epoch })));
-    assert!(!closed_after(900, Some(Update::Stop)));
-    assert!(!closed_after(1_200, None));
-    assert!(closed_after(2_000, None));
+    assert!(!closed_after(100, Some(Update::ExpectsLeader(false))));
+    assert!(!closed_after(600, Some(Update::ExpectsLeader(true))));
+    assert!(!closed_after(5_000, None));
+    assert!(!closed_after(5_000, Some(Update::ExpectsLeader(false))));
+    assert!(!closed_after(5_900, None));
+    assert!(closed_after(6_000, None));
 }

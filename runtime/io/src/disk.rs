@@ -21,12 +21,19 @@ use thiserror::Error;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct DiskToken(pub u64);
 
-/// A queue of operations. There are two, so that writing a snapshot does not delay the log.
+/// A queue of operations. There are several, so that neither a snapshot nor the high-water mark delays the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum DiskLane {
     /// The write-ahead log and the epoch files.
     Log,
     Snapshot,
+    /// The high-water mark.
+    Mark,
+}
+
+impl DiskLane {
+    /// All lanes, in the order of `lane as usize`.
+    pub const ALL: [DiskLane; 3] = [DiskLane::Log, DiskLane::Snapshot, DiskLane::Mark];
 }
 
 /// File names are relative to the server's directory.

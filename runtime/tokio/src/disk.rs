@@ -12,6 +12,7 @@ use bytes::Bytes;
 use gamekeeper_core::base::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::iter;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -21,7 +22,7 @@ use std::sync::mpsc as queue;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::mpsc;
 
 /// Most files kept open without unsynced writes.
@@ -34,6 +35,9 @@ const FREED_BYTES: u64 = 2 << 20;
 /// noticed before the server starts without its log.
 const LOG_DIR_FILE: &str = ".log-dir";
 
+/// Holds the same random number in a data directory and in its log directory.
+const PAIR_FILE: &str = ".pair";
+
 /// A sync that takes longer is reported (`fsync.warningthresholdms`).
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
@@ -41,13 +45,12 @@ const SLOW_SYNC: Duration = Duration::from_secs(1);
 /// dot.
 const LOCK_FILE: &str = ".lock";
 
-/// A directory and its two threads.
+/// A directory and its threads.
 ///
 /// The queues hold the server's outstanding operations, whose number it limits.
 #[derive(Debug)]
 pub struct TokioDisk {
-    log: Lane,
-    snapshot: Lane,
+    lanes: Vec<Lane>,
     done: mpsc::UnboundedReceiver<DiskDone>,
     stop: Arc<AtomicBool>,
     _locks: Vec<File>,
@@ -75,23 +78,46 @@ impl TokioDisk {
         let directory = Arc::new(Directory::open(dir, log_dir)?);
         let stop = Arc::new(AtomicBool::new(false));
         let (done_tx, done) = mpsc::unbounded_channel();
+        let start = |lane| {
+            let name = format!("disk-{lane:?}").to_lowercase();
+            Lane::start(&name, &directory, &stop, &done_tx)
+        };
         Ok(TokioDisk {
-            log: Lane::start("disk-log", &directory, &stop, &done_tx)?,
-            snapshot: Lane::start("disk-snapshot", &directory, &stop, &done_tx)?,
+            lanes: DiskLane::ALL
+                .into_iter()
+                .map(start)
+                .collect::<Result<_, _>>()?,
             done,
             stop,
             _locks: locks,
         })
+    }
+
+    /// Checks that a log directory belongs to a data directory. With another log, a voter would have forgotten what
+    /// it has acknowledged without noticing.
+    ///
+    /// # Errors
+    /// If the two were not created together.
+    pub fn check_pair(dir: &Path, log_dir: &Path) -> io::Result<()> {
+        let pair = dir.join(PAIR_FILE);
+        if !dir.join(LOG_DIR_FILE).exists()
+            || !pair.exists()
+            || Some(fs::read(&pair)?) == fs::read(log_dir.join(PAIR_FILE)).ok()
+        {
+            return Ok(());
+        }
+        let (dir, log_dir, pair) = (dir.display(), log_dir.display(), pair.display());
+        Err(io::Error::other(format!(
+            "the log in {log_dir} does not belong to {dir}: are the right disks mounted? If you have copied this \
+             server's own log there without the file {PAIR_FILE}, delete {pair}"
+        )))
     }
 }
 
 impl Disk for TokioDisk {
     fn submit(&mut self, request: DiskRequest) {
         check_names(&request.op);
-        match request.lane {
-            DiskLane::Log => self.log.submit(request),
-            DiskLane::Snapshot => self.snapshot.submit(request),
-        }
+        self.lanes[request.lane as usize].submit(request);
     }
 
     fn poll_done(&mut self, cx: &mut Context<'_>) -> Poll<DiskDone> {
@@ -105,8 +131,7 @@ impl Drop for TokioDisk {
     /// Waits for the operation that each lane is carrying out, and drops the rest.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        self.log.join();
-        self.snapshot.join();
+        self.lanes.iter_mut().for_each(Lane::join);
     }
 }
 
@@ -218,8 +243,8 @@ impl Lane {
     }
 }
 
-/// The directory and its open files. Both lanes share them, so that a name means the same file to
-/// both.
+/// The directory and its open files. All lanes share them, so that a name means the same file to
+/// each.
 #[derive(Debug)]
 struct Directory {
     path: PathBuf,
@@ -287,15 +312,14 @@ impl Directory {
                      and other servers have the data, move {log} away"
                 )));
             }
-            if note.exists() {
-                return Ok(directory);
+            if has_data && path.join(PAIR_FILE).exists() {
+                TokioDisk::check_pair(path, log)?;
+            } else {
+                let pair = RandomState::new().hash_one(SystemTime::now()).to_string();
+                write_note(log, PAIR_FILE, pair.as_bytes())?;
+                write_note(path, PAIR_FILE, pair.as_bytes())?;
+                write_note(path, LOG_DIR_FILE, log.as_os_str().as_encoded_bytes())?;
             }
-            // A crash must not leave a note that names no directory.
-            let temp = note.with_extension("tmp");
-            fs::write(&temp, log.as_os_str().as_encoded_bytes())?;
-            File::open(&temp)?.sync_all()?;
-            fs::rename(temp, note)?;
-            directory.handle.sync_all()?;
         }
         Ok(directory)
     }
@@ -453,6 +477,15 @@ impl Directory {
     fn files(&self) -> MutexGuard<'_, Vec<OpenFile>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Replaces a small file atomically and durably.
+fn write_note(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let temp = dir.join(format!("{name}.tmp"));
+    fs::write(&temp, content)?;
+    File::open(&temp)?.sync_all()?;
+    fs::rename(temp, dir.join(name))?;
+    File::open(dir)?.sync_all()
 }
 
 /// The files that are stored in the log's directory: its segments and the high-water mark.

@@ -479,6 +479,7 @@ fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.service.hash_key = rand::random();
     config.zab.init_limit = cfg.init_limit;
     config.zab.sync_limit = cfg.sync_limit;
+    config.zab.session_ms_min = cfg.session_timeout_ms.0.into();
     config.service.timeouts = TimeoutBounds {
         min_ms: cfg.session_timeout_ms.0,
         max_ms: cfg.session_timeout_ms.1,

@@ -164,6 +164,9 @@ pub struct Outcome {
     /// Operator actions that were carried out, by kind.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub actions: BTreeMap<String, u64>,
+    /// For each liveness check, the virtual time in which it was armed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub armed_ns: BTreeMap<String, u64>,
     pub ops: Ops,
     /// Rare code paths that were executed, by name.
     pub probes: BTreeMap<String, u64>,

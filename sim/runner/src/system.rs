@@ -1,6 +1,6 @@
 //! What the runner asks of the system that it tests.
 
-use crate::plan::{CrashPoint, Fault, generate};
+use crate::plan::{CrashPoint, Fault, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, program};
 use crate::shrink::Shrinker;
 use gamekeeper_rundir::{Cluster, Outcome, Verdict};
@@ -51,11 +51,17 @@ pub trait System: Sync + Sized {
         Milestones::default()
     }
 
+    /// Generates the faults of a scenario whose other parts are complete.
+    fn plan(&self, scenario: &Scenario<Self::Settings>) -> Vec<PlannedFault> {
+        generate::generate(scenario, &self.subject(scenario))
+    }
+
     /// Everything that a seed decides.
     fn generate(&self, seed: u64, intensity_permille: u32) -> Scenario<Self::Settings> {
         let mut scenario = self.draw(seed);
         scenario.intensity_permille = intensity_permille;
-        scenario.plan = generate::generate(&scenario, &self.subject(&scenario));
+        self.adjust(&mut scenario, &|_| false);
+        scenario.plan = self.plan(&scenario);
         scenario
     }
 }

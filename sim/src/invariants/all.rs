@@ -51,6 +51,10 @@ impl Invariants {
         self.explained_damage.disk_damaged(server);
     }
 
+    pub fn disk_repaired(&mut self, server: ServerId) {
+        self.explained_damage.disk_repaired(server);
+    }
+
     /// The server has an empty disk, and its operator knows.
     pub fn disk_replaced(&mut self, server: ServerId) {
         self.durable_ack.forget(server);

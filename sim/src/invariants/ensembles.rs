@@ -97,6 +97,13 @@ impl Ensembles {
             .for_each(|invariants| invariants.disk_damaged(server));
     }
 
+    /// The disk of this server holds no damage any more, and the server has served since.
+    pub fn disk_repaired(&mut self, server: ServerId) {
+        self.damaged.remove(&server);
+        let all = self.by_id.values_mut();
+        all.for_each(|invariants| invariants.disk_repaired(server));
+    }
+
     pub fn disk_replaced(&mut self, server: ServerId) {
         self.directories.remove(&server);
         self.by_id

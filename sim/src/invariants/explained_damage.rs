@@ -5,7 +5,7 @@
 //! acknowledged before the sync, or ignored a failed sync) and lost it in a power cut. Such a
 //! server does not vote, so no other invariant would find the bug.
 //!
-//! After a disk was damaged once, every later report of that server is accepted.
+//! A fault explains reports until the disk holds no damage and the server has served again.
 
 use super::{EventSource, Invariant, Recovery, Violation};
 use gamekeeper_core::base::ServerId;
@@ -20,6 +20,10 @@ pub struct ExplainedDamage {
 impl ExplainedDamage {
     pub fn disk_damaged(&mut self, server: ServerId) {
         self.disk_damaged.insert(server);
+    }
+
+    pub fn disk_repaired(&mut self, server: ServerId) {
+        self.disk_damaged.remove(&server);
     }
 }
 

@@ -3,7 +3,7 @@
 
 use super::deployment::{Line, ServerFile};
 use super::start_state::first_zxid;
-use crate::scenario::{Scenario, TIMEOUT_TICKS_MIN, Workload};
+use crate::scenario::{Feature, Scenario, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload};
 use gamekeeper_checker::history::{Header, Start, SyncPromise, World as Openness};
 use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, Limits, WatchLimits};
 use gamekeeper_core::base::{EnsembleId, Incarnation, ProcessId, ServerId, Zxid};
@@ -26,8 +26,6 @@ pub const HIDDEN_CLIENT_PORT: u16 = 2182;
 pub const PEER_PORT: u16 = 2888;
 /// Only appears in server lines.
 pub const ELECTION_PORT: u16 = 3888;
-/// Longest session timeout that a server grants, ticks.
-pub const TIMEOUT_TICKS_MAX: u64 = 20;
 /// First wait before a link is dialled again.
 const REDIAL_MS_MIN: u64 = 50;
 /// Bound for the clock drift that faults add; several may overlap.
@@ -58,6 +56,7 @@ pub fn server_config(
             tick_ms: timing.tick_ms,
             init_limit: timing.init_limit,
             sync_limit: timing.sync_limit,
+            session_ms_min: timing.tick_ms * TIMEOUT_TICKS_MIN,
             finalize_wait_ms: timing.finalize_wait_ms,
             redial_wait_ms: (REDIAL_MS_MIN, timing.notify_wait_ms_max.max(REDIAL_MS_MIN)),
             history_entries_max: size(sizes.history_entries_max),
@@ -96,14 +95,14 @@ pub fn server_config(
             frame_bytes_max: FRAME_BYTES_MAX,
             expiry_check_ms: sizes.expiry_check_ms,
             enforces_quotas: true,
-            leader_serves: true,
+            leader_serves: !scenario.settings.has(Feature::LeaderDoesNotServe),
             accounts: Accounts {
                 super_digest: Some(super_identity().id.to_string()),
                 ..Accounts::default()
             },
             members: member_config,
-            // The checker does not know such reads.
-            read_only_wait_ms: None,
+            read_only_wait_ms: (scenario.settings.has(Feature::ReadOnlyMode))
+                .then_some(timing.tick_ms),
             audit: None,
             session_seed: draws.word(),
             hash_key: draws.word(),

@@ -2,23 +2,22 @@
 //!
 //! Checked once at the end of a run, when the servers have recovered from all faults.
 
-use super::disk_damage::{LOG_PREFIX, SNAPSHOT_PREFIX, UNFINISHED_SUFFIX};
-use super::run_state::RunState;
+use super::disk_damage::{LOG_PREFIX, SNAPSHOT_PREFIX, Segment, UNFINISHED_SUFFIX};
 use crate::invariants::Violation;
 use crate::scenario::Scenario;
-use gamekeeper_core::base::ServerId;
+use gamekeeper_core::base::{ServerId, Zxid};
+use gamekeeper_world::DiskControl;
 
 /// Unfinished files that may exist at any time: a snapshot, a snapshot from the leader, a segment, an
 /// epoch record and the high-water mark.
 const UNFINISHED_MAX: usize = 5;
 
-/// Compares the files of a server, with their lengths, to what the scenario allows.
-pub fn check(
-    state: &RunState,
-    scenario: &Scenario,
-    server: ServerId,
-    files: &[(String, u64)],
-) -> Result<(), Violation> {
+/// The active segment is not deleted when a snapshot overtakes it.
+const OBSOLETE_SEGMENTS_MAX: usize = 1;
+
+/// Compares the files of a server to what the scenario allows.
+pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Result<(), Violation> {
+    let files = disk.files();
     let sizes = &scenario.settings.sizes;
     let unfinished = files
         .iter()
@@ -35,20 +34,30 @@ pub fn check(
     if snapshots > sizes.snapshots_kept + 2 {
         return Err(grew(server, format!("{snapshots} snapshots")));
     }
-    // The log reaches back to the oldest snapshot that is kept, or a little further.
-    let needed_txns = (sizes.snapshots_kept + 2) * sizes.snapshot_every_txns;
-    // A server that was added late has logged only a part of the transactions.
-    let logged = state.statuses[&server].log_records;
-    if state.invariants.commits().min(logged) < 4 * needed_txns {
+    // The log reaches back to the oldest snapshot that is kept. `BoundedLog` limits the distance between snapshots.
+    let names = files.iter().map(|(name, _)| name);
+    let zxid_of = |name: &String| {
+        let (_generation, zxid) = name.strip_prefix(SNAPSHOT_PREFIX)?.split_once('.')?;
+        u64::from_str_radix(zxid, 16).ok().map(Zxid)
+    };
+    let Some(oldest) = names
+        .clone()
+        .filter_map(zxid_of)
+        .rev()
+        .nth(sizes.snapshots_kept as usize - 1)
+    else {
         return Ok(());
-    }
-    let log = files
-        .iter()
-        .filter(|(name, _)| name.starts_with(LOG_PREFIX));
-    let log_bytes: u64 = log.map(|(_, length)| length).sum();
-    let written = state.log_bytes_written(server);
-    if log_bytes > written / 2 + 4 * sizes.segment_bytes {
-        let what = format!("{log_bytes} bytes of log, of {written} bytes ever written");
+    };
+    let is_obsolete = |name: &&String| {
+        let zxids = Segment::read(&disk.visible_bytes(name).unwrap_or_default()).zxids();
+        zxids.is_some_and(|(_, last)| last < oldest)
+    };
+    let obsolete = names
+        .filter(|name| name.starts_with(LOG_PREFIX))
+        .filter(is_obsolete)
+        .count();
+    if obsolete > OBSOLETE_SEGMENTS_MAX {
+        let what = format!("{obsolete} log segments that end before its oldest snapshot, {oldest}");
         return Err(grew(server, what));
     }
     Ok(())

@@ -34,6 +34,10 @@ pub fn verdict_of(
         records.extend(transaction.and_then(|zxid| transaction_in_words(history, zxid)));
         return Verdict::invalid(violation.invariant, records);
     }
+    if !history.log_is_whole() {
+        let what = "a server delivered a transaction that no server had logged or proposed";
+        return Verdict::invalid("Integrity", vec![what.into()]);
+    }
     if let Some(records) = overtaken(history) {
         return Verdict::invalid("RequestOrder", records);
     }
@@ -65,9 +69,6 @@ pub fn verdict_of(
 /// Servers pass on the writes of a connection in their order, and the leader logs refused ones, too. So of
 /// those that were never answered, the log has the first ones.
 fn overtaken(history: &History) -> Option<Vec<String>> {
-    if !history.log_is_whole() {
-        return None;
-    }
     let txns = history.txns.iter().map(|txn| (txn.session, txn.xid));
     let logged: BTreeSet<(i64, i32)> = txns.collect();
     let mut unanswered: BTreeMap<u32, Vec<&Record>> = BTreeMap::new();

@@ -86,6 +86,8 @@ fn recorded_run(
     faults.add_to(outcome);
     outcome.actions = state.actions.clone();
     outcome.skipped.extend(state.skipped_actions.clone());
+    let armed = state.armed_ns.iter();
+    outcome.armed_ns = armed.map(|(name, ns)| (name.to_string(), *ns)).collect();
     outcome.ops = ops_of(history);
     let probes = state.probes.iter();
     outcome.probes = probes.map(|(name, n)| (name.to_string(), *n)).collect();

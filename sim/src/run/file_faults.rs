@@ -173,6 +173,11 @@ impl ServerFaults for FileFaults {
         }
     }
 
+    fn terminate(&mut self, server: u16) -> bool {
+        self.triggers[usize::from(server) - 1].terminate();
+        true
+    }
+
     fn damaged(&mut self, server: u16, damage: Damage) {
         if damage == Damage::Replace {
             self.damage_sites.remove(&server);

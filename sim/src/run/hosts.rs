@@ -6,6 +6,7 @@ use super::run_state::{RunStateHandle, Signal};
 use super::server_io::ServerIo;
 use super::server_log::ServerLog;
 use super::server_monitor::{MonitorContext, ServerMonitor, Trigger};
+use super::service_checks::ServiceChecks;
 use super::sim_machine::SimMachine;
 use super::start_state::{self, first_zxid};
 use super::{config, offline};
@@ -17,7 +18,8 @@ use gamekeeper_server::serve;
 use gamekeeper_workload::{ClientTask, Recorder, Stats, Stop, client_stream};
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{DiskControl, DiskImage, HostId, SimRuntime, World, lock};
-use std::future::{Future, pending};
+use std::collections::BTreeSet;
+use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -32,7 +34,8 @@ pub type ClientProgram = Arc<
 /// The results of all clients that have finished.
 #[derive(Default)]
 pub struct ClientResults {
-    pub clients: u64,
+    /// The numbers of their hosts.
+    pub finished: BTreeSet<usize>,
     pub stats: Stats,
 }
 
@@ -135,6 +138,8 @@ impl WorldBuilder {
         let sim_machine = SimMachine {
             server: Box::new(gamekeeper_core::server::Server::new(server_config)),
             message_counts,
+            checks: ServiceChecks::new(server, state.clone()),
+            runtime: runtime.clone(),
             processor: Processor::new(server, state.clone(), work_ns.clone()),
             server_io: (keep == Keep::Everything)
                 .then(|| ServerIo::new(server, process, state.clone(), world.clone())),
@@ -154,7 +159,7 @@ impl WorldBuilder {
             host_config,
             sim_machine,
             monitor,
-            pending(),
+            machine.trigger.terminated(),
         );
         let halted = compute(&runtime, work_ns, served).await;
         // The sockets and the disk of a simulated host can always be opened.
@@ -188,7 +193,7 @@ impl WorldBuilder {
                 async move {
                     let stats = work.await;
                     let mut results = lock(&results);
-                    results.clients += 1;
+                    results.finished.insert(number as usize);
                     results.stats += stats;
                 }
             };

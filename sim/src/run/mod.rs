@@ -14,7 +14,8 @@
 //! | [`disk_damage`] | which durable bytes may be damaged |
 //! | `disk_use` | what servers may keep on their disks |
 //! | [`start_state`] | disks of servers that do not start empty |
-//! | `undisturbed_quorum`, `undisturbed_clients` | liveness while there are faults: there is a leader; clients are answered |
+//! | `undisturbed_quorum`, `healthy_clients` | liveness: there is a leader; clients are kept and answered; the ensemble is stable |
+//! | `service_checks` | leases, staleness, stuck disks and the length of the log, checked at each step |
 //! | [`server_monitor`] | what one server reports and sends; crash points |
 //! | [`log_writes`] | whether acknowledged transactions are durable |
 //! | [`run_state`] | invariants, counts and signals of all servers |
@@ -32,6 +33,7 @@ mod disk_use;
 mod evaluate;
 mod execute;
 mod file_faults;
+mod healthy_clients;
 mod hosts;
 pub mod log_writes;
 pub mod message_counts;
@@ -43,9 +45,9 @@ pub mod run_state;
 pub mod server_io;
 pub mod server_log;
 pub mod server_monitor;
+mod service_checks;
 pub mod sim_machine;
 pub mod start_state;
-mod undisturbed_clients;
 mod undisturbed_quorum;
 mod voter_sets;
 

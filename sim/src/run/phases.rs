@@ -7,24 +7,24 @@
 use super::deployment::Deployment;
 use super::evaluate::LivenessFailure;
 use super::file_faults::FileFaults;
+use super::healthy_clients::{HealthyClients, Observed};
 use super::hosts::{ClientProgram, ClientResults, WorldBuilder};
 use super::message_counts::MessageCounts;
 use super::operator::{Controls, Operator};
-use super::run_state::{RunStateHandle, ServerStatus, Signal};
+use super::run_state::{RunState, RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use super::server_monitor::Trigger;
-use super::undisturbed_clients::UndisturbedClients;
-use super::undisturbed_quorum::{self, UndisturbedQuorum};
+use super::undisturbed_quorum::{self, Disturbances, UndisturbedQuorum};
 use super::{config, disk_use};
 use crate::Gamekeeper;
-use crate::scenario::Scenario;
+use crate::scenario::{Delays, Feature, Scenario, TIMEOUT_TICKS_MAX};
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientConfig, State};
-use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::FRESH_CONN_MS_MAX;
+use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_core::proto::{Acl, CreateMode};
-use gamekeeper_runner::nemesis::{Nemesis, WorldFaultInjector};
+use gamekeeper_runner::nemesis::{LinkFault, Nemesis, WorldFaultInjector};
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_runtime::{Either, Runtime, race};
 use gamekeeper_workload::{FinalReads, Recorder, Server, Stats, Stop, TTL_MS_MAX, final_reads};
@@ -58,9 +58,11 @@ pub(super) struct Conductor {
     operator: Operator,
     servers: Vec<HostId>,
     clients: Vec<HostId>,
-    /// Until the faults end.
+    /// Until the operator gives up the ensemble.
     undisturbed_quorum: Option<UndisturbedQuorum>,
-    undisturbed_clients: UndisturbedClients,
+    healthy_clients: HealthyClients,
+    /// The liveness checks that were armed at the last check, and its time.
+    armed: (Vec<&'static str>, u64),
     stop: Stop,
     /// The client that has written after the faults, and its node.
     writer: Option<(HostId, String)>,
@@ -85,6 +87,7 @@ impl Conductor {
         );
         let clock = world.clone();
         let recorder = Recorder::new(config::header_of(&scenario), move || clock.now_ns());
+        recorder.check_timeouts();
         let builder = WorldBuilder {
             world: world.clone(),
             scenario: scenario.clone(),
@@ -106,7 +109,7 @@ impl Conductor {
         let number = u32::try_from(clients.len()).expect("a few hundred at most");
         let chaos_ns = scenario.phases.warmup_ms * NS_PER_MS;
         let undisturbed_quorum = Some(UndisturbedQuorum::new(&scenario));
-        let undisturbed_clients = UndisturbedClients::new(&scenario);
+        let healthy_clients = HealthyClients::new(&scenario);
         let subject = Gamekeeper::default().subject(&scenario);
         Conductor {
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
@@ -127,7 +130,8 @@ impl Conductor {
             servers,
             clients,
             undisturbed_quorum,
-            undisturbed_clients,
+            healthy_clients,
+            armed: (Vec::new(), 0),
             stop,
             writer: None,
             client_results,
@@ -150,7 +154,6 @@ impl Conductor {
         if self.is_violated() {
             return;
         }
-        self.undisturbed_quorum = None;
         let Some(survivors) = self.heal().await else {
             return;
         };
@@ -175,6 +178,7 @@ impl Conductor {
         if !self.operator.begin_recovery(survivors, path, &self.nemesis) {
             return;
         }
+        self.undisturbed_quorum = None;
         self.world.crash(writer);
         self.server_log.close();
         if self.await_operator("the majority was lost").await {
@@ -218,6 +222,16 @@ impl Conductor {
                 return None;
             }
         }
+        // Bootstrap needs every voter.
+        let has_bootstrapped =
+            |conductor: &Conductor| conductor.state.lock().invariants.elections() > 0;
+        if !has_bootstrapped(self) {
+            self.nemesis.heal_all(&mut self.injector);
+            self.injector.heal();
+            let deadline_ns =
+                self.world.now_ns() + self.scenario.phases.converge_ms_max * NS_PER_MS;
+            self.run_until_done(deadline_ns, has_bootstrapped).await;
+        }
         let running = self.nemesis.heal(&mut self.injector);
         self.injector.heal();
         let desired = self.state.lock().deployment.desired.clone();
@@ -233,7 +247,7 @@ impl Conductor {
     /// it the full time again.
     async fn outlast_sessions(&mut self) {
         let scenario = &self.scenario;
-        let sessions_ms = (config::TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
+        let sessions_ms = (TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
         let nodes_ms = TTL_MS_MAX as u64 + 2 * scenario.settings.sizes.expiry_check_ms + 1_000;
         let wait_ms = sessions_ms.max(nodes_ms).max(FRESH_CONN_MS_MAX + 1_000);
         let wait_ns = wait_ms * NS_PER_MS;
@@ -254,9 +268,9 @@ impl Conductor {
         let mut state = self.state.lock();
         for server in survivors {
             let host = self.servers[usize::from(server.0) - 1];
-            let files = self.world.disk(host).files();
+            let disk = self.world.disk(host);
             if state.violation.is_none()
-                && let Err(violation) = disk_use::check(&state, &self.scenario, *server, &files)
+                && let Err(violation) = disk_use::check(&self.scenario, *server, &disk)
             {
                 state.violation = Some(violation);
             }
@@ -287,27 +301,47 @@ impl Conductor {
             });
             let due = [self.nemesis.next_ns(), self.operator.next_ns()];
             let mut next_ns = due.into_iter().flatten().fold(end_ns, u64::min);
-            if let Some(quorum) = &mut self.undisturbed_quorum {
+            if self.undisturbed_quorum.is_some() {
                 next_ns = next_ns.min(now_ns + undisturbed_quorum::CHECK_NS);
-                let state = self.state.lock();
-                let mut lost = self.recorder.take_lost_connections();
-                // A server that the client asked for its session before may pass that on late. The session
-                // then moves there, and its connection here is closed.
-                lost.retain(|lost| {
-                    lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
-                });
-                let disturbed = self.nemesis.disturbs_clients();
-                let wrong = quorum.check(now_ns, self.nemesis.disturbances(), &state);
-                let clients = &mut self.undisturbed_clients;
-                let wrong = wrong.or(clients.check(now_ns, quorum, disturbed, lost, &state));
-                drop(state);
-                if let Some(records) = wrong {
-                    self.state.violated("Liveness", records);
-                }
+            }
+            if let Some(records) = self.check_liveness(now_ns) {
+                self.state.violated("Liveness", records);
             }
             let state = self.state.clone();
             let _woken = race(state.signalled(), self.world.sleep_until_ns(next_ns)).await;
         }
+    }
+
+    fn check_liveness(&mut self, now_ns: u64) -> Option<Vec<String>> {
+        let quorum = self.undisturbed_quorum.as_mut()?;
+        let mut state = self.state.lock();
+        let mut lost = self.recorder.take_lost_connections();
+        // A server that the client asked for its session before may pass that on late. The session
+        // then moves there, and its connection here is closed.
+        lost.retain(|lost| {
+            lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
+        });
+        let mut disturbances = self.nemesis.disturbances();
+        if self.nemesis.has_name_outage() {
+            add_unresolved(&mut disturbances, &state);
+        }
+        let observed = Observed {
+            disturbances: &disturbances,
+            is_operated: self.operator.is_busy(),
+            lost,
+            outstanding: self.recorder.outstanding(),
+        };
+        let wrong = quorum.check(now_ns, &disturbances, &state);
+        let wrong = wrong.or(self
+            .healthy_clients
+            .check(now_ns, quorum, &observed, &state));
+        let armed = self.healthy_clients.armed(now_ns);
+        let armed = armed.chain(quorum.is_armed().then_some("quorum commits"));
+        let (checks, since_ns) = std::mem::replace(&mut self.armed, (armed.collect(), now_ns));
+        for check in checks {
+            *state.armed_ns.entry(check).or_default() += now_ns - since_ns;
+        }
+        wrong
     }
 
     /// Forwards signals of the servers to the nemesis.
@@ -324,6 +358,9 @@ impl Conductor {
                     let is_whole = role.serves();
                     self.nemesis
                         .observe_role(server.0, leading, is_whole, &self.injector);
+                    if is_whole && !self.nemesis.is_damaged(server.0) {
+                        self.state.lock().invariants.disk_repaired(server);
+                    }
                 }
                 Signal::Configured { server, is_joint } => {
                     let controls = &mut Controls {
@@ -392,14 +429,13 @@ impl Conductor {
             ));
         }
         self.stop.set();
-        // Some clients wait for an answer that will not come. They do not decide whether the
-        // cluster has recovered.
-        let clients = self.clients.len() as u64;
-        let all_finished =
-            |conductor: &Conductor| lock(&conductor.client_results).clients == clients;
-        if !self.run_until_done(deadline_ns, all_finished).await {
+        if !self
+            .run_until_done(deadline_ns, |conductor| conductor.unfinished().is_none())
+            .await
+        {
+            let client = self.unfinished().unwrap_or_default();
             return self.fail_liveness(format!(
-                "a client had not finished {bound_ms} ms after the faults ended"
+                "{client} had not finished {bound_ms} ms after the faults ended"
             ));
         }
         let equal = |conductor: &Conductor| conductor.trees_are_equal(survivors);
@@ -418,6 +454,22 @@ impl Conductor {
                 "the ensemble did not have the desired voters {bound_ms} ms after the faults ended"
             ));
         }
+    }
+
+    /// Describes the first client host whose workload has not finished.
+    fn unfinished(&self) -> Option<String> {
+        let finished = &lock(&self.client_results).finished;
+        let number = (0..self.clients.len()).find(|number| !finished.contains(number))?;
+        let mut kinds = self
+            .scenario
+            .settings
+            .workloads
+            .iter()
+            .flat_map(|workload| (0..workload.clients).map(|_| workload.kind));
+        Some(format!(
+            "the {} client on host c{number}",
+            kinds.nth(number)?.name()
+        ))
     }
 
     /// True if all these servers serve clients and have applied the same transaction with the same
@@ -445,21 +497,29 @@ impl Conductor {
             return;
         }
         let mut records = vec![what];
-        records.extend(self.state.lock().statuses.iter().map(ServerStatus::line));
+        let outstanding = self.recorder.outstanding();
+        records.extend(outstanding.iter().map(ToString::to_string));
+        let sessions = outstanding.iter().map(|request| SessionId(request.session));
+        records.extend(self.state.lock().describe(sessions));
         self.liveness_failure = Some(LivenessFailure(records));
     }
 
     async fn do_final_reads(&mut self, survivors: &[ServerId]) {
         let read: Arc<Mutex<Option<FinalReads>>> = Arc::default();
         let (result, recorder) = (read.clone(), self.recorder.clone());
-        let servers = self.addresses_of(survivors);
+        let mut servers = self.addresses_of(survivors);
+        if self.scenario.settings.has(Feature::LeaderDoesNotServe) {
+            let leader = self.state.lock().leader().map(|id| u32::from(id.0));
+            servers.retain(|server| Some(server.id) != leader);
+        }
         let timeout_ms = self.timeout_ms();
-        let reads_ms_max = READ_MS_MAX * servers.len() as u64 + READ_MS_MAX;
+        let read_ms_max = READ_MS_MAX + 10 * Delays::of(&self.scenario).commit_ms();
+        let reads_ms_max = read_ms_max * (servers.len() as u64 + 1);
         self.run_client("reader", READER_IP, move |runtime| {
             let (result, recorder, servers) = (result.clone(), recorder.clone(), servers.clone());
             async move {
                 let reads =
-                    final_reads(&runtime, &servers, &recorder, timeout_ms, READ_MS_MAX).await;
+                    final_reads(&runtime, &servers, &recorder, timeout_ms, read_ms_max).await;
                 *lock(&result) = Some(reads);
             }
         });
@@ -472,7 +532,7 @@ impl Conductor {
             Some(reads) => {
                 let missed: Vec<String> = reads.missed.iter().map(u32::to_string).collect();
                 self.fail_liveness(format!(
-                    "servers that could not be read within {READ_MS_MAX} ms: {}",
+                    "servers that could not be read within {read_ms_max} ms: {}",
                     missed.join(", ")
                 ));
             }
@@ -503,6 +563,26 @@ impl Conductor {
 
     fn timeout_ms(&self) -> u32 {
         u32::try_from(self.scenario.settings.timing.session_timeout_ms).expect("a day at most")
+    }
+}
+
+/// During a name outage, a process can dial only the peers that it has reached before.
+fn add_unresolved(disturbances: &mut Disturbances, state: &RunState) {
+    let knows = |a: u16, b: u16| {
+        let name = format!(
+            "{}:{}",
+            state.deployment.hosts[&ServerId(b)],
+            config::PEER_PORT
+        );
+        state.statuses[&ServerId(a)].reached.contains(name.as_str())
+    };
+    let ids: Vec<u16> = disturbances.keys().copied().collect();
+    for (id, disturbance) in disturbances {
+        let others = ids.iter().filter(|other| *other != id);
+        let unresolved = others.filter(|other| !knows(*id, **other) || !knows(**other, *id));
+        disturbance
+            .links
+            .extend(unresolved.map(|other| (*other, LinkFault::Unresolved)));
     }
 }
 

@@ -19,6 +19,7 @@ use gamekeeper_runtime::{Runtime, Timer};
 use gamekeeper_world::SimRuntime;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, poll_fn};
+use std::iter::once;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,7 +41,7 @@ const TURN_NS_MAX: u64 = 20_000_000;
 const SENT_BYTES_MAX: usize = 512 << 10;
 
 /// Longest description of what a server keeps when it has one client.
-const LEFT_BYTES_MAX: usize = 3_500;
+const LEFT_BYTES_MAX: usize = 4_200;
 
 /// How long everything that a process was asked for takes, done or not.
 pub type WorkNs = Arc<AtomicU64>;
@@ -98,8 +99,22 @@ impl Processor {
         };
         let leads = usize::from(machine.proposer().is_some());
         if left.len() > LEFT_BYTES_MAX * (1 + leads) {
-            let what = format!("server {} still keeps {left}", self.server);
-            self.state.violated("NothingLeft", vec![what]);
+            let what = format!(
+                "server {} still keeps state of clients that are gone",
+                self.server
+            );
+            let conns = machine.clients().conns();
+            let conns = conns.map(|c| {
+                format!(
+                    "a connection from {}, session {:#x}: {:?}, {} requests",
+                    c.addr,
+                    c.session.0,
+                    c.stage,
+                    c.queue.len()
+                )
+            });
+            let records = once(what).chain(conns).chain(longest_fields(&left));
+            self.state.violated("NothingLeft", records.collect());
         }
     }
 
@@ -176,6 +191,22 @@ impl Processor {
             }
         }
     }
+}
+
+/// The beginnings of the three longest fields in the `Debug` text of structs.
+fn longest_fields(text: &str) -> Vec<String> {
+    let (mut fields, mut depth) = (vec![String::new()], 0);
+    for c in text.chars() {
+        depth += i32::from("{[(".contains(c)) - i32::from("}])".contains(c));
+        if depth == 0 || depth == 1 && ",{".contains(c) {
+            fields.push(String::new());
+        } else {
+            fields.last_mut().expect("there is one").push(c);
+        }
+    }
+    fields.sort_by_key(|field| std::cmp::Reverse(field.len()));
+    let shorten = |field: &String| format!("{} characters in {:.120}", field.len(), field.trim());
+    fields.iter().take(3).map(shorten).collect()
 }
 
 /// Runs a server, which is polled only while nothing is left to compute.

@@ -5,15 +5,16 @@
 //! any more.
 
 use super::deployment::Deployment;
+use super::service_checks::Ledger;
 use crate::invariants::configuration::Configuration;
 use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{Event, ServerId, Zxid};
+use gamekeeper_core::base::{Epoch, Event, ServerId, SessionId, Zxid};
 use gamekeeper_rundir as rundir;
 use gamekeeper_world::lock;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -49,12 +50,14 @@ pub struct ServerStatus {
     pub applied: Option<(Zxid, Option<u64>)>,
     /// The current second, and the inputs handled in it.
     steps: (u64, u64),
-    /// Bytes written to the log since the start of the run, by all processes.
-    log_bytes: u64,
-    /// The records in those bytes.
-    pub log_records: u64,
     /// Why a process halted since the server last served clients.
     halted: Option<String>,
+    /// Snapshots that it has received from leaders, in all processes.
+    pub snapshots_installed: u64,
+    /// The addresses that this process has dialled successfully.
+    pub reached: BTreeSet<Arc<str>>,
+    /// Where the oldest request of each session was stuck a moment ago.
+    pub waiting: BTreeMap<SessionId, String>,
 }
 
 impl ServerStatus {
@@ -101,12 +104,19 @@ pub struct RunState {
     pub(super) violation: Option<Violation>,
     pub(super) statuses: BTreeMap<ServerId, ServerStatus>,
     pub(super) probes: BTreeMap<&'static str, u64>,
+    pub(super) ledger: Ledger,
+    /// How often a running server has stopped serving, and the last one that did.
+    pub(super) role_losses: (u64, ServerId),
+    /// For each liveness check, the time in which it was armed.
+    pub(super) armed_ns: BTreeMap<&'static str, u64>,
     pub(super) steps: u64,
     pub(super) recoveries: u64,
     /// The last zxid that the present leader proposed or found in its log, and the last one that any
     /// server delivered.
     proposed: Zxid,
     delivered: Zxid,
+    /// The epoch of that leader.
+    epoch: Epoch,
     /// When something was delivered, or became outstanding.
     progress_ns: u64,
     signals: VecDeque<Signal>,
@@ -149,10 +159,14 @@ impl RunStateHandle {
                 .collect(),
             deployment,
             probes: BTreeMap::new(),
+            ledger: Ledger::default(),
+            role_losses: (0, ServerId(0)),
+            armed_ns: BTreeMap::new(),
             steps: 0,
             recoveries: 0,
             proposed: Zxid::ZERO,
             delivered: Zxid::ZERO,
+            epoch: Epoch::ZERO,
             progress_ns: 0,
             signals: VecDeque::new(),
             lines: keep_events.then(Vec::new),
@@ -199,8 +213,7 @@ impl RunStateHandle {
         let status = state.status(server);
         *status = ServerStatus {
             incarnation: status.incarnation + 1,
-            log_bytes: status.log_bytes,
-            log_records: status.log_records,
+            snapshots_installed: status.snapshots_installed,
             halted: status.halted.take(),
             ..ServerStatus::default()
         };
@@ -212,6 +225,7 @@ impl RunStateHandle {
         let status = state.status(server);
         status.role = None;
         status.applied = None;
+        status.reached.clear();
     }
 
     /// The server has an empty disk.
@@ -248,13 +262,6 @@ impl RunStateHandle {
             state.signals.push_back(Signal::InvariantViolated);
             self.wake.notify_one();
         }
-    }
-
-    pub fn wrote_log(&self, server: ServerId, bytes: u64, records: u64) {
-        let mut state = self.lock();
-        let status = state.status(server);
-        status.log_bytes += bytes;
-        status.log_records += records;
     }
 
     pub fn event(&self, by: EventSource, event: &Event) {
@@ -320,6 +327,29 @@ impl RunState {
         self.statuses[&server].role.is_some_and(Role::serves)
     }
 
+    /// The lines that end a liveness report: where the requests of these sessions are stuck, what each server does,
+    /// and which configuration is in force.
+    pub(super) fn describe(&self, sessions: impl IntoIterator<Item = SessionId>) -> Vec<String> {
+        let mut lines = Vec::new();
+        for session in sessions {
+            for (id, status) in self.statuses.iter().filter(|(_, s)| s.role.is_some()) {
+                let stuck = status.waiting.get(&session);
+                lines.extend(
+                    stuck.map(|stuck| format!("at server {id}, session {:#x}: {stuck}", session.0)),
+                );
+            }
+        }
+        lines.extend(self.statuses.iter().map(ServerStatus::line));
+        if self.delivered < self.proposed {
+            let (proposed, delivered) = (self.proposed, self.delivered);
+            lines.push(format!(
+                "the leader has proposed zxid {proposed}, and {delivered} is committed"
+            ));
+        }
+        lines.extend(self.describe_configurations());
+        lines
+    }
+
     /// Adds a line to `events.jsonl`, if that is recorded.
     pub(super) fn record(
         &mut self,
@@ -369,23 +399,24 @@ impl RunState {
         self.lines.take().unwrap_or_default()
     }
 
-    pub(super) fn log_bytes_written(&self, server: ServerId) -> u64 {
-        self.statuses[&server].log_bytes
-    }
-
     /// Since when no outstanding proposal was delivered; `None` if there is none.
     pub(super) fn outstanding_since_ns(&self) -> Option<u64> {
         (self.delivered < self.proposed).then_some(self.progress_ns)
     }
 
-    fn propose(&mut self, by: EventSource, last: Zxid) {
+    fn propose(&mut self, by: EventSource, epoch: Epoch, last: Zxid) {
+        // The proposals of a deposed leader are never committed.
+        if epoch < self.epoch {
+            return;
+        }
+        self.epoch = epoch;
         if self.delivered >= self.proposed {
             self.progress_ns = by.at_ns;
         }
         self.proposed = last;
     }
 
-    fn status(&mut self, server: ServerId) -> &mut ServerStatus {
+    pub(super) fn status(&mut self, server: ServerId) -> &mut ServerStatus {
         self.statuses
             .get_mut(&server)
             .expect("only servers of the scenario report events")
@@ -401,6 +432,9 @@ impl RunState {
         }
         match event {
             Event::Role(role) => {
+                if self.serves(by.server) && !role.serves() {
+                    self.role_losses = (self.role_losses.0 + 1, by.server);
+                }
                 let status = self.status(by.server);
                 status.role = Some(*role);
                 if role.serves() {
@@ -414,19 +448,25 @@ impl RunState {
                 Some(Signal::Recovered(by.server))
             }
             Event::Applied { zxid, digest } | Event::SnapshotInstalled { zxid, digest } => {
-                self.status(by.server).applied = Some((*zxid, Some(*digest)));
+                let status = self.status(by.server);
+                status.applied = Some((*zxid, Some(*digest)));
+                status.snapshots_installed +=
+                    u64::from(matches!(event, Event::SnapshotInstalled { .. }));
                 None
             }
             Event::Probe(name) => {
                 *self.probes.entry(name).or_default() += 1;
                 None
             }
-            Event::Established { history_last, .. } => {
-                self.propose(by, *history_last);
+            Event::Established {
+                epoch,
+                history_last,
+            } => {
+                self.propose(by, *epoch, *history_last);
                 None
             }
             Event::Proposed { zxid, .. } => {
-                self.propose(by, *zxid);
+                self.propose(by, zxid.epoch(), *zxid);
                 None
             }
             Event::Delivered { zxid, .. } => {
@@ -448,8 +488,11 @@ impl RunState {
             | Event::RewriteFile { .. }
             | Event::Acked { .. }
             | Event::Truncated { .. }
-            | Event::SnapshotTaken { .. }
-            | Event::SessionExpiring(_) => None,
+            | Event::SnapshotTaken { .. } => None,
+            Event::SessionExpiring(session) => {
+                self.ledger.expiring(*session);
+                None
+            }
         }
     }
 }
@@ -549,7 +592,6 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_core::base::Epoch;
 
     fn by(incarnation: u32) -> EventSource {
         EventSource {

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use gamekeeper_checker::history::{History, Txn, TxnKind};
 use gamekeeper_core::base::Zxid;
-use gamekeeper_core::txn::{self, Txn as Body};
+use gamekeeper_core::txn::{self, Txn as Body, TxnHeader};
 use gamekeeper_world::lock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -41,18 +41,19 @@ impl ServerLog {
         }
     }
 
-    /// A server delivered the transaction with this checksum.
-    pub fn deliver(&self, zxid: Zxid, hash: u32) {
+    /// A server delivered the transaction with this checksum. Returns it if no server did before.
+    pub fn deliver(&self, zxid: Zxid, hash: u32) -> Option<(TxnHeader, Body)> {
         let mut seen = self.lock();
         if seen.is_closed || seen.committed.contains_key(&zxid) {
-            return;
+            return None;
         }
         let proposed = seen.proposed.remove(&zxid).unwrap_or_default();
         let mut fitting = proposed
             .iter()
             .filter(|payload| crc32fast::hash(payload) == hash);
-        let txn = fitting.next().and_then(|payload| txn_of(payload));
-        seen.committed.insert(zxid, txn);
+        let decoded = fitting.next().and_then(|payload| txn::decode(payload).ok());
+        seen.committed.insert(zxid, decoded.as_ref().map(txn_of));
+        decoded
     }
 
     /// The history has ended: later transactions are ignored.
@@ -81,14 +82,13 @@ impl ServerLog {
     }
 }
 
-fn txn_of(payload: &[u8]) -> Option<Txn> {
-    let (header, body) = txn::decode(payload).ok()?;
-    Some(Txn {
+fn txn_of((header, body): &(TxnHeader, Body)) -> Txn {
+    Txn {
         zxid: header.zxid.to_wire(),
         session: header.session.0,
         xid: header.cxid,
-        kind: kind_of(&body),
-    })
+        kind: kind_of(body),
+    }
 }
 
 fn kind_of(body: &Body) -> TxnKind {
@@ -116,7 +116,6 @@ fn kind_of(body: &Body) -> TxnKind {
 mod tests {
     use super::*;
     use gamekeeper_core::base::{Epoch, SessionId};
-    use gamekeeper_core::txn::TxnHeader;
 
     fn payload(zxid: Zxid, body: &Body) -> Bytes {
         let header = TxnHeader {

@@ -21,6 +21,7 @@ use gamekeeper_world::DiskControl;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll, Waker};
+use tokio::sync::Notify;
 
 /// After this many writes of a snapshot the process is stopped for `CrashPoint::InSnapshot`.
 const SNAPSHOT_WRITES_BEFORE_CRASH: u32 = 2;
@@ -41,20 +42,32 @@ pub const CRASH_POINTS: [CrashPoint; 6] = [
     CrashPoint::AmongDiskOperations,
 ];
 
-/// The crash point that a server is armed for, set by the nemesis and read by the monitor.
+/// Signals from the nemesis to a server's process: the crash point that it is armed for, and SIGTERM.
 #[derive(Clone, Debug, Default)]
-pub struct Trigger(Arc<AtomicU8>);
+pub struct Trigger {
+    point: Arc<AtomicU8>,
+    sigterm: Arc<Notify>,
+}
 
 impl Trigger {
     pub fn set(&self, point: Option<CrashPoint>) {
         let place = CRASH_POINTS.iter().position(|p| Some(*p) == point);
         let code = place.map_or(0, |place| place as u8 + 1);
-        self.0.store(code, Ordering::Relaxed);
+        self.point.store(code, Ordering::Relaxed);
     }
 
     fn get(&self) -> Option<CrashPoint> {
-        let code = self.0.load(Ordering::Relaxed);
+        let code = self.point.load(Ordering::Relaxed);
         CRASH_POINTS.get(usize::from(code).wrapping_sub(1)).copied()
+    }
+
+    pub fn terminate(&self) {
+        self.sigterm.notify_waiters();
+    }
+
+    /// Ready after the next [`Trigger::terminate`].
+    pub fn terminated(&self) -> impl Future<Output = ()> {
+        self.sigterm.notified()
     }
 }
 
@@ -304,8 +317,9 @@ impl Monitor for ServerMonitor {
         }
         if let Event::Delivered { zxid, hash } = event
             && !self.state.lock().invariants.is_foreign(self.server)
+            && let Some((header, txn)) = self.server_log.deliver(*zxid, *hash)
         {
-            self.server_log.deliver(*zxid, *hash);
+            self.state.lock().ledger.committed(by.at_ns, &header, &txn);
         }
         self.state.event(by, event);
         self.check_log(event);
@@ -338,9 +352,6 @@ impl Monitor for ServerMonitor {
             && file.starts_with(LOG_PREFIX)
         {
             let segment = Segment::read(data);
-            let records = segment.payloads().count() as u64;
-            self.state
-                .wrote_log(self.server, data.len() as u64, records);
             if !self.state.lock().invariants.is_foreign(self.server) {
                 for (zxid, payload) in segment.payloads() {
                     self.server_log.propose(zxid, data.slice(payload));

@@ -3,8 +3,10 @@
 use super::message_counts::MessageCounts;
 use super::processor::Processor;
 use super::server_io::ServerIo;
+use super::service_checks::ServiceChecks;
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::server::{Input, Machine, Outbox, Server};
+use gamekeeper_world::SimRuntime;
 
 pub struct SimMachine {
     pub server: Box<Server>,
@@ -12,6 +14,9 @@ pub struct SimMachine {
     pub message_counts: MessageCounts,
     /// The time that it computes.
     pub processor: Processor,
+    pub checks: ServiceChecks,
+    /// The true time, which the server does not know.
+    pub runtime: SimRuntime,
     /// Records what it gets and sends, if the run is recorded.
     pub server_io: Option<ServerIo>,
 }
@@ -19,6 +24,8 @@ pub struct SimMachine {
 impl Machine for SimMachine {
     fn start(&mut self, now: Now, out: &mut Outbox) {
         self.server.start(now, out);
+        self.checks
+            .outputs(self.runtime.true_ns(), now.mono, &self.server, out);
         if let Some(io) = &mut self.server_io {
             io.outputs(out);
         }
@@ -32,7 +39,10 @@ impl Machine for SimMachine {
         if let Some(io) = &mut self.server_io {
             io.input(&input);
         }
+        let now_ns = self.runtime.true_ns();
+        self.checks.input(now_ns, &input);
         self.server.step(now, input, out);
+        self.checks.outputs(now_ns, now.mono, &self.server, out);
         self.processor.check_left(&self.server);
         self.processor.outputs(out);
         if let Some(io) = &mut self.server_io {

@@ -1,14 +1,13 @@
 //! `Liveness` while there are faults: a quorum that no fault disturbs elects a leader and commits.
 //!
-//! Progress is owed while every configuration that may be in force has such a quorum. Its voters run, have intact disks and normal latencies, and are connected with
-//! each other. Every other server has the same link faults to all of them: a server that only some
-//! of them reach may keep them from agreeing on a leader.
+//! Progress is owed while every configuration that may be in force has such a quorum. Its voters run, have intact disks
+//! and normal latencies, and are connected with each other. Their links to all other servers may have any fault.
 //!
 //! The time without a leader starts again when a fault hits the server that they are electing.
 //!
-//! [`super::undisturbed_clients`] checks that such servers serve their clients, too.
+//! [`super::healthy_clients`] checks that such servers serve their clients, too.
 
-use super::run_state::{RunState, ServerStatus};
+use super::run_state::RunState;
 use super::voter_sets::VoterSet;
 use crate::scenario::{Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
@@ -18,8 +17,6 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 const NS_PER_MS: u64 = 1_000_000;
-/// How many elections may fail in a row. In correct runs the worst took less than half of that time.
-const ELECTIONS_MAX: u64 = 2;
 pub const CHECK_NS: u64 = 1_000 * NS_PER_MS;
 
 /// By the number of the server.
@@ -40,7 +37,7 @@ impl UndisturbedQuorum {
     pub fn new(scenario: &Scenario) -> UndisturbedQuorum {
         UndisturbedQuorum {
             sets: Vec::new(),
-            bound_ns: ELECTIONS_MAX * election_ms_max(&scenario.settings.timing) * NS_PER_MS,
+            bound_ns: election_ms_max(&scenario.settings.timing) * NS_PER_MS,
             before: BTreeMap::new(),
             members: BTreeMap::new(),
             leaderless_since_ns: None,
@@ -52,11 +49,11 @@ impl UndisturbedQuorum {
     pub(super) fn check(
         &mut self,
         now_ns: u64,
-        disturbances: Disturbances,
+        disturbances: &Disturbances,
         state: &RunState,
     ) -> Option<Vec<String>> {
         self.sets = state.needed_for_progress();
-        let members = self.connected_voters(&disturbances, state);
+        let members = self.connected_voters(disturbances, state);
         let since_before = take(&mut self.members);
         for member in members {
             let quiet = self.before.get(&member.0).map(|d| d.breaks)
@@ -65,43 +62,37 @@ impl UndisturbedQuorum {
             self.members
                 .insert(member, since_ns.copied().unwrap_or(now_ns));
         }
-        let stalled_since_ns = self.stalled_since(now_ns, &disturbances, state);
-        self.before = disturbances;
-        let quiet_since_ns = self.since(|member| self.members.get(&member).copied(), &[]);
+        let stalled_since_ns = self.stalled_since(now_ns, disturbances, state);
+        self.before.clone_from(disturbances);
+        let quiet_since_ns = self.quiet_since();
         let since_ns = stalled_since_ns?.max(quiet_since_ns?);
         (now_ns - since_ns >= self.bound_ns).then(|| self.describe(since_ns, now_ns, state))
     }
 
-    /// Since when each voter of the quorum is undisturbed.
-    pub fn members(&self) -> &BTreeMap<ServerId, u64> {
-        &self.members
+    /// True if these servers are a quorum of every configuration that may be in force.
+    pub fn is_met(&self, is_available: impl Fn(ServerId) -> bool) -> bool {
+        self.sets.iter().all(|set| set.is_met(&is_available))
     }
 
-    /// Since when something has been true of a quorum of the members, and of all that are `involved`.
-    pub fn since(
-        &self,
-        when: impl Fn(ServerId) -> Option<u64>,
-        involved: &[ServerId],
-    ) -> Option<u64> {
+    /// True while progress is owed.
+    pub fn is_armed(&self) -> bool {
+        self.quiet_since().is_some()
+    }
+
+    /// Since when a quorum of the members has been undisturbed.
+    fn quiet_since(&self) -> Option<u64> {
         let mut quorum_ns = 0;
         for set in &self.sets {
-            let members = set.intact.iter().filter(|id| self.members.contains_key(id));
-            let mut all: Vec<u64> = members.copied().filter_map(&when).collect();
+            let members = set.intact.iter().filter_map(|id| self.members.get(id));
+            let mut all: Vec<u64> = members.copied().collect();
             all.sort_unstable();
             quorum_ns = quorum_ns.max(*all.get(set.needed - 1)?);
         }
-        let mut involved = involved.iter();
-        involved.try_fold(quorum_ns, |since_ns, server| {
-            Some(since_ns.max(when(*server)?))
-        })
+        Some(quorum_ns)
     }
 
-    /// Longest time until such a quorum has a leader, ns.
-    pub fn bound_ns(&self) -> u64 {
-        self.bound_ns
-    }
-
-    /// The voters that no fault disturbs and that have the same link faults; none without a quorum.
+    /// The voters that no fault disturbs and that are connected with each other; none without a quorum. The group of the
+    /// last check is preferred, so that its time goes on.
     fn connected_voters(&self, disturbances: &Disturbances, state: &RunState) -> Vec<ServerId> {
         let deployment = &state.deployment;
         let works = |(server, d): &(&u16, &Disturbance)| {
@@ -110,21 +101,24 @@ impl UndisturbedQuorum {
                 deployment.moving != Some(server) && !deployment.files[&server].is_hidden;
             d.works && is_in_place && self.sets.iter().any(|set| set.intact.contains(&server))
         };
-        let all: Vec<(&u16, &Disturbance)> = disturbances.iter().filter(works).collect();
-        let alike = |one: &Disturbance| {
-            let members = all.iter().filter(|(_, d)| d.links == one.links);
-            members
-                .map(|(server, _)| ServerId(**server))
-                .collect::<Vec<_>>()
-        };
-        let mut groups = all.iter().map(|(_, d)| alike(d));
-        groups
-            .find(|group| {
-                self.sets
+        let all = disturbances.iter().filter(works);
+        let mut all: Vec<ServerId> = all.map(|(server, _)| ServerId(*server)).collect();
+        all.sort_by_key(|server| !self.members.contains_key(server));
+        let grow = |first: usize| {
+            let mut group: Vec<ServerId> = Vec::new();
+            for server in all[first..].iter().chain(&all[..first]) {
+                if group
                     .iter()
-                    .all(|set| set.is_met(|id| group.contains(&id)))
-            })
-            .unwrap_or_default()
+                    .all(|other| are_linked(disturbances, *server, *other))
+                {
+                    group.push(*server);
+                }
+            }
+            group
+        };
+        let mut groups = (0..all.len()).map(grow);
+        let group = groups.find(|group| self.is_met(|id| group.contains(&id)));
+        group.unwrap_or_default()
     }
 
     /// Since when nothing is committed although there is something to commit, or no leader.
@@ -135,18 +129,13 @@ impl UndisturbedQuorum {
         state: &RunState,
     ) -> Option<u64> {
         let role_of = |server: &ServerId| state.statuses[server].role;
-        let reaches_members = |leader: &ServerId| {
-            let links = &disturbances[&leader.0].links;
-            !links
-                .iter()
-                .any(|(other, _)| self.members.contains_key(&ServerId(*other)))
+        let reaches_quorum = |leader: &ServerId| {
+            self.is_met(|voter| {
+                role_of(&voter).is_some() && are_linked(disturbances, *leader, voter)
+            })
         };
         let leads = |server: &ServerId| matches!(role_of(server), Some(Role::Leading { .. }));
-        if state
-            .statuses
-            .keys()
-            .any(|s| leads(s) && reaches_members(s))
-        {
+        if state.statuses.keys().any(|s| leads(s) && reaches_quorum(s)) {
             self.leaderless_since_ns = None;
             return state.outstanding_since_ns();
         }
@@ -168,9 +157,13 @@ impl UndisturbedQuorum {
             now_ns / NS_PER_MS,
             members.join(", ")
         );
-        let statuses = state.statuses.iter().map(ServerStatus::line);
-        std::iter::once(what).chain(statuses).collect()
+        std::iter::once(what).chain(state.describe([])).collect()
     }
+}
+
+fn are_linked(disturbances: &Disturbances, a: ServerId, b: ServerId) -> bool {
+    let mut links = disturbances[&a.0].links.iter();
+    links.all(|(other, _)| *other != b.0)
 }
 
 #[cfg(test)]
@@ -188,6 +181,7 @@ pub mod tests {
         let works = Disturbance {
             works: true,
             links: Default::default(),
+            reaches_clients: true,
             breaks: 0,
         };
         (1..=3).map(|id| (id, works.clone())).collect()
@@ -226,7 +220,7 @@ pub mod tests {
         let checks = quorum.bound_ns / CHECK_NS + 2;
         (0..checks).any(|nth| {
             let (now_ns, state) = (nth * CHECK_NS, state.lock());
-            quorum.check(now_ns, disturbances.clone(), &state).is_some()
+            quorum.check(now_ns, disturbances, &state).is_some()
         })
     }
 
@@ -242,7 +236,7 @@ pub mod tests {
         };
         let mut faults = undisturbed();
         cut(&mut faults, 1, 3);
-        assert!(!finds(&faults, &state), "only 2 reaches both others");
+        assert!(finds(&faults, &state), "2 reaches both others");
         cut(&mut faults, 2, 3);
         assert!(finds(&faults, &state), "1 and 2 reach each other");
         faults.get_mut(&1).unwrap().works = false;

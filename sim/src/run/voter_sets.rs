@@ -33,6 +33,25 @@ impl RunState {
         main.flat_map(|invariants| invariants.quorums.in_force())
     }
 
+    /// One line for each configuration that may be in force.
+    pub(super) fn describe_configurations(&self) -> impl Iterator<Item = String> {
+        self.in_force().map(|configuration| {
+            let ids = |voters: &BTreeSet<Replica>| {
+                Vec::from_iter(voters.iter().map(|voter| voter.server.0))
+            };
+            let sides: Vec<String> = configuration
+                .voter_sets
+                .iter()
+                .map(|set| format!("{:?}", ids(set)))
+                .collect();
+            let observers = Vec::from_iter(configuration.observers.iter().map(|id| id.0));
+            format!(
+                "configuration: voters {}, observers {observers:?}",
+                sides.join(" and ")
+            )
+        })
+    }
+
     /// The voters of every configuration that may be in force.
     fn voter_sets(&self) -> Vec<VoterSet> {
         let main = self.invariants.main();

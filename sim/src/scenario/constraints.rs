@@ -10,12 +10,14 @@ use gamekeeper_runner::scenario::{Latency, Problems};
 
 /// Shortest session timeout that a server grants, ticks.
 pub const TIMEOUT_TICKS_MIN: u64 = 2;
-/// The shortest tick that is drawn.
+/// Longest session timeout that a server grants, ticks.
+pub const TIMEOUT_TICKS_MAX: u64 = 20;
+/// The shortest tick that is generated for a file.
 const TICK_MS_MIN: u64 = 150;
 /// A follower may need this long for an answer even if network and disk are fast.
 const ANSWER_MS_MIN: u64 = 50;
 /// With slower answers, a run may end before an election does.
-const ANSWER_MS_MAX: u64 = 600;
+const ANSWER_MS_MAX: u64 = 4_000;
 /// With drawn latencies a session is open within this time. Short sessions are part of the test then.
 const OPEN_MS_DRAWN: u64 = 200;
 /// Longer elections would need very long runs.
@@ -143,6 +145,12 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
     if !is_set("timing.session_timeout_ms") {
         let session_ms_min = session_ms_min(scenario, scenario.cluster.servers());
+        let timing = &mut scenario.settings.timing;
+        if !is_set("timing.tick_ms") {
+            timing.tick_ms = timing
+                .tick_ms
+                .max(session_ms_min.div_ceil(TIMEOUT_TICKS_MAX));
+        }
         let session_ms = &mut scenario.settings.timing.session_timeout_ms;
         *session_ms = session_ms_min.max(*session_ms);
     }
@@ -165,7 +173,19 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let phases = &mut scenario.phases;
     if !is_set("phases.converge_ms_max") {
         let elections_ms = election_ms_max(timing).min(ELECTION_MS_MAX) * 3;
-        phases.converge_ms_max = phases.converge_ms_max.max(elections_ms);
+        // A client finishes its pause and its step, and waits up to four timeouts for each response.
+        let think_ms = scenario
+            .settings
+            .workloads
+            .iter()
+            .map(|w| w.think_ms_max)
+            .max();
+        let finish_ms =
+            (timing.session_timeout_ms.saturating_mul(8)).saturating_add(think_ms.unwrap_or(0));
+        phases.converge_ms_max = phases
+            .converge_ms_max
+            .max(elections_ms)
+            .max(finish_ms.min(ELECTION_MS_MAX));
     }
 }
 

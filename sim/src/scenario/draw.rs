@@ -24,6 +24,7 @@ pub(super) const EPOCH_TXNS_MAX: u64 = u32::MAX as u64 - 1;
 pub(crate) fn draw(seed: u64) -> Scenario {
     let cluster = cluster(&mut fork(seed, "cluster"));
     let settings = Settings {
+        profile: Vec::new(),
         start: start(&mut fork(seed, "start")),
         timing: timing(&mut fork(seed, "timing")),
         sizes: sizes(&mut fork(seed, "sizes")),

@@ -1,17 +1,21 @@
 //! What a scenario of Gamekeeper has besides the network, disks, clocks and faults of every system.
 
+mod conditions;
 mod constraints;
 mod draw;
 mod limits;
 mod operator;
+pub(crate) mod profile;
 mod shrink;
 #[cfg(test)]
 mod tests;
 mod types;
 
-pub use constraints::{TIMEOUT_TICKS_MIN, election_ms_max};
+pub use conditions::{Delays, meets_conditions};
+pub use constraints::{TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, election_ms_max};
 pub use gamekeeper_runner::scenario::{INTENSITY_NORMAL, ScenarioError, ScenarioFile};
 pub use operator::{Action, Aim, Operator, PlannedAction};
+pub use profile::Feature;
 pub use types::{Settings, Sizes, Start, Workload};
 
 pub(crate) use constraints::{adjust, check_sense};

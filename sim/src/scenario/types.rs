@@ -1,6 +1,6 @@
 //! The settings of the service and of its clients.
 
-use super::Operator;
+use super::{Feature, Operator};
 use gamekeeper_rundir::Timing;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
@@ -8,6 +8,10 @@ use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Settings {
+    /// How a generated run differs from an ordinary one. In a file, only `leader-does-not-serve`, `read-only-mode` and
+    /// the features that add faults have an effect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub profile: Vec<Feature>,
     pub start: Start,
     pub timing: Timing,
     /// Small sizes make rare code paths frequent.
@@ -16,9 +20,18 @@ pub struct Settings {
     pub operator: Operator,
 }
 
+impl Settings {
+    pub fn has(&self, feature: Feature) -> bool {
+        self.profile.contains(&feature)
+    }
+}
+
 impl fmt::Display for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (t, s) = (&self.timing, &self.sizes);
+        if !self.profile.is_empty() {
+            writeln!(f, "profile    {:?}", self.profile)?;
+        }
         writeln!(
             f,
             "timing     tick {} ms, init {}, sync {}; sessions {} ms; restart after {} ms",

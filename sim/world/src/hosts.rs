@@ -43,6 +43,7 @@ impl World {
         let state = State {
             hosts: vec![conductor],
             aliases: Default::default(),
+            name_outage_ms: None,
             net,
             directories: Vec::new(),
             panic: None,
@@ -92,6 +93,11 @@ impl World {
             Some(host) => state.aliases.insert(name.to_string(), host),
             None => state.aliases.remove(name),
         });
+    }
+
+    /// Makes every name resolution fail after this many milliseconds. `None` ends the outage.
+    pub fn set_name_outage(&self, wait_ms: Option<u64>) {
+        self.inner.with(|state, _| state.name_outage_ms = wait_ms);
     }
 
     /// Starts a host's program, which must not be running, and switches the machine on if

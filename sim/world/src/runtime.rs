@@ -120,6 +120,10 @@ impl Runtime for SimRuntime {
         if let Ok(addr) = name.parse() {
             return Ok(vec![addr]);
         }
+        if let Some(wait_ms) = self.process.inner.with(|state, _| state.name_outage_ms) {
+            self.sleep_until(self.now().mono.plus_ms(wait_ms)).await;
+            return Err(io::Error::other("temporary failure in name resolution"));
+        }
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("no host for {name}"));
         let (name, port) = name.rsplit_once(':').ok_or_else(unknown)?;
         let port = port.parse().map_err(|_| unknown())?;

@@ -66,6 +66,8 @@ pub(super) struct State {
     pub(super) hosts: Vec<Host>,
     /// Host names that resolve in addition to the names of `hosts`.
     pub(super) aliases: std::collections::BTreeMap<String, HostId>,
+    /// While name resolution fails: how long each attempt takes, ms.
+    pub(super) name_outage_ms: Option<u64>,
     pub(super) net: Net,
     pub(super) directories: Vec<Directory>,
     /// The first panic of a program.

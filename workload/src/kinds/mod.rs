@@ -2,12 +2,15 @@
 //! stop.
 
 pub(crate) mod acls;
+mod bursts;
 mod hostile;
 mod lock;
 pub(crate) mod members;
 pub(crate) mod mix;
 mod multi;
 mod private;
+mod read_only;
+mod reader;
 mod register;
 mod sessions;
 mod watches;
@@ -25,6 +28,9 @@ pub(crate) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         WorkloadKind::Watches => watches::work(actor).await,
         WorkloadKind::Multi => multi::work(actor).await,
         WorkloadKind::Acls => acls::work(actor).await,
+        WorkloadKind::Bursts => bursts::work(actor).await,
+        WorkloadKind::Reader => reader::work(actor).await,
+        WorkloadKind::ReadOnly => read_only::work(actor).await,
         WorkloadKind::Members => members::work(actor).await,
         WorkloadKind::Private => private::work(actor).await,
         WorkloadKind::Hostile => hostile::work(actor).await,

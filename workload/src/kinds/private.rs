@@ -5,7 +5,7 @@
 
 use crate::actor::Actor;
 use crate::requests::{self, Mode};
-use gamekeeper_client::ClientError;
+use gamekeeper_client::{ClientError, Outcome};
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::proto::{ErrorCode, Request, Response};
 use gamekeeper_runtime::Runtime;
@@ -25,8 +25,6 @@ struct Nodes {
     children: BTreeMap<String, (usize, bool)>,
     /// Most nodes and bytes, once this client has set them.
     limits: Option<(usize, usize)>,
-    /// Those before. A leader whose own disk is slow still checks with them, as in ZooKeeper.
-    limits_before: Option<(usize, usize)>,
 }
 
 impl Nodes {
@@ -42,41 +40,20 @@ impl Nodes {
         let (count, sum) = self.usage();
         let next_count = count + usize::from(old.is_none());
         let next_sum = sum - old.map_or(0, |(bytes, _)| bytes) + bytes;
-        let is_over = |limits: Option<(usize, usize)>| {
-            let (count_max, bytes_max) = limits.expect("they are set first");
-            next_count > count_max.max(count) || next_sum > bytes_max.max(sum)
-        };
-        match (is_over(self.limits), is_over(self.limits_before)) {
-            (true, true) => Expected::Error(ErrorCode::QuotaExceeded),
-            (false, false) => {
-                self.children.insert(path, (bytes, ephemeral));
-                Expected::Anything
-            }
-            (true, false) | (false, true) => {
-                self.children.insert(path.clone(), (bytes, ephemeral));
-                Expected::WrittenOrRefused { path, old }
-            }
+        let (count_max, bytes_max) = self.limits.expect("they are set first");
+        if next_count > count_max.max(count) || next_sum > bytes_max.max(sum) {
+            return Expected::Error(ErrorCode::QuotaExceeded);
         }
-    }
-
-    /// A write was refused.
-    fn restore(&mut self, path: &str, old: Option<(usize, bool)>) {
-        match old {
-            Some(old) => self.children.insert(path.to_string(), old),
-            None => self.children.remove(path),
-        };
+        self.children.insert(path, (bytes, ephemeral));
+        Expected::Anything
     }
 }
 
 /// What the answer must be.
+#[derive(Debug)]
 enum Expected {
     Error(ErrorCode),
     Anything,
-    /// What the node was before: its bytes, and whether it is ephemeral.
-    WrittenOrRefused {
-        path: String,
-        old: Option<(usize, bool)>,
-    },
     Number(usize),
     Paths(Vec<String>),
     Data(String),
@@ -97,34 +74,33 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             known = look(actor, &root).await;
             continue;
         };
-        let (request, expected) = draw(actor, &root, [&limits, &usage], &mut nodes);
-        let asked = format!("{request:?}");
-        let answer = match actor.submit(request).await {
-            Some(Ok((_, response))) => Ok(response),
-            Some(Err(ClientError::Server(
-                code @ (ErrorCode::QuotaExceeded
-                | ErrorCode::NoNode
-                | ErrorCode::NodeExists
-                | ErrorCode::MarshallingError),
-            ))) => Err(code),
-            // Perhaps it took effect.
-            Some(Err(_)) | None => continue,
-        };
+        let depth = actor.rng.random_range(1..=actor.spec.pipeline);
+        let drawn = (0..depth).map(|_| draw(actor, &root, [&limits, &usage], &mut nodes));
+        let (pipeline, expected): (Vec<Request>, Vec<Expected>) = drawn.unzip();
+        let outcomes = actor.submit_all(pipeline.clone()).await;
+        // After a request with an unknown outcome the nodes are unknown too.
+        let answers: Vec<_> = outcomes.into_iter().map_while(answer_of).collect();
         if nodes.sessions != actor.stats.sessions {
             continue;
         }
-        if !is_as(&expected, &answer) {
-            let client = actor.index;
-            let error = format!(
-                "client {client} alone uses {root}, with {:?} and {:?}, and was answered {answer:?} to {asked}",
-                nodes.children, nodes.limits
-            );
-            actor.recorder.report_protocol_error(error);
+        for ((asked, expected), answer) in pipeline.iter().zip(&expected).zip(&answers) {
+            if !is_as(expected, answer) {
+                let client = actor.index;
+                let error = format!(
+                    "client {client} alone uses {root} and was answered {answer:?} to {asked:?}, instead of {expected:?}"
+                );
+                actor.recorder.report_protocol_error(error);
+            }
         }
-        if let (Expected::WrittenOrRefused { path, old }, Err(_)) = (expected, answer) {
-            nodes.restore(&path, old);
-        }
-        known = Some(nodes);
+        known = (answers.len() == pipeline.len()).then_some(nodes);
+    }
+}
+
+fn answer_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
+    match outcome {
+        Ok((_, response)) => Some(Ok(response)),
+        Err(ClientError::Server(code)) => Some(Err(code)),
+        Err(_) => None,
     }
 }
 
@@ -132,9 +108,6 @@ fn is_as(expected: &Expected, answer: &Result<Response, ErrorCode>) -> bool {
     match (expected, answer) {
         (Expected::Error(code), answer) => *answer == Err(*code),
         (Expected::Anything, answer) => answer.is_ok(),
-        (Expected::WrittenOrRefused { .. }, answer) => {
-            answer.is_ok() || *answer == Err(ErrorCode::QuotaExceeded)
-        }
         (Expected::Number(number), Ok(Response::GetAllChildrenNumber { number: told })) => {
             usize::try_from(*told) == Ok(*number)
         }
@@ -162,7 +135,6 @@ async fn look<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
         sessions,
         children: BTreeMap::new(),
         limits: None,
-        limits_before: None,
     };
     for name in names {
         let path = requests::join(root, &name);
@@ -191,12 +163,12 @@ fn draw<R: Runtime>(
     let bytes = actor.rng.random_range(0..BYTES_MAX);
     let data = vec![b'.'; bytes].into();
     match (actor.rng.random_range(0..100), nodes.children.get(&path)) {
-        (chance, _) if chance < 10 || nodes.limits_before.is_none() => {
+        (chance, _) if chance < 10 || nodes.limits.is_none() => {
             let most = (
                 actor.rng.random_range(1..12),
                 actor.rng.random_range(0..BYTES_MAX * 8),
             );
-            nodes.limits_before = nodes.limits.replace(most);
+            nodes.limits = Some(most);
             let text = format!("countHardLimit={},byteHardLimit={}", most.0, most.1);
             let request = requests::set(limits, text.into(), requests::ANY);
             (request, Expected::Anything)

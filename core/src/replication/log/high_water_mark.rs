@@ -148,7 +148,7 @@ impl HighWaterMarkWriter {
                 file: MARK.to_owned(),
             },
         ];
-        self.job = Some((jobs.all(DiskLane::Log, ops, out), mark));
+        self.job = Some((jobs.all(DiskLane::Mark, ops, out), mark));
     }
 
     /// Handles a finished job. `None` when the job belongs to another module; an error when the

@@ -428,7 +428,15 @@ fn random_runs_are_safe_and_recover() {
 fn forge(cluster: &mut TestCluster, kind: LinkKind, message: Message) {
     let (to, peer) = (ServerId(3), ServerId(1));
     let link = LinkId(1 << 40 | u64::from(kind == LinkKind::Learner));
-    cluster.step(to, ZabInput::LinkUp { link, peer, kind });
+    cluster.step(
+        to,
+        ZabInput::LinkUp {
+            link,
+            peer,
+            kind,
+            source: None,
+        },
+    );
     cluster.step(to, ZabInput::Message { link, message });
 }
 

@@ -47,6 +47,7 @@ impl Election {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
+        local.rests_until.take_if(|until| *until <= now.mono);
         self.listens_until =
             bootstrap::listens_until(local, now.mono).or(dials_until(local, now.mono));
         bootstrap::try_bootstrap(local, now, out);
@@ -86,6 +87,19 @@ impl Election {
 fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
     let until = (local.started_at).plus_ms(local.config.leader_silence_ms_max());
     (now < until && !local.links.has_tried_all()).then_some(until)
+}
+
+/// True if a quorum of the voters takes part in an election with this server. Voters that follow a leader do not.
+pub(super) fn has_quorum(local: &LocalState) -> bool {
+    let takes_part = |peer: &Status| match peer.state {
+        PeerState::Unavailable | PeerState::Looking { .. } | PeerState::Elected { .. } => true,
+        PeerState::Following { .. } | PeerState::Leading { .. } => false,
+    };
+    local.configuration().is_some_and(|configuration| {
+        configuration.is_quorum(|voter| {
+            voter == local.replica() || local.peer(voter).is_some_and(takes_part)
+        })
+    })
 }
 
 /// The best candidate by position, then by server id.

@@ -2,7 +2,7 @@
 //!
 //! What always holds:
 //!
-//! * A new epoch is durable on the leader before it is proposed to others (ZOOKEEPER-1291). The
+//! * A new epoch is durable on the leader before any learner is synchronised (ZOOKEEPER-1291). The
 //!   leader counts itself only when its log and current epoch are durable.
 //! * A learner is registered for new proposals in the same step in which its DIFF, TRUNC or SNAP is
 //!   chosen, and NEWLEADER is sent on the same stream (ZOOKEEPER-962, 1136, 3104; TLA+ issue 1).
@@ -41,7 +41,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 enum LeaderPhase {
     /// Waits for the accepted epochs of a quorum.
     Discovery,
-    /// The new epoch is written to the leader's disk, then sent to the learners.
+    /// The leader and the learners store the new epoch.
     ProposingEpoch,
     /// A quorum has accepted the epoch: the learners get the leader's history.
     Synchronisation,
@@ -75,12 +75,16 @@ pub struct Leader {
     next_counter: u32,
     ping_at: Mono,
     round: u64,
+    /// The round of pings that a joint configuration waits for.
+    probe_round: Option<u64>,
     /// The confirmations that were asked for: the round of pings that each waits for, and what was
     /// committed before.
     confirming: VecDeque<(u64, Zxid)>,
     /// Before the epoch is established: when this server's log, or that of a learner, last got further.
-    /// Afterwards this server's only.
     progress_at: Mono,
+    elected_at: Mono,
+    /// Since when the current phase has waited only for this server's disk.
+    overtaken_at: Option<Mono>,
 }
 
 impl Leader {
@@ -96,8 +100,11 @@ impl Leader {
             next_counter: 1,
             ping_at: now.mono.plus_ms(local.config.ping_ms()),
             round: 0,
+            probe_round: None,
             confirming: VecDeque::new(),
             progress_at: now.mono,
+            elected_at: now.mono,
+            overtaken_at: None,
         }
     }
 
@@ -331,7 +338,7 @@ impl Leader {
                 if stage == SyncStage::Resetting {
                     learner.stage = SyncStage::Syncing;
                 }
-                if learner.acknowledges(zxid, now.mono) && self.phase != LeaderPhase::Broadcast {
+                if learner.acknowledges(zxid) && self.phase != LeaderPhase::Broadcast {
                     self.progress_at = now.mono;
                 }
                 self.advance(local, out);

@@ -72,6 +72,8 @@ pub struct Learner {
     /// When the learner gives up: first a limit for discovery as a whole, later for the leader's
     /// silence.
     give_up_at: Mono,
+    /// The last pong, and when it was sent.
+    pong: (Message, Mono),
     snapshot: Zxid,
     snapshot_crc: crc32fast::Hasher,
 }
@@ -99,6 +101,13 @@ impl Learner {
             committed: Zxid::ZERO,
             is_ahead: false,
             give_up_at: local.after_ticks(now.mono, local.config.init_limit),
+            pong: (
+                Message::Pong {
+                    round: 0,
+                    sent: Mono(0),
+                },
+                now.mono,
+            ),
             snapshot: Zxid::ZERO,
             snapshot_crc: crc32fast::Hasher::new(),
         }
@@ -208,6 +217,19 @@ impl Learner {
         )
     }
 
+    /// Bytes have arrived from the leader. Its pings may be queued behind a long message, so the last pong is repeated.
+    pub(super) fn link_active(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        let Some(ms) = self.stage.silence_ms_max(&local.config) else {
+            return;
+        };
+        self.give_up_at = now.mono.plus_ms(ms);
+        let (pong, sent_at) = &mut self.pong;
+        if sent_at.plus_ms(2 * local.config.ping_ms()) <= now.mono {
+            *sent_at = now.mono;
+            local.send(self.link, pong.clone(), out);
+        }
+    }
+
     pub(super) fn message(
         &mut self,
         local: &mut LocalState,
@@ -215,9 +237,10 @@ impl Learner {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        if let Some(ms) = self.stage.silence_ms_max(&local.config) {
-            self.give_up_at = now.mono.plus_ms(ms);
+        if let Message::Ping { round, sent } = message {
+            self.pong = (Message::Pong { round, sent }, now.mono);
         }
+        self.link_active(local, now, out);
         match (message, self.stage) {
             (Message::LeaderInfo(info), LearnerStage::InfoSent) => {
                 self.leader_info(local, &info, now, out)

@@ -11,7 +11,9 @@ use super::message::{LearnerInfo, Message};
 use super::status::Status;
 use super::{LinkKind, ZabConfig, ZabOutput};
 use crate::base::{Addresses, EnsembleId, LinkId, Mono, Output, ProcessId, ServerId};
+use crate::members::join_host;
 use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// How many duplicate processes are remembered.
@@ -38,6 +40,7 @@ struct Link {
     /// Orders the links by when they were dialled or accepted.
     serial: u64,
     is_up: bool,
+    source: Option<IpAddr>,
     opened_at: Mono,
     heard_at: Mono,
     trust: Trust,
@@ -178,14 +181,21 @@ impl Links {
     // --- inputs ---------------------------------------------------------------------------------
 
     /// A link is up. Returns false if it was closed while it was being dialled.
-    pub fn up(&mut self, id: LinkId, peer: ServerId, kind: LinkKind, now: Mono) -> bool {
+    pub fn up(
+        &mut self,
+        id: LinkId,
+        peer: ServerId,
+        kind: LinkKind,
+        source: Option<IpAddr>,
+        now: Mono,
+    ) -> bool {
         if !id.is_dialled() {
             self.insert(id, peer, kind, now);
         }
         let Some(link) = self.links.get_mut(&id) else {
             return false;
         };
-        (link.is_up, link.heard_at) = (true, now);
+        (link.is_up, link.source, link.heard_at) = (true, source, now);
         true
     }
 
@@ -240,6 +250,8 @@ impl Links {
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
         let is_foreign = status.is_foreign_to(self.ensemble);
+        // A sole voter is fenced only while this server's link to it stays open.
+        let may_hang_up = status.voters.len() > 1 || self.peers.contains_key(&server);
         let is_first = link.status.replace(status).is_none();
         (link.heard_at, link.rejects) = (now, false);
         let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
@@ -259,6 +271,9 @@ impl Links {
                 self.dial_failed(server);
                 if has_other_addresses && !is_first {
                     self.close(id, now, out);
+                } else if may_hang_up && !is_first {
+                    // The name may resolve to the real peer by now.
+                    self.redial(server, now, out);
                 }
             } else {
                 dialler.failures = 0;
@@ -376,13 +391,35 @@ impl Links {
         self.peers = peers;
     }
 
-    /// Dials the configured addresses first, then those that the peer states, then those that others relay.
+    /// The addresses from which peers have dialled in that call themselves by a wildcard address. No file may name
+    /// such a peer any more although it is still a voter.
+    fn source_addresses(&self) -> Addresses {
+        let address = |(id, status): (&ServerId, &Arc<Status>)| {
+            let own = status.file.0.get(id).filter(|own| own.is_wildcard())?;
+            let is_its = |link: &&Link| {
+                link.status
+                    .as_ref()
+                    .is_some_and(|s| s.process == status.process)
+            };
+            let source = self
+                .accepted(*id)
+                .map(|(_, link)| link)
+                .find(is_its)?
+                .source?;
+            Some((*id, vec![join_host(&source.to_string(), own.port).into()]))
+        };
+        self.peers.iter().filter_map(address).collect()
+    }
+
+    /// Dials the configured addresses first, then those that the peer states, those that others relay, and last the one
+    /// that the peer has dialled from.
     fn update_diallers(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
         let mut all = self.configured.clone();
         let peers = self.peers.iter();
         let stated = peers.filter_map(|(id, status)| status.addresses.get_key_value(id));
         let relayed = self.peers.values().flat_map(|status| &status.addresses);
-        for (server, addresses) in stated.chain(relayed) {
+        let sources = self.source_addresses();
+        for (server, addresses) in stated.chain(relayed).chain(&sources) {
             for address in addresses {
                 let known = all.entry(*server).or_default();
                 if known.len() < ADDRESSES_MAX && !known.contains(address) {
@@ -471,6 +508,7 @@ impl Links {
             kind,
             serial: self.serial,
             is_up: false,
+            source: None,
             opened_at: now,
             heard_at: now,
             trust: Trust::Unverified,

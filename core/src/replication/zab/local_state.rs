@@ -50,6 +50,10 @@ pub struct LocalState {
     pub(super) durable: Zxid,
     /// Entries after `durable` wait for space.
     pub(super) disk_full: bool,
+    /// Since when a write has been outstanding without any write completing.
+    pub(super) disk_waiting_since: Option<Mono>,
+    /// This server takes part in no election before this time.
+    pub(super) rests_until: Option<Mono>,
     /// The record on disk; the default before the first one.
     pub(super) epochs: EpochRecord,
     /// The record being written. The next one waits in `next_record`.
@@ -94,6 +98,8 @@ impl LocalState {
             recovered_commit: boot.committed,
             durable: log.last(),
             disk_full: false,
+            disk_waiting_since: None,
+            rests_until: None,
             log,
             epochs: boot.epochs,
             saving: None,
@@ -398,7 +404,17 @@ impl LocalState {
 
     /// True if this server may vote, lead or follow: nothing waits for its disk, and it is not fenced.
     pub(super) fn is_available(&self) -> bool {
-        self.is_log_durable() && self.saving.is_none() && !self.is_fenced()
+        !self.is_writing() && !self.is_fenced() && self.rests_until.is_none()
+    }
+
+    /// Makes this server unavailable for a while after its disk has failed it, so that it does not try in a tight loop.
+    pub(super) fn rest(&mut self, now: Mono) {
+        self.rests_until = Some(now.plus_ms(self.config.quorum_silence_ms_max()));
+    }
+
+    /// True while an entry or the epoch record is not durable.
+    pub(super) fn is_writing(&self) -> bool {
+        !self.is_log_durable() || self.saving.is_some()
     }
 
     /// Appends an entry to the log on disk and in memory. A configuration that does not parse stops the server

@@ -62,6 +62,7 @@ use crate::members::Members;
 use crate::replication::log::{LogCommand, LogEvent, StoreCommand};
 use bytes::Bytes;
 use message::Message;
+use std::net::IpAddr;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ZabConfig {
@@ -75,8 +76,10 @@ pub struct ZabConfig {
     pub tick_ms: u64,
     /// `initLimit`, ticks: the longest time for connecting, discovery and synchronisation.
     pub init_limit: u64,
-    /// `syncLimit`, ticks: the longest silence of a follower, or of the followers of a leader.
+    /// `syncLimit`, ticks: the longest silence of a follower, and the longest wait for the disk of a server that serves.
     pub sync_limit: u64,
+    /// `minSessionTimeout`, ms.
+    pub session_ms_min: u64,
     /// How long a server that a quorum votes for waits for a better vote, ms (200). It does not
     /// wait when every connected voter agrees.
     pub finalize_wait_ms: u64,
@@ -99,9 +102,17 @@ impl ZabConfig {
         (self.tick_ms / 2).max(LEADER_SILENCE_MS_MIN).min(most)
     }
 
-    /// Time between two pings of the leader, ms.
+    /// Silence of its quorum after which a leader steps down, ms. By then the followers have given it up.
+    pub fn quorum_silence_ms_max(&self) -> u64 {
+        (2 * self.leader_silence_ms_max()).min(self.sync_limit * self.tick_ms)
+    }
+
+    /// Time between two pings of the leader, ms. Renewing a session lease takes two pings, which must fit into a third of
+    /// the shortest session.
     pub fn ping_ms(&self) -> u64 {
-        (self.leader_silence_ms_max() / 5).max(1)
+        (self.leader_silence_ms_max() / 5)
+            .min(self.session_ms_min / 6)
+            .max(1)
     }
 }
 
@@ -113,6 +124,12 @@ pub enum ZabInput {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
+        /// Where an accepted link comes from.
+        source: Option<IpAddr>,
+    },
+    /// A part of a message has arrived.
+    LinkActive {
+        link: LinkId,
     },
     /// A link has ended, or could not be dialled.
     LinkDown {

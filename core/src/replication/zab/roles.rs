@@ -1,6 +1,6 @@
 //! [`Zab`]: the current role of one server, and the transitions between roles.
 
-use super::election::Election;
+use super::election::{self, Election};
 use super::leader::{Leader, SyncedLearner};
 use super::learner::Learner;
 use super::local_state::{LocalState, Transition};
@@ -40,6 +40,8 @@ pub struct Zab {
     /// The lineage of a snapshot that is being installed.
     loaded: Lineage,
     role: Role,
+    /// The last [`Update::ExpectsLeader`].
+    expects_leader: bool,
     /// The status that the peers were sent last.
     status: Arc<Status>,
     /// When the status is sent again, silent links are closed and problems are reported.
@@ -60,6 +62,7 @@ impl Zab {
             stepping_down: None,
             loaded: Lineage::default(),
             role: Role::Recovering,
+            expects_leader: false,
             reported: Vec::new(),
             halted: false,
         };
@@ -96,6 +99,7 @@ impl Zab {
             }
         }
         self.report_role(out);
+        self.report_prospect(now, out);
         let state = self.peer_state();
         if was_changed && self.role.serves() {
             self.local.follow_configuration(out);
@@ -112,6 +116,11 @@ impl Zab {
     /// Lets the role react to the state after an input. Unless something `is_changed`, a leader or a learner has
     /// almost nothing to do, which keeps this off the commit path.
     fn review(&mut self, is_changed: bool, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
+        let is_writing = self.local.is_writing()
+            || matches!(&self.state, RoleState::Learning(learner) if learner.is_writing_to_disk());
+        let since = self.local.disk_waiting_since.unwrap_or(now.mono);
+        self.local.disk_waiting_since = is_writing.then_some(since);
+        let is_disk_stuck = self.is_disk_stuck(now);
         let local = &mut self.local;
         if is_changed {
             local.links.reconcile(now.mono, out);
@@ -127,6 +136,7 @@ impl Zab {
             _ if local.disk_full && committed > local.durable => {
                 Transition::Elect("the disk is full, and a quorum has space")
             }
+            _ if is_disk_stuck => Transition::Elect("the own disk is stuck"),
             _ if !is_changed => Transition::None,
             _ if local.is_fenced() => Transition::Elect("fenced by another ensemble"),
             RoleState::Looking(_) => Transition::None,
@@ -135,12 +145,60 @@ impl Zab {
         }
     }
 
+    /// True if the disk has completed no write for `syncLimit` ticks, or `initLimit` during synchronisation. Such a
+    /// server gives up its role, and is unavailable until its writes are durable (ZOOKEEPER-2247, row D8).
+    fn is_disk_stuck(&self, now: Now) -> bool {
+        let config = &self.local.config;
+        let ticks = if matches!(self.role, Role::Electing { .. }) {
+            config.init_limit
+        } else {
+            config.sync_limit
+        };
+        let since = self.local.disk_waiting_since;
+        since.is_some_and(|since| self.local.after_ticks(since, ticks) <= now.mono)
+    }
+
+    /// Tells the service whether its clients should wait for a leader.
+    fn report_prospect(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
+        let local = &self.local;
+        let expects_leader = match self.state {
+            RoleState::Looking(_) => {
+                let is_able = !local.is_fenced() && !local.disk_full && !self.is_disk_stuck(now);
+                is_able && election::has_quorum(local)
+            }
+            RoleState::Learning(_) | RoleState::Leading(_) => !self.is_disk_stuck(now),
+        };
+        if replace(&mut self.expects_leader, expects_leader) != expects_leader {
+            out.push(Update::ExpectsLeader(expects_leader).into());
+        }
+    }
+
     fn dispatch(&mut self, now: Now, input: ZabInput, out: &mut Vec<ZabOutput>) -> Transition {
         match input {
             ZabInput::Timer => self.timer(now, out),
-            ZabInput::LinkUp { link, peer, kind } => self.link_up(link, peer, kind, now, out),
+            ZabInput::LinkUp {
+                link,
+                peer,
+                kind,
+                source,
+            } => {
+                if !self.local.links.up(link, peer, kind, source, now.mono) {
+                    return Transition::None;
+                }
+                self.link_up(link, kind, now, out)
+            }
             ZabInput::LinkDown { link } => self.link_down(link, now, out),
             ZabInput::Message { link, message } => self.message(link, message, now, out),
+            ZabInput::LinkActive { link } => {
+                match &mut self.state {
+                    RoleState::Learning(learner) if learner.link() == link => {
+                        learner.link_active(&self.local, now, out);
+                    }
+                    RoleState::Leading(leader) => leader.link_active(link, now),
+                    RoleState::Looking(_) | RoleState::Learning(_) => {}
+                }
+                Transition::None
+            }
             ZabInput::Log(event) => self.log_event(event, now, out),
             ZabInput::FileRewritten(members) => {
                 self.local.file_rewritten(members);
@@ -161,13 +219,14 @@ impl Zab {
     }
 
     fn log_event(&mut self, event: LogEvent, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
+        self.local.disk_waiting_since = None;
         match event {
             LogEvent::EpochsDurable(record) => {
                 self.local.saved(record, out);
                 match &mut self.state {
                     RoleState::Looking(_) => Transition::None,
                     RoleState::Learning(learner) => learner.epochs_durable(&mut self.local, out),
-                    RoleState::Leading(leader) => leader.epochs_durable(&mut self.local, now, out),
+                    RoleState::Leading(leader) => leader.epochs_durable(&mut self.local, out),
                 }
             }
             LogEvent::Durable { upto } => {
@@ -194,6 +253,8 @@ impl Zab {
                 if let RoleState::Learning(learner) = &mut self.state {
                     learner.install_failed();
                 }
+                // The next transfer would probably fail too, for example because the disk is full.
+                self.local.rest(now.mono);
                 Transition::Elect(reason)
             }
             LogEvent::Full(full) => {
@@ -243,14 +304,10 @@ impl Zab {
     fn link_up(
         &mut self,
         link: LinkId,
-        peer: ServerId,
         kind: LinkKind,
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        if !self.local.links.up(link, peer, kind, now.mono) {
-            return Transition::None;
-        }
         match (kind, &mut self.state) {
             (LinkKind::Election, _) => {
                 self.local
@@ -407,7 +464,7 @@ impl Zab {
             return None;
         }
         let state = match &self.state {
-            RoleState::Looking(election) => election.deadline(),
+            RoleState::Looking(election) => earlier(election.deadline(), self.local.rests_until),
             RoleState::Learning(learner) if self.stepping_down.is_none() => {
                 Some(learner.deadline())
             }
@@ -426,7 +483,7 @@ impl Zab {
             && entry.zxid.epoch() == leader.epoch()
             && !self.halted
         {
-            leader.propose(&mut self.local, entry, now, out);
+            leader.propose(&mut self.local, entry, out);
             if self.local.is_changed {
                 self.settle(Transition::None, now, out);
             }
@@ -437,7 +494,7 @@ impl Zab {
     /// leadership ends.
     pub fn confirm(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         if let RoleState::Leading(leader) = &mut self.state {
-            leader.confirm(&self.local, now, out);
+            leader.confirm(&mut self.local, now, out);
         }
     }
 
@@ -475,9 +532,9 @@ impl Zab {
 
     /// False on a leader that a quorum has not answered for half the time after which it gives up.
     pub fn hears_quorum(&self, now: Now) -> bool {
-        let ticks = self.local.config.sync_limit.div_ceil(2);
+        let within_ms = self.local.config.quorum_silence_ms_max().div_ceil(2);
         match &self.state {
-            RoleState::Leading(leader) => leader.hears_quorum(&self.local, ticks, now),
+            RoleState::Leading(leader) => leader.hears_quorum(&self.local, within_ms, now),
             RoleState::Looking(_) | RoleState::Learning(_) => true,
         }
     }

@@ -237,6 +237,7 @@ impl TestCluster {
                 tick_ms: 100,
                 init_limit: 10,
                 sync_limit: 5,
+                session_ms_min: 4_000,
                 finalize_wait_ms: 20,
                 redial_wait_ms: (10, 100),
                 history_entries_max: 8,
@@ -448,7 +449,15 @@ impl TestCluster {
             return;
         };
         match item {
-            Item::Up => self.step(id, ZabInput::LinkUp { link, peer, kind }),
+            Item::Up => self.step(
+                id,
+                ZabInput::LinkUp {
+                    link,
+                    peer,
+                    kind,
+                    source: None,
+                },
+            ),
             Item::Message(message) => {
                 if !(self.terse && is_routine(&message)) {
                     self.log_line(|| format!("s{peer} -> s{id}  {}", words(&message)));
@@ -708,6 +717,7 @@ impl TestCluster {
             Update::Lead {
                 epoch,
                 configuration,
+                ..
             } => {
                 server.serving = true;
                 server.proposed = Some(Zxid::new(epoch, 0));
@@ -746,6 +756,7 @@ impl TestCluster {
             Update::Followed { .. }
             | Update::Message { .. }
             | Update::Pinged
+            | Update::ExpectsLeader(_)
             | Update::Confirmed { .. } => {}
             Update::Load { .. } | Update::Restore => unreachable!("not for Zab to say"),
         }

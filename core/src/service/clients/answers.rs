@@ -8,10 +8,11 @@ use crate::base::{ConnId, Mono, Outbox, Output, Zxid};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, OpCode, Response, WatcherEvent, WriteRequest, perms, xid};
 use crate::service::auth;
-use crate::service::conn::{Conn, ConnectionStage, Waiting};
+use crate::service::conn::{Conn, ConnectionStage};
 use crate::service::database::AppliedTxn;
 use crate::service::forwarding::{ForwardedWrite, LeaderReply, RequestId};
 use crate::service::reads::{self, ReadContext};
+use crate::service::request_queue::Waiting;
 use crate::service::traffic::LastAnswer;
 use crate::service::watch::TooManyWatches;
 use crate::service::{StepContext, reply};
@@ -20,27 +21,30 @@ use std::mem::take;
 
 impl ClientConnections {
     pub fn leader_replied(&mut self, reply: &LeaderReply, out: &mut StepContext<'_>) {
+        let has_begun = self.serving != Serving::Nothing { decided_at: None };
         match reply {
             LeaderReply::Begun {
                 last_proposed,
                 led_at,
             } => {
-                for c in self.conns.values_mut() {
-                    c.known_at = c.known_at.max(*led_at);
-                }
+                self.renew_all(*led_at, *last_proposed, out);
                 self.serving = Serving::Nothing {
                     decided_at: Some(*last_proposed),
                 };
                 self.serve_if_decided(out);
             }
-            // One from before is late.
-            LeaderReply::Marked if self.serving != Serving::Everything => {}
+            // It answers a request from before the last `Begin`, possibly one of an earlier process.
+            _ if !has_begun => {}
             LeaderReply::Marked => {
-                self.marked = (0, 0);
+                self.credit.refund();
                 self.mark(out);
                 self.give_turns(out);
             }
-            LeaderReply::Touched { at } => self.heard(*at),
+            LeaderReply::Touched {
+                sessions,
+                at,
+                committed,
+            } => self.renew(sessions, *at, *committed, out),
             LeaderReply::Refused { id } => self.refused(*id, out),
             LeaderReply::SessionUnknown { id } => self.session_unknown(*id, out),
             LeaderReply::Synced { id, upto } => self.synced(*id, *upto, out),
@@ -55,7 +59,7 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
-        for pending in &mut c.queue {
+        for pending in c.queue.iter_mut() {
             if let Waiting::Sync {
                 id: other,
                 upto: known,
@@ -78,18 +82,17 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&id.conn) else {
             return;
         };
-        let is_it = |waiting: &Waiting| matches!(waiting, Waiting::Write(write) if write.id == id);
-        match c.queue.iter_mut().find(|pending| is_it(&pending.waiting)) {
-            Some(pending) if c.stage != ConnectionStage::Gone => {
-                pending.waiting = Waiting::Refused;
-                self.advance(id.conn, out);
-            }
-            Some(_) | None => self.close(id.conn, out.outbox),
+        if c.stage != ConnectionStage::Gone && c.queue.reject_from(id) {
+            c.stage = ConnectionStage::Ending;
+            self.advance(id.conn, out);
+        } else {
+            self.close(id.conn, out.outbox);
         }
     }
 
     /// A transaction was applied: sends the notifications first, then the reply.
     pub fn applied(&mut self, zxid: Zxid, applied: &AppliedTxn, out: &mut StepContext<'_>) {
+        self.freshness.applied(zxid);
         for event in &applied.events {
             let mut frame = None;
             for conn in self.watches.trigger(event.kind, &event.path) {
@@ -142,7 +145,7 @@ impl ClientConnections {
         let written = conn.and_then(|conn| {
             let c = self.conns.get_mut(&conn)?;
             let addr = c.addr.ip();
-            let undecided = c.sent().find_map(|request| match &request.waiting {
+            let undecided = c.queue.passed().find_map(|request| match &request.waiting {
                 Waiting::Write(write) => Some((write.clone(), request)),
                 _ => None,
             });
@@ -158,6 +161,11 @@ impl ClientConnections {
         self.audit
             .applied(write, self.leads, applied, tree, out.outbox);
         if let Some((conn, ..)) = written {
+            // This server sees no pings of a client that it has paused, or that has sent its last request.
+            let c = &self.conns[&conn];
+            if c.paused || c.stage != ConnectionStage::Open {
+                self.record_activity(conn, out.now.mono);
+            }
             self.advance(conn, out);
         }
     }
@@ -195,8 +203,9 @@ impl ClientConnections {
 
     /// Answers the requests at the front of a connection's queue, as far as that is possible.
     pub(super) fn advance(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
+        let unread = self.conns.get(&conn).map_or(0, |c| c.queue.unread_bytes());
         let room = prompt_answer_bytes(self.limits.client_backlog_bytes);
-        self.answer_within(conn, room, out);
+        self.answer_within(conn, room.saturating_sub(unread), out);
     }
 
     /// The same, with `room` bytes for answers to reads.
@@ -207,15 +216,15 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         let zxid = out.database.last_zxid();
-        let needed_room = (self.conns.get_mut(&conn)).is_some_and(|c| take(&mut c.needs_room));
+        let needed_room = (self.conns.get(&conn)).is_some_and(|c| c.queue.needs_room());
         let mut read_bytes = 0;
         while let Some(c) = self.conns.get_mut(&conn)
-            && !c.needs_room
+            && !c.queue.needs_room()
             && let Some(next) = c.queue.front_mut()
             && next.is_ready(zxid)
         {
             if next.is_long_read() && self.read_bytes >= READ_BYTES_PER_STEP {
-                c.wait_for_room();
+                c.queue.set_needs_room(true);
                 break;
             }
             let xid = next.xid;
@@ -228,6 +237,8 @@ impl ClientConnections {
                 Waiting::Read(_) => match self.read(conn, room, out) {
                     Some(frame) => {
                         read_bytes += frame.len();
+                        let c = self.conns.get_mut(&conn).expect("it has a request");
+                        c.queue.record_response(frame.len());
                         let room_max = unread_bytes(self.limits.client_backlog_bytes);
                         room = room.min(room_max).saturating_sub(frame.len());
                         frame
@@ -248,7 +259,7 @@ impl ClientConnections {
             self.send(conn, frame, out.outbox);
             self.finish_first(conn, zxid, out.now.mono);
         }
-        let needs_room = (self.conns.get(&conn)).is_some_and(|c| c.needs_room);
+        let needs_room = (self.conns.get(&conn)).is_some_and(|c| c.queue.needs_room());
         if needs_room && !needed_room {
             out.outbox.push(Output::ClientNeedsRoom { conn });
         }
@@ -296,17 +307,16 @@ impl ClientConnections {
         let limits = &self.limits;
         let c = self.conns.get_mut(&conn).expect("it has a request");
         if room >= limits.answer_bytes_max {
-            c.queue[0].waiting = Waiting::Code(ErrorCode::MarshallingError);
+            let read = c.queue.front_mut().expect("it has a request");
+            read.waiting = Waiting::Code(ErrorCode::MarshallingError);
             return room;
         }
-        if !c
-            .sent()
-            .any(|later| matches!(later.waiting, Waiting::Write(_)))
-        {
-            c.wait_for_room();
+        if !c.queue.has_write_in_flight() {
+            c.queue.set_needs_room(true);
             return 0;
         }
-        // The read must not see that write, so it cannot wait.
+        // The read must not see that write, so it cannot wait. The queue has reserved room for it, unless another
+        // client has enlarged the node since.
         let left = limits.client_backlog_bytes.saturating_sub(read_bytes);
         if left <= room {
             let reason = "its answers are more than can wait to be sent";
@@ -321,7 +331,9 @@ impl ClientConnections {
         let Conn {
             queue, identities, ..
         } = c;
-        let Waiting::SetWatches { lists, progress } = &mut queue[0].waiting else {
+        let Some(Waiting::SetWatches { lists, progress }) =
+            queue.front_mut().map(|first| &mut first.waiting)
+        else {
             return false;
         };
         let before = progress.watches();
@@ -351,7 +363,7 @@ impl ClientConnections {
     /// The first request of a connection is answered.
     fn finish_first(&mut self, conn: ConnId, zxid: Zxid, now: Mono) {
         let c = self.conns.get_mut(&conn).expect("it has a request");
-        let done = c.pop().expect("it has a request");
+        let done = c.queue.pop().expect("it has a request");
         self.queued_bytes -= done.bytes;
         let last = LastAnswer {
             op: done.op,
@@ -385,7 +397,7 @@ impl ClientConnections {
         let limits = &self.limits;
         let has_room = c.queue.is_empty()
             || c.queue.len() < limits.conn_requests / 2
-                && c.queued_bytes < limits.conn_bytes / 2
+                && c.queue.bytes() < limits.conn_bytes / 2
                 && self.queued_bytes < limits.request_bytes;
         if (self.stopping || c.stage == ConnectionStage::Gone) && c.queue.is_empty() {
             self.close(conn, outbox);

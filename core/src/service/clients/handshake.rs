@@ -7,6 +7,7 @@ use crate::jute::Record;
 use crate::proto::{ConnectRequest, Password};
 use crate::service::conn::{Conn, ConnectionStage};
 use crate::service::forwarding::{ForwardedRequest, RequestId};
+use crate::service::lease::SessionLease;
 use crate::service::{StepContext, reply};
 use bytes::Bytes;
 use std::mem::replace;
@@ -25,9 +26,9 @@ impl ClientConnections {
             }
         }
         if matches!(self.serving, Serving::Nothing { .. }) {
-            return self.wait(out.now);
+            return self.hold(out.now.mono);
         }
-        if self.serving == Serving::Everything && !self.leader_has_room() {
+        if self.serving == Serving::Everything && !self.credit.is_available() {
             return self.line_up(conn);
         }
         if self.leads && !self.leader_serves {
@@ -60,13 +61,13 @@ impl ClientConnections {
         c.read_only_byte = request.read_only.is_some();
         c.session = session;
         c.timeout_ms = timeout_ms;
+        c.lease = SessionLease::new(out.now.mono, timeout_ms);
         if self.serving == Serving::Reads {
             return self.read_only_handshake(conn, &request, out);
         }
         let id = self.next_id(conn);
         let c = self.conns.get_mut(&conn).expect("it was there");
         c.stage = ConnectionStage::Handshaking { id };
-        c.known_at = out.now.mono;
         let request = if attach {
             ForwardedRequest::AttachSession {
                 id,
@@ -112,6 +113,7 @@ impl ClientConnections {
             return;
         }
         c.stage = ConnectionStage::Open;
+        self.expiries.insert((c.lease.expires_at(), conn));
         let frame = reply::connected(c.session, password, c.timeout_ms, Some(true));
         if let Some(older) = self.by_session.insert(c.session, conn) {
             self.close(older, out.outbox);
@@ -160,6 +162,11 @@ impl ClientConnections {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.stage = ConnectionStage::Open;
         c.connect = None;
+        c.paused = false;
+        // The session's transaction follows everything that was committed when it was requested.
+        let applied = out.database.last_zxid();
+        self.freshness
+            .confirm(c.lease.renewed_at(), applied, applied);
         let password = out.database.sessions().password(c.session);
         let frame = reply::connected(
             c.session,
@@ -167,8 +174,12 @@ impl ClientConnections {
             c.timeout_ms,
             c.read_only_byte.then_some(false),
         );
-        self.touched.insert(c.session);
-        c.paused = false;
+        let (end, reason) = self.end_of(&self.conns[&conn]);
+        if end <= out.now.mono {
+            return self.refuse(conn, reason, out.outbox);
+        }
+        self.expiries.insert((end, conn));
+        self.record_activity(conn, out.now.mono);
         self.send(conn, frame, out.outbox);
         out.outbox.push(Output::ClientPause { conn, pause: false });
     }

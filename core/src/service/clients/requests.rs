@@ -2,24 +2,26 @@
 
 use super::{ClientConnections, Serving};
 use crate::base::Output;
-use crate::base::limits::{MULTI_OP_BYTES, TURN_BYTES};
+use crate::base::limits::{MULTI_OP_BYTES, SHORT_ANSWER_BYTES, TURN_BYTES};
 use crate::base::{ConnId, Zxid};
 use crate::jute::Reader;
 use crate::proto::{
-    AuthPacket, DecodeError, ErrorCode, Id, OpCode, Request, RequestHeader, WriteRequest, xid,
+    AuthPacket, DecodeError, ErrorCode, Id, OpCode, ReadRequest, Request, RequestHeader,
+    WriteRequest, xid,
 };
 use crate::service::auth::{self, sasl};
-use crate::service::conn::{ConnectionStage, PendingRequest, Waiting};
+use crate::service::conn::ConnectionStage;
 use crate::service::forwarding::{ForwardedRequest, ForwardedWrite};
+use crate::service::request_queue::{PendingRequest, Waiting};
 use crate::service::watch::SetWatchesProgress;
 use crate::service::{StepContext, reply};
 use bytes::Bytes;
-use std::mem::{replace, take};
+use std::mem::replace;
 use std::sync::Arc;
 
 impl ClientConnections {
     pub(super) fn request(&mut self, conn: ConnId, frame: &Bytes, out: &mut StepContext<'_>) {
-        let c = self.conns.get_mut(&conn).expect("a known connection");
+        let c = &self.conns[&conn];
         let Ok((header, body)) = RequestHeader::split(frame) else {
             self.close(conn, out.outbox);
             return;
@@ -29,9 +31,7 @@ impl ClientConnections {
             let code = ErrorCode::SessionClosedRequireSaslAuth;
             return self.not_authenticated(conn, header.xid, code, out);
         }
-        if self.serving != Serving::Reads {
-            self.touched.insert(c.session);
-        }
+        self.record_activity(conn, out.now.mono);
         let bytes = frame.len();
         if header.op == OpCode::Sasl.to_wire() && !self.accounts.passwords.is_empty() {
             return self.sasl(conn, header.xid, body, out);
@@ -83,6 +83,7 @@ impl ClientConnections {
             }
             Request::Write(write) => {
                 if write == WriteRequest::CloseSession {
+                    let c = self.conns.get_mut(&conn).expect("a known connection");
                     c.stage = ConnectionStage::Ending;
                 }
                 self.write(conn, header, bytes, write, out);
@@ -152,9 +153,9 @@ impl ClientConnections {
     /// leader has enough of this server's, clients take turns.
     pub(super) fn send_waiting(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         while self.serving == Serving::Everything
-            && self.leader_has_room()
+            && self.credit.is_available()
             && let Some(c) = self.conns.get_mut(&conn)
-            && let Some((request, bytes)) = c.next_to_send()
+            && let Some((request, bytes)) = c.queue.take_next(c.session)
         {
             self.forward(request, bytes, out);
         }
@@ -163,7 +164,7 @@ impl ClientConnections {
 
     /// The leader has handled some requests: each client whose next one waits may send it.
     pub(super) fn give_turns(&mut self, out: &mut StepContext<'_>) {
-        while self.leader_has_room()
+        while self.credit.is_available()
             && let Some(conn) = self.turns.take_next()
         {
             let Some(c) = self.conns.get_mut(&conn) else {
@@ -174,7 +175,7 @@ impl ClientConnections {
                 && let Some(frame) = c.connect.take()
             {
                 self.handshake(conn, frame, out);
-            } else if let Some((request, bytes)) = c.next_to_send() {
+            } else if let Some((request, bytes)) = c.queue.take_next(c.session) {
                 self.forward(request, bytes, out);
                 self.line_up(conn);
             }
@@ -192,13 +193,6 @@ impl ClientConnections {
         }
     }
 
-    /// May this server send more requests to the leader?
-    pub(super) fn leader_has_room(&self) -> bool {
-        let (requests, bytes) = self.forwarded;
-        requests + self.marked.0 < self.limits.backlog
-            && bytes + self.marked.1 < self.limits.backlog_bytes
-    }
-
     pub(super) fn forward(
         &mut self,
         request: ForwardedRequest,
@@ -206,18 +200,13 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         out.requests.push(request);
-        self.forwarded.0 += 1;
-        self.forwarded.1 += bytes;
+        self.credit.spend(bytes);
         self.mark(out);
     }
 
     /// Asks the leader to tell when it has handled all requests so far, if these are many.
     pub(super) fn mark(&mut self, out: &mut StepContext<'_>) {
-        let (requests, bytes) = self.forwarded;
-        let limits = &self.limits;
-        let are_many = 2 * requests >= limits.backlog || 2 * bytes >= limits.backlog_bytes;
-        if are_many && self.marked.0 == 0 {
-            self.marked = take(&mut self.forwarded);
+        if self.credit.try_mark() {
             out.requests.push(ForwardedRequest::Mark);
         }
     }
@@ -296,7 +285,16 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
-        c.push(PendingRequest {
+        let response_bytes = match &waiting {
+            // A read that is first in the queue is answered before the next request arrives, or waits for room.
+            Waiting::Read(ReadRequest::GetData(read)) if !c.queue.is_empty() => {
+                let node = out.database.tree().get(&read.path);
+                SHORT_ANSWER_BYTES + node.map_or(0, |node| node.data_len())
+            }
+            _ => 0,
+        };
+        c.queue.push(PendingRequest {
+            response_bytes,
             xid: header.xid,
             op: header.op,
             received_at: c.received_at,
@@ -306,7 +304,7 @@ impl ClientConnections {
         self.queued_bytes += bytes;
         let limits = &self.limits;
         let full = c.queue.len() >= limits.conn_requests
-            || c.queued_bytes >= limits.conn_bytes
+            || c.queue.bytes() >= limits.conn_bytes
             || self.queued_bytes >= limits.request_bytes;
         if full && !c.paused {
             c.paused = true;

@@ -190,7 +190,12 @@ impl SessionTracker {
         is_first.then_some(tracked.password)
     }
 
-    /// Must be called at least once a tick. A longer gap means that this server stood still, and
+    /// When [`SessionTracker::awake`] is needed next.
+    pub fn awake_by(&self) -> Mono {
+        Mono(self.awake_at.0 + self.tick_ns / 2)
+    }
+
+    /// Must be called by [`SessionTracker::awake_by`]. A gap of more than a tick means that this server stood still, and
     /// what the clients sent meanwhile has not arrived yet. No session expires for that: every one
     /// gets the lost time back.
     pub fn awake(&mut self, now: Mono) {

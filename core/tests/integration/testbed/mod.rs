@@ -367,6 +367,7 @@ impl Cluster {
         self.queue.push_back((
             from,
             Input::LinkUp {
+                source: None,
                 link,
                 peer: to,
                 kind,
@@ -375,6 +376,7 @@ impl Cluster {
         self.queue.push_back((
             to,
             Input::LinkUp {
+                source: None,
                 link: other,
                 peer: from,
                 kind,

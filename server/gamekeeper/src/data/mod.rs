@@ -376,6 +376,9 @@ fn copy_files(cfg: &ZooCfg, within: &Path, prefix: &str) -> io::Result<TempDir> 
 }
 
 fn copy_once(cfg: &ZooCfg, to: &Path) -> io::Result<()> {
+    if let Some(log_dir) = &cfg.log_dir {
+        TokioDisk::check_pair(&own_dir(&cfg.data_dir), &own_dir(log_dir))?;
+    }
     let mut files: Vec<PathBuf> = Vec::new();
     for dir in [Some(&cfg.data_dir), cfg.log_dir.as_ref()]
         .into_iter()

@@ -294,3 +294,28 @@ fn a_server_whose_data_disk_is_not_mounted_leaves_its_log_alone() {
     host.start();
     assert_eq!(host.nodes(), ["data"]);
 }
+
+#[test]
+fn a_server_does_not_start_with_the_log_of_another_data_directory() {
+    let [host] = hosts::<1>();
+    host.configure("", &format!("dataLogDir={}", host.path("wal").display()));
+    let rename = |from, to| std::fs::rename(host.path(from), host.path(to)).expect("renames");
+    // A start without the volumes leaves files under both mount points.
+    host.start();
+    host.create("/stale");
+    host.kill();
+    rename("wal", "mountpoint");
+    host.wipe();
+    host.start();
+    host.create("/data");
+    host.kill();
+    rename("wal", "unmounted");
+    rename("mountpoint", "wal");
+    host.start();
+    assert_ne!(host.wait_exit(), Some(0));
+    host.wait_log("are the right disks mounted?");
+    rename("wal", "mountpoint");
+    rename("unmounted", "wal");
+    host.start();
+    assert_eq!(host.nodes(), ["data"]);
+}

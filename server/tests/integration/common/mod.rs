@@ -214,7 +214,9 @@ impl Machine for ScriptedMachine {
                 assert!(self.clients.remove(&conn), "closed twice");
                 self.note(format!("closed {}", conn.0));
             }
-            Input::LinkUp { link, peer, kind } => {
+            Input::LinkUp {
+                link, peer, kind, ..
+            } => {
                 let before = self.links.insert(link, Some(peer));
                 assert_eq!(before, link.is_dialled().then_some(None), "up twice");
                 self.note(format!("up {peer:?} {kind:?}"));
@@ -250,6 +252,7 @@ impl Machine for ScriptedMachine {
             Input::ClientReads { conn, .. } => self.note(format!("reads {}", conn.0)),
             Input::ClientCertified { .. }
             | Input::FileRewritten(_)
+            | Input::LinkActive { .. }
             | Input::ResetServerStats
             | Input::ResetConnectionStats => {}
             Input::Stop => out.push(Output::Halt { reason: None }),

@@ -29,6 +29,8 @@ pub enum Condition {
     DiskFull(u16),
     /// Its disk completes no operation.
     DiskStuck(u16),
+    /// No host name resolves. If true, each attempt fails only after a timeout.
+    NameOutage(bool),
     /// The server stops when it reaches this point; the nemesis then kills it.
     Armed(u16, CrashPoint),
 }
@@ -84,6 +86,10 @@ pub trait FaultInjector {
     fn half_open(&mut self, end: Endpoint, other: Endpoint);
     /// Kills a server's process; a power cut also loses unsynced writes.
     fn kill(&mut self, server: u16, death: Death, draw: u64);
+    /// Asks a server to stop; false if the system has no such signal. Its end is reported like a halt.
+    fn terminate(&mut self, _server: u16) -> bool {
+        false
+    }
     fn start(&mut self, server: u16);
     /// The next sync of its log fails (D5).
     fn fail_next_sync(&mut self, server: u16);

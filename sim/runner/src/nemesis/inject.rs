@@ -111,6 +111,16 @@ impl Nemesis {
                 let server = self.running_server(*target)?;
                 self.kill(server, *death, draw, end_ns, injector);
             }
+            Fault::Terminate { target } => {
+                let server = self.running_server(*target)?;
+                if !injector.terminate(server) {
+                    return Err("the system has no graceful stop");
+                }
+                self.server_mut(server).is_terminating = true;
+            }
+            Fault::NameOutage { hangs } => {
+                self.begin_until(end_ns, &[Condition::NameOutage(*hangs)], injector);
+            }
             Fault::KillAll { death } => {
                 for server in self.up() {
                     let draw = draw ^ u64::from(server);
@@ -268,6 +278,10 @@ impl Nemesis {
                     format!("some bits on the way to server {to} are flipped"),
                 )
             }
+            Fault::Terminate { target } => {
+                return Some((self.resolve(*target), "receives SIGTERM".into()));
+            }
+            Fault::NameOutage { .. } => (1, "no host name resolves on any server".into()),
             _ => return None,
         };
         Some((server, format!("{what}, for {} ms", planned.for_ms)))

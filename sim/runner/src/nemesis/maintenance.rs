@@ -50,6 +50,7 @@ impl Nemesis {
             | Condition::Paused(id)
             | Condition::DiskFull(id)
             | Condition::DiskStuck(id) => id == server,
+            Condition::NameOutage(_) => true,
             Condition::Cut(..) | Condition::Armed(..) => false,
         };
         let mut adjusted = self.adjustments.iter();

@@ -42,6 +42,8 @@ pub struct Disturbance {
     pub works: bool,
     /// Faults of its links to other servers.
     pub links: BTreeSet<(u16, LinkFault)>,
+    /// No client is cut off from it.
+    pub reaches_clients: bool,
     /// How often its connections were broken.
     pub breaks: u64,
 }
@@ -53,6 +55,8 @@ pub enum LinkFault {
     Clogged,
     CorruptTo,
     CorruptFrom,
+    /// One of the two cannot resolve the name of the other.
+    Unresolved,
 }
 
 pub struct Nemesis {
@@ -106,6 +110,8 @@ struct TrackedServer {
     down: bool,
     /// It is down until [`Nemesis::start_server`] is called.
     stopped: bool,
+    /// It has received SIGTERM and has not exited yet.
+    is_terminating: bool,
     /// The epoch in which it leads.
     leading: Option<u64>,
     armed: Option<Armed>,
@@ -210,17 +216,19 @@ impl Nemesis {
         up.map(|(server, _)| *server).collect()
     }
 
-    /// True while some client does not reach some server.
-    pub fn disturbs_clients(&self) -> bool {
-        let client = |end: &Endpoint| matches!(end, Endpoint::Client(_));
+    /// True while no host name resolves.
+    pub fn has_name_outage(&self) -> bool {
         let mut conditions = self.conditions.keys();
-        conditions.any(|c| matches!(c, Condition::Cut(a, b) if client(a) || client(b)))
+        conditions.any(|condition| matches!(condition, Condition::NameOutage(_)))
     }
 
     pub fn disturbances(&self) -> BTreeMap<u16, Disturbance> {
         let disturbance = |(server, tracked): (&u16, &TrackedServer)| {
             let disturbance = Disturbance {
-                works: !tracked.down && !self.damage_budget.is_damaged(*server),
+                works: !tracked.down
+                    && !tracked.is_terminating
+                    && !self.damage_budget.is_damaged(*server),
+                reaches_clients: true,
                 links: BTreeSet::new(),
                 breaks: tracked.breaks,
             };
@@ -231,7 +239,7 @@ impl Nemesis {
             all.entry(a).and_modify(|d| _ = d.links.insert((b, to)));
             all.entry(b).and_modify(|d| _ = d.links.insert((a, from)));
         };
-        let mut slowed = BTreeSet::new();
+        let (mut slowed, mut cut_off) = (BTreeSet::new(), BTreeSet::new());
         for condition in self.conditions.keys() {
             match *condition {
                 Condition::Cut(Endpoint::Server(a), Endpoint::Server(b)) => {
@@ -245,7 +253,9 @@ impl Nemesis {
                 | Condition::Paused(server)
                 | Condition::DiskFull(server)
                 | Condition::DiskStuck(server) => _ = slowed.insert(server),
-                Condition::Cut(_, _) | Condition::Armed(_, _) => {}
+                Condition::Cut(Endpoint::Server(server), _)
+                | Condition::Cut(_, Endpoint::Server(server)) => _ = cut_off.insert(server),
+                Condition::Cut(..) | Condition::NameOutage(_) | Condition::Armed(..) => {}
             }
         }
         for (adjustment, amounts) in &self.adjustments {
@@ -255,6 +265,9 @@ impl Nemesis {
         }
         for server in slowed {
             all.entry(server).and_modify(|d| d.works = false);
+        }
+        for server in cut_off {
+            all.entry(server).and_modify(|d| d.reaches_clients = false);
         }
         all
     }
@@ -355,7 +368,9 @@ impl Nemesis {
                 true => Death::PowerCut,
                 false => Death::Crash,
             };
-            if !self.server_mut(server).down && (power_fails || dead.contains(&server)) {
+            let dies =
+                power_fails || dead.contains(&server) || self.server_mut(server).is_terminating;
+            if !self.server_mut(server).down && dies {
                 self.mark_down(server, injector);
                 injector.kill(server, death, draws.word());
             }
@@ -498,6 +513,8 @@ impl Nemesis {
         lock(&self.counts.0).killed += 1;
         let tracked = self.server_mut(server);
         tracked.down = true;
+        tracked.breaks += 1;
+        tracked.is_terminating = false;
         tracked.leading = None;
         if let Some(Armed { point, .. }) = tracked.armed.take() {
             self.end(&[Condition::Armed(server, point)], injector);

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 /// How many of a thousand chunks have a flipped bit while a link is corrupted.
 const CORRUPT_PERMILLE: u64 = 50;
+/// How long glibc waits for one name server, with its retry.
+const RESOLVER_TIMEOUT_MS: u64 = 10_000;
 /// Bytes that still fit when a disk becomes full, at most.
 const SPARE_BYTES_MAX: u64 = 2048;
 
@@ -20,6 +22,11 @@ pub trait ServerFaults {
     fn arm(&mut self, server: u16, point: Option<CrashPoint>);
 
     fn killed(&mut self, _server: u16) {}
+
+    /// See [`FaultInjector::terminate`].
+    fn terminate(&mut self, _server: u16) -> bool {
+        false
+    }
 
     /// Damages durable bytes so that a correct server can tell; false if there are none. Never called with what
     /// concerns the whole disk.
@@ -151,6 +158,9 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             }
             (Condition::DiskFull(server), false) => self.disk(server).set_space(None),
             (Condition::DiskStuck(server), on) => self.disk(server).set_stuck(on),
+            (Condition::NameOutage(hangs), on) => {
+                world.set_name_outage(on.then_some(if hangs { RESOLVER_TIMEOUT_MS } else { 1 }));
+            }
             (Condition::Armed(server, point), on) => {
                 self.server_faults.arm(server, on.then_some(point));
             }
@@ -190,6 +200,10 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             Death::PowerCut => self.world.power_cut(host),
         }
         self.server_faults.killed(server);
+    }
+
+    fn terminate(&mut self, server: u16) -> bool {
+        self.server_faults.terminate(server)
     }
 
     fn start(&mut self, server: u16) {

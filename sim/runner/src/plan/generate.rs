@@ -341,6 +341,7 @@ impl PlanGenerator {
             | Fault::HalfOpen { .. }
             | Fault::FsyncError { .. }
             | Fault::WriteError { .. }
+            | Fault::Terminate { .. }
             | Fault::WallJump { .. } => 0,
             // Without a duration the damage waits until something reads it; with one the server is
             // killed and reads it during recovery.
@@ -376,6 +377,7 @@ impl PlanGenerator {
             | Fault::StuckDisk { .. }
             | Fault::ReplaceDisk { .. }
             | Fault::Drift { .. }
+            | Fault::NameOutage { .. }
             | Fault::Rollback { .. } => usual,
         };
         PlannedFault {

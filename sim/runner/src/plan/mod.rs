@@ -188,6 +188,14 @@ pub enum Fault {
         #[serde(default)]
         death: Death,
     },
+    /// Sends a server SIGTERM. It is started again after it has exited.
+    Terminate { target: Target },
+    /// No host name resolves.
+    NameOutage {
+        /// Each attempt fails only after a timeout.
+        #[serde(default)]
+        hangs: bool,
+    },
     /// Kills all servers at the same time and starts them again.
     KillAll {
         #[serde(default)]
@@ -299,6 +307,8 @@ impl Fault {
             Fault::RefuseConnects { .. } => "refuse-connects",
             Fault::CorruptBytes { .. } => "corrupt-bytes",
             Fault::Kill { .. } => "kill",
+            Fault::Terminate { .. } => "terminate",
+            Fault::NameOutage { .. } => "name-outage",
             Fault::KillAll { .. } => "kill-all",
             Fault::CrashLoop { .. } => "crash-loop",
             Fault::KillAt { .. } => "kill-at",
@@ -333,8 +343,10 @@ impl Fault {
             | Fault::BreakConnections { .. }
             | Fault::HalfOpen { .. }
             | Fault::RefuseConnects { .. }
+            | Fault::NameOutage { .. }
             | Fault::CorruptBytes { .. } => Family::Link,
             Fault::Kill { .. }
+            | Fault::Terminate { .. }
             | Fault::KillAll { .. }
             | Fault::CrashLoop { .. }
             | Fault::KillAt { .. }
@@ -378,7 +390,9 @@ impl Fault {
             Fault::PartitionHalves { side, .. } => {
                 side.iter().map(|id| Target::Server(*id)).collect()
             }
-            Fault::PartitionRing {} | Fault::KillAll { .. } => Vec::new(),
+            Fault::PartitionRing {} | Fault::KillAll { .. } | Fault::NameOutage { .. } => {
+                Vec::new()
+            }
             Fault::PartitionBridge { centre } => vec![*centre],
             Fault::CutLink { a, b, .. } | Fault::Clog { a, b } => vec![*a, *b],
             Fault::HalfOpen { target, other } => vec![*target, *other],
@@ -393,6 +407,7 @@ impl Fault {
             | Fault::CrashLoop { target, .. }
             | Fault::KillAt { target, .. }
             | Fault::Pause { target }
+            | Fault::Terminate { target }
             | Fault::FsyncError { target }
             | Fault::WriteError { target }
             | Fault::DiskFull { target }

@@ -268,6 +268,7 @@ fn needs_duration(fault: &Fault) -> bool {
         Fault::BreakConnections { .. }
             | Fault::HalfOpen { .. }
             | Fault::Kill { .. }
+            | Fault::Terminate { .. }
             | Fault::KillAll { .. }
             | Fault::CrashLoop { .. }
             | Fault::FsyncError { .. }

@@ -6,7 +6,6 @@
 use super::check::{Problem, Problems, check, check_effects, check_servers};
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
-use crate::plan::generate;
 use gamekeeper_rundir::Cluster;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -123,6 +122,10 @@ impl ScenarioFile {
         if is_set("cluster.observers") {
             cluster.observers = scenario.cluster.observers;
         }
+        if !is_set("network.links") && !scenario.network.links.is_empty() {
+            // The links were generated for this cluster.
+            cluster = scenario.cluster;
+        }
         check_all(system, &scenario, cluster, &mut problems);
         let crash_points = system.subject(&scenario).crash_points;
         check_effects(&scenario, cluster, crash_points, &mut problems);
@@ -131,7 +134,7 @@ impl ScenarioFile {
             return Err(self.error(&problems.0));
         }
         if !self.table.contains_key("plan") {
-            scenario.plan = generate::generate(&scenario, &system.subject(&scenario));
+            scenario.plan = system.plan(&scenario);
         }
         scenario.plan.sort_by_key(|planned| planned.at_ms);
         Ok(scenario)

@@ -392,6 +392,10 @@ impl Operator {
                     self.serial,
                 ));
             }
+            Step::AwaitCopy if nemesis.has_name_outage() => {
+                self.since_ns = self.now_ns();
+                return false;
+            }
             Step::AwaitCopy => return self.copy.as_ref().is_none_or(|copy| copy.check(is_over)),
             Step::StopCopy => self.copy.take().into_iter().for_each(RestoredCopy::stop),
         }

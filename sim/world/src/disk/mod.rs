@@ -86,7 +86,7 @@ pub(super) struct Directory {
     key: Key,
     config: DiskConfig,
     store: Store,
-    lanes: [Lane; 2],
+    lanes: [Lane; DiskLane::ALL.len()],
     done: VecDeque<DiskDone>,
     waiter: Waiter,
     /// Number of the handle that has it open.
@@ -179,7 +179,7 @@ impl Directory {
         };
         let extra_ns = key.and(3).upto(self.extra_ns);
         let takes_ns = latency.draw(key) + extra_ns;
-        let lane = &mut self.lanes[lane_index(request.lane)];
+        let lane = &mut self.lanes[request.lane as usize];
         lane.last_due_ns = lane.last_due_ns.max(clock_ns) + takes_ns;
         let due_ns = lane.last_due_ns;
         let numbers = [request.token.0, number, due_ns];
@@ -434,13 +434,6 @@ impl Directory {
     /// Drops the waker, which keeps a task alive.
     pub(super) fn clear(&mut self) {
         self.waiter.forget();
-    }
-}
-
-fn lane_index(lane: DiskLane) -> usize {
-    match lane {
-        DiskLane::Log => 0,
-        DiskLane::Snapshot => 1,
     }
 }
 

@@ -13,20 +13,11 @@ use crate::replication::zab::message::Message;
 
 impl Leader {
     /// Appends the next entry of this epoch. [`Leader::replicate`] sends it.
-    pub fn propose(
-        &mut self,
-        local: &mut LocalState,
-        entry: Entry,
-        now: Now,
-        out: &mut Vec<ZabOutput>,
-    ) {
+    pub fn propose(&mut self, local: &mut LocalState, entry: Entry, out: &mut Vec<ZabOutput>) {
         let zxid = entry.zxid;
         let next = Zxid::new(self.epoch, self.next_counter);
         assert_eq!(zxid, next, "a proposal with another number");
         self.next_counter += 1;
-        if local.is_log_durable() {
-            self.progress_at = now.mono;
-        }
         let hash = crc32fast::hash(&entry.payload);
         out.push(Event::Proposed { zxid, hash }.into());
         local.append(entry, out);
@@ -79,7 +70,7 @@ impl Leader {
                     entries.push(entry.clone());
                     learner.sent = entry.zxid;
                 }
-                learner.sends(bytes, now.mono);
+                learner.sends(bytes);
                 local.send(link, Message::Propose(entries), out);
             }
             if learner.stage == SyncStage::Syncing && learner.sent >= last {
@@ -140,7 +131,7 @@ impl Leader {
             );
             self.advance(local, out);
         } else {
-            self.establish(local, now, out);
+            self.establish(local, out);
         }
         Transition::None
     }
@@ -149,18 +140,14 @@ impl Leader {
     pub fn epochs_durable(
         &mut self,
         local: &mut LocalState,
-        now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         match self.phase {
             LeaderPhase::ProposingEpoch if local.epochs.accepted == self.epoch => {
                 self.promised.insert(local.replica());
-                for link in self.links_at(SyncStage::InfoReceived) {
-                    self.send_leader_info(local, link, out);
-                }
                 self.begin_sync(local, out);
             }
-            LeaderPhase::Synchronisation => self.establish(local, now, out),
+            LeaderPhase::Synchronisation => self.establish(local, out),
             LeaderPhase::Discovery | LeaderPhase::ProposingEpoch | LeaderPhase::Broadcast => {}
         }
         Transition::None

@@ -32,6 +32,7 @@ impl Leader {
         }
         self.ping_at = now.mono.plus_ms(local.config.ping_ms());
         self.ping(now, out);
+        out.push(Update::Pinged.into());
         self.count_pongs(local, now, out);
         self.drop_silent(local, now, out);
         self.check_quorum(local, now)
@@ -46,8 +47,7 @@ impl Leader {
         }
     }
 
-    /// Closes the links of learners that were silent, or did not acknowledge a proposal, for too
-    /// long.
+    /// Closes the links of learners that were silent for too long.
     pub fn drop_silent(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let config = &local.config;
         let dropped: Vec<LinkId> = self
@@ -58,11 +58,7 @@ impl Leader {
                     true => config.sync_limit,
                     false => config.init_limit,
                 };
-                let too_old = |since: Mono| local.after_ticks(since, limit) <= now.mono;
-                too_old(learner.heard_at)
-                    || (local.voters().is_voter(learner.replica)
-                        && learner.stage == SyncStage::UpToDate
-                        && learner.behind_since.is_some_and(too_old))
+                local.after_ticks(learner.heard_at, limit) <= now.mono
             })
             .map(|(link, _)| *link)
             .collect();
@@ -72,22 +68,16 @@ impl Leader {
         }
     }
 
-    /// The leader gives up when no quorum follows, when nothing gets further before it is
-    /// established, or when its own disk makes no progress (ZOOKEEPER-2247, row D8).
-    pub fn check_quorum(&self, local: &LocalState, now: Now) -> Transition {
+    /// The leader steps down when no quorum follows, or when nothing gets further before it is established.
+    pub fn check_quorum(&mut self, local: &mut LocalState, now: Now) -> Transition {
         if self.phase != LeaderPhase::Broadcast {
-            return if local.after_ticks(self.progress_at, local.config.init_limit) <= now.mono {
-                Transition::Elect("not established in time")
-            } else {
-                Transition::None
-            };
+            if local.after_ticks(self.progress_at, local.config.init_limit) <= now.mono {
+                return Transition::Elect("not established in time");
+            }
+            return self.check_own_disk(local, now);
         }
-        let limit = local.config.sync_limit;
-        if !self.hears_quorum(local, limit, now) {
+        if !self.hears_quorum(local, local.config.quorum_silence_ms_max(), now) {
             return Transition::Elect("not followed by a quorum");
-        }
-        if !local.is_log_durable() && local.after_ticks(self.progress_at, limit) <= now.mono {
-            return Transition::Elect("the own log is stuck");
         }
         if self.next_counter > local.config.limits.epoch_txns {
             return Transition::Elect("the epoch's counter is used up");
@@ -95,24 +85,50 @@ impl Leader {
         Transition::None
     }
 
-    /// True if a quorum was heard of within so many ticks.
-    pub fn hears_quorum(&self, local: &LocalState, ticks: u64, now: Now) -> bool {
+    /// An elected server withdraws if a quorum without it has stored the epoch long ago, and only its own disk has not.
+    fn check_own_disk(&mut self, local: &mut LocalState, now: Now) -> Transition {
+        let stored = if self.phase == LeaderPhase::Synchronisation {
+            &self.synced
+        } else {
+            &self.promised
+        };
+        let is_overtaken = local.voters().is_quorum(|voter| stored.contains(&voter));
+        let since = self.overtaken_at.unwrap_or(now.mono);
+        self.overtaken_at = is_overtaken.then_some(since);
+        let wait_ms = (since.ms_since(self.elected_at)).max(local.config.quorum_silence_ms_max());
+        if !is_overtaken || now.mono < since.plus_ms(wait_ms) {
+            return Transition::None;
+        }
+        local.rest(now.mono);
+        Transition::Elect("the own disk is slower than those of a quorum")
+    }
+
+    /// True if a quorum was heard within this time.
+    pub fn hears_quorum(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
         let is_heard = |voter: ReplicaId| {
             let heard_at = self.learner(voter).map(|learner| learner.heard_at);
-            heard_at.is_some_and(|at| local.after_ticks(at, ticks) > now.mono)
+            heard_at.is_some_and(|at| at.plus_ms(within_ms) > now.mono)
         };
         (local.voters()).is_quorum(|voter| voter == local.replica() || is_heard(voter))
     }
 
+    /// Bytes have arrived from a learner.
+    pub fn link_active(&mut self, link: LinkId, now: Now) {
+        if let Some(learner) = self.learners.get_mut(&link) {
+            learner.heard_at = now.mono;
+        }
+    }
+
     /// Starts a round of pings; see [`Command::Confirm`](crate::committed_log::Command::Confirm).
-    pub fn confirm(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+    pub fn confirm(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         self.ping(now, out);
         self.confirming.push_back((self.round, self.committed));
         self.count_pongs(local, now, out);
     }
 
-    pub fn count_pongs(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
-        let (reached, heard) = local.voters().reached(|voter| {
+    /// The round and the time of the last ping that a quorum has answered.
+    pub fn last_confirmed_ping(&self, local: &LocalState, now: Now) -> (u64, Mono) {
+        local.voters().reached(|voter| {
             if voter == local.replica() {
                 return (self.round, now.mono);
             }
@@ -120,14 +136,20 @@ impl Leader {
                 .learner(voter)
                 .filter(|l| l.stage == SyncStage::UpToDate);
             learner.map(|l| (l.pong, l.answered)).unwrap_or_default()
-        });
+        })
+    }
+
+    pub fn count_pongs(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        let (reached, heard) = self.last_confirmed_ping(local, now);
+        local.is_changed |= self.probe_round.is_some_and(|round| round <= reached);
         while let Some((_, committed)) =
             self.confirming.pop_front_if(|(round, _)| *round <= reached)
         {
             out.push(Update::Confirmed { committed }.into());
         }
         if self.serves {
-            out.push(Update::Followed { at: heard }.into());
+            let (at, committed) = (heard, self.committed);
+            out.push(Update::Followed { at, committed }.into());
         }
     }
 }

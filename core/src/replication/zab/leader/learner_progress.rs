@@ -50,8 +50,6 @@ pub(super) struct LearnerProgress {
     /// The last zxid and the bytes of every message with entries that it has not acknowledged.
     under_way: VecDeque<(Zxid, usize)>,
     bytes_under_way: usize,
-    /// Since when an acknowledgement has been missing.
-    pub(super) behind_since: Option<Mono>,
     pub(super) transfer: Option<SnapshotTransfer>,
     pub(super) up_to_date_at: Option<Mono>,
     /// The last ping that it has answered: its round, and when it was sent.
@@ -70,7 +68,6 @@ impl LearnerProgress {
             acked: Zxid::ZERO,
             under_way: VecDeque::new(),
             bytes_under_way: 0,
-            behind_since: None,
             transfer: None,
             up_to_date_at: None,
             pong: 0,
@@ -85,14 +82,13 @@ impl LearnerProgress {
     }
 
     /// A message with entries up to `sent` leaves.
-    pub(super) fn sends(&mut self, bytes: usize, now: Mono) {
+    pub(super) fn sends(&mut self, bytes: usize) {
         self.under_way.push_back((self.sent, bytes));
         self.bytes_under_way += bytes;
-        self.behind_since.get_or_insert(now);
     }
 
     /// Returns true if it has got further.
-    pub(super) fn acknowledges(&mut self, zxid: Zxid, now: Mono) -> bool {
+    pub(super) fn acknowledges(&mut self, zxid: Zxid) -> bool {
         if zxid <= self.acked {
             return false;
         }
@@ -100,7 +96,6 @@ impl LearnerProgress {
         while let Some((_, bytes)) = self.under_way.pop_front_if(|(upto, _)| *upto <= zxid) {
             self.bytes_under_way -= bytes;
         }
-        self.behind_since = (!self.under_way.is_empty()).then_some(now);
         true
     }
 }

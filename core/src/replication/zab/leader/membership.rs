@@ -32,16 +32,38 @@ impl Leader {
             }
             let next = next_configuration(local, current, &synced);
             if self.serves {
-                out.extend(next.map(|next| Update::Configure(next).into()));
+                let is_joint = next.as_ref().is_some_and(Configuration::is_joint);
+                if !is_joint {
+                    self.probe_round = None;
+                }
+                if !is_joint || self.probe_quorum(local, now, out) {
+                    out.extend(next.map(|next| Update::Configure(next).into()));
+                }
             } else if !waits_for_listed_voters(local, current)
                 || next.as_ref().is_some_and(Configuration::is_joint)
             {
                 self.serve(local, next, now, out);
             }
+        } else {
+            self.probe_round = None;
         }
         let synced = synced.iter().map(|r| (r.server, r.incarnation));
         out.push(Update::Synced(synced.collect()).into());
         Transition::None
+    }
+
+    /// Returns true once a quorum has answered a ping that was sent after the first call. A joint configuration that
+    /// cannot be committed would block a majority of the current voters, for example if one voter has just failed and
+    /// another one was started without its disk.
+    fn probe_quorum(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) -> bool {
+        if self.probe_round.is_none() {
+            self.ping(now, out);
+            self.probe_round = Some(self.round);
+        }
+        let (reached, _) = self.last_confirmed_ping(local, now);
+        self.probe_round
+            .take_if(|round| *round <= reached)
+            .is_some()
     }
 
     /// Lets the service lead, with `configuration` as its first proposal, and lets the learners serve.
@@ -53,10 +75,11 @@ impl Leader {
         out: &mut Vec<ZabOutput>,
     ) {
         self.serves = true;
-        let epoch = self.epoch;
+        let (epoch, elected_at) = (self.epoch, self.elected_at);
         out.push(
             Update::Lead {
                 epoch,
+                elected_at,
                 configuration,
             }
             .into(),

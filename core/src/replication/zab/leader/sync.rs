@@ -32,8 +32,6 @@ impl Leader {
                 // can choose an epoch that both accept.
                 Transition::Elect("a learner has promised a later epoch")
             }
-            // It gets LeaderInfo with the others, once the epoch is durable on this server.
-            LeaderPhase::ProposingEpoch if local.epochs.accepted != self.epoch => Transition::None,
             LeaderPhase::ProposingEpoch | LeaderPhase::Synchronisation | LeaderPhase::Broadcast => {
                 self.send_leader_info(local, link, out);
                 Transition::None
@@ -41,8 +39,8 @@ impl Leader {
         }
     }
 
-    /// Once the accepted epochs of a quorum are known, chooses a greater one (ZOOKEEPER-1343) and
-    /// first writes it to this server's disk.
+    /// Once the accepted epochs of a quorum are known, chooses a greater one (ZOOKEEPER-1343). This server
+    /// and the learners store it concurrently; each promise counts only once it is durable.
     pub fn choose_epoch(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         let is_known = |voter| voter == local.replica() || self.learner(voter).is_some();
         if self.phase != LeaderPhase::Discovery || !local.voters().is_quorum(is_known) {
@@ -64,6 +62,9 @@ impl Leader {
         self.epoch = epoch;
         self.phase = LeaderPhase::ProposingEpoch;
         local.save(|record| record.accepted = epoch, out);
+        for link in self.links_at(SyncStage::InfoReceived) {
+            self.send_leader_info(local, link, out);
+        }
     }
 
     pub fn send_leader_info(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
@@ -116,6 +117,7 @@ impl Leader {
             return;
         }
         self.phase = LeaderPhase::Synchronisation;
+        self.overtaken_at = None;
         let epoch = self.epoch;
         local.save(|record| record.current = epoch, out);
         for link in self.links_at(SyncStage::EpochAcked) {
@@ -216,14 +218,14 @@ impl Leader {
         if self.serves {
             self.send_up_to_date(local, link, now, out);
         }
-        self.establish(local, now, out);
+        self.establish(local, out);
         self.advance(local, out);
         Transition::None
     }
 
     /// The epoch is established once the whole history and the current epoch are durable on a
     /// quorum that includes this server.
-    pub fn establish(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+    pub fn establish(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         let ready = self.phase == LeaderPhase::Synchronisation
             && local.epochs.current == self.epoch
             && local.is_log_durable();
@@ -247,7 +249,6 @@ impl Leader {
             }
             .into(),
         );
-        self.progress_at = now.mono;
         self.committed = self.committed.max(history_last);
         self.deliver(local, out);
         local.is_changed = true;

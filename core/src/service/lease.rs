@@ -1,0 +1,171 @@
+//! The two conditions under which a server may answer a client from its own state.
+//!
+//! A [`SessionLease`] proves that no leader has expired the session. [`Freshness`] proves that the applied state is
+//! recent. Both are advanced only by statements that a quorum has confirmed, and both use only this server's
+//! monotonic clock: the leader returns the time at which this server sent the request. `docs/ZAB.md` has the argument.
+
+use crate::base::{Mono, Zxid};
+use std::collections::VecDeque;
+
+/// The share of the timeout by which a lease is shorter than the session, in parts per million. Two servers' clocks
+/// may differ in rate by this much.
+pub const CLOCK_DRIFT_PPM_MAX: u64 = 10_000;
+
+/// The time during which a session cannot have expired.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SessionLease {
+    duration_ns: u64,
+    /// Every present and future leader measures the session's timeout from this time or a later one.
+    renewed_at: Mono,
+    /// The client's last sign of life.
+    active_at: Mono,
+}
+
+impl SessionLease {
+    /// The lease of a session that is requested at `now`. It is valid once the session's transaction is committed.
+    pub fn new(now: Mono, timeout_ms: u32) -> SessionLease {
+        SessionLease {
+            duration_ns: u64::from(timeout_ms) * (1_000_000 - CLOCK_DRIFT_PPM_MAX),
+            renewed_at: now,
+            active_at: now,
+        }
+    }
+
+    pub fn renewed_at(&self) -> Mono {
+        self.renewed_at
+    }
+
+    /// The first moment at which the lease is not valid.
+    pub fn expires_at(&self) -> Mono {
+        Mono(self.renewed_at.0.saturating_add(self.duration_ns))
+    }
+
+    pub fn record_activity(&mut self, now: Mono) {
+        self.active_at = now;
+    }
+
+    /// True if the client has been active since the last renewal.
+    pub fn has_unconfirmed_activity(&self) -> bool {
+        self.active_at > self.renewed_at
+    }
+
+    /// Renews the lease: the leader has restarted the session's timeout at `at` or later, and a quorum has followed
+    /// that leader since. An expired lease stays expired, because the leader may have found the session closed.
+    pub fn confirm(&mut self, at: Mono, now: Mono) {
+        if now < self.expires_at() {
+            self.renewed_at = self.renewed_at.max(at);
+        }
+    }
+}
+
+/// How recent the applied state of a server is.
+#[derive(Debug)]
+pub struct Freshness {
+    staleness_ms_max: u64,
+    /// Everything that was committed before this time is applied.
+    current_at: Mono,
+    /// Later times, each with the zxid that has to be applied first. Oldest first.
+    pending: VecDeque<(Mono, Zxid)>,
+}
+
+impl Freshness {
+    pub fn new(staleness_ms_max: u64) -> Freshness {
+        Freshness {
+            staleness_ms_max,
+            current_at: Mono(0),
+            pending: VecDeque::new(),
+        }
+    }
+
+    /// The first moment at which the state may be too stale to serve.
+    pub fn expires_at(&self) -> Mono {
+        self.current_at.plus_ms(self.staleness_ms_max)
+    }
+
+    /// When to ask the leader again after asking at `at`.
+    pub fn next_check(&self, at: Mono) -> Mono {
+        at.plus_ms(self.staleness_ms_max / 8)
+    }
+
+    /// Records that nothing after `committed` was committed before `at`.
+    pub fn confirm(&mut self, at: Mono, committed: Zxid, applied: Zxid) {
+        if committed <= applied {
+            self.current_at = self.current_at.max(at);
+        } else {
+            self.pending.push_back((at, committed));
+        }
+    }
+
+    pub fn applied(&mut self, zxid: Zxid) {
+        while let Some((at, _)) = self.pending.pop_front_if(|(_, upto)| *upto <= zxid) {
+            self.current_at = self.current_at.max(at);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::SessionId;
+    use crate::proto::Password;
+    use crate::service::session::SessionTracker;
+    use proptest::prelude::*;
+
+    const SESSION: SessionId = SessionId(1);
+
+    fn at(ms: u64) -> Mono {
+        Mono(0).plus_ms(ms)
+    }
+
+    proptest! {
+        /// Reports and confirmations take any time, and the leader's clock runs fast by the tolerated drift. The leader
+        /// confirms reports for a session that it has expired, too.
+        #[test]
+        fn a_lease_is_never_valid_after_the_leader_has_expired_the_session(
+            timeout_ms in 100u32..1_000,
+            reports in prop::collection::vec((0u64..3_000, 0u64..700, 0u64..700), 0..20),
+        ) {
+            let leader_clock = |ms: u64| Mono(ms * (1_000_000 + CLOCK_DRIFT_PPM_MAX));
+            let mut tracker = SessionTracker::new(1, at(0));
+            tracker.add(SESSION, timeout_ms, Password::computed(SESSION), at(0));
+            let mut lease = SessionLease::new(at(0), timeout_ms);
+            let mut is_expired = false;
+            for now in 0..5_000 {
+                is_expired |= !tracker.expire_due(leader_clock(now)).is_empty();
+                for (sent, there, back) in &reports {
+                    if now == sent + there {
+                        tracker.touch(SESSION, leader_clock(now));
+                    }
+                    if now == sent + there + back {
+                        lease.confirm(at(*sent), at(now));
+                    }
+                }
+                prop_assert!(!is_expired || lease.expires_at() <= at(now), "at {now} ms");
+            }
+        }
+
+        /// The client never pauses for a round trip.
+        #[test]
+        fn the_lease_of_a_busy_client_never_expires(ping_ms in 1u64..300, round_trip_ms in 1u64..300) {
+            let mut lease = SessionLease::new(at(0), 1_000);
+            for now in 1..5_000 {
+                lease.record_activity(at(now));
+                if let Some(sent) = now.checked_sub(round_trip_ms).filter(|sent| sent % ping_ms == 0) {
+                    lease.confirm(at(sent), at(now));
+                }
+                prop_assert!(at(now) < lease.expires_at());
+            }
+        }
+    }
+
+    #[test]
+    fn a_confirmation_counts_once_its_transactions_are_applied() {
+        let mut freshness = Freshness::new(1_000);
+        freshness.confirm(at(100), Zxid(5), Zxid(5));
+        freshness.confirm(at(200), Zxid(7), Zxid(5));
+        freshness.applied(Zxid(6));
+        assert_eq!(freshness.expires_at(), at(1_100));
+        freshness.applied(Zxid(7));
+        assert_eq!(freshness.expires_at(), at(1_200));
+    }
+}

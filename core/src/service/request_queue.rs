@@ -1,0 +1,397 @@
+//! The unanswered requests of one connection, and the rules for their order.
+//!
+//! Replies leave in the order of the requests, and a read is evaluated when everything before it is answered. A write
+//! is forwarded while earlier reads are unanswered only if those reads can be answered before it is applied: they
+//! must not wait for anything but earlier writes, and their responses must fit into the connection's buffer.
+
+use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
+use crate::base::{Mono, SessionId, Zxid};
+use crate::proto::{ErrorCode, ReadRequest, SetWatches, WriteRequest};
+use crate::service::watch::SetWatchesProgress;
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// An unanswered request.
+#[derive(Debug)]
+pub struct PendingRequest {
+    pub xid: i32,
+    pub op: i32,
+    pub received_at: Mono,
+    /// Length of its frame, for a write with the identities.
+    pub bytes: usize,
+    /// The expected length of the response to a read, bytes; 0 for other requests.
+    pub response_bytes: usize,
+    pub waiting: Waiting,
+}
+
+/// What an unanswered request waits for.
+#[derive(Debug)]
+pub enum Waiting {
+    /// A read: evaluated when everything before it is answered.
+    Read(ReadRequest),
+    /// Watches of a reconnected client, which are registered in parts.
+    SetWatches {
+        lists: Box<SetWatches>,
+        progress: SetWatchesProgress,
+    },
+    /// A write without a transaction so far.
+    Write(Arc<ForwardedWrite>),
+    /// A write whose transaction is applied: the reply.
+    Written(Bytes),
+    /// A `reconfig` whose joint configuration is applied. It is answered with the final configuration.
+    Reconfigured,
+    Sync {
+        id: RequestId,
+        path: Arc<str>,
+        /// Once the leader has confirmed it: answered when this zxid is applied here.
+        upto: Option<Zxid>,
+    },
+    /// An error found by this server, or a success without a result. The reply has the zxid of the
+    /// moment at which it leaves.
+    Code(ErrorCode),
+    /// Refused by the leader: the connection is closed once everything before is answered.
+    Refused,
+}
+
+impl PendingRequest {
+    /// Can it be answered, if everything before it is and this server has applied so much?
+    pub fn is_ready(&self, applied: Zxid) -> bool {
+        match self.waiting {
+            Waiting::Write(_) | Waiting::Reconfigured => false,
+            Waiting::Sync { upto, .. } => upto.is_some_and(|upto| upto <= applied),
+            Waiting::Read(_)
+            | Waiting::SetWatches { .. }
+            | Waiting::Written(_)
+            | Waiting::Code(_)
+            | Waiting::Refused => true,
+        }
+    }
+
+    fn is_write(&self) -> bool {
+        matches!(self.waiting, Waiting::Write(_))
+    }
+
+    /// True if later writes are not sent to the leader before this is answered. They could be applied
+    /// before, and reads that came earlier could see them.
+    fn delays_writes(&self) -> bool {
+        let changes_members = match &self.waiting {
+            Waiting::Write(write) => matches!(write.request, WriteRequest::Reconfig(_)),
+            Waiting::Reconfigured => true,
+            _ => false,
+        };
+        let has_unknown_length = matches!(self.waiting, Waiting::Read(ReadRequest::GetAcl { .. }));
+        changes_members
+            || has_unknown_length
+            || matches!(self.waiting, Waiting::Sync { .. })
+            || self.is_long_read()
+    }
+
+    /// True for a read whose cost depends on more than one node. It may have to wait for another step.
+    pub fn is_long_read(&self) -> bool {
+        match &self.waiting {
+            Waiting::Read(request) => matches!(
+                request,
+                ReadRequest::GetChildren(_)
+                    | ReadRequest::GetChildren2(_)
+                    | ReadRequest::MultiRead(_)
+                    | ReadRequest::GetEphemerals { .. }
+                    | ReadRequest::GetAllChildrenNumber { .. }
+            ),
+            Waiting::SetWatches { .. } => true,
+            Waiting::Write(_)
+            | Waiting::Written(_)
+            | Waiting::Reconfigured
+            | Waiting::Sync { .. }
+            | Waiting::Code(_)
+            | Waiting::Refused => false,
+        }
+    }
+
+    /// What the leader has to get, if it has not replied yet.
+    fn for_leader(&self, session: SessionId) -> Option<ForwardedRequest> {
+        match &self.waiting {
+            Waiting::Write(write) => Some(ForwardedRequest::Write(write.clone())),
+            Waiting::Sync { id, upto: None, .. } => {
+                Some(ForwardedRequest::Sync { id: *id, session })
+            }
+            Waiting::Sync { upto: Some(_), .. }
+            | Waiting::Read(_)
+            | Waiting::SetWatches { .. }
+            | Waiting::Written(_)
+            | Waiting::Reconfigured
+            | Waiting::Code(_)
+            | Waiting::Refused => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct RequestQueue {
+    /// Oldest first.
+    requests: VecDeque<PendingRequest>,
+    /// How many requests, from the oldest on, were forwarded or need not be.
+    passed: usize,
+    /// How many requests have to be answered before the next write is forwarded.
+    barrier: usize,
+    /// The sum of [`PendingRequest::bytes`].
+    bytes: usize,
+    /// The largest write since the queue was last empty, bytes.
+    write_bytes_max: usize,
+    /// The sum of [`PendingRequest::response_bytes`] of the passed requests.
+    reserved_bytes: usize,
+    /// Bytes of read responses since the client was last seen to have room.
+    unread_bytes: usize,
+    /// The limit for `reserved_bytes` and `unread_bytes` together.
+    response_bytes_max: usize,
+    /// The oldest request is a read that waits until there is room for its response.
+    needs_room: bool,
+}
+
+impl RequestQueue {
+    pub fn new(response_bytes_max: usize) -> RequestQueue {
+        RequestQueue {
+            requests: VecDeque::new(),
+            passed: 0,
+            barrier: 0,
+            bytes: 0,
+            write_bytes_max: 0,
+            reserved_bytes: 0,
+            unread_bytes: 0,
+            response_bytes_max,
+            needs_room: false,
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.requests.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// The size of all requests, bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn front(&self) -> Option<&PendingRequest> {
+        self.requests.front()
+    }
+
+    pub fn front_mut(&mut self) -> Option<&mut PendingRequest> {
+        self.requests.front_mut()
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
+        self.requests.iter_mut()
+    }
+
+    /// Appends a request. A read may return what an earlier request in the queue writes.
+    pub fn push(&mut self, mut request: PendingRequest) {
+        if let Waiting::Write(_) = request.waiting {
+            self.write_bytes_max = self.write_bytes_max.max(request.bytes);
+        } else if request.response_bytes > 0 {
+            request.response_bytes = request.response_bytes.max(self.write_bytes_max);
+        }
+        self.bytes += request.bytes;
+        self.requests.push_back(request);
+    }
+
+    /// Removes the oldest request, which is answered.
+    pub fn pop(&mut self) -> Option<PendingRequest> {
+        let answered = self.requests.pop_front()?;
+        self.bytes -= answered.bytes;
+        if self.passed > 0 {
+            self.passed -= 1;
+            self.reserved_bytes -= answered.response_bytes;
+        }
+        self.barrier = self.barrier.saturating_sub(1);
+        if self.requests.is_empty() {
+            self.write_bytes_max = 0;
+        }
+        Some(answered)
+    }
+
+    pub fn needs_room(&self) -> bool {
+        self.needs_room
+    }
+
+    pub fn set_needs_room(&mut self, needs_room: bool) {
+        self.needs_room = needs_room;
+    }
+
+    /// Bytes of read responses that the client may not have read yet.
+    pub fn unread_bytes(&self) -> usize {
+        self.unread_bytes
+    }
+
+    pub fn record_response(&mut self, bytes: usize) {
+        self.unread_bytes += bytes;
+    }
+
+    /// The client has read most of the earlier responses.
+    pub fn record_room(&mut self) {
+        self.unread_bytes = 0;
+    }
+
+    /// Takes the next request for the leader and its size, unless it has to wait.
+    pub fn take_next(&mut self, session: SessionId) -> Option<(ForwardedRequest, usize)> {
+        let bytes = self.skip_to_next()?;
+        let request = self.requests[self.passed].for_leader(session)?;
+        self.pass();
+        Some((request, bytes))
+    }
+
+    /// Passes the requests that the leader does not need. Returns the size of the next one, unless it has to wait.
+    pub fn skip_to_next(&mut self) -> Option<usize> {
+        while let Some(next) = self.requests.get(self.passed) {
+            match next.waiting {
+                Waiting::Write(_) if self.is_write_blocked() => return None,
+                Waiting::Write(_) | Waiting::Sync { upto: None, .. } => return Some(next.bytes),
+                Waiting::Sync { upto: Some(_), .. }
+                | Waiting::Read(_)
+                | Waiting::SetWatches { .. }
+                | Waiting::Written(_)
+                | Waiting::Reconfigured
+                | Waiting::Code(_)
+                | Waiting::Refused => self.pass(),
+            }
+        }
+        None
+    }
+
+    fn is_write_blocked(&self) -> bool {
+        let may_overflow = self.reserved_bytes > 0
+            && self.reserved_bytes + self.unread_bytes > self.response_bytes_max;
+        self.barrier > 0 || self.needs_room || may_overflow
+    }
+
+    fn pass(&mut self) {
+        let next = &self.requests[self.passed];
+        self.passed += 1;
+        self.reserved_bytes += next.response_bytes;
+        if next.delays_writes() {
+            self.barrier = self.passed;
+        }
+    }
+
+    /// The requests that were forwarded or need not be, oldest first.
+    pub fn passed(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
+        self.requests.iter_mut().take(self.passed)
+    }
+
+    /// True if a forwarded write is undecided.
+    pub fn has_write_in_flight(&self) -> bool {
+        let mut passed = self.requests.iter().take(self.passed);
+        passed.any(PendingRequest::is_write)
+    }
+
+    /// There is a new leader: it gets everything that the previous one has not decided.
+    pub fn rewind(&mut self) {
+        (self.passed, self.barrier, self.reserved_bytes) = (0, 0, 0);
+    }
+
+    /// The leader has rejected a write. Later requests must not be resent without it. Returns false if the write is
+    /// not in the queue.
+    pub fn reject_from(&mut self, id: RequestId) -> bool {
+        let is_earlier = |request: &&mut PendingRequest| !matches!(&request.waiting, Waiting::Write(write) if write.id == id);
+        let rejected = self.requests.iter_mut().skip_while(is_earlier);
+        rejected.fold(false, |_, request| {
+            request.waiting = Waiting::Refused;
+            true
+        })
+    }
+
+    /// The client has hung up. It reads no responses, but its writes still take effect.
+    pub fn retain_writes(&mut self) {
+        let passed = self.requests.iter().take(self.passed);
+        self.passed = passed.filter(|request| request.is_write()).count();
+        (self.barrier, self.reserved_bytes, self.needs_room) = (0, 0, false);
+        self.requests.retain(PendingRequest::is_write);
+        self.bytes = self.requests.iter().map(|request| request.bytes).sum();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::ConnId;
+    use crate::proto::WatchRequest;
+
+    const SESSION: SessionId = SessionId(1);
+
+    fn id(number: u32) -> RequestId {
+        let conn = ConnId(1);
+        RequestId { conn, number }
+    }
+
+    fn pending(response_bytes: usize, waiting: Waiting) -> PendingRequest {
+        PendingRequest {
+            xid: 0,
+            op: 0,
+            received_at: Mono(0),
+            bytes: 10,
+            response_bytes,
+            waiting,
+        }
+    }
+
+    fn read(response_bytes: usize) -> PendingRequest {
+        let (path, watch) = ("/a".into(), false);
+        let request = ReadRequest::GetData(WatchRequest { path, watch });
+        pending(response_bytes, Waiting::Read(request))
+    }
+
+    fn write(number: u32) -> PendingRequest {
+        let write = ForwardedWrite {
+            id: id(number),
+            session: SESSION,
+            cxid: 0,
+            identities: Default::default(),
+            request: WriteRequest::CloseSession,
+            bytes: 10,
+        };
+        pending(0, Waiting::Write(write.into()))
+    }
+
+    fn queue_of<const N: usize>(requests: [PendingRequest; N]) -> RequestQueue {
+        let mut queue = RequestQueue::new(1_000);
+        requests.into_iter().for_each(|request| queue.push(request));
+        queue
+    }
+
+    fn forward_all(queue: &mut RequestQueue) -> usize {
+        std::iter::from_fn(|| queue.take_next(SESSION)).count()
+    }
+
+    #[test]
+    fn a_write_stays_behind_a_read_that_needs_room_after_a_failover() {
+        let mut queue = queue_of([read(10), write(1)]);
+        queue.set_needs_room(true);
+        queue.rewind();
+        assert_eq!(forward_all(&mut queue), 0);
+    }
+
+    #[test]
+    fn a_write_passes_only_reads_whose_responses_fit() {
+        let mut queue = queue_of([write(1), read(600), write(2), read(600), write(3)]);
+        assert_eq!(forward_all(&mut queue), 2);
+        queue.pop();
+        queue.pop();
+        queue.record_response(600);
+        assert_eq!(forward_all(&mut queue), 0, "the first response is unread");
+        queue.record_room();
+        assert_eq!(forward_all(&mut queue), 1);
+    }
+
+    #[test]
+    fn writes_after_a_rejected_one_are_not_resent() {
+        let mut queue = queue_of([write(1), write(2), write(3)]);
+        assert_eq!(forward_all(&mut queue), 3);
+        assert!(queue.reject_from(id(2)));
+        queue.rewind();
+        assert_eq!(forward_all(&mut queue), 1);
+    }
+}

@@ -1,0 +1,442 @@
+//! `Liveness` of clients, checked during the whole run.
+//!
+//! A server is **served** while it, its leader and a quorum that follows that leader are healthy and connected.
+//!
+//! * `kept`: a healthy server closes no connection, unless it has not been served for longer than the session's
+//!   lease or `syncLimit` can bridge, it could not reach a quorum, or it has installed a snapshot.
+//! * `answered`: a served server answers pings and requests within a deadline.
+//! * `stable`: some time after the last fault or reconfiguration, no server leaves its role.
+//! * `expired`: in such a time, the session of an unresponsive client ends.
+
+use super::run_state::RunState;
+use super::undisturbed_quorum::{Disturbances, UndisturbedQuorum};
+use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{ServerId, SessionId};
+use gamekeeper_workload::{LostConnection, Outstanding};
+use std::collections::{BTreeMap, BTreeSet};
+
+const NS_PER_MS: u64 = 1_000_000;
+/// After a cut, held data is retransmitted within this time.
+const RETRANSMIT_MS: u64 = 500;
+/// How long a busy server may need for a response even if network and disk are fast.
+const RESPONSE_MS_MIN: u64 = 300;
+/// A request may wait behind this many commits, because the generated limits are small.
+const COMMITS_PER_REQUEST_MAX: u64 = 8;
+
+/// A time in which a server was not served, ns.
+#[derive(Clone, Copy, Debug, Default)]
+struct Outage {
+    start: u64,
+    /// `None` while it lasts.
+    end: Option<u64>,
+    /// The server was in a healthy quorum all the time, and installed no snapshot.
+    has_to_hold: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ServerHistory {
+    breaks: u64,
+    snapshots: u64,
+    /// Since when no fault has affected the server, and neither the way to its clients.
+    healthy_since: Option<u64>,
+    reachable_since: Option<u64>,
+    outage: Outage,
+}
+
+/// What the conductor has observed since the last check.
+pub(super) struct Observed<'a> {
+    pub disturbances: &'a Disturbances,
+    /// The operator is in the middle of an action.
+    pub is_operated: bool,
+    pub lost: Vec<LostConnection>,
+    pub outstanding: Vec<Outstanding>,
+}
+
+#[derive(Debug)]
+pub struct HealthyClients {
+    delays: Delays,
+    tick_ms: u64,
+    sync_limit_ms: u64,
+    settle_ns: u64,
+    meets_conditions: bool,
+    servers: BTreeMap<ServerId, ServerHistory>,
+    /// When each pair of servers last had a link fault.
+    link_fault_ns: BTreeMap<(ServerId, ServerId), u64>,
+    before: Disturbances,
+    /// The counts of events after which servers may change their roles, and of such changes.
+    causes: u64,
+    role_losses: u64,
+    calm_since_ns: u64,
+}
+
+impl HealthyClients {
+    pub fn new(scenario: &Scenario) -> HealthyClients {
+        let timing = &scenario.settings.timing;
+        HealthyClients {
+            delays: Delays::of(scenario),
+            tick_ms: timing.tick_ms,
+            sync_limit_ms: timing.tick_ms * timing.sync_limit,
+            settle_ns: election_ms_max(timing) / 2 * NS_PER_MS,
+            meets_conditions: meets_conditions(scenario),
+            servers: BTreeMap::new(),
+            link_fault_ns: BTreeMap::new(),
+            before: Disturbances::new(),
+            causes: 0,
+            role_losses: 0,
+            calm_since_ns: 0,
+        }
+    }
+
+    /// To be called after [`UndisturbedQuorum::check`]. Returns what is wrong.
+    pub(super) fn check(
+        &mut self,
+        now_ns: u64,
+        quorum: &UndisturbedQuorum,
+        observed: &Observed<'_>,
+        state: &RunState,
+    ) -> Option<Vec<String>> {
+        self.update_health(now_ns, observed, state);
+        self.update_outages(now_ns, quorum, state);
+        let role_losses = std::mem::replace(&mut self.role_losses, state.role_losses.0);
+        let mut lost = observed.lost.iter();
+        let mut outstanding = observed.outstanding.iter();
+        let mut records = if self.is_calm(now_ns) && role_losses < state.role_losses.0 {
+            vec![format!(
+                "server {} stopped serving at {} ms, although there was no fault after {} ms",
+                state.role_losses.1,
+                now_ns / NS_PER_MS,
+                self.calm_since_ns / NS_PER_MS
+            )]
+        } else if let Some(lost) = lost.find(|lost| self.had_to_be_kept(lost)) {
+            describe_lost(lost)
+        } else if let Some(request) = outstanding.find(|request| self.is_overdue(now_ns, request)) {
+            vec![format!(
+                "{request}, although that server has had a healthy leader and quorum since {} ms",
+                self.served_since(request.server, request.connected)? / NS_PER_MS
+            )]
+        } else {
+            vec![self.find_immortal_session(now_ns, state)?]
+        };
+        let sessions = observed.outstanding.iter();
+        records.extend(state.describe(sessions.map(|request| SessionId(request.session))));
+        Some(records)
+    }
+
+    /// The checks that are armed at the moment.
+    pub fn armed(&self, now_ns: u64) -> impl Iterator<Item = &'static str> {
+        let mut servers = self.servers.values();
+        let is_served = servers.any(|s| s.outage.end.is_some() && s.reachable_since.is_some());
+        let checks = [
+            (
+                "clients kept and answered",
+                is_served && self.meets_conditions,
+            ),
+            ("stability and expiry", self.is_calm(now_ns)),
+        ];
+        checks
+            .into_iter()
+            .filter(|(_, is)| *is)
+            .map(|(name, _)| name)
+    }
+
+    fn is_calm(&self, now_ns: u64) -> bool {
+        self.meets_conditions && now_ns >= self.calm_since_ns + self.settle_ns
+    }
+
+    fn update_health(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
+        let mut is_calm = !observed.is_operated && self.before == *observed.disturbances;
+        for (id, disturbance) in observed.disturbances {
+            let (server, deployment) = (ServerId(*id), &state.deployment);
+            let history = self.servers.entry(server).or_default();
+            let is_broken =
+                std::mem::replace(&mut history.breaks, disturbance.breaks) != disturbance.breaks;
+            let is_healthy = disturbance.works
+                && !is_broken
+                && deployment.moving != Some(server)
+                && !deployment.files[&server].is_hidden;
+            let since = |before: Option<u64>, holds: bool| holds.then(|| before.unwrap_or(now_ns));
+            history.healthy_since = since(history.healthy_since, is_healthy);
+            let is_reachable = is_healthy && disturbance.reaches_clients;
+            history.reachable_since = since(history.reachable_since, is_reachable);
+            // A fault that has just ended was there until now.
+            let before = self.before.get(id).into_iter().flat_map(|d| &d.links);
+            for (other, _) in disturbance.links.iter().chain(before) {
+                self.link_fault_ns
+                    .insert((server, ServerId(*other)), now_ns);
+            }
+            let is_down = state.statuses[&server].role.is_none();
+            is_calm &= is_down || is_reachable && disturbance.links.is_empty();
+        }
+        self.before.clone_from(observed.disturbances);
+        let probe = |name| state.probes.get(name).copied().unwrap_or_default();
+        let causes =
+            state.invariants.configuration_count() as u64 + probe("the epoch's counter is used up");
+        if std::mem::replace(&mut self.causes, causes) != causes || !is_calm {
+            self.calm_since_ns = now_ns;
+        }
+    }
+
+    fn update_outages(&mut self, now_ns: u64, quorum: &UndisturbedQuorum, state: &RunState) {
+        // A fault has consequences after its end: retransmissions, and timeouts that are about to fire.
+        let recovered_ns = (RETRANSMIT_MS + 2 * self.delays.silence_ms) * NS_PER_MS;
+        let is_healthy_for = |server: ServerId, ns: u64| {
+            let since = self.servers[&server].healthy_since;
+            since.is_some_and(|since| since + ns <= now_ns)
+        };
+        let is_linked_for = |a: ServerId, b: ServerId, ns: u64| {
+            let last = self.link_fault_ns.get(&(a, b));
+            last.is_none_or(|last| last + ns <= now_ns)
+        };
+        let follows = |server: ServerId, leader: ServerId| {
+            let has_role = match state.statuses[&server].role {
+                Some(Role::Leading { .. }) => server == leader,
+                Some(Role::Following { leader: own, .. } | Role::Observing { leader: own, .. }) => {
+                    own == leader
+                }
+                _ => false,
+            };
+            has_role
+                && is_healthy_for(server, recovered_ns)
+                && is_linked_for(server, leader, recovered_ns)
+        };
+        let leader = state.leader().filter(|leader| {
+            follows(*leader, *leader) && quorum.is_met(|voter| follows(voter, *leader))
+        });
+        // While voters still follow a faulty leader that a server has lost, that server releases its clients.
+        let is_leader_faulty = state.leader().is_some_and(|leader| {
+            let mut links = self.before[&leader.0].links.iter();
+            !is_healthy_for(leader, recovered_ns) || links.next().is_some()
+        });
+        let can_elect = |server: ServerId| {
+            let is_near = |voter| {
+                is_healthy_for(voter, self.settle_ns)
+                    && is_linked_for(server, voter, self.settle_ns)
+            };
+            is_near(server) && quorum.is_met(is_near) && !is_leader_faulty
+        };
+        let servers = self.servers.keys().copied();
+        let served: BTreeSet<ServerId> = servers
+            .clone()
+            .filter(|server| leader.is_some_and(|leader| follows(*server, leader)))
+            .collect();
+        let electing: BTreeSet<ServerId> = servers.filter(|server| can_elect(*server)).collect();
+        let renewal_ns = self.renewal_ns();
+        for (server, history) in &mut self.servers {
+            let outage = &mut history.outage;
+            let snapshots = state.statuses[server].snapshots_installed;
+            let has_installed = std::mem::replace(&mut history.snapshots, snapshots) != snapshots;
+            if served.contains(server) && !has_installed {
+                outage.end.get_or_insert(now_ns);
+                continue;
+            }
+            // Leases are not renewed between two outages in quick succession.
+            if outage
+                .end
+                .take()
+                .is_some_and(|end| end + renewal_ns < now_ns)
+            {
+                (outage.start, outage.has_to_hold) = (now_ns, true);
+            }
+            let is_member = state.deployment.desired.contains(*server);
+            outage.has_to_hold &= electing.contains(server) && is_member && !has_installed;
+            if served.contains(server) {
+                outage.end = Some(now_ns);
+            }
+        }
+    }
+
+    /// The time in which a served server renews its leases and its freshness.
+    fn renewal_ns(&self) -> u64 {
+        (self.delays.renewal_ms() + self.delays.commit_ms()) * NS_PER_MS
+    }
+
+    /// Since when a server has been served, unless a fault may have broken a connection that began at `connected`.
+    fn served_since(&self, server: u32, connected: u64) -> Option<u64> {
+        let history = self.servers.get(&ServerId(server as u16))?;
+        let is_intact = history.reachable_since? <= connected;
+        history
+            .outage
+            .end
+            .filter(|_| self.meets_conditions && is_intact)
+    }
+
+    fn response_ns_max(&self) -> u64 {
+        let way_ms = self.delays.client_round_trip_ms + 2 * self.delays.network_tail_ms;
+        (RESPONSE_MS_MIN + 2 * (way_ms + self.delays.commit_ms())) * NS_PER_MS
+    }
+
+    fn had_to_be_kept(&self, lost: &LostConnection) -> bool {
+        if lost.since < lost.until {
+            // The client has given up an unresponsive server.
+            let since = self.served_since(lost.server, lost.connected);
+            return since.is_some_and(|since| {
+                let silent_since = lost.since.max(since + self.settle_ns / 2);
+                silent_since + self.response_ns_max() <= lost.until
+            });
+        }
+        let Some(history) = self.servers.get(&ServerId(lost.server as u16)) else {
+            return false;
+        };
+        let was_reachable = history
+            .reachable_since
+            .is_some_and(|since| since <= lost.connected);
+        if !self.meets_conditions
+            || !was_reachable
+            || lost.timeout_ms < self.delays.session_ms_min()
+        {
+            return false;
+        }
+        let Outage {
+            start,
+            end,
+            has_to_hold,
+        } = history.outage;
+        if end.is_some_and(|end| end + self.renewal_ns() < lost.until) {
+            return true;
+        }
+        // A client pings after a third of its timeout, and a server checks its freshness eight times per `syncLimit`.
+        let bridged_ms = (lost.timeout_ms * 65 / 100).min(self.sync_limit_ms * 7 / 8);
+        has_to_hold && lost.until - start + self.renewal_ns() < bridged_ms * NS_PER_MS
+    }
+
+    fn is_overdue(&self, now_ns: u64, request: &Outstanding) -> bool {
+        let deadline_ns = COMMITS_PER_REQUEST_MAX * self.response_ns_max();
+        let since = self.served_since(request.server, request.connected);
+        since.is_some_and(|since| since.max(request.since) + deadline_ns <= now_ns)
+    }
+
+    /// Each leader restarts all timeouts, so this is checked only while there must be no election.
+    fn find_immortal_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
+        let served_ns = self.servers[&state.leader()?].outage.end?;
+        let since_ns = served_ns.max(self.calm_since_ns + self.settle_ns);
+        let slack_ns = 2 * self.tick_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max();
+        let (session, open) = state.ledger.sessions.iter().find(|(_, open)| {
+            let end_ns = since_ns.max(open.active_ns) + open.timeout_ms * NS_PER_MS;
+            self.meets_conditions && end_ns + slack_ns < now_ns
+        })?;
+        Some(format!(
+            "session {:#x}, with a timeout of {} ms, has not expired at {} ms, although its client has been unresponsive since {} ms",
+            session.0,
+            open.timeout_ms,
+            now_ns / NS_PER_MS,
+            open.active_ns / NS_PER_MS
+        ))
+    }
+}
+
+fn describe_lost(lost: &LostConnection) -> Vec<String> {
+    let (client, server) = (lost.process, lost.server);
+    let what = match lost.until - lost.since {
+        0 => format!("server {server} closed the connection of client {client}"),
+        silent_ns => format!(
+            "client {client} had no response from server {server} for {} ms",
+            silent_ns / NS_PER_MS
+        ),
+    };
+    let what = format!("{what}, although no fault explains it");
+    // The report finds what the client did by this sentence.
+    let (s, us) = (lost.until / 1_000_000_000, lost.until / 1_000 % 1_000_000);
+    let when = format!(
+        "process {client} at {s}.{us:06} s: lost its connection to server {server}, session {:#x}",
+        lost.session
+    );
+    vec![what, when]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::undisturbed_quorum::tests::{bootstrapped, undisturbed};
+    use super::*;
+    use crate::Gamekeeper;
+    use crate::invariants::EventSource;
+    use gamekeeper_core::base::{Epoch, Event};
+    use gamekeeper_runner::System;
+
+    const MINUTE_NS: u64 = 60_000 * NS_PER_MS;
+
+    /// Server 1 leads and server 2 follows for ten minutes. Then the conductor observes this.
+    fn finds(change: impl Fn(&mut Disturbances), observe: impl Fn(&mut Observed<'_>)) -> bool {
+        let state = bootstrapped();
+        let (leader, epoch) = (ServerId(1), Epoch(1));
+        for (id, role) in [
+            (1, Role::Leading { epoch }),
+            (2, Role::Following { leader, epoch }),
+        ] {
+            let by = EventSource {
+                at_ns: 0,
+                server: ServerId(id),
+                incarnation: state.begin(ServerId(id)),
+            };
+            state.event(by, &Event::Role(role));
+        }
+        let scenario = Gamekeeper::default().generate(1, 0);
+        let (mut quorum, state) = (UndisturbedQuorum::new(&scenario), state.lock());
+        let mut clients = HealthyClients::new(&scenario);
+        let mut disturbances = undisturbed();
+        change(&mut disturbances);
+        (0..=10).any(|minute| {
+            let mut observed = Observed {
+                disturbances: &disturbances,
+                is_operated: false,
+                lost: Vec::new(),
+                outstanding: Vec::new(),
+            };
+            if minute == 10 {
+                observe(&mut observed);
+            }
+            let now_ns = minute * MINUTE_NS;
+            quorum.check(now_ns, &disturbances, &state);
+            clients.check(now_ns, &quorum, &observed, &state).is_some()
+        })
+    }
+
+    fn lost(server: u32, since_minute: u64) -> LostConnection {
+        LostConnection {
+            process: 1,
+            server,
+            session: 1,
+            connects: 1,
+            timeout_ms: 60_000,
+            connected: 0,
+            since: since_minute * MINUTE_NS,
+            until: 10 * MINUTE_NS,
+        }
+    }
+
+    #[test]
+    fn a_client_that_loses_its_server_without_a_fault_is_found() {
+        assert!(!finds(|_| (), |_| ()));
+        assert!(finds(|_| (), |seen| seen.lost.push(lost(2, 10))));
+        assert!(finds(|_| (), |seen| seen.lost.push(lost(2, 9))));
+        assert!(
+            !finds(|_| (), |seen| seen.lost.push(lost(3, 10))),
+            "it does not serve"
+        );
+        let cut =
+            |id| move |all: &mut Disturbances| all.get_mut(&id).unwrap().reaches_clients = false;
+        assert!(!finds(cut(2), |seen| seen.lost.push(lost(2, 10))));
+        assert!(
+            finds(cut(1), |seen| seen.lost.push(lost(2, 10))),
+            "another server is cut off"
+        );
+    }
+
+    #[test]
+    fn a_request_that_is_never_answered_is_found() {
+        let request = |since| Outstanding {
+            process: 1,
+            server: 2,
+            session: 1,
+            connected: 0,
+            xid: 7,
+            op: gamekeeper_core::proto::OpCode::SetData,
+            since,
+        };
+        assert!(finds(|_| (), |seen| seen.outstanding.push(request(0))));
+        assert!(!finds(
+            |_| (),
+            |seen| seen.outstanding.push(request(10 * MINUTE_NS))
+        ));
+    }
+}

@@ -1,0 +1,307 @@
+//! Invariants on the steps in which a server serves clients. They use only the server's inputs and outputs, and the
+//! simulator's own clock.
+//!
+//! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a frame to its client,
+//!   and the first such step closes the connection.
+//! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was committed more than
+//!   `syncLimit` ago.
+//! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not serve.
+//! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions.
+
+use super::run_state::{RunState, RunStateHandle};
+use gamekeeper_core::base::{
+    ConnId, DiskLane, DiskOp, DiskToken, Event, LinkId, Mono, ServerId, SessionId, Zxid,
+};
+use gamekeeper_core::jute::Record;
+use gamekeeper_core::proto::{ConnectResponse, OpCode};
+use gamekeeper_core::server::{Input, Output, Server};
+use gamekeeper_core::service::conn::Conn;
+use gamekeeper_core::service::request_queue::Waiting;
+use gamekeeper_core::txn::{Txn, TxnHeader};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+const NS_PER_MS: u64 = 1_000_000;
+/// How often a server's waiting requests are described for liveness reports.
+const DESCRIBE_NS: u64 = 250 * NS_PER_MS;
+/// See `snapCount` in `docs/OPERATING.md`.
+const SNAPSHOT_DELAY_MAX: u64 = 10;
+
+#[derive(Clone, Copy, Debug)]
+pub struct OpenSession {
+    pub timeout_ms: u64,
+    /// When a server last received something from its client.
+    pub active_ns: u64,
+}
+
+/// What the committed log says about time and sessions.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// When each transaction was first delivered.
+    commits: Vec<(Zxid, u64)>,
+    pub sessions: BTreeMap<SessionId, OpenSession>,
+    /// Sessions that a leader has begun to expire.
+    expiring: BTreeSet<SessionId>,
+    /// Sessions whose expiry is committed, in that order, with their last timeout.
+    expired: Vec<(SessionId, u64)>,
+}
+
+impl Ledger {
+    pub fn expiring(&mut self, session: SessionId) {
+        self.expiring.insert(session);
+    }
+
+    /// A transaction is delivered for the first time.
+    pub fn committed(&mut self, now_ns: u64, header: &TxnHeader, txn: &Txn) {
+        self.commits.push((header.zxid, now_ns));
+        let session = header.session;
+        match txn {
+            Txn::CreateSession { timeout_ms, .. } if *timeout_ms > 0 => {
+                let (timeout_ms, active_ns) = (*timeout_ms as u64, now_ns);
+                let open = OpenSession {
+                    timeout_ms,
+                    active_ns,
+                };
+                self.sessions.insert(session, open);
+            }
+            // The first of several transactions that end a session has the timeout 0.
+            Txn::CreateSession { .. } | Txn::CloseSession { .. } => {
+                let was_expiring = self.expiring.remove(&session) && header.cxid == 0;
+                let ended = self.sessions.remove(&session).filter(|_| was_expiring);
+                self.expired
+                    .extend(ended.map(|ended| (session, ended.timeout_ms)));
+            }
+            _ => self.touch(session, now_ns),
+        }
+    }
+
+    fn touch(&mut self, session: SessionId, now_ns: u64) {
+        if let Some(open) = self.sessions.get_mut(&session) {
+            open.active_ns = now_ns;
+        }
+    }
+
+    /// The first transaction after `applied`, and when it was committed.
+    fn next_commit(&self, applied: Zxid) -> Option<(Zxid, u64)> {
+        let next = self.commits.partition_point(|(zxid, _)| *zxid <= applied);
+        self.commits.get(next).copied()
+    }
+}
+
+/// The checks of one process.
+pub struct ServiceChecks {
+    server: ServerId,
+    state: RunStateHandle,
+    /// The session and its timeout on each connection that has got a connect response, ms.
+    conns: BTreeMap<ConnId, (SessionId, u64)>,
+    /// How many entries of [`Ledger::expired`] this process has been checked against.
+    expired_seen: usize,
+    /// The outstanding operations on the log, and when the last one completed or the first one began.
+    log_ops: VecDeque<DiskToken>,
+    log_progress_ns: u64,
+    snapshot_ops: VecDeque<DiskToken>,
+    txns_since_snapshot: u64,
+    dialled: BTreeMap<LinkId, Arc<str>>,
+    describe_ns: u64,
+    is_timer: bool,
+}
+
+impl ServiceChecks {
+    pub fn new(server: ServerId, state: RunStateHandle) -> ServiceChecks {
+        ServiceChecks {
+            server,
+            state,
+            conns: BTreeMap::new(),
+            expired_seen: 0,
+            log_ops: VecDeque::new(),
+            log_progress_ns: 0,
+            snapshot_ops: VecDeque::new(),
+            txns_since_snapshot: 0,
+            dialled: BTreeMap::new(),
+            describe_ns: 0,
+            is_timer: false,
+        }
+    }
+
+    /// To be called with each input before the server gets it.
+    pub fn input(&mut self, now_ns: u64, input: &Input) {
+        self.is_timer = *input == Input::Timer;
+        match input {
+            Input::ClientFrame { conn, .. } | Input::ClientReads { conn, .. } => {
+                if let Some((session, _)) = self.conns.get(conn) {
+                    self.state.lock().ledger.touch(*session, now_ns);
+                }
+            }
+            Input::ClientClosed { conn } => drop(self.conns.remove(conn)),
+            Input::Disk(done) => {
+                self.snapshot_ops.pop_front_if(|token| *token == done.token);
+                if self.log_ops.pop_front_if(|t| *t == done.token).is_some() {
+                    self.log_progress_ns = now_ns;
+                }
+            }
+            Input::LinkUp { link, .. } => {
+                if let Some(address) = self.dialled.remove(link) {
+                    let mut state = self.state.lock();
+                    state.status(self.server).reached.insert(address);
+                }
+            }
+            Input::LinkDown { link } => drop(self.dialled.remove(link)),
+            _ => {}
+        }
+    }
+
+    /// To be called with the outputs of each step, before they are carried out.
+    pub fn outputs(&mut self, now_ns: u64, now: Mono, server: &Server, outputs: &[Output]) {
+        let handle = self.state.clone();
+        let mut state = handle.lock();
+        let expired = &state.ledger.expired[self.expired_seen..];
+        self.expired_seen += expired.len();
+        // A client that has moved its session may have asked for a shorter timeout there.
+        let is_expired = |(session, timeout_ms): &(SessionId, u64)| {
+            let mut expired = expired.iter();
+            expired.any(|(other, last_ms)| other == session && last_ms >= timeout_ms)
+        };
+        let mut doomed = Vec::new();
+        if !expired.is_empty() {
+            let conns = self.conns.iter().filter(|(_, session)| is_expired(session));
+            doomed.extend(conns.map(|(conn, (session, _))| (*conn, *session)));
+        }
+        let mut served = None;
+        for output in outputs {
+            if let Output::ClientClose { conn } = output
+                && !outputs.iter().any(|output| is_send_to(output, *conn))
+            {
+                doomed.retain(|(other, _)| other != conn);
+            }
+            served = self.output(now_ns, output).or(served);
+        }
+        if now_ns >= self.describe_ns {
+            self.describe_ns = now_ns + DESCRIBE_NS;
+            let conns = server.clients().conns();
+            let waiting = conns.filter_map(|c| Some((c.session, describe_wait(server, c, now)?)));
+            state.status(self.server).waiting = waiting.collect();
+        }
+        if state.invariants.is_suspended() || state.invariants.is_foreign(self.server) {
+            return;
+        }
+        let lease = doomed.first().map(|(conn, session)| {
+            let what = format!(
+                "still serves {conn:?}, although the expiry of its session {:#x} is committed",
+                session.0
+            );
+            ("SessionLease", what)
+        });
+        let violation = lease
+            .or_else(|| check_staleness(now_ns, &state, server, served?))
+            .or_else(|| self.check_disk(now_ns, server));
+        drop(state);
+        if let Some((invariant, what)) = violation {
+            let (id, ms) = (self.server, now_ns / NS_PER_MS);
+            handle.violated(invariant, vec![format!("server {id} at {ms} ms {what}")]);
+        }
+    }
+
+    /// Returns the session that the output serves.
+    fn output(&mut self, now_ns: u64, output: &Output) -> Option<SessionId> {
+        match output {
+            Output::ClientSend { conn, frame } => {
+                if let Some((session, _)) = self.conns.get(conn) {
+                    return Some(*session);
+                }
+                let response = ConnectResponse::from_slice(frame).ok()?;
+                let timeout_ms = u64::try_from(response.timeout_ms)
+                    .ok()
+                    .filter(|ms| *ms > 0)?;
+                // Read-only mode promises no lease. No session has such a timeout.
+                let is_read_only = response.read_only == Some(true);
+                let timeout_ms = if is_read_only { u64::MAX } else { timeout_ms };
+                self.conns.insert(*conn, (response.session, timeout_ms));
+                return Some(response.session);
+            }
+            Output::ClientClose { conn } => drop(self.conns.remove(conn)),
+            Output::Disk(request) if request.lane == DiskLane::Log => {
+                if self.log_ops.is_empty() {
+                    self.log_progress_ns = now_ns;
+                }
+                self.log_ops.push_back(request.token);
+            }
+            Output::Disk(request) if request.lane == DiskLane::Snapshot => {
+                if matches!(request.op, DiskOp::Create { .. }) {
+                    self.txns_since_snapshot = 0;
+                }
+                self.snapshot_ops.push_back(request.token);
+            }
+            Output::Event(Event::Delivered { .. }) => self.txns_since_snapshot += 1,
+            Output::Dial { link, address, .. } => drop(self.dialled.insert(*link, address.clone())),
+            Output::LinkClose { link } => drop(self.dialled.remove(link)),
+            _ => {}
+        }
+        None
+    }
+
+    fn check_disk(&self, now_ns: u64, server: &Server) -> Option<(&'static str, String)> {
+        let config = server.config();
+        let txns = self.txns_since_snapshot;
+        if txns > SNAPSHOT_DELAY_MAX * config.snapshot_txns && self.snapshot_ops.is_empty() {
+            let what = format!("has applied {txns} transactions without beginning a snapshot");
+            return Some(("BoundedLog", what));
+        }
+        let stuck_ms = (now_ns - self.log_progress_ns) / NS_PER_MS;
+        // A server notices at its next tick at the latest.
+        let bound_ms = (config.zab.sync_limit + 2) * config.zab.tick_ms;
+        let is_stuck = !self.log_ops.is_empty() && stuck_ms > bound_ms;
+        (is_stuck && self.is_timer && server.role().serves()).then(|| {
+            let what = format!("serves, although its log has been stuck for {stuck_ms} ms");
+            ("StuckDiskServes", what)
+        })
+    }
+}
+
+fn is_send_to(output: &Output, to: ConnId) -> bool {
+    matches!(output, Output::ClientSend { conn, .. } if *conn == to)
+}
+
+fn check_staleness(
+    now_ns: u64,
+    state: &RunState,
+    server: &Server,
+    session: SessionId,
+) -> Option<(&'static str, String)> {
+    let (applied, config) = (server.database().last_zxid(), &server.config().zab);
+    let (missing, committed_ns) = state.ledger.next_commit(applied)?;
+    let behind_ms = (now_ns - committed_ns) / NS_PER_MS;
+    // The server's clock may run slow by the tolerated drift.
+    let bound_ms = config.sync_limit * config.tick_ms * 101 / 100;
+    (behind_ms > bound_ms && !server.clients().is_read_only()).then(|| {
+        let what = format!(
+            "serves session {:#x} without zxid {missing}, which was committed {behind_ms} ms ago",
+            session.0
+        );
+        ("BoundedStaleness", what)
+    })
+}
+
+/// Where the oldest request of a connection is stuck, if it has one.
+fn describe_wait(server: &Server, c: &Conn, now: Mono) -> Option<String> {
+    let request = c.queue.front()?;
+    let place = match request.waiting {
+        _ if c.queue.needs_room() => "until the client has read earlier responses",
+        Waiting::Write(_) | Waiting::Sync { .. } if !server.role().serves() => "for a leader",
+        Waiting::Write(_) | Waiting::Sync { .. } if c.waits_for_turn => {
+            "for credit to be forwarded to the leader"
+        }
+        Waiting::Write(_) if !c.queue.has_write_in_flight() => "to be forwarded to the leader",
+        Waiting::Write(_) => "for its transaction; it was forwarded to the leader",
+        Waiting::Sync { upto: None, .. } => "for the leader's confirmation",
+        Waiting::Sync { .. } => "until the leader's commit index is applied",
+        Waiting::Reconfigured => "for the final configuration",
+        _ => "for nothing: it is ready",
+    };
+    let op = OpCode::from_wire(request.op).map_or(request.op.to_string(), |op| format!("{op:?}"));
+    Some(format!(
+        "{op} (xid {}), the first of {} requests, has waited for {} ms {place}",
+        request.xid,
+        c.queue.len(),
+        now.ms_since(request.received_at)
+    ))
+}

@@ -1,0 +1,97 @@
+//! The timing conditions under which an ensemble stays live, as `docs/OPERATING.md` states them.
+
+use super::{Scenario, TIMEOUT_TICKS_MIN};
+use gamekeeper_core::base::limits::LEADER_SILENCE_MS_MIN;
+use gamekeeper_runner::scenario::Latency;
+
+/// A busy server needs this long for a renewal even if network and disk are fast.
+const PROCESSING_MS: u64 = 20;
+
+/// The delays of a scenario's network and disks without faults, ms.
+#[derive(Clone, Copy, Debug)]
+pub struct Delays {
+    /// The longest usual round trip between two servers.
+    pub round_trip_ms: u64,
+    /// The same between a client and a server.
+    pub client_round_trip_ms: u64,
+    /// The longest usual write and fsync.
+    pub fsync_ms: u64,
+    /// What a rare slow message adds.
+    pub network_tail_ms: u64,
+    /// What a rare slow disk operation adds.
+    pub disk_tail_ms: u64,
+    /// How long the link between two servers needs for the largest burst of writes.
+    pub transfer_ms: u64,
+    /// The interval of the leader's pings.
+    pub ping_ms: u64,
+    /// The silence after which a follower gives up its leader.
+    pub silence_ms: u64,
+}
+
+fn usual_ms(latency: Latency) -> u64 {
+    latency.base_us.saturating_add(latency.spread_us) / 1000 + 1
+}
+
+fn tail_ms(latencies: [Latency; 2]) -> u64 {
+    let tails = latencies.map(|latency| latency.tail_us * latency.tail_permille.min(1));
+    tails[0].max(tails[1]) / 1000
+}
+
+impl Delays {
+    pub fn of(scenario: &Scenario) -> Delays {
+        let (network, disk) = (&scenario.network, scenario.disk);
+        let timing = &scenario.settings.timing;
+        let far_ms = network.links.iter().map(|link| link.round_trip_ms).max();
+        let round_trip_ms = 2 * usual_ms(network.peers) + far_ms.unwrap_or(0);
+        let workloads = scenario.settings.workloads.iter();
+        let value_bytes = workloads.map(|workload| workload.value_bytes_max).max();
+        // Up to the leader, and down to a follower. A window is refilled when half of it is free.
+        let windows = 4 * value_bytes.unwrap_or(0) / network.window_bytes.max(1);
+        let silence_ms = (timing.tick_ms / 2)
+            .max(LEADER_SILENCE_MS_MIN)
+            .min(timing.tick_ms * timing.sync_limit);
+        Delays {
+            round_trip_ms,
+            client_round_trip_ms: 2 * usual_ms(network.clients) + far_ms.unwrap_or(0),
+            fsync_ms: usual_ms(disk.write) + usual_ms(disk.sync),
+            network_tail_ms: tail_ms([network.peers, network.clients]),
+            disk_tail_ms: tail_ms([disk.write, disk.sync]),
+            transfer_ms: windows * round_trip_ms,
+            ping_ms: (silence_ms / 5).min(timing.tick_ms * TIMEOUT_TICKS_MIN / 6),
+            silence_ms,
+        }
+    }
+
+    /// From a client's request until its lease is renewed.
+    pub fn renewal_ms(&self) -> u64 {
+        let network_ms = 2 * (self.round_trip_ms + self.network_tail_ms) + self.transfer_ms;
+        2 * self.ping_ms + network_ms + PROCESSING_MS
+    }
+
+    /// From a proposal until every healthy server has applied it. It may wait for an earlier batch, or a new segment.
+    pub fn commit_ms(&self) -> u64 {
+        let network_ms = 2 * self.round_trip_ms + self.network_tail_ms + self.transfer_ms;
+        network_ms + 4 * self.fsync_ms + 2 * self.disk_tail_ms
+    }
+
+    /// The shortest `syncLimit` that meets the conditions, in milliseconds.
+    pub fn sync_limit_ms_min(&self) -> u64 {
+        2 * (self.renewal_ms() + self.commit_ms())
+    }
+
+    /// The shortest session whose lease is always renewed in time.
+    pub fn session_ms_min(&self) -> u64 {
+        2 * self.renewal_ms() + self.client_round_trip_ms
+    }
+
+    /// True if followers suspect no healthy leader.
+    pub fn fit_silence(&self) -> bool {
+        2 * (self.round_trip_ms + self.network_tail_ms) <= self.silence_ms
+    }
+}
+
+/// True if the ensemble of this scenario has to be stable while there is no fault.
+pub fn meets_conditions(scenario: &Scenario) -> bool {
+    let (delays, timing) = (Delays::of(scenario), &scenario.settings.timing);
+    delays.fit_silence() && delays.sync_limit_ms_min() <= timing.tick_ms * timing.sync_limit
+}

@@ -1,0 +1,500 @@
+//! Swarm testing of the conditions: a generated run has ordinary values in most dimensions, and extreme ones in at most
+//! two. Then its timeouts are raised until they meet the timing conditions, as an operator would raise them.
+
+use super::conditions::Delays;
+use super::constraints::link_bytes_min;
+use super::{Scenario, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload};
+use gamekeeper_core::base::ServerId;
+use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
+use gamekeeper_core::members::Members;
+use gamekeeper_core::server::ServerConfig;
+use gamekeeper_runner::Subject;
+use gamekeeper_runner::plan::generate::generate;
+use gamekeeper_runner::plan::{Death, Direction, Fault, PlannedFault, Target};
+use gamekeeper_runner::scenario::Link;
+use gamekeeper_workload::WorkloadKind;
+use gamekeeper_world::random::{RandomStream, fork};
+use serde::{Deserialize, Serialize};
+
+/// A file that has one of these tables or keys gets no profile, because a profile would change their meaning.
+const FIXED_BY_FILES: [&str; 9] = [
+    "cluster",
+    "timing",
+    "sizes",
+    "network",
+    "disk",
+    "phases",
+    "workloads",
+    "plan",
+    "profile",
+];
+
+const PRODUCTION_PERMILLE: u64 = 333;
+const PRODUCTION_TICK_MS: u32 = 2_000;
+const TICK_MS_MAX: u64 = 4_000;
+/// Faults have their usual length and spacing with ticks in this range, ms. Outside it, they are scaled with the tick.
+const USUAL_TICK_MS: (u64, u64) = (100, 700);
+
+/// A way in which a run differs from an ordinary one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Feature {
+    /// The timing and the limits of a server without any setting.
+    Production,
+    /// Ticks of 20 to 100 ms.
+    ShortTick,
+    /// Ticks of 0.5 to 4 s.
+    LongTick,
+    /// Round trips of 10 to 300 ms, unequal between the pairs of servers.
+    Wan,
+    /// Fsyncs of 20 ms to 1 s.
+    SlowFsync,
+    /// Values of up to 1 MB, on links of a few Mbit/s.
+    LargeValues,
+    /// Few clients with long pauses.
+    Idle,
+    /// A read-only client that never pauses for long.
+    Busy,
+    /// Pipelines of hundreds of requests, whose responses a client reads slowly.
+    Bursts,
+    /// One fault lasts for up to minutes.
+    LongFault,
+    /// Faults from time zero.
+    EarlyFaults,
+    /// Faults only at the beginning.
+    Calm,
+    /// The name servers fail for a long time.
+    NameOutage,
+    /// Rolling restarts with SIGTERM.
+    Restarts,
+    /// Until the faults end, the network or the disks of all servers violate the timing conditions.
+    Overload,
+    /// `leaderServes=no`.
+    LeaderDoesNotServe,
+    /// `readonlymode.enabled`, and a client that uses it.
+    ReadOnlyMode,
+}
+
+const EXTREMES: [(Feature, u64); 16] = [
+    (Feature::ShortTick, 5),
+    (Feature::LongTick, 2),
+    (Feature::Wan, 5),
+    (Feature::SlowFsync, 4),
+    (Feature::LargeValues, 3),
+    (Feature::Idle, 4),
+    (Feature::Busy, 3),
+    (Feature::Bursts, 5),
+    (Feature::LongFault, 6),
+    (Feature::EarlyFaults, 2),
+    (Feature::Calm, 3),
+    (Feature::NameOutage, 3),
+    (Feature::Restarts, 4),
+    (Feature::Overload, 3),
+    (Feature::LeaderDoesNotServe, 2),
+    (Feature::ReadOnlyMode, 3),
+];
+
+fn draw_features(draws: &mut RandomStream) -> Vec<Feature> {
+    let is_production = draws.chance(PRODUCTION_PERMILLE);
+    let mut features = Vec::from_iter(is_production.then_some(Feature::Production));
+    for _ in 0..draws.weighted(&[3, 4, 3]) {
+        let feature = EXTREMES[draws.weighted(&EXTREMES.map(|(_, weight)| weight))].0;
+        if !features.iter().any(|other| conflict(*other, feature)) {
+            features.push(feature);
+        }
+    }
+    features
+}
+
+/// True if no run can have both: they set the same values, or no timeouts would meet the conditions.
+fn conflict(a: Feature, b: Feature) -> bool {
+    use Feature::*;
+    let groups: [&[Feature]; 6] = [
+        &[Production, ShortTick, LongTick],
+        &[ShortTick, Wan, LargeValues],
+        &[ShortTick, SlowFsync],
+        &[Idle, Busy, Bursts, LargeValues],
+        &[Wan, Bursts],
+        &[Calm, LongFault, Overload, NameOutage],
+    ];
+    let has_both = |group: &&[Feature]| group.contains(&a) && group.contains(&b);
+    a == b || groups.iter().any(has_both)
+}
+
+/// Gives a generated scenario its profile. The operator's plan is generated afterwards.
+pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    if FIXED_BY_FILES.into_iter().any(is_set) {
+        return;
+    }
+    let draws = &mut fork(scenario.seed, "profile");
+    scenario.settings.profile = draw_features(draws);
+    for feature in scenario.settings.profile.clone() {
+        set_values(scenario, feature, draws);
+    }
+    meet_conditions(scenario);
+    let pace = pace_permille(scenario);
+    scenario.phases.chaos_ms = scenario.phases.chaos_ms * pace / 1000;
+    for workload in &mut scenario.settings.workloads {
+        for ms in [&mut workload.think_ms_min, &mut workload.think_ms_max] {
+            *ms = (*ms * (1000 + pace) / 2000).max(1);
+        }
+    }
+    add_clients(scenario, draws);
+    meet_conditions(scenario);
+}
+
+/// Sets what depends on the size of the cluster, which the operator's plan may have changed.
+pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    if FIXED_BY_FILES.into_iter().any(is_set) {
+        return;
+    }
+    let servers = scenario.cluster.servers();
+    if scenario.settings.has(Feature::Wan) {
+        let draws = &mut fork(scenario.seed, "links");
+        let far_ms = scenario.network.links[0].round_trip_ms;
+        let pairs = (1..=servers).flat_map(|a| (a + 1..=servers).map(move |b| (a, b)));
+        let link = |(a, b)| Link {
+            servers: vec![a],
+            to: vec![b],
+            round_trip_ms: draws.pick(&[0, far_ms / 4, far_ms / 2, far_ms, far_ms]),
+        };
+        scenario.network.links = pairs.map(link).collect();
+    }
+    let operator = &scenario.settings.operator;
+    if !operator.plan.is_empty() || operator.recover {
+        // The operator's clients address single servers.
+        let profile = &mut scenario.settings.profile;
+        profile.retain(|feature| *feature != Feature::LeaderDoesNotServe);
+    }
+    if scenario.settings.has(Feature::EarlyFaults) && scenario.settings.start.epoch == 0 {
+        scenario.phases.warmup_ms = 1;
+    }
+}
+
+fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStream) {
+    let (timing, sizes) = (&mut scenario.settings.timing, &mut scenario.settings.sizes);
+    let (network, disk) = (&mut scenario.network, &mut scenario.disk);
+    match feature {
+        Feature::Production => {
+            let defaults = production().zab;
+            timing.tick_ms = defaults.tick_ms;
+            (timing.init_limit, timing.sync_limit) = (defaults.init_limit, defaults.sync_limit);
+            timing.finalize_wait_ms = defaults.finalize_wait_ms;
+            (timing.notify_wait_ms_min, timing.notify_wait_ms_max) = defaults.redial_wait_ms;
+            timing.session_timeout_ms = draws.log_range(4_000, 40_000);
+            *sizes = production_sizes();
+        }
+        Feature::ShortTick | Feature::LongTick => {
+            let tick_ms = if feature == Feature::ShortTick {
+                draws.log_range(20, 100)
+            } else {
+                draws.log_range(500, TICK_MS_MAX)
+            };
+            timing.session_timeout_ms = timing.session_timeout_ms / timing.tick_ms * tick_ms;
+            timing.tick_ms = tick_ms;
+            timing.recovery_ms_max = timing.recovery_ms_max.min(10 * tick_ms);
+            for latency in [
+                &mut network.peers,
+                &mut network.clients,
+                &mut disk.write,
+                &mut disk.sync,
+            ] {
+                latency.tail_us = latency.tail_us.min(tick_ms * 250);
+            }
+        }
+        Feature::Wan => {
+            network.links = vec![Link {
+                servers: vec![1],
+                to: vec![2],
+                round_trip_ms: draws.log_range(10, 300).max(draws.range(10, 300)),
+            }];
+            network.window_bytes = 1 << 18;
+            raise_flow_limits(sizes);
+        }
+        Feature::SlowFsync => {
+            disk.sync.base_us = draws.log_range(20_000, 1_000_000);
+            raise_flow_limits(sizes);
+        }
+        Feature::LargeValues => {
+            network.peers.base_us = draws.range(5_000, 15_000);
+            network.window_bytes = draws.log_range(16 << 10, 64 << 10);
+            *sizes = production_sizes();
+        }
+        Feature::Bursts => {
+            sizes.conn_requests_max = sizes.conn_requests_max.max(100);
+            sizes.conn_bytes_max = sizes.conn_bytes_max.max(64 << 10);
+            sizes.request_bytes_max = sizes.request_bytes_max.max(256 << 10);
+            network.window_bytes = network.window_bytes.clamp(2 << 10, 16 << 10);
+        }
+        Feature::LongFault | Feature::NameOutage => scenario.phases.chaos_ms *= 2,
+        Feature::Idle
+        | Feature::Busy
+        | Feature::EarlyFaults
+        | Feature::Calm
+        | Feature::Restarts
+        | Feature::Overload
+        | Feature::LeaderDoesNotServe
+        | Feature::ReadOnlyMode => {}
+    }
+}
+
+fn add_clients(scenario: &mut Scenario, draws: &mut RandomStream) {
+    let settings = &mut scenario.settings;
+    let chaos_ms = scenario.phases.chaos_ms;
+    let one = |kind, think_ms: u64, value_bytes_max, pipeline| Workload {
+        kind,
+        clients: 1,
+        think_ms_min: think_ms / 2,
+        think_ms_max: think_ms * 3 / 2 + 1,
+        value_bytes_max,
+        pipeline,
+        ..Workload::default()
+    };
+    if settings.has(Feature::Idle) {
+        settings.workloads.truncate(1);
+        let workload = &mut settings.workloads[0];
+        (workload.think_ms_min, workload.think_ms_max) = (chaos_ms / 30, chaos_ms / 4);
+    } else if settings.has(Feature::Busy) {
+        // Several reads fall between two pings of the leader.
+        let think_ms = settings.timing.tick_ms.min(600) / 15;
+        (settings.workloads).push(one(WorkloadKind::Reader, think_ms, 8, 1));
+    } else if settings.has(Feature::Bursts) {
+        let (bytes, depth) = (draws.range(4_000, 8_000), draws.range(100, 400));
+        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 40, bytes, depth));
+        (settings.workloads).push(one(WorkloadKind::Mix, chaos_ms / 6, 64, depth));
+    } else if settings.has(Feature::LargeValues) {
+        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 6, 1_000_000, 3));
+    }
+    if settings.has(Feature::ReadOnlyMode) {
+        (settings.workloads).push(one(WorkloadKind::ReadOnly, chaos_ms / 200, 8, 1));
+    }
+}
+
+fn production() -> ServerConfig {
+    ServerConfig::new(ServerId(1), Members::default(), PRODUCTION_TICK_MS, 1)
+}
+
+fn production_sizes() -> Sizes {
+    let ServerConfig {
+        zab,
+        store,
+        snapshot_txns,
+        ..
+    } = production();
+    let limits = zab.limits;
+    Sizes {
+        segment_bytes: store.segment_bytes,
+        batch_bytes_max: store.batch_bytes_max as u64,
+        read_bytes: store.read_bytes,
+        snapshot_every_txns: snapshot_txns,
+        snapshots_kept: store.snapshots_kept as u64,
+        snapshot_chunk_bytes: zab.snapshot_chunk_bytes as u64,
+        history_entries_max: zab.history_entries_max as u64,
+        history_bytes_max: zab.history_bytes_max as u64,
+        drain_limit: 256,
+        // The end of a run waits for two of these checks.
+        expiry_check_ms: 10_000,
+        proposals_max: limits.proposals.into(),
+        proposal_bytes_max: limits.proposal_bytes as u64,
+        backlog_max: limits.backlog as u64,
+        conn_requests_max: limits.conn_requests as u64,
+        conn_bytes_max: limits.conn_bytes as u64,
+        request_bytes_max: limits.request_bytes as u64,
+        sync_backlog_bytes_max: limits.sync_backlog_bytes as u64,
+        epoch_txns_max: limits.epoch_txns.into(),
+        backlog_bytes_max: limits.backlog_bytes as u64,
+        learner_window_bytes: limits.window_bytes as u64,
+        link_backlog_bytes_max: LINK_BACKLOG_BYTES_MAX as u64,
+        client_backlog_bytes_max: limits.client_backlog_bytes as u64,
+        watch_bytes_max: limits.watches.bytes as u64,
+        conn_watch_bytes_max: limits.watches.conn_bytes as u64,
+    }
+}
+
+/// Small limits let only a few bytes through per round trip or fsync, so slow ones need those of production.
+fn raise_flow_limits(sizes: &mut Sizes) {
+    *sizes = Sizes {
+        segment_bytes: sizes.segment_bytes.max(1 << 18),
+        snapshot_every_txns: sizes.snapshot_every_txns,
+        snapshots_kept: sizes.snapshots_kept,
+        history_entries_max: sizes.history_entries_max,
+        history_bytes_max: sizes.history_bytes_max,
+        drain_limit: sizes.drain_limit,
+        expiry_check_ms: sizes.expiry_check_ms,
+        ..production_sizes()
+    };
+    assert!(sizes.link_backlog_bytes_max >= link_bytes_min(sizes));
+}
+
+/// Raises the tick, the limits and the session timeout as far as the delays require.
+fn meet_conditions(scenario: &mut Scenario) {
+    loop {
+        let delays = Delays::of(scenario);
+        // A client gives each server an equal part of its timeout to open a session.
+        let open_ms = delays.commit_ms() - 2 * delays.disk_tail_ms - delays.transfer_ms;
+        let session_ms_min = delays.session_ms_min().max(4 * open_ms);
+        let timing = &mut scenario.settings.timing;
+        let sync_limit_min = delays.sync_limit_ms_min().div_ceil(timing.tick_ms);
+        let is_tick_enough = session_ms_min <= TIMEOUT_TICKS_MAX * timing.tick_ms
+            && (delays.fit_silence() || timing.sync_limit < sync_limit_min);
+        if !is_tick_enough && timing.tick_ms < TICK_MS_MAX {
+            timing.tick_ms = TICK_MS_MAX.min(timing.tick_ms * 5 / 4);
+        } else if timing.sync_limit < sync_limit_min {
+            timing.sync_limit = sync_limit_min;
+        } else {
+            timing.init_limit = timing.init_limit.max(timing.sync_limit + 2);
+            let ticks_ms = [TIMEOUT_TICKS_MIN, TIMEOUT_TICKS_MAX].map(|n| n * timing.tick_ms);
+            let session_ms = timing.session_timeout_ms.max(session_ms_min);
+            timing.session_timeout_ms = session_ms.clamp(ticks_ms[0], ticks_ms[1]);
+            return;
+        }
+    }
+}
+
+/// How much longer than usual faults and the pauses between them are, in thousandths.
+fn pace_permille(scenario: &Scenario) -> u64 {
+    if scenario.settings.profile.is_empty() {
+        return 1000;
+    }
+    let tick_ms = scenario.settings.timing.tick_ms;
+    (tick_ms * 1000 / tick_ms.clamp(USUAL_TICK_MS.0, USUAL_TICK_MS.1)).clamp(400, 4000)
+}
+
+/// The usual faults at the pace of the scenario's timeouts, and those of its profile.
+pub(crate) fn plan(scenario: &Scenario, subject: &Subject) -> Vec<PlannedFault> {
+    let (settings, chaos_ms) = (&scenario.settings, scenario.phases.chaos_ms);
+    let pace = pace_permille(scenario);
+    let mut usual = scenario.clone();
+    usual.phases.chaos_ms = chaos_ms * 1000 / pace;
+    if settings.has(Feature::Calm) {
+        usual.phases.chaos_ms /= 4;
+    }
+    let usual_subject = Subject {
+        leader_timeout_ms: subject.leader_timeout_ms * 1000 / pace,
+        silence_ms: subject.silence_ms * 1000 / pace,
+        ..*subject
+    };
+    let mut plan = generate(&usual, &usual_subject);
+    let draws = &mut fork(scenario.seed, "profile plan");
+    // Other faults would hide what a long one does.
+    if settings.has(Feature::LongFault) || settings.has(Feature::NameOutage) {
+        plan.retain(|_| draws.chance(250));
+    }
+    for planned in &mut plan {
+        planned.at_ms = planned.at_ms * pace / 1000;
+        planned.for_ms = (planned.for_ms * pace).div_ceil(1000);
+        if matches!(planned.fault, Fault::Pause { .. }) && draws.chance(400) {
+            planned.for_ms = near_a_timeout(scenario, draws);
+        }
+    }
+    if scenario.intensity_permille > 0 {
+        for feature in &settings.profile {
+            plan.extend(faults_of(*feature, scenario, draws));
+        }
+    }
+    plan.retain(|planned| planned.at_ms < chaos_ms);
+    plan.sort_by_key(|planned| planned.at_ms);
+    plan
+}
+
+/// A duration just below or just above one of the timeouts.
+fn near_a_timeout(scenario: &Scenario, draws: &mut RandomStream) -> u64 {
+    let timing = &scenario.settings.timing;
+    let timeout_ms = draws.pick(&[
+        timing.tick_ms,
+        2 * Delays::of(scenario).silence_ms,
+        timing.tick_ms * timing.sync_limit,
+        timing.tick_ms * timing.init_limit,
+        timing.session_timeout_ms * 2 / 3,
+        timing.session_timeout_ms,
+    ]);
+    (timeout_ms * draws.range(85, 115) / 100).max(1)
+}
+
+fn faults_of(feature: Feature, scenario: &Scenario, draws: &mut RandomStream) -> Vec<PlannedFault> {
+    let (chaos_ms, timing) = (scenario.phases.chaos_ms, &scenario.settings.timing);
+    let planned = |at_ms, for_ms, fault| PlannedFault {
+        at_ms,
+        for_ms,
+        fault,
+    };
+    let start_ms = draws.range(chaos_ms / 20, chaos_ms / 3);
+    let members = (1..=scenario.cluster.members()).map(Target::Server);
+    let lose_leader = |draws: &mut RandomStream, at_ms| {
+        let (target, death) = (Target::Leader, Death::Crash);
+        let fault = draws.pick(&[0, 1]);
+        let fault = [Fault::Terminate { target }, Fault::Kill { target, death }][fault].clone();
+        planned(at_ms, draws.log_range(100, chaos_ms), fault)
+    };
+    match feature {
+        Feature::LongFault => {
+            let last_voter = Target::Server(scenario.cluster.voters);
+            let last_member = Target::Server(scenario.cluster.members());
+            let target = draws.pick(&[Target::Leader, last_voter, last_member]);
+            let way = draws.pick(&[Direction::Both, Direction::In, Direction::Out]);
+            let faults = [
+                Fault::StuckDisk { target },
+                Fault::DiskFull { target },
+                Fault::Pause { target },
+                Fault::Isolate { target, way },
+            ];
+            let fault = faults[draws.weighted(&[5, 1, 1, 1])].clone();
+            let soon_ms = draws.log_range(1, chaos_ms / 8);
+            vec![
+                planned(start_ms, draws.range(chaos_ms / 3, chaos_ms), fault),
+                lose_leader(draws, start_ms + soon_ms),
+            ]
+        }
+        Feature::NameOutage => {
+            let hangs = draws.chance(500);
+            let soon_ms = draws.log_range(1, chaos_ms / 8);
+            vec![
+                planned(start_ms, chaos_ms, Fault::NameOutage { hangs }),
+                lose_leader(draws, start_ms + soon_ms),
+            ]
+        }
+        Feature::Restarts => {
+            let pause_ms = timing.restart_ms + draws.log_range(100, chaos_ms / 8);
+            let times = (start_ms..chaos_ms).step_by(pause_ms as usize);
+            let rounds = members.clone().chain(members);
+            let restart = |(at_ms, target)| planned(at_ms, 0, Fault::Terminate { target });
+            times.zip(rounds).map(restart).collect()
+        }
+        Feature::Overload => {
+            let extra_us =
+                1000 * draws.log_range(timing.tick_ms, timing.tick_ms * timing.sync_limit);
+            let is_network = draws.chance(500);
+            let slow = |target| {
+                let fault = if is_network {
+                    Fault::LatencySpike { target, extra_us }
+                } else {
+                    Fault::SlowDisk { target, extra_us }
+                };
+                planned(start_ms, chaos_ms, fault)
+            };
+            members.map(slow).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Gamekeeper;
+    use crate::scenario::{INTENSITY_NORMAL, meets_conditions};
+    use gamekeeper_runner::System;
+
+    #[test]
+    fn a_third_of_the_runs_have_production_defaults_and_most_meet_the_conditions() {
+        let generate = |seed| Gamekeeper::default().generate(seed, INTENSITY_NORMAL);
+        let all: Vec<Scenario> = (0..1000).map(generate).collect();
+        let count = |feature| all.iter().filter(|s| s.settings.has(feature)).count();
+        assert!((290..380).contains(&count(Feature::Production)));
+        for (feature, _) in EXTREMES {
+            assert!(count(feature) >= 5, "{feature:?}");
+        }
+        let is_live = |s: &&Scenario| meets_conditions(s) && !s.settings.has(Feature::Overload);
+        assert!(all.iter().filter(is_live).count() >= 900);
+    }
+}
