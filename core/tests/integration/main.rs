@@ -3,6 +3,7 @@
 mod codec;
 mod database;
 mod hostile;
+mod scaling;
 mod server;
 mod sessions;
 mod testbed;
