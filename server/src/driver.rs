@@ -196,13 +196,13 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let before = (self.steps, self.io_events);
             self.start(now);
             self.report(now);
-            let mut more = self.take_link_events(now, cx);
-            more |= self.take_completions(now, cx);
+            let mut more = self.take_link_events(cx);
+            more |= self.take_completions(self.shared.runtime.now(), cx);
             more |= self.check_timer(cx);
-            more |= self.take_client_events(now, cx);
+            more |= self.take_client_events(cx);
             more |= self.take_turns(self.shared.runtime.now());
             more |= self.give_room();
-            more |= self.answer_question(now, cx);
+            more |= self.answer_question(self.shared.runtime.now(), cx);
             self.flush(cx);
             if self.end.is_some() {
                 return;
@@ -243,27 +243,29 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    fn take_link_events(&mut self, now: Now, cx: &mut Context<'_>) -> bool {
+    fn take_link_events(&mut self, cx: &mut Context<'_>) -> bool {
         let mut inbox = mem::take(&mut self.inbox);
         let drain_max = self.shared.config.drain_max;
         let polled = self.link_events.poll_recv_many(cx, &mut inbox, drain_max);
-        self.handle_io_events(now, inbox);
+        self.handle_io_events(inbox);
         matches!(polled, Poll::Ready(count) if count == drain_max)
     }
 
     /// Only lists the requests: a turn serves them.
-    fn take_client_events(&mut self, now: Now, cx: &mut Context<'_>) -> bool {
+    fn take_client_events(&mut self, cx: &mut Context<'_>) -> bool {
         let mut inbox = mem::take(&mut self.inbox);
         let drain_max = self.shared.config.drain_max;
         let polled = (self.client_events).poll_recv_many(cx, &mut inbox, drain_max);
-        self.handle_io_events(now, inbox);
+        self.handle_io_events(inbox);
         for conn in mem::take(&mut self.resumed) {
             self.queue_turn(conn);
         }
         matches!(polled, Poll::Ready(count) if count == drain_max)
     }
 
-    fn handle_io_events(&mut self, now: Now, mut events: Vec<IoEvent<R::Write>>) {
+    fn handle_io_events(&mut self, mut events: Vec<IoEvent<R::Write>>) {
+        // Read after the events have arrived: a leader must not date a heartbeat before it was sent.
+        let now = self.shared.runtime.now();
         for event in events.drain(..) {
             self.io_events += 1;
             self.handle_io_event(now, event);

@@ -168,9 +168,6 @@ pub const LEADER_WAIT_MS_MAX: u64 = 1_000;
 /// A busy machine may keep a leader from sending for as long as this, ms.
 pub const LEADER_SILENCE_MS_MIN: u64 = 500;
 
-/// Most epochs in the history that a learner sends to its leader.
-pub const HISTORY_EPOCHS_MAX: usize = 64;
-
 /// Most nodes a snapshot visits in one step.
 pub const SNAPSHOT_VISITS_MAX: usize = 4096;
 

@@ -167,12 +167,15 @@ impl Proposer {
 
     /// When [`Proposer::timer`] is needed next.
     pub fn deadline(&self) -> Option<Mono> {
-        let expiry = self.tracker.deadline()?;
+        let expiry = self.tracker.deadline().filter(|_| !self.stopping)?;
         Some(expiry.min(self.tracker.awake_by()))
     }
 
     /// Proposes the closing of sessions that have expired.
     pub fn timer(&mut self, context: &mut StepContext<'_>) {
+        if self.stopping {
+            return; // The requests of other servers' clients are dropped, so their sessions look idle.
+        }
         for session in self.tracker.expire_due(context.now.mono) {
             let expiring = Event::SessionExpiring(session);
             context.outbox.push(Output::Event(expiring));
@@ -211,7 +214,8 @@ impl Proposer {
         request: ForwardedRequest,
         context: &mut StepContext<'_>,
     ) {
-        if self.stopping && origin != self.me {
+        let is_touch = matches!(request, ForwardedRequest::Touch { .. });
+        if self.stopping && origin != self.me && !is_touch {
             return; // The next leader gets it.
         }
         let now = context.now.mono;
@@ -295,13 +299,14 @@ impl Proposer {
             ForwardedRequest::AttachSession {
                 id,
                 session,
-                timeout_ms,
                 password,
+                ..
             } => {
                 // It may have expired meanwhile, or moved on.
                 let owner = owner(origin, id);
                 let is_owner = self.tracker.check(session, owner) == SessionCheck::Ok;
-                let txn = is_owner.then_some(Txn::CreateSession {
+                let timeout_ms = self.tracker.timeout_ms(session).filter(|_| is_owner);
+                let txn = timeout_ms.map(|timeout_ms| Txn::CreateSession {
                     timeout_ms: timeout_ms as i32,
                     password: Some(password),
                     owner: Some(owner),

@@ -6,7 +6,8 @@
 
 use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
 use crate::base::{Mono, SessionId, Zxid};
-use crate::proto::{ErrorCode, ReadRequest, SetWatches, WriteRequest};
+use crate::proto::{ErrorCode, MultiOp, ReadRequest, SetWatches, WriteRequest};
+use crate::service::tree::path;
 use crate::service::watch::SetWatchesProgress;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -52,6 +53,27 @@ pub enum Waiting {
     Code(ErrorCode),
     /// Refused by the leader: the connection is closed once everything before is answered.
     Refused,
+}
+
+/// What a write to a quota costs in credit and in fair queueing: as much as the largest write. The leader proposes
+/// nothing else until it is applied, so only a few may be ahead of other clients' requests.
+const QUOTA_WRITE_COST_BYTES: usize = 1 << 20;
+
+fn changes_quota(request: &WriteRequest) -> bool {
+    let is_quota = |path: &str| path.starts_with(path::QUOTA);
+    match request {
+        WriteRequest::Create(create) => is_quota(&create.path),
+        WriteRequest::Delete(delete) => is_quota(&delete.path),
+        WriteRequest::SetData(set) => is_quota(&set.path),
+        WriteRequest::SetAcl(set) => is_quota(&set.path),
+        WriteRequest::Multi(ops) => ops.iter().any(|op| match op {
+            MultiOp::Create(create) => is_quota(&create.path),
+            MultiOp::Delete(delete) => is_quota(&delete.path),
+            MultiOp::SetData(set) => is_quota(&set.path),
+            MultiOp::Check(_) => false,
+        }),
+        WriteRequest::CloseSession | WriteRequest::Reconfig(_) => false,
+    }
 }
 
 impl PendingRequest {
@@ -249,6 +271,9 @@ impl RequestQueue {
         while let Some(next) = self.requests.get(self.passed) {
             match next.waiting {
                 Waiting::Write(_) if self.is_write_blocked() => return None,
+                Waiting::Write(ref write) if changes_quota(&write.request) => {
+                    return Some(next.bytes + QUOTA_WRITE_COST_BYTES);
+                }
                 Waiting::Write(_) | Waiting::Sync { upto: None, .. } => return Some(next.bytes),
                 Waiting::Sync { upto: Some(_), .. }
                 | Waiting::Read(_)

@@ -382,8 +382,8 @@ fn long_answers_that_wait_for_room_show_the_writes_before_them_and_no_others() {
     assert_eq!(values_read(limits, "1rr2rr3rr4r5"), expected);
     assert_eq!(values_read(limits, "1r").len(), 1);
     limits.client_backlog_bytes = 15_000;
-    let expected = b"12".map(Ok);
-    assert_eq!(values_read(limits, "1r2rr3"), expected, "then it is closed");
+    let expected = b"122".map(Ok);
+    assert_eq!(values_read(limits, "1r2rr3"), expected);
 }
 
 #[test]

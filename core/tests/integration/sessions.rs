@@ -3,7 +3,7 @@
 use crate::server::{ONE, create, get, set};
 use crate::testbed::Cluster;
 use bytes::Bytes;
-use gamekeeper_core::base::{ConnId, Mono, Now, Outbox, Output, ServerId, SessionId};
+use gamekeeper_core::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, SessionId};
 use gamekeeper_core::committed_log::Update;
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
@@ -217,6 +217,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     c.crash(ServerId(2));
     c.crash(ServerId(3));
     let reader = ConnectRequest {
+        timeout_ms: 30_000,
         read_only: Some(true),
         ..ConnectRequest::default()
     };
@@ -321,4 +322,92 @@ fn clients_are_held_while_a_leader_is_expected_and_for_a_second_after_that() {
     assert!(!closed_after(5_000, Some(Update::ExpectsLeader(false))));
     assert!(!closed_after(5_900, None));
     assert!(closed_after(6_000, None));
+}
+
+#[test]
+fn sessions_on_an_idle_server_expire_with_a_short_tick() {
+    for tick_ms in [20, 100] {
+        let mut c = Cluster::configured(1, |config| {
+            let members = Members::default();
+            *config = ServerConfig::new(config.zab.me, members, tick_ms, 1);
+        });
+        c.run(2000);
+        let (_, session, _) = c.connect(ONE);
+        let is_open = |c: &Cluster| {
+            let mut sessions = c.server(ONE).database().sessions().iter();
+            sessions.any(|(open, _)| open == session)
+        };
+        assert!(is_open(&c));
+        // The longest session timeout is 20 ticks.
+        c.run(u64::from(25 * tick_ms));
+        assert!(!is_open(&c), "tickTime={tick_ms}");
+    }
+}
+
+/// Sends the requests without waiting, and returns the error codes of their replies.
+fn pipeline(c: &mut Cluster, conn: ConnId, requests: &[Request]) -> Vec<i32> {
+    for (xid, request) in (1..).zip(requests) {
+        c.send(ONE, conn, xid, request);
+    }
+    c.run(100);
+    let replies = std::iter::from_fn(|| c.reply(conn));
+    replies.map(|(header, _)| header.err).collect()
+}
+
+#[test]
+fn large_reads_between_two_writes_are_all_served() {
+    let mut c = Cluster::new(1);
+    c.run(2000);
+    let (conn, ..) = c.connect(ONE);
+    let node = WriteRequest::Create(create("/x", 0)).into();
+    let large = set("/x", &"o".repeat(900_000));
+    let mut requests = vec![node, large];
+    requests.extend(vec![get("/x", false); 20]);
+    requests.push(set("/x", "small"));
+    assert_eq!(pipeline(&mut c, conn, &requests), [0; 23]);
+}
+
+#[test]
+fn a_hard_quota_applies_to_the_writes_pipelined_behind_it() {
+    let mut c = Cluster::new(1);
+    c.run(2000);
+    let (conn, ..) = c.connect(ONE);
+    let node = |path: &str, data: &'static str| {
+        let mut request = create(path, 0);
+        request.data = Some(data.into());
+        Request::from(WriteRequest::Create(request))
+    };
+    let limits = "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=5";
+    let mut requests = vec![
+        node("/app", ""),
+        node("/zookeeper/quota/app", ""),
+        node("/zookeeper/quota/app/zookeeper_limits", limits),
+        node("/zookeeper/quota/app/zookeeper_stats", "count=0,bytes=0"),
+    ];
+    requests.extend((0..50).map(|n| node(&format!("/app/n{n}"), "")));
+    let codes = pipeline(&mut c, conn, &requests);
+    assert_eq!(codes[..8], [0; 8]);
+    assert_eq!(codes[8..], [ErrorCode::QuotaExceeded.to_wire(); 46]);
+}
+
+#[test]
+fn a_stopping_leader_expires_no_session() {
+    let mut c = Cluster::new(3);
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let others: Vec<ServerId> = (1..=3).map(ServerId).filter(|id| *id != leader).collect();
+    let short = ConnectRequest {
+        timeout_ms: 2000,
+        ..ConnectRequest::default()
+    };
+    c.handshake(others[0], &short).expect("a session");
+    let (conn, ..) = c.connect(leader);
+    c.run(1900);
+    // A write that cannot be committed keeps the leader waiting for longer than the session lasts.
+    others.iter().for_each(|id| c.pause(*id));
+    c.send(leader, conn, 1, &set("/", "x"));
+    c.stop(leader);
+    c.run(1900);
+    let is_expiry = |(_, event): &(ServerId, Event)| matches!(event, Event::SessionExpiring(_));
+    assert!(!c.events.iter().any(is_expiry));
 }

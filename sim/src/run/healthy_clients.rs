@@ -308,7 +308,11 @@ impl HealthyClients {
 
     /// Each leader restarts all timeouts, so this is checked only while there must be no election.
     fn find_immortal_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
-        let served_ns = self.servers[&state.leader()?].outage.end?;
+        // A rollback, which is outside the fault model, leaves no single committed log.
+        let leader = state
+            .leader()
+            .filter(|_| !state.invariants.is_suspended())?;
+        let served_ns = self.servers[&leader].outage.end?;
         let since_ns = served_ns.max(self.calm_since_ns + self.settle_ns);
         let slack_ns = 2 * self.tick_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max();
         let (session, open) = state.ledger.sessions.iter().find(|(_, open)| {

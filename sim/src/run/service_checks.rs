@@ -42,8 +42,8 @@ pub struct Ledger {
     pub sessions: BTreeMap<SessionId, OpenSession>,
     /// Sessions that a leader has begun to expire.
     expiring: BTreeSet<SessionId>,
-    /// Sessions whose expiry is committed, in that order, with their last timeout.
-    expired: Vec<(SessionId, u64)>,
+    /// Sessions whose expiry is committed, in that order.
+    expired: Vec<SessionId>,
 }
 
 impl Ledger {
@@ -68,8 +68,7 @@ impl Ledger {
             Txn::CreateSession { .. } | Txn::CloseSession { .. } => {
                 let was_expiring = self.expiring.remove(&session) && header.cxid == 0;
                 let ended = self.sessions.remove(&session).filter(|_| was_expiring);
-                self.expired
-                    .extend(ended.map(|ended| (session, ended.timeout_ms)));
+                self.expired.extend(ended.map(|_| session));
             }
             _ => self.touch(session, now_ns),
         }
@@ -92,8 +91,8 @@ impl Ledger {
 pub struct ServiceChecks {
     server: ServerId,
     state: RunStateHandle,
-    /// The session and its timeout on each connection that has got a connect response, ms.
-    conns: BTreeMap<ConnId, (SessionId, u64)>,
+    /// The session of each connection that has got a connect response, and whether it is read-only.
+    conns: BTreeMap<ConnId, (SessionId, bool)>,
     /// How many entries of [`Ledger::expired`] this process has been checked against.
     expired_seen: usize,
     /// The outstanding operations on the log, and when the last one completed or the first one began.
@@ -156,10 +155,9 @@ impl ServiceChecks {
         let mut state = handle.lock();
         let expired = &state.ledger.expired[self.expired_seen..];
         self.expired_seen += expired.len();
-        // A client that has moved its session may have asked for a shorter timeout there.
-        let is_expired = |(session, timeout_ms): &(SessionId, u64)| {
-            let mut expired = expired.iter();
-            expired.any(|(other, last_ms)| other == session && last_ms >= timeout_ms)
+        let is_expired = |(session, is_read_only): &(SessionId, bool)| {
+            // Read-only mode promises no lease.
+            expired.contains(session) && !is_read_only
         };
         let mut doomed = Vec::new();
         if !expired.is_empty() {
@@ -208,14 +206,10 @@ impl ServiceChecks {
                 if let Some((session, _)) = self.conns.get(conn) {
                     return Some(*session);
                 }
-                let response = ConnectResponse::from_slice(frame).ok()?;
-                let timeout_ms = u64::try_from(response.timeout_ms)
-                    .ok()
-                    .filter(|ms| *ms > 0)?;
-                // Read-only mode promises no lease. No session has such a timeout.
+                let response = ConnectResponse::from_slice(frame).ok();
+                let response = response.filter(|response| response.timeout_ms > 0)?;
                 let is_read_only = response.read_only == Some(true);
-                let timeout_ms = if is_read_only { u64::MAX } else { timeout_ms };
-                self.conns.insert(*conn, (response.session, timeout_ms));
+                self.conns.insert(*conn, (response.session, is_read_only));
                 return Some(response.session);
             }
             Output::ClientClose { conn } => drop(self.conns.remove(conn)),

@@ -12,7 +12,7 @@ use super::voter_sets::VoterSet;
 use crate::scenario::{Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
-use gamekeeper_runner::nemesis::Disturbance;
+use gamekeeper_runner::nemesis::{Disturbance, LinkFault};
 use std::collections::BTreeMap;
 use std::mem::take;
 
@@ -130,8 +130,12 @@ impl UndisturbedQuorum {
     ) -> Option<u64> {
         let role_of = |server: &ServerId| state.statuses[server].role;
         let reaches_quorum = |leader: &ServerId| {
-            self.is_met(|voter| {
-                role_of(&voter).is_some() && are_linked(disturbances, *leader, voter)
+            self.is_met(|voter| match role_of(&voter) {
+                // The follower has dialled, so the leader needs no address of it.
+                Some(Role::Following { leader: other, .. }) if other == *leader => {
+                    link_faults(disturbances, *leader, voter).all(|f| f == LinkFault::Unresolved)
+                }
+                role => role.is_some() && are_linked(disturbances, *leader, voter),
             })
         };
         let leads = |server: &ServerId| matches!(role_of(server), Some(Role::Leading { .. }));
@@ -162,8 +166,12 @@ impl UndisturbedQuorum {
 }
 
 fn are_linked(disturbances: &Disturbances, a: ServerId, b: ServerId) -> bool {
-    let mut links = disturbances[&a.0].links.iter();
-    links.all(|(other, _)| *other != b.0)
+    link_faults(disturbances, a, b).next().is_none()
+}
+
+fn link_faults(all: &Disturbances, a: ServerId, b: ServerId) -> impl Iterator<Item = LinkFault> {
+    let links = all[&a.0].links.iter();
+    links.filter_map(move |(other, fault)| (*other == b.0).then_some(*fault))
 }
 
 #[cfg(test)]
@@ -175,7 +183,6 @@ pub mod tests {
     use crate::run::run_state::RunStateHandle;
     use gamekeeper_core::base::{Epoch, Event, Zxid};
     use gamekeeper_runner::System;
-    use gamekeeper_runner::nemesis::LinkFault;
 
     pub fn undisturbed() -> Disturbances {
         let works = Disturbance {
@@ -253,6 +260,8 @@ pub mod tests {
         };
         let (epoch, hash) = (Epoch(1), 0);
         state.event(by, &Event::Role(Role::Leading { epoch }));
+        let leader = by.server;
+        state.lock().status(ServerId(2)).role = Some(Role::Following { leader, epoch });
         assert!(!finds(&undisturbed(), &state), "nothing is outstanding");
         let zxid = Zxid::new(epoch, 1);
         state.event(by, &Event::Proposed { zxid, hash });

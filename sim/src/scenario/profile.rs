@@ -103,6 +103,12 @@ fn draw_features(draws: &mut RandomStream) -> Vec<Feature> {
             features.push(feature);
         }
     }
+    // What these loads break shows only while no fault explains it.
+    let needs_calm = |feature: &Feature| matches!(feature, Feature::Busy | Feature::LargeValues);
+    let allows_calm = !features.iter().any(|other| conflict(*other, Feature::Calm));
+    if features.iter().any(needs_calm) && allows_calm && draws.chance(600) {
+        features.push(Feature::Calm);
+    }
     features
 }
 
@@ -216,8 +222,8 @@ fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStrea
             raise_flow_limits(sizes);
         }
         Feature::LargeValues => {
-            network.peers.base_us = draws.range(5_000, 15_000);
-            network.window_bytes = draws.log_range(16 << 10, 64 << 10);
+            network.peers.base_us = draws.range(8_000, 15_000);
+            network.window_bytes = draws.log_range(10 << 10, 32 << 10);
             *sizes = production_sizes();
         }
         Feature::Bursts => {
@@ -256,7 +262,7 @@ fn add_clients(scenario: &mut Scenario, draws: &mut RandomStream) {
         (workload.think_ms_min, workload.think_ms_max) = (chaos_ms / 30, chaos_ms / 4);
     } else if settings.has(Feature::Busy) {
         // Several reads fall between two pings of the leader.
-        let think_ms = settings.timing.tick_ms.min(600) / 15;
+        let think_ms = settings.timing.tick_ms.min(800) / 20;
         (settings.workloads).push(one(WorkloadKind::Reader, think_ms, 8, 1));
     } else if settings.has(Feature::Bursts) {
         let (bytes, depth) = (draws.range(4_000, 8_000), draws.range(100, 400));
@@ -428,9 +434,10 @@ fn faults_of(feature: Feature, scenario: &Scenario, draws: &mut RandomStream) ->
     };
     match feature {
         Feature::LongFault => {
-            let last_voter = Target::Server(scenario.cluster.voters);
+            // Among equal logs, the highest id wins the next election.
+            let successor = Target::Follower(scenario.cluster.voters.max(2) - 1);
             let last_member = Target::Server(scenario.cluster.members());
-            let target = draws.pick(&[Target::Leader, last_voter, last_member]);
+            let target = draws.pick(&[Target::Leader, successor, successor, last_member]);
             let way = draws.pick(&[Direction::Both, Direction::In, Direction::Out]);
             let faults = [
                 Fault::StuckDisk { target },

@@ -30,7 +30,7 @@ fn scenario_written_out_reads_back_equal() {
         drawn.network.links = vec![Link {
             servers: vec![1],
             to: vec![2, 3],
-            round_trip_ms: 1,
+            round_trip_ms: 0,
         }];
         drawn.settings.workloads[0].servers = vec![2, 1];
         let text = drawn.to_toml();
@@ -162,7 +162,7 @@ fn values_that_cannot_work_together_are_refused_with_the_reason() {
             "[timing]\ntick_ms = 20\nsync_limit = 2",
             "gives a follower up",
         ),
-        ("[disk.sync]\nbase_us = 900000", "a follower answers after"),
+        ("[disk.sync]\nbase_us = 1500000", "a follower answers after"),
         ("[phases]\nconverge_ms_max = 10", "an election and a write"),
         (
             "plan = [{ at_ms = 1, fault = { kind = 'partition-ring' } }]",

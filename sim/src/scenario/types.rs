@@ -10,7 +10,6 @@ use std::fmt;
 pub struct Settings {
     /// How a generated run differs from an ordinary one. In a file, only `leader-does-not-serve`, `read-only-mode` and
     /// the features that add faults have an effect.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub profile: Vec<Feature>,
     pub start: Start,
     pub timing: Timing,

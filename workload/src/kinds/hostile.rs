@@ -260,6 +260,10 @@ async fn connect<R: Runtime>(
         let ms = session.timeout_ms;
         return Err(format!("server {server} gave a timeout of {ms} ms"));
     }
+    if session.read_only == Some(true) {
+        // Such a server has stale sessions and rejects all writes. The `read-only` workload checks it.
+        return Ok(None);
+    }
     actor.stats.sessions += 1;
     Ok(Some(Connection {
         server,

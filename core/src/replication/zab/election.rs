@@ -122,8 +122,13 @@ fn is_candidate(local: &LocalState) -> bool {
     let Some(configuration) = local.configuration() else {
         return false;
     };
-    let is_connected =
-        |peer: &Status| peer.state != PeerState::Unavailable && local.links.is_dialled_by(peer);
+    // A peer with a more recent log never votes for this server.
+    let may_vote = |peer: &Status| match peer.state {
+        PeerState::Unavailable => false,
+        PeerState::Looking { position, .. } => position <= local.position(),
+        PeerState::Following { .. } | PeerState::Elected { .. } | PeerState::Leading { .. } => true,
+    };
+    let is_connected = |peer: &Status| may_vote(peer) && local.links.is_dialled_by(peer);
     local.may_lead()
         && configuration.is_quorum(|voter| {
             voter == local.replica() || local.peer(voter).is_some_and(is_connected)

@@ -75,8 +75,8 @@ pub struct Leader {
     next_counter: u32,
     ping_at: Mono,
     round: u64,
-    /// The round of pings that a joint configuration waits for.
-    probe_round: Option<u64>,
+    /// The configuration that is repeated before a joint one.
+    trial_after: Option<Zxid>,
     /// The confirmations that were asked for: the round of pings that each waits for, and what was
     /// committed before.
     confirming: VecDeque<(u64, Zxid)>,
@@ -100,7 +100,7 @@ impl Leader {
             next_counter: 1,
             ping_at: now.mono.plus_ms(local.config.ping_ms()),
             round: 0,
-            probe_round: None,
+            trial_after: None,
             confirming: VecDeque::new(),
             progress_at: now.mono,
             elected_at: now.mono,

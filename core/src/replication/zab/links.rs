@@ -139,6 +139,15 @@ impl Links {
         self.dialled_peer(server).is_some()
     }
 
+    /// True if the peer responds at an address from this server's own file or log.
+    pub fn is_at_configured_address(&self, peer: &Status) -> bool {
+        let server = peer.replica.server;
+        let link = self.diallers.get(&server).and_then(|d| d.link.as_ref());
+        (self.dialled_peer(server)).is_some_and(|(_, status)| status.process == peer.process)
+            && (link.zip(self.configured.get(&server)))
+                .is_some_and(|((_, address), configured)| configured.contains(address))
+    }
+
     /// True if the peer has dialled this server, so it can also open a learner link.
     pub fn is_dialled_by(&self, peer: &Status) -> bool {
         let accepted = self.accepted(peer.replica.server);

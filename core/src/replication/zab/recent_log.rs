@@ -8,7 +8,6 @@
 //! transactions, which are one list here.
 
 use crate::base::Zxid;
-use crate::base::limits::HISTORY_EPOCHS_MAX;
 use crate::committed_log::Entry;
 use std::collections::VecDeque;
 
@@ -156,12 +155,9 @@ impl RecentLog {
 
     /// The last delivered zxid, then the last zxid of every later epoch, ascending: what a learner
     /// may have to truncate. What is delivered is in the log of every later leader, so nothing
-    /// before it needs to be listed. If there are too many epochs, only the last ones are listed.
+    /// before it needs to be listed.
     pub fn history_undelivered(&self) -> Vec<Zxid> {
-        let mut history = self.history_from(self.delivered);
-        let excess = history.len().saturating_sub(HISTORY_EPOCHS_MAX);
-        history.drain(1..=excess);
-        history
+        self.history_from(self.delivered)
     }
 
     /// `base`, then the last zxid of every later epoch, ascending.

@@ -168,5 +168,7 @@ stories! {
     a_leader_crashes_before_it_is_established
     a_late_learner_gets_the_epoch
     a_minority_waits
+    a_peer_that_is_ahead_makes_no_candidate
+    a_failed_disk_blocks_no_majority
     a_lost_vote_delays_no_election
 }

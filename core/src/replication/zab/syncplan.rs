@@ -9,7 +9,6 @@
 //!
 //! In ZooKeeper: `LearnerHandler.syncFollower`.
 
-use crate::base::limits::HISTORY_EPOCHS_MAX;
 use crate::base::{Epoch, Zxid};
 use std::collections::BTreeMap;
 
@@ -33,9 +32,7 @@ pub fn plan(learner: &[Zxid], leader: &[Zxid]) -> SyncPlan {
         .filter_map(|(epoch, theirs)| ours.get(epoch).map(|ours| *ours.min(theirs)))
         .max();
     let last = learner.iter().max().expect("has a floor");
-    // A history of full length may lack epochs after its base.
-    let incomplete = learner.len() >= HISTORY_EPOCHS_MAX && common == Some(*learner_floor);
-    match common.filter(|_| !incomplete) {
+    match common {
         Some(point) if point >= *leader_floor && point >= *learner_floor => {
             if point == *last {
                 SyncPlan::Diff { from: point }

@@ -18,7 +18,7 @@
 //! Quorums are counted here without the code under test: in replicas, from their disks and the logged configurations.
 
 use super::ZabOutput;
-use super::message::{LeaderInfo, Message};
+use super::message::Message;
 use super::status::PeerState;
 use super::test_cluster::{Disk, LogOp, Server, configuration_of, last_of};
 use crate::base::event::Event;
@@ -308,10 +308,11 @@ fn check_message(id: ServerId, message: &Message, server: &Server) {
                 assert!(is_durable, "s{id} reports a position that is not durable");
             }
         }
-        Message::LeaderInfo(LeaderInfo { epoch, .. }) => {
+        // LeaderInfo promises nothing, so it may precede the leader's own record.
+        Message::NewLeader { epoch, .. } => {
             assert!(
                 epochs.accepted >= *epoch,
-                "s{id} proposes an epoch it has not accepted"
+                "s{id} synchronises a learner in an epoch it has not accepted"
             );
         }
         Message::AckEpoch {

@@ -7,7 +7,6 @@
 
 use super::message::{LeaderInfo, LearnerInfo, Message};
 use super::status::Status;
-use crate::base::limits::HISTORY_EPOCHS_MAX;
 use crate::base::{EnsembleId, Epoch, Incarnation, Mono, ProcessId, Zxid};
 use crate::committed_log::Entry;
 use crate::jute::{JuteError, Reader, Writer};
@@ -26,10 +25,6 @@ pub enum MessageError {
     #[error("malformed status: {0}")]
     Status(#[from] JuteError),
 }
-
-/// Most epochs of a history in a message: one more than are used, so that the leader notices when
-/// there are too many.
-const HISTORY_WIRE_MAX: u32 = HISTORY_EPOCHS_MAX as u32 + 1;
 
 pub fn encode(message: &Message) -> Bytes {
     let mut b = BytesMut::with_capacity(bytes_of(message));
@@ -63,9 +58,8 @@ pub fn encode(message: &Message) -> Bytes {
             b.put_u8(4);
             b.put_u8(u8::from(*promised));
             b.put_u32(current.0);
-            let listed = history.len().min(HISTORY_WIRE_MAX as usize);
-            b.put_u32(listed as u32);
-            for zxid in &history[history.len() - listed..] {
+            b.put_u32(history.len() as u32);
+            for zxid in history {
                 b.put_u64(zxid.0);
             }
         }
@@ -126,9 +120,7 @@ fn bytes_of(message: &Message) -> usize {
         Message::Duplicate => 1,
         Message::LearnerInfo(_) => EPOCH + 3 * 8,
         Message::LeaderInfo(info) => EPOCH + 12 + 8 * info.epoch_ends.len(),
-        Message::AckEpoch { history, .. } => {
-            EPOCH + 5 + 8 * history.len().min(HISTORY_WIRE_MAX as usize)
-        }
+        Message::AckEpoch { history, .. } => EPOCH + 5 + 8 * history.len(),
         Message::AckNewLeader { .. } | Message::SnapAck { .. } | Message::SnapEnd { .. } => EPOCH,
         Message::NewLeader { .. } => EPOCH + 8,
         Message::Diff { .. }
@@ -245,9 +237,6 @@ fn ack_epoch(b: &mut Bytes) -> Result<Message, MessageError> {
     let promised = flag(b)?;
     let current = Epoch(u32_of(b)?);
     let listed = u32_of(b)?;
-    if listed > HISTORY_WIRE_MAX {
-        return Err(MessageError::Value(listed));
-    }
     let history = (0..listed).map(|_| zxid_of(b)).collect::<Result<_, _>>()?;
     Ok(Message::AckEpoch {
         promised,

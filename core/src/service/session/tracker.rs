@@ -135,8 +135,8 @@ impl SessionTracker {
         true
     }
 
-    /// A client reconnected. From now on its new connection owns the session, which has the timeout
-    /// that it asks for. False when the session does not exist, is closing or has another password.
+    /// A client reconnected. From now on its new connection owns the session. The timeout never
+    /// shrinks, because another server may still hold a lease with the longer one. False when the session does not exist, is closing or has another password.
     pub fn attach(
         &mut self,
         session: SessionId,
@@ -152,11 +152,12 @@ impl SessionTracker {
             return false;
         }
         tracked.owner = Some(owner);
-        tracked.timeout_ms = timeout_ms;
-        // It may expire earlier than before.
-        let deadline = std::mem::replace(&mut tracked.deadline, Mono(0));
-        self.leave_bucket(session, deadline);
+        tracked.timeout_ms = tracked.timeout_ms.max(timeout_ms);
         self.touch(session, now)
+    }
+
+    pub fn timeout_ms(&self, session: SessionId) -> Option<u32> {
+        Some(self.sessions.get(&session)?.timeout_ms)
     }
 
     /// Checks a request that came on a connection. The first one with a request owns the session.
@@ -356,12 +357,12 @@ mod tests {
     }
 
     #[test]
-    fn a_reconnected_client_gets_the_timeout_it_asks_for() {
+    fn a_reconnect_can_only_extend_the_timeout() {
         let mut t = SessionTracker::new(100, at(0));
         t.add(S, 5000, password(), at(0));
-        for timeout_ms in [1000, 9000] {
+        for (timeout_ms, deadline_ms) in [(1000, 5100), (9000, 9100)] {
             assert!(t.attach(S, password(), timeout_ms, ONE, at(0)));
-            assert_eq!(t.deadline(), Some(at(u64::from(timeout_ms) + 100)));
+            assert_eq!(t.deadline(), Some(at(deadline_ms)));
         }
     }
 

@@ -235,18 +235,18 @@ impl WatchTable {
                 true => WATCH_BYTES,
                 false => alone,
             };
-            let of_addr = self.addr_bytes.entry(client.addr).or_default();
+            let of_addr = self.addr_bytes.get(&client.addr).copied().unwrap_or(0);
             let after = self.bytes + more;
             let is_scarce = after > self.limits.bytes / 2;
             if client.bytes + alone > self.limits.conn_bytes
-                || is_scarce && *of_addr + alone > self.limits.bytes.saturating_sub(after)
+                || is_scarce && of_addr + alone > self.limits.bytes.saturating_sub(after)
             {
                 self.refused += 1;
                 return Err(TooManyWatches);
             }
             client.paths.insert(id);
             client.bytes += alone;
-            *of_addr += alone;
+            self.addr_bytes.insert(client.addr, of_addr + alone);
             self.bytes = after;
         }
         let watched = self.paths.entry(id).or_insert_with(|| WatchedPath {

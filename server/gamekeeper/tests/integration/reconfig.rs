@@ -347,7 +347,7 @@ fn a_server_does_not_write_an_address_that_it_cannot_bind_into_its_file() {
     let all = hosts::<3>();
     bootstrap(&all, RECONFIG);
     all[2].reconfig(&all[0].line().replace("=127.0.0.1", "=203.0.113.77"), "");
-    all[0].wait_log("cannot listen on 203.0.113.77");
+    all[0].wait_log("cannot listen at the reconfigured address");
     assert_eq!(all[0].dynamic_file(), None);
     all[0].restart();
     assert_eq!(all[0].nodes(), ["data"]);

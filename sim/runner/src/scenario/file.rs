@@ -216,7 +216,7 @@ fn add_missing(path: &str, whole: &Table, file: &Table, problems: &mut Problems)
             (Value::Table(whole), Some(Value::Table(file))) => {
                 add_missing(&format!("{path}{name}."), whole, file, problems);
             }
-            (Value::Array(list), None) if list.is_empty() && !path.is_empty() => {}
+            (Value::Array(list), None) if list.is_empty() && (path, &**name) != ("", "plan") => {}
             (_, None) => problems.add(format!("{path}{name}"), MISSING),
             (_, Some(_)) => {}
         }

@@ -141,7 +141,6 @@ impl Leader {
 
     pub fn count_pongs(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let (reached, heard) = self.last_confirmed_ping(local, now);
-        local.is_changed |= self.probe_round.is_some_and(|round| round <= reached);
         while let Some((_, committed)) =
             self.confirming.pop_front_if(|(round, _)| *round <= reached)
         {

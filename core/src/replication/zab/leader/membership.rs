@@ -32,38 +32,33 @@ impl Leader {
             }
             let next = next_configuration(local, current, &synced);
             if self.serves {
-                let is_joint = next.as_ref().is_some_and(Configuration::is_joint);
-                if !is_joint {
-                    self.probe_round = None;
-                }
-                if !is_joint || self.probe_quorum(local, now, out) {
-                    out.extend(next.map(|next| Update::Configure(next).into()));
-                }
+                let next = self.after_trial(current, next);
+                out.extend(next.map(|next| Update::Configure(next).into()));
             } else if !waits_for_listed_voters(local, current)
                 || next.as_ref().is_some_and(Configuration::is_joint)
             {
                 self.serve(local, next, now, out);
             }
-        } else {
-            self.probe_round = None;
         }
         let synced = synced.iter().map(|r| (r.server, r.incarnation));
         out.push(Update::Synced(synced.collect()).into());
         Transition::None
     }
 
-    /// Returns true once a quorum has answered a ping that was sent after the first call. A joint configuration that
-    /// cannot be committed would block a majority of the current voters, for example if one voter has just failed and
-    /// another one was started without its disk.
-    fn probe_quorum(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) -> bool {
-        if self.probe_round.is_none() {
-            self.ping(now, out);
-            self.probe_round = Some(self.round);
+    /// Puts an unchanged copy of the current configuration before a joint one. Its commit shows that a quorum of the
+    /// current voters can still write. A joint configuration that cannot be committed would block that quorum, for
+    /// example if the disk of one voter has just failed and another voter was started without its disk.
+    fn after_trial(
+        &mut self,
+        current: &Configuration,
+        next: Option<Configuration>,
+    ) -> Option<Configuration> {
+        if !next.as_ref().is_some_and(Configuration::is_joint) {
+            self.trial_after = None;
+        } else if *self.trial_after.get_or_insert(current.zxid) == current.zxid {
+            return Some(current.clone());
         }
-        let (reached, _) = self.last_confirmed_ping(local, now);
-        self.probe_round
-            .take_if(|round| *round <= reached)
-            .is_some()
+        next
     }
 
     /// Lets the service lead, with `configuration` as its first proposal, and lets the learners serve.
