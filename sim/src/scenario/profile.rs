@@ -230,7 +230,9 @@ fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStrea
             sizes.conn_requests_max = sizes.conn_requests_max.max(100);
             sizes.conn_bytes_max = sizes.conn_bytes_max.max(64 << 10);
             sizes.request_bytes_max = sizes.request_bytes_max.max(256 << 10);
-            network.window_bytes = network.window_bytes.clamp(2 << 10, 16 << 10);
+            // The responses to one burst take long enough for a failover to fall among them.
+            network.window_bytes = network.window_bytes.clamp(2 << 10, 8 << 10);
+            network.clients.base_us = network.clients.base_us.max(draws.range(1_000, 3_000));
         }
         Feature::LongFault | Feature::NameOutage => scenario.phases.chaos_ms *= 2,
         Feature::Idle
@@ -435,7 +437,10 @@ fn faults_of(feature: Feature, scenario: &Scenario, draws: &mut RandomStream) ->
     match feature {
         Feature::LongFault => {
             // Among equal logs, the highest id wins the next election.
-            let successor = Target::Follower(scenario.cluster.voters.max(2) - 1);
+            let successor = match scenario.cluster.voters - 1 {
+                0 => Target::Leader,
+                followers => Target::Follower(followers),
+            };
             let last_member = Target::Server(scenario.cluster.members());
             let target = draws.pick(&[Target::Leader, successor, successor, last_member]);
             let way = draws.pick(&[Direction::Both, Direction::In, Direction::Out]);
