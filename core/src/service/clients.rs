@@ -288,9 +288,10 @@ impl ClientConnections {
             self.close_all(outbox);
         }
         let is_due = self.reads_from.take_if(|at| *at <= now.mono).is_some();
-        if is_due && self.expects_leader && !self.by_session.is_empty() {
+        if is_due && !self.by_session.is_empty() {
             // Read-only mode would disconnect the clients that are held.
-            self.reads_from = Some(now.mono.plus_ms(LEADER_WAIT_MS_MAX));
+            let later = now.mono.plus_ms(LEADER_WAIT_MS_MAX);
+            self.reads_from = Some(self.release_at.unwrap_or(later));
         } else if is_due {
             outbox.push(Output::Event(Event::Probe("read-only mode")));
             self.close_all(outbox);

@@ -70,6 +70,11 @@ pub struct Proposer {
     /// Each server has a limited number here, see [`ForwardedRequest::Mark`]. So it gets its share however
     /// much the others want.
     backlog: VecDeque<(ServerId, ForwardedRequest)>,
+    /// The sessions that the leader closes itself: expired ones, and the rest of large ones.
+    closes: VecDeque<ForwardedWrite>,
+    /// How many requests of the backlog come before the next of these. A close may need a commit of its own, so many
+    /// of them must not delay the clients.
+    requests_before_close: usize,
     /// Replies that are only valid if this server still leads. One [`Command::Confirm`] is under way for
     /// each. `None` if its server has begun again since.
     unconfirmed: VecDeque<Option<(ServerId, LeaderReply)>>,
@@ -116,6 +121,8 @@ impl Proposer {
             tracker,
             outstanding: OutstandingChanges::new(config.hash_key),
             backlog: VecDeque::new(),
+            closes: VecDeque::new(),
+            requests_before_close: 0,
             unconfirmed: VecDeque::new(),
             touches: VecDeque::new(),
             last_proposed: database.last_zxid(),
@@ -141,7 +148,10 @@ impl Proposer {
 
     /// True while a proposed transaction is not applied, or a request of this server's clients waits.
     pub fn is_busy(&self, applied: Zxid) -> bool {
-        self.last_proposed > applied || !self.backlog.is_empty() || !self.unconfirmed.is_empty()
+        self.last_proposed > applied
+            || !self.backlog.is_empty()
+            || !self.closes.is_empty()
+            || !self.unconfirmed.is_empty()
     }
 
     /// Syncs that wait until a quorum has confirmed this leader.
@@ -187,8 +197,9 @@ impl Proposer {
                 request: WriteRequest::CloseSession,
                 bytes: 0,
             };
-            self.request(self.me, ForwardedRequest::Write(close.into()), context);
+            self.closes.push_back(close);
         }
+        self.process_backlog(context);
     }
 
     /// Deletes containers without children, and nodes whose time to live is over.
@@ -249,10 +260,21 @@ impl Proposer {
 
     /// Processes waiting requests while there is room for more proposals.
     pub fn process_backlog(&mut self, context: &mut StepContext<'_>) {
-        while self.may_propose(context.database)
-            && let Some((origin, request)) = self.backlog.pop_front()
-        {
-            self.process(origin, request, context);
+        while self.may_propose(context.database) {
+            let is_close_due = self.requests_before_close == 0 || self.backlog.is_empty();
+            if let Some(close) = self.closes.pop_front_if(|_| is_close_due) {
+                self.write(self.me, &close, context);
+                if !self.may_propose(context.database) {
+                    // Requests that arrive while the leader waits are counted when it continues.
+                    self.requests_before_close = usize::MAX;
+                }
+            } else if let Some((origin, request)) = self.backlog.pop_front() {
+                let left = self.requests_before_close.saturating_sub(1);
+                self.requests_before_close = left.min(self.backlog.len());
+                self.process(origin, request, context);
+            } else {
+                return;
+            }
         }
     }
 
@@ -397,8 +419,7 @@ impl Proposer {
             id: RequestId::LEADER,
             ..write.clone()
         };
-        let rest = ForwardedRequest::Write(rest.into());
-        self.backlog.push_back((self.me, rest));
+        self.closes.push_back(rest);
     }
 
     /// The joint configuration that a `reconfig` request asks for. Replication proposes the final one.

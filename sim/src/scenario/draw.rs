@@ -1,6 +1,7 @@
 //! Draws the settings from a seed. Each part has its own random stream.
 
 use super::constraints::{client_bytes_min, link_bytes_min};
+use super::profile::Feature;
 use super::{Scenario, Settings, Sizes, Start, Workload, operator};
 use gamekeeper_rundir::{Cluster, Timing};
 use gamekeeper_workload::WorkloadKind;
@@ -38,8 +39,10 @@ pub(crate) fn draw(seed: u64) -> Scenario {
 /// `[operator]` table without a plan.
 pub(crate) fn add_operator(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let is_handwritten = is_set("cluster") || operator::names_servers(is_set);
-    let is_generated =
-        !is_handwritten && scenario.intensity_permille > 0 && operator::is_operated(scenario.seed);
+    let is_generated = !is_handwritten
+        && !scenario.settings.has(Feature::Calm)
+        && scenario.intensity_permille > 0
+        && operator::is_operated(scenario.seed);
     if !is_set("operator.plan") && (is_set("operator") || is_generated) {
         operator::draw_plan(scenario, is_set);
     }

@@ -2,7 +2,7 @@
 //! two. Then its timeouts are raised until they meet the timing conditions, as an operator would raise them.
 
 use super::conditions::Delays;
-use super::constraints::link_bytes_min;
+use super::constraints::{client_bytes_min, link_bytes_min};
 use super::{Scenario, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
@@ -73,6 +73,8 @@ pub enum Feature {
     LeaderDoesNotServe,
     /// `readonlymode.enabled`, and a client that uses it.
     ReadOnlyMode,
+    /// One server, whose only client abandons sessions, as in a developer's tests.
+    SingleServer,
 }
 
 const EXTREMES: [(Feature, u64); 16] = [
@@ -102,6 +104,10 @@ fn draw_features(draws: &mut RandomStream) -> Vec<Feature> {
         if !features.iter().any(|other| conflict(*other, feature)) {
             features.push(feature);
         }
+    }
+    if features.contains(&Feature::ShortTick) && draws.chance(300) {
+        use Feature::*;
+        return vec![ShortTick, SingleServer, Idle, Calm];
     }
     // What these loads break shows only while no fault explains it.
     let needs_calm = |feature: &Feature| matches!(feature, Feature::Busy | Feature::LargeValues);
@@ -230,9 +236,21 @@ fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStrea
             sizes.conn_requests_max = sizes.conn_requests_max.max(100);
             sizes.conn_bytes_max = sizes.conn_bytes_max.max(64 << 10);
             sizes.request_bytes_max = sizes.request_bytes_max.max(256 << 10);
-            // The responses to one burst take long enough for a failover to fall among them.
             network.window_bytes = network.window_bytes.clamp(2 << 10, 8 << 10);
-            network.clients.base_us = network.clients.base_us.max(draws.range(1_000, 3_000));
+            if draws.chance(500) {
+                // The responses to one burst take long enough for a failover to fall among them.
+                network.clients.base_us = network.clients.base_us.max(draws.range(1_000, 3_000));
+            } else {
+                // A whole burst arrives before its first write is committed, and exceeds the buffer.
+                disk.sync.base_us = disk.sync.base_us.max(5_000);
+                sizes.conn_requests_max = sizes.conn_requests_max.min(200);
+                sizes.client_backlog_bytes_max = (64 << 10) + client_bytes_min(sizes);
+            }
+        }
+        Feature::SingleServer => {
+            (scenario.cluster.voters, scenario.cluster.observers) = (1, 0);
+            scenario.settings.workloads[0].kind = WorkloadKind::Sessions;
+            scenario.settings.workloads[0].pipeline = 1;
         }
         Feature::LongFault | Feature::NameOutage => scenario.phases.chaos_ms *= 2,
         Feature::Idle
@@ -265,7 +283,11 @@ fn add_clients(scenario: &mut Scenario, draws: &mut RandomStream) {
     } else if settings.has(Feature::Busy) {
         // Several reads fall between two pings of the leader.
         let think_ms = settings.timing.tick_ms.min(800) / 20;
-        (settings.workloads).push(one(WorkloadKind::Reader, think_ms, 8, 1));
+        let reader = one(WorkloadKind::Reader, think_ms, 8, 1);
+        settings.workloads.push(Workload {
+            clients: 3,
+            ..reader
+        });
     } else if settings.has(Feature::Bursts) {
         let (bytes, depth) = (draws.range(4_000, 8_000), draws.range(100, 400));
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 40, bytes, depth));

@@ -11,7 +11,7 @@ use super::reconfiguration::refresh_addresses;
 use super::status::{PeerState, Position, Status};
 use crate::base::{EnsembleId, Epoch, Event, Mono, Now, Problem, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Entry;
-use crate::members::{Configuration, Member, Seat};
+use crate::members::{Configuration, Seat};
 use std::collections::BTreeSet;
 
 /// The peers that have data of an ensemble which none of them has retired.
@@ -21,24 +21,12 @@ fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     peers.filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
 }
 
-/// False if the peer may belong to another deployment, whose server with this id had this IP address before. Such a
-/// peer is not at an address from this server's file, and its addresses have none in common with that file.
-fn is_of_own_deployment(local: &LocalState, peer: &Status) -> bool {
-    let lines = &local.config.file.members.0;
-    let is_known = |(id, line): (&ServerId, &Member)| {
-        let mut addresses = peer.addresses.get(id).into_iter().flatten();
-        addresses.any(|address| **address == line.name())
-    };
-    lines.len() <= 1 || local.links.is_at_configured_address(peer) || lines.iter().any(is_known)
-}
-
 /// The ensemble that an empty server may join: the one that lists it, or else the only one in sight.
 pub(super) fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
-    let peers = || peers_with_data(local).filter(|peer| is_of_own_deployment(local, peer));
-    let claiming = peers().filter(|peer| peer.members.contains(&local.me()));
+    let claiming = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
     let mut ensembles: BTreeSet<_> = claiming.filter_map(|peer| peer.ensemble).collect();
     if ensembles.is_empty() && local.links.has_tried_all() {
-        ensembles.extend(peers().filter_map(|peer| peer.ensemble));
+        ensembles.extend(peers_with_data(local).filter_map(|peer| peer.ensemble));
     }
     ensembles.first().copied().filter(|_| ensembles.len() == 1)
 }
@@ -66,12 +54,10 @@ pub(super) fn initial_voters(
     let with_data = local.links.peers().filter(|peer| peer.ensemble.is_some());
     let with_data: Vec<ServerId> = with_data.map(|peer| peer.replica.server).collect();
     if !with_data.is_empty() {
-        let is_decided =
-            ensemble_to_join(local).is_some() || peers_with_data(local).next().is_none();
-        return Err(if is_decided || !local.links.has_tried_all() {
-            Problem::WaitsForLeader(with_data)
-        } else {
-            Problem::OtherEnsemble(with_data)
+        let ensembles = peers_with_data(local).map(|peer| peer.ensemble);
+        return Err(match ensembles.collect::<BTreeSet<_>>().len() {
+            0 | 1 => Problem::WaitsForLeader(with_data),
+            _ => Problem::OtherEnsemble(with_data),
         });
     }
     if !local.config.file.may_bootstrap {

@@ -139,15 +139,6 @@ impl Links {
         self.dialled_peer(server).is_some()
     }
 
-    /// True if the peer responds at an address from this server's own file or log.
-    pub fn is_at_configured_address(&self, peer: &Status) -> bool {
-        let server = peer.replica.server;
-        let link = self.diallers.get(&server).and_then(|d| d.link.as_ref());
-        (self.dialled_peer(server)).is_some_and(|(_, status)| status.process == peer.process)
-            && (link.zip(self.configured.get(&server)))
-                .is_some_and(|((_, address), configured)| configured.contains(address))
-    }
-
     /// True if the peer has dialled this server, so it can also open a learner link.
     pub fn is_dialled_by(&self, peer: &Status) -> bool {
         let accepted = self.accepted(peer.replica.server);
@@ -321,8 +312,39 @@ impl Links {
 
     // --- verifying and dialling -------------------------------------------------------------------
 
+    /// Closes the links of an empty server to servers of another deployment, which dial it because their server with
+    /// this id had its IP address before. A peer is of this deployment if it responds at a configured address, if it
+    /// knows a configured address, or if a server of its ensemble does either.
+    fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        if self.ensemble.is_some() || self.configured.len() <= 1 {
+            return;
+        }
+        let is_configured = |server: &ServerId, address: &Arc<str>| {
+            (self.configured.get(server)).is_some_and(|configured| configured.contains(address))
+        };
+        let is_related = |(id, link): (&LinkId, &Link)| {
+            let status = link.status.as_deref()?;
+            let dialled = self.diallers.get(&link.peer).and_then(|d| d.link.as_ref());
+            let is_listed = dialled
+                .is_some_and(|(own, address)| own == id && is_configured(&link.peer, address));
+            let mut known = status.addresses.iter();
+            let knows = known.any(|(server, all)| all.iter().any(|a| is_configured(server, a)));
+            (is_listed || knows).then_some((status.process, status.ensemble))
+        };
+        let related: Vec<_> = self.links.iter().filter_map(is_related).collect();
+        let is_unrelated = |status: &Arc<Status>| {
+            related.iter().all(|(process, ensemble)| {
+                *process != status.process && (ensemble.is_none() || *ensemble != status.ensemble)
+            })
+        };
+        for link in self.ids(|_, link| link.status.as_ref().is_some_and(is_unrelated)) {
+            self.close(link, now, out);
+        }
+    }
+
     /// Decides which process is each peer, learns addresses, and dials what is due. Called after every change.
     pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        self.close_other_deployments(now, out);
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
             self.verify(server, now, out);
         }

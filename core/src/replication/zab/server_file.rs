@@ -13,7 +13,7 @@ const FINGERPRINTS_MAX: usize = 8;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServerFile {
     me: ServerId,
-    pub(super) members: Members,
+    members: Members,
     /// The fingerprint at the start of the process, then those after the latest rewrites.
     fingerprints: Vec<Fingerprint>,
     /// `reconfigEnabled`: clients decide the membership. Otherwise the files do.
