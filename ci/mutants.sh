@@ -1,18 +1,17 @@
 #!/usr/bin/env bash
-# Puts one bug at a time into a copy of the code, and sweeps until it is found.
+# Mutation testing: injects one bug at a time into a copy of the code, and sweeps until it is found.
 #
-#   ci/mutants.sh                   every mutant of ci/mutants
-#   ci/mutants.sh 04 12a            those whose names begin like this
-#   ci/mutants.sh --check           only whether every patch still applies (seconds)
-#   ci/mutants.sh --seeds 50        how many seeds each gets (default 100, from seed 0)
+#   ci/mutants.sh                   run every mutant in ci/mutants
+#   ci/mutants.sh 04 12a            run the mutants whose names start with these prefixes
+#   ci/mutants.sh --check           only check that every patch still applies (takes seconds)
+#   ci/mutants.sh --seeds 50        set the number of seeds per mutant (default 100, from seed 0)
 #   ci/mutants.sh --scenario PATH   run these scenario files instead of generated ones
 #
-# A patch with a line "# search: NAME" is given to that test of every_order_test.rs instead.
+# A patch with a line "# search: NAME" is run against that test in every_order_test.rs instead.
 #
-# Exit code: 0 when every mutant was found by a verdict of "invalid", 1 when one was not or a
-# patch no longer applies, 2 for wrong usage. The copy and its target folder lie under
-# MUTANT_DIR (default: a folder of its own under TMPDIR), and stay there, so that the next
-# call builds only what changed.
+# Exit code: 0 if every mutant produced an "invalid" verdict, 1 if a mutant survived or a patch no
+# longer applies, and 2 for a usage error. The copy and its target directory are kept under
+# MUTANT_DIR (default: a subdirectory of TMPDIR), so that the next invocation builds incrementally.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -20,11 +19,11 @@ seeds=100 first=0 jobs=2 check=no names=() extra=()
 while [ $# -gt 0 ]; do
     case $1 in
     --check) check=yes ;;
-    --seeds) seeds=${2:?how many}; shift ;;
-    --first) first=${2:?which}; shift ;;
-    --jobs) jobs=${2:?how many}; shift ;;
-    --scenario) extra=(--scenario "$(realpath "${2:?which}")"); shift ;;
-    -*) echo "mutants.sh: what is $1? (see the head of $0)" >&2; exit 2 ;;
+    --seeds) seeds=${2:?missing count}; shift ;;
+    --first) first=${2:?missing seed}; shift ;;
+    --jobs) jobs=${2:?missing count}; shift ;;
+    --scenario) extra=(--scenario "$(realpath "${2:?missing path}")"); shift ;;
+    -*) echo "mutants.sh: unknown option $1 (see the usage at the top of $0)" >&2; exit 2 ;;
     *) names+=("$1") ;;
     esac
     shift
@@ -39,7 +38,7 @@ for patch in ci/mutants/*.patch; do
     done
     [ $wanted = no ] || patches+=("$patch")
 done
-[ ${#patches[@]} -gt 0 ] || { echo "mutants.sh: no patch is called ${names[*]}" >&2; exit 2; }
+[ ${#patches[@]} -gt 0 ] || { echo "mutants.sh: no patch matches ${names[*]}" >&2; exit 2; }
 
 if [ $check = yes ]; then
     bad=0
@@ -54,7 +53,7 @@ root=${MUTANT_DIR:-${TMPDIR:-/tmp}/gamekeeper-mutants}
 copy=$root/copy
 mkdir -p "$copy"
 [ -d "$copy/.git" ] || git -C "$copy" init -q
-# Only what differs is copied, with a new time, so that cargo builds that and nothing else.
+# Copy only changed files, with a new mtime, so that cargo rebuilds only those.
 git ls-files -z --cached --others --exclude-standard -- ':!ci' ':!docs' | while IFS= read -r -d '' file; do
     [ -f "$file" ] || continue
     cmp -s "$file" "$copy/$file" || { mkdir -p "$copy/$(dirname "$file")"; cp "$file" "$copy/$file"; }
@@ -62,11 +61,11 @@ done
 (cd "$copy" && find . -path ./.git -prune -o -type f -print) | while IFS= read -r file; do
     [ -f "$file" ] || rm "$copy/$file"
 done
-# A patch may leave something unused; that is no reason not to build it.
+# A patch may leave code unused, which must not fail the build.
 sed -i 's/^warnings = "deny"/warnings = "allow"/' "$copy/Cargo.toml"
 here=$PWD
 cd "$copy"
-# Quick to build rather than quick to run: a mutant is found in a few runs.
+# Favour build time over run time, because a mutant is found within a few runs.
 export CARGO_TARGET_DIR=$root/target CARGO_PROFILE_RELEASE_INCREMENTAL=true
 export CARGO_PROFILE_RELEASE_OPT_LEVEL=${MUTANT_OPT_LEVEL:-1} CARGO_PROFILE_RELEASE_DEBUG=false
 
@@ -99,7 +98,7 @@ for patch in "${patches[@]}"; do
         "$root/target/release/sim" sweep --seeds "$first..$((first + seeds))" --jobs "$jobs" --stop-at-first \
             --out "$root/runs/$name" ${extra+"${extra[@]}"} >"$root/$name.log" 2>&1 || code=$?
         tried=$(sed -n 's/^runs  *\([0-9]*\):.*/\1/p' "$root/$name.log")
-        # The first failure that is a violation, and the seeds told in the line below it.
+        # Extract the first failure that is a violation, and the seeds on the following line.
         found=$(grep -A1 '^failure' "$root/$name.log" | grep -v -A1 'x unknown:\|x vacuous:' || true)
         verdict=$(sed -n 's/^failure  *[0-9]* x \(.*\)/\1/p' <<<"$found" | head -1)
         seed=$(sed -n 's/^ *seeds \[\([0-9]*\).*/\1/p' <<<"$found" | head -1)

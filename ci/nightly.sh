@@ -1,34 +1,35 @@
 #!/usr/bin/env bash
-# What a night should do: fresh seeds, real servers that are killed, every mutant, and the
-# fingerprints compared. Every part runs, whatever became of those before it.
+# The nightly checks: new seeds, crash tests of real servers, all mutants, and every other check
+# that is too slow for ci/check.sh. Every part runs, even if an earlier part failed.
 #
 #   ci/nightly.sh              everything; three to four hours on two cores
-#   ci/nightly.sh sweeps …     only these parts: sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits guests mutants
+#   ci/nightly.sh sweeps …     only these parts; `known` below lists them
 #
-#   FIRST=700000 ci/nightly.sh     from this seed on (without it: a range of its own each day)
-#   SCALE=10 ci/nightly.sh         a tenth of the seeds, in percent
-#   NIGHT=runs/mine ci/nightly.sh  where failures and reports go (without it: runs/night-DATE)
+#   FIRST=700000 ci/nightly.sh     start at this seed (default: a different range each day)
+#   SCALE=10 ci/nightly.sh         run this percentage of the seeds
+#   NIGHT=runs/mine ci/nightly.sh  write failures and reports here (default: runs/night-DATE)
 #
-# Leaves one page, report.txt: failures of sweeps and since when each is there, the speed, and what became of each part.
-# Exit code 0: everything as it should be, but for the failures in ci/known-failures.txt. 1: something is not, and its
-# part's report says what. 2: wrong usage.
+# Writes report.txt with the sweep failures and their first appearance, the simulation speed, and
+# the result of each part. Exit code: 0 if everything passed except the failures in
+# ci/known-failures.txt, 1 if a part failed (see its report), and 2 for a usage error.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits guests mutants"
+known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
+known+=" page published porcupine compare rustdoc advisories guests mutants"
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
     *" $part "*) ;;
-    *) echo "ci/nightly.sh: no part is called \`$part\`; there are $known" >&2; exit 2 ;;
+    *) echo "ci/nightly.sh: unknown part \`$part\`; expected one of $known" >&2; exit 2 ;;
     esac
 done
 
-# Each day has a hundred thousand seeds to itself.
+# Each day has its own range of 100,000 seeds.
 first=${FIRST:-$(($(date -u +%s) / 86400 % 100000 * 100000))}
 scale=${SCALE:-100}
 for number in "$first" "$scale"; do
-    case $number in '' | *[!0-9]*) echo "ci/nightly.sh: \`$number\` is no number" >&2; exit 2 ;; esac
+    case $number in '' | *[!0-9]*) echo "ci/nightly.sh: \`$number\` is not a number" >&2; exit 2 ;; esac
 done
 night=${NIGHT:-runs/night-$(date -u +%F)}
 mkdir -p "$night"
@@ -38,7 +39,7 @@ cp "${CARGO_TARGET_DIR:-target}/release/"{sim,report} "$night"
 sim=$night/sim
 failed=()
 
-# NAME COMMAND…: runs it, keeps what it says, remembers whether it failed.
+# NAME COMMAND…: runs the command, saves its output, and records whether it failed.
 part() {
     local name=$1 begun=$SECONDS code=0
     shift
@@ -48,7 +49,8 @@ part() {
     [ $code -eq 0 ] || failed+=("$name")
 }
 
-# NAME FLAG…: a sweep in a place of its own. Its verdicts are judged at the end, with those of all sweeps.
+# NAME FLAG…: runs a sweep in its own directory. The verdicts of all sweeps are evaluated at the
+# end.
 sweep() {
     local name=$1
     shift
@@ -56,7 +58,7 @@ sweep() {
 }
 swept() { "$@" || case $? in 1 | 3) ;; *) return 1 ;; esac; }
 
-# NAME COUNT [FLAG…]: the next COUNT seeds of this night.
+# NAME COUNT [FLAG…]: sweeps the next COUNT seeds of this nightly run.
 offset=0
 seeds() {
     local name=$1 count=$(($2 * scale / 100 + 1)) from=$((first + offset))
@@ -66,48 +68,37 @@ seeds() {
 }
 
 sweeps() {
-    seeds as-drawn 6000
+    seeds default 6000
     seeds intensity-3 3000 --intensity 3
     seeds intensity-8 500 --intensity 8
     seeds gentle 500 --intensity 0.3
 }
 
-# As a real cluster is checked: nothing but what the clients saw.
+# Checks runs from the client history alone, as for a real cluster.
 logless() {
-    KEEP=$night/logless part logless ci/logless.sh $((1000 * scale / 100 + 1)) $((first + 80000))
-    KEEP=$night/logless part logless-3 ci/logless.sh $((500 * scale / 100 + 1)) $((first + 85000)) 3
-}
-
-# What is outside the promise has to be seen: a checker that finds the losses of no seed is blind.
-negative() {
-    local file code=0
-    for file in scenarios/negative/*.toml; do
-        "$sim" sweep --seeds "$first..$((first + 20))" --scenario "$file" \
-            --out "$night/negative" >"$night/negative.sweep" || code=$?
-        cat "$night/negative.sweep"
-        [ $code -eq 1 ] || { echo "$file: no violation was seen"; return 1; }
-    done
+    KEEP=$night/logless part logless ci/steps/logless.sh $((1000 * scale / 100 + 1)) $((first + 80000))
+    KEEP=$night/logless part logless-3 ci/steps/logless.sh $((500 * scale / 100 + 1)) $((first + 85000)) 3
 }
 
 scenarios() {
-    local folder
-    for folder in scenarios scenarios/regressions; do
-        compgen -G "$folder/*.toml" >/dev/null || continue
-        sweep "$(basename "$folder")" --seeds "$first..$((first + 100 * scale / 100 + 1))" --scenario "$folder"
+    local directory
+    for directory in scenarios scenarios/regressions; do
+        compgen -G "$directory/*.toml" >/dev/null || continue
+        sweep "$(basename "$directory")" --seeds "$first..$((first + 100 * scale / 100 + 1))" --scenario "$directory"
     done
-    part negative negative
+    KEEP=$night/negative part negative ci/steps/negative.sh 20 "$first"
 }
 
-# What every change runs with 120 seeds.
+# The Zab tests that CI runs with 120 seeds.
 zab() {
     ZAB_SEEDS=$first..$((first + 10000 * scale / 100 + 1)) \
         part zab cargo test --release --quiet --locked -p gamekeeper-core --lib -- \
-        --include-ignored random_runs first_start_and_one_crash
+        --include-ignored random_runs bootstrap_and_one_crash
 }
 
-determinism() { part determinism ci/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }
+determinism() { part determinism ci/steps/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }
 
-# 60 seeds per minute of CPU time.
+# Requires at least 60 seeds per minute of CPU time.
 fast_enough() {
     swept "$sim" sweep --seeds "$((first + 95000))..$((first + 95001 + scale))" --out "$night/speed" |
         grep ^speed | tee "$night/speed-figures"
@@ -119,33 +110,34 @@ speed() {
         --ignored --nocapture scaling
 }
 
-# Three servers of the real program, killed every few seconds and started again at once.
+# Runs three real servers, which are killed every few seconds and restarted immediately.
 crashes() {
     cargo build --release --quiet --locked --bins
     SERVER=${CARGO_TARGET_DIR:-target}/release/gamekeeper CLIENTS='' KEEP=$night/crashes-kept \
-        part crashes ci/apache.sh 600 "$((first % 30000))"
+        part crashes ci/steps/apache.sh 600 "$((first % 30000))"
 }
 
-# SCRIPT: runs it with kazoo and the built server.
-with_kazoo() {
-    local target=${CARGO_TARGET_DIR:-target}
-    python3 -m venv "$target/clients" &&
-        "$target/clients/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 &&
-        "$target/clients/bin/python" "$1" "$target/release/gamekeeper"
+# NAME: runs the nightly tests in ci/e2e/test_NAME.py against the built server.
+e2e() {
+    local venv=${CARGO_TARGET_DIR:-target}/clients
+    python3 -m venv "$venv" &&
+        "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 &&
+        PYTHONDONTWRITEBYTECODE=1 "$venv/bin/pytest" -q -s -p no:cacheprovider -m nightly "ci/e2e/test_$1.py"
 }
 
-# What docs/OPERATING.md tells operators to do, while a client writes.
+# Runs the procedures in docs/OPERATING.md while a client writes.
 changes() {
-    part changes with_kazoo ci/changes.py
+    part changes e2e changes
     cat "$night/changes.txt"
 }
 
-# Clients of the other servers do not notice when the leader dies; nor does ClickHouse, if it is installed.
+# Checks that a leader failure is invisible to clients of the other servers, including ClickHouse if
+# it is installed.
 leaders() {
     if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
         { apt-get update && apt-get install -y --no-install-recommends clickhouse-server; } >/dev/null || true
     fi
-    part leaders with_kazoo ci/leaders.py
+    part leaders e2e leaders
     cat "$night/leaders.txt"
 }
 
@@ -154,32 +146,53 @@ faults() {
     if [ "$(id -u)" = 0 ] && ! command -v ip >/dev/null && command -v apt-get >/dev/null; then
         { apt-get update && apt-get install -y --no-install-recommends iproute2; } >/dev/null || true
     fi
-    SEED=$first KEEP=$night/faults-kept part faults with_kazoo ci/faults.py
+    SEED=$first KEEP=$night/faults-kept part faults e2e faults
     cat "$night/faults.txt"
 }
 
-# Random bytes for everything that reads them. Needs the nightly toolchain and cargo-fuzz.
+# Fuzzes every decoder. Needs the nightly toolchain and cargo-fuzz.
 fuzz() {
     local target
-    for target in fuzz/fuzz_targets/*.rs; do
+    for target in ci/fuzz/fuzz_targets/*.rs; do
         target=$(basename "$target" .rs)
-        part "$target" cargo +nightly fuzz run --fuzz-dir fuzz -O "$target" -- \
+        part "$target" cargo +nightly fuzz run --fuzz-dir ci/fuzz -O "$target" -- \
             -max_total_time=$((600 * scale / 100 + 1))
     done
 }
 
 # An hour of hostile connections to every port.
-hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/clients.sh -k test_hostile; }
+hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/steps/clients.sh -k test_hostile; }
 
-# Nobody may wait for long, whatever one client asks for.
-waits() { part waits ci/waits.py "${CARGO_TARGET_DIR:-target}/release/gamekeeper" 10; }
+# Checks that one client's expensive requests cannot delay other clients for long.
+waits() { part waits e2e waits; }
+
+# The HTML report of a failing run, in a browser.
+page() { part page ci/steps/page.sh; }
+
+# Published Jepsen histories must get their known verdicts.
+published() { part published ci/steps/published.sh; }
+
+# zkcheck and Porcupine must agree. The histories are short, so that Porcupine needs little memory.
+porcupine() { part porcupine ci/steps/porcupine.sh 5 10000 3; }
+
+# Gamekeeper and Apache ZooKeeper must respond identically to random requests.
+compare() { part compare ci/steps/compare.sh "$first" $((20 * scale / 100 + 1)); }
+
+rustdoc() { RUSTDOCFLAGS="--cfg madsim -D warnings" part rustdoc cargo doc --workspace --no-deps --locked; }
+
+# Fetches the RustSec advisory database, so it needs internet access.
+check_advisories() {
+    ci/steps/install-tools.sh &&
+        PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH cargo deny --locked check advisories
+}
+advisories() { part advisories check_advisories; }
 
 # Other systems in the simulator.
-guests() { part guests ci/guests.sh $((500 * scale / 100 + 1)) "$first"; }
+guests() { part guests ci/steps/guests.sh $((500 * scale / 100 + 1)) "$first"; }
 
 mutants() { part mutants ci/mutants.sh --first "$first" --seeds $((1000 * scale / 100 + 1)); }
 
-# What all sweeps of the night found, and since when.
+# Summarises the failures of all sweeps in this nightly run, and when each first appeared.
 summary() {
     "$night/report" merge "$night/sweeps" --history "$(dirname "$night")/nights.jsonl" \
         --night "$(basename "$night")" --known ci/known-failures.txt

@@ -1,16 +1,17 @@
 #!/bin/sh
-# Starts a container, as any user who may write to its volume. Unless a zoo.cfg is mounted, it is written from
-# the variables of the image `zookeeper`:
+# Container entrypoint. It runs as any user that can write to the volume. Unless a zoo.cfg is
+# mounted, it generates one from the environment variables of the `zookeeper` image:
 #
 #   ZOO_MY_ID=1  ZOO_SERVERS='server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 …'
 #
-# With reconfigEnabled the server rewrites zoo.cfg and writes zoo.cfg.dynamic.* beside it, so mount a writable
-# directory and not the file alone. A generated zoo.cfg needs no volume: the server also knows the members from its log.
+# With reconfigEnabled the server rewrites zoo.cfg and writes zoo.cfg.dynamic.* beside it, so mount
+# a writable directory and not the file alone. A generated zoo.cfg needs no volume, because the
+# server also has the membership in its log.
 set -efu
 usual=/etc/gamekeeper/zoo.cfg
 conf=${ZOO_CONF_DIR:-${usual%/*}} data=${ZOO_DATA_DIR:-/var/lib/gamekeeper}
 
-setting() { # a key and its value, unless that is empty or in ZOO_CFG_EXTRA
+setting() { # Prints KEY=VALUE unless the value is empty or ZOO_CFG_EXTRA sets the key.
   case " ${ZOO_CFG_EXTRA:-}" in
     *[[:space:]]"$1="*) ;;
     *) [ -z "$2" ] || printf '%s=%s\n' "$1" "$2" ;;
@@ -19,7 +20,7 @@ setting() { # a key and its value, unless that is empty or in ZOO_CFG_EXTRA
 
 mkdir -p "$data" ${ZOO_DATA_LOG_DIR:+"$ZOO_DATA_LOG_DIR"}
 if [ ! -e "$conf/zoo.cfg" ]; then
-  [ -w "$conf" ] || conf=$data # Of another user, or on a file system that is read-only.
+  [ -w "$conf" ] || conf=$data # Owned by another user, or on a read-only file system.
   {
     setting dataDir "$data"
     setting dataLogDir "${ZOO_DATA_LOG_DIR:-}"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Installs the programs `gamekeeper` and `zkcli`, a configuration file and, where systemd runs, a
-# service. An existing configuration stays. With `--bins` instead of the two packages, the build makes and this
-# installs `sim`, `zkcheck` and `report` too. Usage, as root:
+# Installs the `gamekeeper` and `zkcli` binaries, a configuration file and, on systemd hosts, a
+# service. An existing configuration is kept. If you build with `--bins` instead of the two
+# packages, `sim`, `zkcheck` and `report` are installed too. Usage, as root:
 #
 #   cargo build --locked --profile dist -p gamekeeper -p gamekeeper-cli
-#   packaging/install.sh [DIR]     # DIR: the folder of the built programs, else target/dist
+#   packaging/install.sh [DIR]     # DIR: the directory of the binaries (default: target/dist)
 #
 # DESTDIR=ROOT installs below another root and creates no user.
 set -eu
@@ -13,13 +13,13 @@ built=${1:-$here/../target/dist}
 root=${DESTDIR:-}
 
 for program in gamekeeper zkcli; do
-  [ -e "$built/$program" ] || { echo "there is no $built/$program: build first, see the head of $0" >&2; exit 2; }
+  [ -e "$built/$program" ] || { echo "$built/$program not found: build it first, as described at the top of $0" >&2; exit 2; }
 done
 for program in gamekeeper zkcli sim zkcheck report; do
   [ ! -e "$built/$program" ] || install -D -m 755 "$built/$program" "$root/usr/local/bin/$program"
 done
 install -d -m 700 "$root/var/lib/gamekeeper"
-# It may hold the hash of a password.
+# The file may contain a password hash.
 [ -e "$root/etc/gamekeeper/zoo.cfg" ] ||
   install -D -m 640 "$here/zoo.cfg" "$root/etc/gamekeeper/zoo.cfg"
 if [ -z "$root" ]; then

@@ -1,6 +1,6 @@
-# A sweep on fifty machines of a Kubernetes cluster, with the image of packaging/Dockerfile. A pod that ends early is
-# started again and continues. Set `image` to where your nodes find it, and give the volume a storage class that all
-# nodes can write to.
+# Runs a seed sweep in fifty pods of a Kubernetes cluster, with the image from packaging/Dockerfile.
+# A pod that exits early is restarted and resumes. Set `image` to a reference that your nodes can
+# pull, and give the volume a storage class that all nodes can write to.
 #
 #   kubectl apply -f packaging/sweep.yml -l step=sweep
 #   kubectl wait --for=condition=complete --timeout=-1s job/sweep
@@ -32,7 +32,7 @@ spec:
       containers:
         - name: sim
           image: gamekeeper
-          # Exit codes 1 and 3 are verdicts, and those are the report's to judge.
+          # Exit codes 1 and 3 are verdicts, not job failures. The report job evaluates them.
           command:
             - sh
             - -c

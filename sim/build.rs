@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Calls whose first argument is the name of a probe. (`Transition::Elect` returns to the election and reports
-/// its reason as a probe.)
+/// Calls whose first argument is the name of a probe. (`Transition::Elect` returns to the election
+/// and reports its reason as a probe.)
 const MARKS: [&str; 4] = ["Probe(", "probe!(", "Elect(", "probes.push("];
 /// Statements in which every literal up to the semicolon is the name of a probe.
 const LISTS: [&str; 1] = ["let probe ="];
@@ -19,7 +19,7 @@ fn main() {
         let text = fs::read_to_string(&file).expect("sources are readable");
         // Probes in tests do not count.
         let service = text.split("#[cfg(test)]\nmod tests").next().unwrap_or("");
-        // One line, however the formatter broke it.
+        // Join the source into one line, so that the search does not depend on formatting.
         let service: String = service.split_whitespace().collect::<Vec<&str>>().join(" ");
         let service = service.replace("( ", "(").replace(" .", ".");
         for mark in MARKS {
@@ -39,8 +39,9 @@ fn main() {
     names.sort();
     names.dedup();
     let list = format!("&{names:?}");
-    let out = PathBuf::from(std::env::var("OUT_DIR").expect("cargo sets it")).join("probes.rs");
-    fs::write(out, list).expect("the output folder is writable");
+    let out =
+        PathBuf::from(std::env::var("OUT_DIR").expect("cargo sets OUT_DIR")).join("probes.rs");
+    fs::write(out, list).expect("the output directory is writable");
 }
 
 fn files(dir: &Path) -> Vec<PathBuf> {

@@ -1,6 +1,6 @@
-# Runs new seeds on twenty runners every night, and as many as you like by hand. The last job says since when each
-# failure is there: on the page of the run, as annotations, and as JUnit's XML among the artifacts. It fails for all but
-# those in ci/known-failures.txt.
+# Runs new seeds on twenty runners every night, or any number of seeds when started manually. The
+# last job reports when each failure first appeared: in the run summary, as annotations, and as a
+# JUnit XML artifact. It fails on any failure that is not listed in ci/known-failures.txt.
 name: sweep
 on:
   schedule:
@@ -8,7 +8,7 @@ on:
   workflow_dispatch:
     inputs:
       seeds:
-        description: How many seeds
+        description: Number of seeds
         default: "100000"
 permissions:
   contents: read
@@ -21,11 +21,11 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup update stable && cargo +stable build --release --locked -p gamekeeper-sim -p gamekeeper-reports
-      - run: tar -cf programs.tar ci/known-failures.txt -C target/release sim report
+      - run: tar -cf binaries.tar ci/known-failures.txt -C target/release sim report
       - uses: actions/upload-artifact@v7
         with:
-          name: programs
-          path: programs.tar
+          name: binaries
+          path: binaries.tar
 
   sweep:
     needs: build
@@ -40,9 +40,10 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
-          name: programs
-      - run: tar -xf programs.tar
-      # Each run of the workflow has seeds of its own. Exit codes 1 and 3 are verdicts, which the last job judges.
+          name: binaries
+      - run: tar -xf binaries.tar
+      # Each workflow run uses its own range of seeds. Exit codes 1 and 3 are verdicts, which the
+      # last job evaluates.
       - run: |
           first=$((GITHUB_RUN_NUMBER * 10000000))
           ./sim sweep --seeds "$first..$((first + SEEDS))" --shard "$SHARD" --minutes 300 --out results ||
@@ -60,7 +61,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
-          name: programs
+          name: binaries
       - uses: actions/download-artifact@v7
         with:
           pattern: results-*
@@ -71,9 +72,10 @@ jobs:
           path: known
           key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: sweep-
-      # Without results `merge` fails and leaves the history as it is. reports/tests/workflow.rs runs this script.
+      # If there are no results, `merge` fails and leaves the history unchanged.
+      # reports/tests/workflow.rs tests this script.
       - run: |
-          tar -xf programs.tar
+          tar -xf binaries.tar
           merge() {
             ./report merge results --history known/nights.jsonl --night "$GITHUB_RUN_NUMBER" \
               --known ci/known-failures.txt "$@"

@@ -1,9 +1,12 @@
-//! How fast a history in memory is checked, at two lengths: the time per record must not grow with
-//! the length.
+//! Benchmarks the check of an in-memory history at two lengths. The time per record must not grow
+//! with the length.
 //!
-//! The histories are those of the tests' reference service. Every one is valid, so all of it is
-//! replayed. Only the check is timed.
-#![allow(missing_docs, reason = "criterion's macros make undocumented items")]
+//! The histories come from the tests' reference service. They are valid, so each is replayed in
+//! full. Only the check is timed.
+#![allow(
+    missing_docs,
+    reason = "criterion's macros generate undocumented items"
+)]
 
 #[path = "../tests/it/dice/mod.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]

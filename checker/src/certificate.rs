@@ -1,16 +1,16 @@
-//! The proof of a valid verdict: the order of all writes. Each read saw those up to the zxid that its
-//! reply names.
+//! The proof of a valid verdict: the total order of all writes. Each read saw the writes up to the
+//! zxid in its reply.
 //!
-//! It names records of the history by index, so it can be verified without the checker; see
-//! [`crate::certify`].
+//! A certificate refers to records of the history by index, so it can be verified without the
+//! checker; see [`crate::certify`].
 
 use crate::history::Path;
 
 /// What took effect at a zxid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// A write: index of the record that sent it. An unanswered one may have failed there and
-    /// changed nothing.
+    /// A write, identified by the index of its invocation record. An indeterminate write may have
+    /// failed at this zxid and changed nothing.
     Request(usize),
     /// The end of the session with this id, by expiry or by a close without a reply.
     End(i64),

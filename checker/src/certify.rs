@@ -1,22 +1,21 @@
 //! Verifies the certificate of a valid verdict, independently of the search.
 //!
-//! It takes the order of all writes, and checks the definition
-//! of consistency rule by rule, with a small tree of its own. It shares only the types of a history
-//! with the rest of the checker. A refused certificate is a bug in the checker and says nothing
-//! about the service.
+//! The verifier takes the order of all writes and checks the definition of consistency rule by
+//! rule, using a small tree of its own. It shares only the history types with the rest of the
+//! checker. A rejected certificate is a bug in the checker and says nothing about the service.
 //!
-//! | rule | says |
+//! | rule | requirement |
 //! |---|---|
-//! | form | every answered write has exactly one place, that of its zxid |
+//! | form | every completed write has exactly one position, that of its zxid |
 //! | W1 | a write that returned before another was called comes before it |
 //! | W2 | the writes of a session come in the order sent, and none after its end |
-//! | W3 | the tree gives the answer of every write |
-//! | R1 | the tree after its prefix gives the answer of every read |
+//! | W3 | the tree reproduces the response to every write |
+//! | R1 | the tree after its prefix reproduces the response to every read |
 //! | R2 | no session sees an older state than before |
 //! | R3 | no read sees a write that had not been called yet |
-//! | R4 | a read after a sync sees everything that had been answered before the sync was sent |
+//! | R4 | a read after a sync sees every write that completed before the sync was sent |
 //!
-//! Access rights, notifications and the time of session expiry are not verified.
+//! ACLs, notifications and the time of session expiry are not verified.
 
 use crate::certificate::{Effect, Step};
 use crate::history::{
@@ -28,39 +27,39 @@ use std::collections::BTreeSet;
 
 /// Why a certificate is not a proof.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Rejection {
     /// `form`, `W1` to `W3`, `R1` to `R4`.
     pub rule: &'static str,
-    /// Index of the record that violates it.
+    /// Index of the record that violates the rule.
     pub record: usize,
     pub reason: String,
 }
 
-impl std::fmt::Display for Refusal {
+impl std::fmt::Display for Rejection {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (rule, line, reason) = (self.rule, self.record + 1, &self.reason);
         write!(f, "{rule} fails at record {line}: {reason}")
     }
 }
 
-fn demand(holds: bool, rule: &'static str, record: usize, why: &str) -> Result<(), Refusal> {
+fn demand(holds: bool, rule: &'static str, record: usize, why: &str) -> Result<(), Rejection> {
     let reason = || why.to_string();
-    holds.then_some(()).ok_or_else(|| Refusal {
+    holds.then_some(()).ok_or_else(|| Rejection {
         rule,
         record,
         reason: reason(),
     })
 }
 
-/// Checks that `order` has every write that took effect, and explains every answer.
+/// Checks that `order` contains every write that took effect and explains every response.
 ///
 /// # Errors
 /// The first violated rule.
-pub fn certify(history: &History, order: &[Step]) -> Result<(), Refusal> {
+pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
     let asked = requests(history);
     let numbers = asked.iter().enumerate();
     let numbers: FxHashMap<usize, usize> = numbers.map(|(at, asked)| (asked.invoke, at)).collect();
-    let is_read = |asked: &Asked<'_>| !asked.op.is_transaction() && asked.depends_on_tree();
+    let is_read = |asked: &Invocation<'_>| !asked.op.is_transaction() && asked.depends_on_tree();
     let reads = (0..asked.len()).filter(|&number| is_read(&asked[number]));
     let mut reads: Vec<usize> = reads.collect();
     reads.sort_by_key(|&number| asked[number].zxid());
@@ -76,7 +75,7 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Refusal> {
                     asked[number].op.is_transaction()
                         && !std::mem::replace(&mut placed[number], true)
                 });
-                let why = "it is no write, or has two places";
+                let why = "the request is not a write, or appears twice in the order";
                 demand(number.is_some(), "form", *record, why)?;
                 let number = number.unwrap_or_default();
                 check.write(&asked[number], number, step.zxid)?;
@@ -90,7 +89,12 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Refusal> {
                 let node = check.tree.nodes.get(&**path);
                 let may_go =
                     node.is_some_and(|node| node.server_deletion.is_some() && node.children == 0);
-                demand(may_go, "form", 0, "no server removes it")?;
+                demand(
+                    may_go,
+                    "form",
+                    0,
+                    "the servers cannot have deleted the node",
+                )?;
                 check.tree.remove(path, step.zxid);
             }
         }
@@ -100,29 +104,29 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Refusal> {
     let missing = missing
         .find(|(asked, placed)| asked.op.is_transaction() && asked.depends_on_tree() && !placed);
     let record = missing.map(|(asked, _)| asked.invoke);
-    let why = "it was answered and has no place";
+    let why = "the write completed but is missing from the order";
     demand(record.is_none(), "form", record.unwrap_or_default(), why)
 }
 
 /// A request and its reply.
-struct Asked<'h> {
+struct Invocation<'h> {
     invoke: usize,
     /// 0 if it was sent without a session.
     session: i64,
     call: u64,
     op: &'h Op,
-    /// When it was answered, the zxid of the reply, and the answer.
+    /// The time, zxid and result of the reply.
     answer: Option<(u64, i64, &'h SubAnswer)>,
-    /// When the session sent the last sync that was answered before this request; or 0.
+    /// When the session sent the last sync that completed before this request; 0 if there is none.
     synced: u64,
 }
 
-impl Asked<'_> {
+impl Invocation<'_> {
     fn zxid(&self) -> i64 {
         self.answer.map_or(0, |(_, zxid, _)| zxid)
     }
 
-    /// True if the answer depends on the tree.
+    /// True if the response depends on the tree.
     fn depends_on_tree(&self) -> bool {
         let Some((_, zxid, result)) = self.answer else {
             return false;
@@ -144,19 +148,19 @@ fn is_decided_by_tree(code: &ErrorCode) -> bool {
     decided.contains(code)
 }
 
-/// A client: its session, and its requests without a reply.
+/// A client's session and pending requests.
 #[derive(Default)]
 struct Client {
     session: i64,
     open: Vec<(i32, usize)>,
 }
 
-fn requests(history: &History) -> Vec<Asked<'_>> {
+fn requests(history: &History) -> Vec<Invocation<'_>> {
     let mut records: Vec<(usize, &Record)> = history.records.iter().enumerate().collect();
     records.sort_by_key(|(_, record)| record.time);
-    let mut asked: Vec<Asked<'_>> = Vec::new();
+    let mut asked: Vec<Invocation<'_>> = Vec::new();
     let mut clients: FxHashMap<u32, Client> = FxHashMap::default();
-    // The last answered sync of each session: its number, and when it was sent.
+    // The last completed sync of each session: its request number and the time it was sent.
     let mut syncs: FxHashMap<i64, (usize, u64)> = FxHashMap::default();
     for (invoke, record) in records {
         let client = clients.entry(record.process).or_default();
@@ -167,7 +171,7 @@ fn requests(history: &History) -> Vec<Asked<'_>> {
         match &record.body {
             Body::Invoke { session, xid, op } => {
                 client.open.push((*xid, asked.len()));
-                asked.push(Asked {
+                asked.push(Invocation {
                     invoke,
                     session: if *session == 0 {
                         client.session
@@ -209,7 +213,7 @@ fn requests(history: &History) -> Vec<Asked<'_>> {
     asked
 }
 
-/// The greatest request number up to the current place of the order, and before it.
+/// The greatest request number up to the current position in the order, and before it.
 #[derive(Default)]
 struct Track {
     at: i64,
@@ -218,8 +222,8 @@ struct Track {
 }
 
 impl Track {
-    /// Adds a request at a place that is not before the last one. False if a request sent later has
-    /// an earlier place.
+    /// Adds a request at a position that is not before the previous one. Returns false if a request
+    /// that was sent later has an earlier position.
     fn follows(&mut self, at: i64, number: usize) -> bool {
         if at > self.at {
             (self.at, self.before) = (at, self.before.max(self.here));
@@ -232,13 +236,13 @@ impl Track {
 #[derive(Default)]
 struct Session {
     ended: bool,
-    /// One more than the number of its last write.
+    /// The request number of the session's last write, plus one.
     written: usize,
-    /// Its reads by zxid.
+    /// The session's reads, by zxid.
     reads: Track,
 }
 
-/// The state after a part of the order.
+/// The state after a prefix of the order.
 struct Check {
     tree: Tree,
     sync: SyncPromise,
@@ -274,20 +278,20 @@ impl Check {
     }
 
     /// Begins the next write.
-    fn advance(&mut self, zxid: i64, record: usize) -> Result<(), Refusal> {
+    fn advance(&mut self, zxid: i64, record: usize) -> Result<(), Rejection> {
         let follows = zxid > self.last.max(self.start) && zxid & 0xffff_ffff != 0;
         demand(
             follows,
             "form",
             record,
-            "its zxid is not one for this place",
+            "the zxid is invalid at this position",
         )?;
         self.last = zxid;
         self.tree.undo.clear();
         Ok(())
     }
 
-    fn end(&mut self, session: i64, zxid: i64) -> Result<(), Refusal> {
+    fn end(&mut self, session: i64, zxid: i64) -> Result<(), Rejection> {
         let known = self.sessions.entry(session).or_default();
         let again = std::mem::replace(&mut known.ended, true);
         demand(!again, "form", 0, "a session ends twice")?;
@@ -295,13 +299,13 @@ impl Check {
         Ok(())
     }
 
-    fn write(&mut self, asked: &Asked<'_>, number: usize, zxid: i64) -> Result<(), Refusal> {
+    fn write(&mut self, asked: &Invocation<'_>, number: usize, zxid: i64) -> Result<(), Rejection> {
         let record = asked.invoke;
         self.advance(zxid, record)?;
         let close = matches!(asked.op, Op::Close);
         let session = self.sessions.entry(asked.session).or_default();
         if asked.session != 0 {
-            let why = "it lies before what its session had sent earlier, or after its end";
+            let why = "the write is ordered before an earlier write of its session, or after the session's end";
             let follows = number >= session.written && (close || !session.ended);
             demand(follows, "W2", record, why)?;
             session.written = number + 1;
@@ -311,16 +315,16 @@ impl Check {
                 named == zxid,
                 "form",
                 record,
-                "its reply names another zxid",
+                "the reply has a different zxid",
             )?;
             let ret = ret.saturating_add(self.error);
-            let why = "it returned before something ordered earlier was called";
+            let why = "the write completed before a write ordered earlier was invoked";
             demand(ret >= self.begun, "W1", record, why)?;
             let seen = session.reads.here.max(session.reads.before);
-            let why = "what its session read later did not see it";
+            let why = "a later read of the same session did not see the write";
             demand(asked.session == 0 || number >= seen, "R2", record, why)?;
             let (synced, read) = self.synced;
-            let why = "it missed what had been answered before an earlier sync";
+            let why = "the read missed a write that completed before an earlier sync";
             demand(
                 self.sync != SyncPromise::Quorum || ret >= synced,
                 "R4",
@@ -330,7 +334,7 @@ impl Check {
         }
         self.begun = self.begun.max(asked.call);
         let Some((.., result)) = asked.answer else {
-            // It may have failed without an effect.
+            // An indeterminate write may have failed without effect.
             let _ = self.tree.attempt(asked.op, asked.session, zxid);
             return Ok(());
         };
@@ -338,19 +342,19 @@ impl Check {
             session.ended = true;
         }
         let gives = self.tree.answers(asked.op, (asked.session, zxid), result);
-        demand(gives, "W3", record, "the tree gives another answer there")
+        demand(gives, "W3", record, "the model responds differently")
     }
 
-    fn read(&mut self, asked: &Asked<'_>, number: usize) -> Result<(), Refusal> {
+    fn read(&mut self, asked: &Invocation<'_>, number: usize) -> Result<(), Rejection> {
         let record = asked.invoke;
         let (ret, zxid, result) = asked.answer.unwrap_or((0, 0, &Ok(Answer::Done)));
-        let why = "it was answered before something it saw was called";
+        let why = "the read completed before a write that it saw was invoked";
         let begun = ret.saturating_add(self.error) >= self.begun;
         demand(begun, "R3", record, why)?;
         if asked.session != 0 {
             let session = self.sessions.entry(asked.session).or_default();
             let follows = session.reads.follows(zxid, number);
-            let why = "it sees less than its session had seen or written";
+            let why = "the read sees an older state than its session had read or written";
             demand(follows && number >= session.written, "R2", record, why)?;
         }
         if !matches!(asked.op, Op::Sync { .. }) {
@@ -358,7 +362,7 @@ impl Check {
         }
         self.tree.undo.clear();
         let gives = self.tree.answers(asked.op, (asked.session, zxid), result);
-        demand(gives, "R1", record, "the tree gives another answer there")
+        demand(gives, "R1", record, "the model responds differently")
     }
 }
 
@@ -368,7 +372,7 @@ struct Node {
     czxid: i64,
     mzxid: i64,
     pzxid: i64,
-    /// Wall clock times are taken from the first answer that shows them.
+    /// Wall-clock times are taken from the first response that shows them.
     ctime: Option<i64>,
     mtime: Option<i64>,
     version: i32,
@@ -381,7 +385,7 @@ struct Node {
 
 const CONFIG: &str = "/zookeeper/config";
 
-/// True for the nodes whose data is what the servers make of it, so that it is not checked.
+/// True for the nodes whose data the servers generate, and which are therefore not checked.
 fn is_written_by_servers(path: &str) -> bool {
     path == CONFIG || path.starts_with("/zookeeper/quota/") && path.ends_with("/zookeeper_stats")
 }
@@ -393,7 +397,7 @@ struct Tree {
     ephemerals: BTreeSet<(i64, String)>,
     /// The old nodes at the paths that the current write has changed.
     undo: Vec<(String, Option<Node>)>,
-    /// The service may refuse any delete as NotEmpty (`KnownFlaw`).
+    /// Whether the service may reject any delete with NotEmpty (see `KnownBug`).
     miscounts: bool,
 }
 
@@ -404,9 +408,10 @@ fn split(path: &str) -> Option<(&str, &str)> {
 }
 
 fn expect(wanted: i32, version: i32) -> Result<(), ErrorCode> {
-    match wanted == -1 || wanted == version {
-        true => Ok(()),
-        false => Err(ErrorCode::BAD_VERSION),
+    if wanted == -1 || wanted == version {
+        Ok(())
+    } else {
+        Err(ErrorCode::BAD_VERSION)
     }
 }
 
@@ -472,9 +477,10 @@ impl Tree {
             && let Some((above, name)) = split(path)
         {
             let names = self.names.entry(above.into()).or_default();
-            match is_there {
-                true => names.insert(name.into()),
-                false => names.remove(name),
+            if is_there {
+                names.insert(name.into())
+            } else {
+                names.remove(name)
             };
         }
         self.undo.push((path.into(), old));
@@ -525,9 +531,10 @@ impl Tree {
             } => {
                 let (above, name) = split(path).ok_or(ErrorCode::NODE_EXISTS)?;
                 let parent = self.get(above)?;
-                let path = match sequential {
-                    true => format!("{path}{:010}", parent.creates),
-                    false => path.to_string(),
+                let path = if *sequential {
+                    format!("{path}{:010}", parent.creates)
+                } else {
+                    path.to_string()
                 };
                 if self.nodes.contains_key(&path) || name.is_empty() && !sequential {
                     return Err(ErrorCode::NODE_EXISTS);
@@ -582,7 +589,7 @@ impl Tree {
         Ok(path.to_string())
     }
 
-    /// Applies an unanswered request: all of it or nothing.
+    /// Applies an indeterminate request atomically.
     fn attempt(&mut self, op: &Op, session: i64, zxid: i64) -> Result<(), ErrorCode> {
         let mut parts = op.parts().iter();
         let done = parts.try_for_each(|op| self.execute(op, (session, zxid)).map(drop));
@@ -592,7 +599,7 @@ impl Tree {
         done
     }
 
-    /// Applies an answered request. False if the tree gives another answer. Access rights are not
+    /// Applies a completed request. Returns false if the model responds differently. ACLs are not
     /// checked.
     fn answers(&mut self, op: &Op, by: (i64, i64), result: &SubAnswer) -> bool {
         match (op, result) {
@@ -603,8 +610,8 @@ impl Tree {
             (op, result) => match (self.execute(op, by), result) {
                 (Ok(path), Ok(answer)) => self.shows(&path, answer),
                 // A part of a failed multi, before the one that failed.
-                (Ok(_), Err(told)) => *told == ErrorCode::OK,
-                (Err(code), told) => *told == Err(code),
+                (Ok(_), Err(reported)) => *reported == ErrorCode::OK,
+                (Err(code), reported) => *reported == Err(code),
             },
         }
     }
@@ -632,7 +639,7 @@ impl Tree {
         gives
     }
 
-    /// True if the answer agrees with the current node.
+    /// True if the response agrees with the current node.
     fn shows(&mut self, path: &str, answer: &Answer) -> bool {
         match answer {
             Answer::Done => true,
@@ -690,12 +697,12 @@ impl Tree {
                 cversion: node.creates.wrapping_mul(2).wrapping_sub(node.children),
                 num_children: node.children,
                 data_length: length as i32,
-                // Some servers report the number of the kind for containers and TTL nodes.
-                ephemeral_owner: match node.server_deletion.is_some()
-                    && seen.ephemeral_owner == kind
-                {
-                    true => kind,
-                    false => node.owner,
+                // Some servers report an encoding of the node's kind as the owner of containers and
+                // TTL nodes.
+                ephemeral_owner: if node.server_deletion.is_some() && seen.ephemeral_owner == kind {
+                    kind
+                } else {
+                    node.owner
                 },
             }
     }

@@ -17,7 +17,7 @@ mod verdict;
 pub use gamekeeper_history as history;
 pub use history::{Header, History, Record};
 pub use replay::{Options, check, check_verified, check_with_certificate};
-pub use verdict::{KnownFlaw, Property, Summary, Verdict, Violation, describe};
+pub use verdict::{KnownBug, Property, Summary, Verdict, Violation, describe};
 
 /// Runs the Rust examples of the guide as tests.
 #[cfg(doctest)]

@@ -1,8 +1,8 @@
 //! Checks histories of which only some clients were recorded (`world = open`).
 //!
-//! There is no tree to replay, because any change may be by an unrecorded client. Instead, the
-//! Stats that clients saw of a path are compared in the order of zxids: between two of them,
-//! unrecorded writes must be able to lead from one to the other.
+//! There is no tree to replay, because any change may come from an unrecorded client. Instead, the
+//! Stats that clients saw for each path are compared in zxid order: some sequence of unrecorded
+//! writes must be able to lead from each Stat to the next.
 //!
 //! | property | what is checked |
 //! |---|---|
@@ -11,7 +11,7 @@
 //! | P7 | one mzxid has one value |
 //! | P9 | a node that was created before, and exists later, existed in between |
 //! | P11 P12 | notifications against the watches of their connection |
-//! | P13 | nothing of a session, and none of its ephemeral nodes, after its recorded close |
+//! | P13 | no write of a session, and none of its ephemeral nodes, after its recorded close |
 //! | P16 | a multi succeeds or fails as a whole |
 //! | P17 | every Stat against the one before, and against the recorded writes in between |
 //! | P18 | one zxid has one state of a node |
@@ -44,7 +44,7 @@ struct Seen<'h> {
 /// A list of children: zxid, request, names.
 type Listing<'h> = (i64, RequestIndex, FxHashSet<&'h str>);
 
-/// The violated property, the other request that proves it, and the reason.
+/// The violated property, the other request involved, and the reason.
 type Finding = (Property, Option<RequestIndex>, String);
 
 struct Partial<'c, 'h> {
@@ -96,7 +96,7 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
     Ok(())
 }
 
-/// An operation and its answer.
+/// An operation and its response.
 type Part<'h> = (&'h Op, &'h SubAnswer);
 
 fn parts<'h>(request: &Request<'h>) -> Vec<Part<'h>> {
@@ -117,7 +117,7 @@ fn subject<'h>((op, result): Part<'h>) -> Option<&'h str> {
     }
 }
 
-/// The mzxid in the answer to a write.
+/// The mzxid in the response to a write.
 fn written_at(result: &SubAnswer) -> Option<i64> {
     match result {
         Ok(Answer::Created { stat, .. } | Answer::Stat(stat)) => Some(stat.mzxid),
@@ -163,13 +163,15 @@ impl<'h> Partial<'_, 'h> {
     fn record_write(&mut self, number: RequestIndex, request: &Request<'h>) -> Result<(), Finding> {
         let zxid = request.zxid;
         if zxid & 0xffff_ffff == 0 {
-            let reason = format!("{zxid:#x} is the start of an epoch and no transaction's");
+            let reason = format!(
+                "{zxid:#x} is the start of an epoch and cannot be the zxid of a transaction"
+            );
             return Err((Property::ZxidSanity, None, reason));
         }
         if let (Op::Multi { ops }, Some(Ok(Answer::Multi(results)))) = (request.op, request.answer)
             && !is_whole(results, ops.len())
         {
-            let reason = "a multi was done in part".to_string();
+            let reason = "a multi was partially applied".to_string();
             return Err((Property::MultiAtomic, None, reason));
         }
         let session = self.prepared.sessions.get(request.session as usize);
@@ -199,7 +201,8 @@ impl<'h> Partial<'_, 'h> {
                         && (*version, stat.version) != (-2, 0)
                     {
                         let left = stat.version;
-                        let reason = format!("a set of {path} at version {version} left {left}");
+                        let reason =
+                            format!("a set of {path} at version {version} returned version {left}");
                         return Err((Property::ConditionalWrites, None, reason));
                     }
                 }
@@ -224,14 +227,14 @@ impl<'h> Partial<'_, 'h> {
         }
         match self.wrote.insert(zxid, (number, wrote)) {
             Some((other, _)) => {
-                let reason = format!("two requests were answered as transaction {zxid:#x}");
+                let reason = format!("two requests completed with the same zxid {zxid:#x}");
                 Err((Property::ZxidSanity, Some(other), reason))
             }
             None => Ok(()),
         }
     }
 
-    /// Checks the answer of a request, in the order of zxids.
+    /// Checks the response to a request, in the order of zxids.
     fn check_answer(&mut self, number: RequestIndex, request: &Request<'h>) -> Result<(), Finding> {
         let zxid = request.zxid;
         if let (
@@ -242,18 +245,19 @@ impl<'h> Partial<'_, 'h> {
             let names = names.iter().map(|name: &Path| &**name).collect();
             self.listed.insert(path, (zxid, number, names));
         }
-        let told = told_by(zxid, parts(request));
-        told.into_iter()
-            .try_for_each(|told| self.check_node(zxid, number, told))
+        let reported = nodes_shown_by(zxid, parts(request));
+        reported
+            .into_iter()
+            .try_for_each(|reported| self.check_node(zxid, number, reported))
     }
 
     fn check_node(
         &mut self,
         zxid: i64,
         by: RequestIndex,
-        told: NodeSeen<'h>,
+        reported: NodeSeen<'h>,
     ) -> Result<(), Finding> {
-        let NodeSeen { path, stat, data } = told;
+        let NodeSeen { path, stat, data } = reported;
         let wrong = |property, other, why: &str| {
             Err((property, other, format!("{path} at {zxid:#x}: {why}")))
         };
@@ -269,7 +273,7 @@ impl<'h> Partial<'_, 'h> {
         if let Some(before) = before.as_ref().filter(|before| before.zxid == zxid) {
             let other_bytes = data.is_some() && before.data.is_some() && data != before.data;
             if before.stat != stat || other_bytes {
-                let why = "two clients were told two states of one zxid";
+                let why = "two clients saw different states at the same zxid";
                 return wrong(Property::ReplicasAgree, Some(before.by), why);
             }
         }
@@ -278,34 +282,34 @@ impl<'h> Partial<'_, 'h> {
             .iter()
             .any(|&zxid| zxid > 0 && zxid & 0xffff_ffff == 0)
         {
-            let why = "its Stat names the start of an epoch, which is no transaction's";
+            let why = "its Stat refers to the start of an epoch, which is not a transaction";
             return wrong(Property::ZxidSanity, None, why);
         }
         if stat.mzxid < stat.czxid || stat.mzxid > zxid || stat.pzxid > zxid {
             return wrong(
                 Property::StatArithmetic,
                 None,
-                "its Stat is of another time",
+                "its Stat has zxids that are impossible at that point",
             );
         }
         if let Some(&(close, by)) = self.closed.get(&stat.ephemeral_owner)
             && close <= zxid
         {
-            let why = "it is ephemeral, and its session was closed before";
+            let why = "it is ephemeral, and its session had already been closed";
             return wrong(Property::EphemeralsEnd, Some(by), why);
         }
         for written in [stat.czxid, stat.mzxid] {
             if let Some((other, paths)) = self.wrote.get(&written)
                 && !paths.contains(path)
             {
-                let why = "the request at a zxid that its Stat names wrote something else";
+                let why = "the write at a zxid in its Stat changed a different node";
                 return wrong(Property::StatArithmetic, Some(*other), why);
             }
         }
         if let Some(data) = data {
             let known = *self.bytes.entry((path, stat.mzxid)).or_insert((data, by));
             if known.0 != data {
-                let why = "one write left two values";
+                let why = "two different values were read for the same write";
                 return wrong(Property::NoFutureReads, Some(known.1), why);
             }
         }
@@ -315,15 +319,16 @@ impl<'h> Partial<'_, 'h> {
             && stat.czxid <= *listed
             && !names.contains(name)
         {
-            let why = "it was made before its parent's children were listed without it";
+            let why = "it is missing from a child list that was read after its creation";
             return wrong(Property::Durability, Some(*other), why);
         }
         let Some(before) = before else { return Ok(()) };
         let Some(old) = before.stat else {
-            let why = "it was not there, though it had been made before";
-            return match stat.czxid <= before.zxid {
-                true => wrong(Property::Durability, Some(before.by), why),
-                false => Ok(()),
+            let why = "it was reported missing after its creation";
+            return if stat.czxid <= before.zxid {
+                wrong(Property::Durability, Some(before.by), why)
+            } else {
+                Ok(())
             };
         };
         match self.between(path, (before.zxid, &old), (zxid, &stat)) {
@@ -332,7 +337,8 @@ impl<'h> Partial<'_, 'h> {
         }
     }
 
-    /// Why no writes can lead from one Stat of a path to another; None if some can.
+    /// Returns the reason why no sequence of writes can lead from one Stat of a path to the next;
+    /// None if one can.
     fn between(
         &self,
         path: &str,
@@ -340,7 +346,8 @@ impl<'h> Partial<'_, 'h> {
         (zxid, new): (i64, &Stat),
     ) -> Option<&'static str> {
         if old.czxid != new.czxid {
-            return (new.czxid <= before).then_some("another node had its place");
+            return (new.czxid <= before)
+                .then_some("it was created while a different node existed at that path");
         }
         let grown = |new: i32, old: i32| i64::from(new.wrapping_sub(old));
         let recorded = |changes: &FxHashMap<&str, Vec<i64>>| {
@@ -354,7 +361,9 @@ impl<'h> Partial<'_, 'h> {
             grown(new.cversion, old.cversion),
         );
         if sets < recorded(&self.sets) || changes < recorded(&self.children) {
-            return Some("it counts fewer changes than were recorded since it was seen last");
+            return Some(
+                "its versions count fewer changes than were recorded since it was last seen",
+            );
         }
         if grown(new.aversion, old.aversion) < 0
             || wrote != (sets != 0)
@@ -363,22 +372,22 @@ impl<'h> Partial<'_, 'h> {
             return Some("its versions do not follow from those seen before");
         }
         if wrote && new.mzxid <= before || children && new.pzxid <= before {
-            return Some("it was seen later without a change that it names");
+            return Some("its Stat refers to a change that an earlier response should have shown");
         }
         let fixed = (old.ctime, old.ephemeral_owner) == (new.ctime, new.ephemeral_owner);
         let data = wrote || (old.mtime, old.data_length) == (new.mtime, new.data_length);
         let counted = children || old.num_children == new.num_children;
-        (!(fixed && data && counted)).then_some("something changed without a write")
+        (!(fixed && data && counted)).then_some("its Stat changed without a write")
     }
 }
 
-/// The states of paths that an answer shows, after all parts of a multi. Of several parts about one
-/// path, the last counts.
-fn told_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
+/// Returns the node states that a response shows, as of the end of a multi. If several parts refer
+/// to one path, the last one counts.
+fn nodes_shown_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
     let mut all: Vec<NodeSeen<'_>> = Vec::new();
     // Nodes created (1) and deleted (-1) by the parts after the current one.
     let mut later: Vec<(&str, i32)> = Vec::new();
-    // Nodes created without a Stat in the answer: earlier parts do not count.
+    // Nodes created without a Stat in the response: earlier parts do not count.
     let mut made = Vec::new();
     for part in parts.into_iter().rev() {
         let Some(path) = subject(part) else {
@@ -392,16 +401,16 @@ fn told_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
         if path.starts_with(SYSTEM) || made.contains(&path) {
             continue;
         }
-        let told = |stat, data| Some(NodeSeen { path, stat, data });
-        let there = |stat: &Stat, data| told(Some(after(*stat, zxid, path, &later)), data);
-        let told = match part {
-            (Op::Delete { .. }, Ok(_)) => told(None, None),
+        let reported = |stat, data| Some(NodeSeen { path, stat, data });
+        let there = |stat: &Stat, data| reported(Some(after(*stat, zxid, path, &later)), data);
+        let reported = match part {
+            (Op::Delete { .. }, Ok(_)) => reported(None, None),
             (Op::Create { .. }, Err(_)) => None,
             (Op::Create { .. }, Ok(Answer::Path(_))) => {
                 made.push(path);
                 None
             }
-            (_, Err(ErrorCode::NO_NODE)) => told(None, None),
+            (_, Err(ErrorCode::NO_NODE)) => reported(None, None),
             (Op::Create { data, .. }, Ok(Answer::Created { stat, .. }))
             | (Op::Set { data, .. }, Ok(Answer::Stat(stat))) => there(stat, Some(data.as_ref())),
             (_, Ok(Answer::Data { data, stat })) => there(stat, Some(data.as_ref())),
@@ -411,8 +420,10 @@ fn told_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
             ) => there(stat, None),
             (_, _) => None,
         };
-        if let Some(told) = told.filter(|told| all.iter().all(|other| other.path != told.path)) {
-            all.push(told);
+        if let Some(reported) =
+            reported.filter(|reported| all.iter().all(|other| other.path != reported.path))
+        {
+            all.push(reported);
         }
     }
     all

@@ -33,11 +33,11 @@ macro_rules! properties {
 
 properties! {
     LinearizableWrites = "P1", "linearizable-writes",
-        "All writes have one order that explains every answer. A write sent after another one was answered comes later in it.";
+        "All writes have one order that explains every response. A write sent after another one completed comes later in that order.";
     ConditionalWrites = "P2", "conditional-writes",
-        "A write or delete with an expected version succeeds exactly if the node has that version.";
+        "A write or delete with an expected version succeeds if and only if the node has that version.";
     SessionFifo = "P3", "session-fifo",
-        "The requests of a session take effect, and are answered, in the order sent.";
+        "The requests of a session take effect, and complete, in the order sent.";
     ReadYourWrites = "P4", "read-your-writes",
         "A read sees all earlier writes of its session.";
     MonotonicReads = "P5", "monotonic-reads",
@@ -45,23 +45,23 @@ properties! {
     OneOrder = "P6", "one-order",
         "All sessions see the writes to all paths in the same order.";
     NoFutureReads = "P7", "no-future-reads",
-        "A read returns only what somebody had asked to write before.";
+        "A read returns only data that a client had previously sent in a write.";
     SyncThenRead = "P8", "stale-after-sync",
-        "A read after a sync sees every write that was answered before the sync was sent.";
+        "A read after a sync sees every write that completed before the sync was sent.";
     Durability = "P9", "durability",
-        "An answered write is never lost.";
+        "An acknowledged write is never lost.";
     WatchBeforeData = "P10", "watch-before-data",
         "A client gets the notification of a change before it sees the change or anything later.";
     WatchOneShot = "P11", "watch-one-shot",
-        "A watch gives one notification; a persistent watch gives one for each change.";
+        "A one-shot watch delivers one notification; a persistent watch delivers one for each change.";
     WatchNotSpurious = "P12", "watch-not-spurious",
         "Each notification has a registered watch and a change of its type, in the order of the changes.";
     EphemeralsEnd = "P13", "ephemerals-end-with-session",
-        "The end of a session deletes all its ephemeral nodes at once, and nothing of the session takes effect later.";
+        "The end of a session deletes all its ephemeral nodes atomically, and no request of the session takes effect later.";
     NoEarlyExpiry = "P14", "no-early-expiry",
-        "A session expires only when the servers have not heard from it for its timeout.";
+        "A session expires only after the servers have received nothing from it for its timeout.";
     SequentialNames = "P15", "sequential-names",
-        "The number in a sequential name is the number of children that the parent was given before.";
+        "The number in a sequential name is the number of children previously created under the parent.";
     MultiAtomic = "P16", "multi-atomic",
         "All parts of a multi take effect at one point of the order, or none.";
     StatArithmetic = "P17", "stat-arithmetic",
@@ -71,7 +71,7 @@ properties! {
     ZxidSanity = "P19", "zxid-sanity",
         "Each transaction has its own zxid, and none has the first zxid of an epoch (counter 0).";
     AccessControl = "P20", "access-control",
-        "ACLs decide what is shown, changed and notified, and nothing else is refused for lack of rights.";
+        "ACLs determine what a client may read, write and be notified of, and nothing else is rejected for lack of permission.";
 }
 
 /// Why a history is not ZooKeeper-consistent.
@@ -92,28 +92,29 @@ impl std::fmt::Display for Violation {
         for (index, words) in &self.records {
             write!(f, "\n  record {}: {words}", index + 1)?;
         }
-        match self.state_before.is_empty() {
-            true => Ok(()),
-            false => write!(f, "\n  before: {}", plain(&self.state_before)),
+        if self.state_before.is_empty() {
+            Ok(())
+        } else {
+            write!(f, "\n  before: {}", plain(&self.state_before))
         }
     }
 }
 
-/// Violations of a kind that Apache ZooKeeper is known for (`docs/RECORDING.md`).
+/// The violations caused by one known bug of Apache ZooKeeper (`docs/RECORDING.md`).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KnownFlaw {
+pub struct KnownBug {
     /// What the servers do wrong.
     pub cause: &'static str,
     pub count: usize,
     pub first: Violation,
 }
 
-impl KnownFlaw {
+impl KnownBug {
     /// Counts a violation among those with the same cause.
-    pub(crate) fn add(flaws: &mut Vec<KnownFlaw>, cause: &'static str, violation: Violation) {
-        match flaws.iter_mut().find(|flaw| flaw.cause == cause) {
-            Some(flaw) => flaw.count += 1,
-            None => flaws.push(KnownFlaw {
+    pub(crate) fn add(bugs: &mut Vec<KnownBug>, cause: &'static str, violation: Violation) {
+        match bugs.iter_mut().find(|bug| bug.cause == cause) {
+            Some(bug) => bug.count += 1,
+            None => bugs.push(KnownBug {
                 cause,
                 count: 1,
                 first: violation,
@@ -126,7 +127,7 @@ impl KnownFlaw {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Summary {
     pub requests: usize,
-    /// Answered writes.
+    /// Completed writes.
     pub transactions: usize,
     pub reads: usize,
     /// Writes without a reply.
@@ -136,19 +137,19 @@ pub struct Summary {
     pub notifications: usize,
     pub sessions: usize,
     /// Violations that do not count, unless [`Options::strict`](crate::Options::strict) is set.
-    pub known_flaws: Vec<KnownFlaw>,
+    pub known_bugs: Vec<KnownBug>,
     /// Open if unrecorded clients may have written too. Then there is no complete order, and valid
     /// means that their writes can explain everything that looks inconsistent.
     pub world: World,
 }
 
 /// [`Verdict::Valid`] means that one order of all writes, and a prefix of it for each read, explain
-/// every answer.
+/// every response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Valid(Summary),
     Invalid(Box<Violation>),
-    /// Not decided; the reason.
+    /// The check was inconclusive, for this reason.
     Unknown(String),
     /// A record contradicts what a recorder can have observed (a reply without a request, time
     /// running backwards). The recorder is wrong, not the service.
@@ -184,7 +185,7 @@ impl std::fmt::Display for Summary {
         match (self.world, self.unanswered, self.resolved) {
             (World::Open, ..) => write!(
                 f,
-                "others may have written too, and nothing in {writes} transactions, {reads} reads and {} notifications of {sessions} sessions contradicts that",
+                "unrecorded clients may also have written; no contradiction in {writes} transactions, {reads} reads and {} notifications of {sessions} sessions",
                 self.notifications
             ),
             (World::Closed, 0, 0) => write!(
@@ -193,18 +194,18 @@ impl std::fmt::Display for Summary {
             ),
             (World::Closed, unanswered, resolved) => write!(
                 f,
-                "{writes} transactions and {reads} reads of {sessions} sessions in one order; {unanswered} writes without an answer; {resolved} of them, or of unseen session ends, took effect"
+                "{writes} transactions and {reads} reads of {sessions} sessions in one order; {unanswered} indeterminate writes; {resolved} of them, or of unseen session ends, took effect"
             ),
         }?;
-        for flaw in &self.known_flaws {
-            let times = if flaw.count == 1 { "once" } else { "times" };
-            let count = Some(flaw.count).filter(|count| *count > 1);
+        for bug in &self.known_bugs {
+            let times = if bug.count == 1 { "once" } else { "times" };
+            let count = Some(bug.count).filter(|count| *count > 1);
             let count = count.map_or(String::new(), |count| format!("{count} "));
-            let (code, record) = (flaw.first.property.code(), flaw.first.records.last());
+            let (code, record) = (bug.first.property.code(), bug.first.records.last());
             write!(
                 f,
-                "\n  known flaw of Apache ZooKeeper, {count}{times}: {code}, {}",
-                flaw.cause
+                "\n  known bug of Apache ZooKeeper, {count}{times}: {code}, {}",
+                bug.cause
             )?;
             if let Some((index, words)) = record {
                 write!(f, "\n    first at record {}: {words}", index + 1)?;

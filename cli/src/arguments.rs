@@ -4,11 +4,11 @@ use gamekeeper_workload::WorkloadKind;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// The client shell: runs one command, or without one the commands that are typed or piped in.
+/// Run a ZooKeeper shell command. Without a command, read commands from standard input.
 #[derive(Parser, Debug)]
 #[command(name = "zkcli", version, about, disable_help_subcommand = true)]
 #[command(override_usage = "zkcli [-server host:port] [OPTIONS] [COMMAND]")]
-#[command(after_help = format!("Commands of the shell:\n{}", crate::shell::commands::help()))]
+#[command(after_help = format!("Shell commands:\n{}", crate::shell::commands::help()))]
 pub struct Arguments {
     #[command(flatten)]
     pub shell: ShellOptions,
@@ -16,26 +16,26 @@ pub struct Arguments {
     pub command: Option<Command>,
 }
 
-/// ZooKeeper's options have one dash, which [`two_dashes`] accepts.
+/// Options of the shell. [`two_dashes`] also accepts ZooKeeper's single-dash spelling.
 #[derive(Args, Debug, Clone)]
 pub struct ShellOptions {
-    /// host:port[,host:port][/chroot]; all paths are below the chroot.
+    /// Connect to host:port[,host:port][/chroot]. All paths are relative to the chroot.
     #[arg(long, default_value = "localhost:2181")]
     pub server: String,
-    /// Session timeout to ask for, milliseconds.
+    /// Request this session timeout, in milliseconds.
     #[arg(long, default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..=3_600_000))]
     pub timeout: u32,
-    /// Accept a server that only serves reads, because it has lost the others.
+    /// Allow connecting to a read-only server that has lost contact with the quorum.
     #[arg(short)]
     pub read_only: bool,
-    /// Wait for a server for the whole timeout, not only until each was tried.
+    /// Keep trying to connect for the whole session timeout, instead of trying each server once.
     #[arg(long)]
     pub waitforconnection: bool,
-    /// Connect with TLS, with the certificates that this file names as
-    /// zookeeper.ssl.trustStore.location and zookeeper.ssl.keyStore.location (PEM).
+    /// Connect with TLS, using the PEM files that this file names as
+    /// zookeeper.ssl.trustStore.location and zookeeper.ssl.keyStore.location.
     #[arg(long, value_name = "FILE")]
     pub client_configuration: Option<PathBuf>,
-    /// Print answers as JSON, one a line, and errors as `{"error": "…"}` on standard error.
+    /// Print responses as JSON, one per line, and errors as `{"error": "…"}` on standard error.
     #[arg(long)]
     pub json: bool,
 }
@@ -63,9 +63,9 @@ pub fn two_dashes(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
 pub enum Command {
     /// Run workloads against a cluster and record what their clients observe.
     Record(RecordArguments),
-    /// Forward the connections of existing clients to their servers and record what passes.
+    /// Proxy the connections of existing clients and record their traffic.
     Proxy(ProxyArguments),
-    /// A command of the shell.
+    /// Run a shell command.
     #[command(external_subcommand)]
     Shell(Vec<String>),
 }
@@ -73,14 +73,14 @@ pub enum Command {
 /// What the checker needs to know about the servers.
 #[derive(Args, Debug, Clone)]
 pub struct ServiceArguments {
-    /// The implementation of the servers. It decides what `sync` and session timeouts guarantee.
+    /// Name the server implementation, which determines what `sync` and session timeouts guarantee.
     #[arg(long, value_enum, default_value_t = Service::Zookeeper)]
     pub service: Service,
-    /// The servers' tickTime, milliseconds.
+    /// Specify the servers' tickTime, in milliseconds.
     #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..=3_600_000))]
     pub tick_ms: u64,
-    /// The servers' syncLimit, ticks. Used to check that sessions do not expire too early; with a
-    /// larger value fewer errors are found.
+    /// Specify the servers' syncLimit, in ticks. The checker uses it to detect sessions that expire
+    /// too early; a larger value detects fewer violations.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub sync_limit: u64,
 }
@@ -93,8 +93,8 @@ pub enum Service {
     Zookeeper,
 }
 
-/// Largest speed difference between the clocks of recorder and servers: ten times that of a bad
-/// quartz.
+/// Maximum drift between the clocks of the recorder and the servers: ten times that of a poor
+/// quartz oscillator.
 const CLOCK_DRIFT_PPM: u64 = 1000;
 
 impl ServiceArguments {
@@ -117,59 +117,59 @@ impl ServiceArguments {
     }
 }
 
-/// `zkcli record`.
+/// Arguments of `zkcli record`.
 #[derive(Args, Debug, Clone)]
 pub struct RecordArguments {
-    /// The servers, host:port,host:port. All of them are read at the end.
+    /// Connect to these servers (host:port,host:port). The final reads cover all of them.
     #[arg(long)]
     pub hosts: String,
-    /// The history file to write.
+    /// Write the history to this file.
     #[arg(long)]
     pub out: PathBuf,
-    /// Kinds of workload: some of mix, register, lock, sessions, watches, multi, acls.
+    /// Run these workloads: any of mix, register, lock, sessions, watches, multi, acls.
     #[arg(long, value_delimiter = ',', default_value = "mix,register,lock,sessions,watches,multi,acls", value_parser = kind)]
     pub workload: Vec<WorkloadKind>,
-    /// Clients of each workload.
+    /// Run this many clients per workload.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub clients: u32,
-    /// How long to run, seconds. SIGINT and SIGTERM end it earlier.
+    /// Run for this many seconds, or until SIGINT or SIGTERM.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub seconds: u64,
-    /// Seed of the clients' random choices.
+    /// Seed the clients' random choices with this number.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// An existing node; the run creates its own node below it.
+    /// Create the run's root node below this existing node.
     #[arg(long, default_value = "/")]
     pub chroot: String,
-    /// Session timeout to ask for, milliseconds.
+    /// Request this session timeout, in milliseconds.
     #[arg(long, default_value_t = 6000, value_parser = clap::value_parser!(u32).range(100..=3_600_000))]
     pub session_timeout_ms: u32,
-    /// Other clients may write below the run's node too. Without this flag, the checker assumes
-    /// that only recorded clients do.
+    /// Assume that other clients may also write below the run's root node. By default, the checker
+    /// assumes that only recorded clients do.
     #[arg(long)]
     pub open: bool,
     #[command(flatten)]
     pub service: ServiceArguments,
 }
 
-/// `zkcli proxy`.
+/// Arguments of `zkcli proxy`.
 #[derive(Args, Debug, Clone)]
 pub struct ProxyArguments {
-    /// Where to listen and which server to forward to, as in 127.0.0.1:3181=h1:2181. Repeat it for
-    /// each server.
+    /// Listen on an address and forward to a server, as in 127.0.0.1:3181=h1:2181. Repeat this
+    /// option for each server.
     #[arg(long, required = true)]
     pub listen: Vec<String>,
-    /// The history file to write.
+    /// Write the history to this file.
     #[arg(long)]
     pub out: PathBuf,
-    /// How long to record, seconds (default: until SIGINT or SIGTERM).
+    /// Record for this many seconds (default: until SIGINT or SIGTERM).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=31_536_000))]
     pub seconds: Option<u64>,
-    /// All clients that write use this proxy. The tree is read before the first client is accepted,
-    /// and the checker assumes that only recorded clients change it.
+    /// Assume that all writing clients use this proxy. The proxy reads the tree before it accepts
+    /// the first client, and the checker assumes that only recorded clients change it.
     #[arg(long)]
     pub exclusive: bool,
-    /// Credentials for reading the tree: a file with lines USER:PASSWORD (digest scheme).
+    /// Read the tree with the credentials in this file: one USER:PASSWORD per line (digest scheme).
     #[arg(long, requires = "exclusive")]
     pub auth_file: Option<PathBuf>,
     #[command(flatten)]
@@ -182,11 +182,11 @@ fn kind(name: &str) -> Result<WorkloadKind, String> {
         .find(|kind| kind.name() == name);
     found.ok_or_else(|| {
         let names = WorkloadKind::RECORDED.map(WorkloadKind::name);
-        format!("not one of {}", names.join(", "))
+        format!("expected one of {}", names.join(", "))
     })
 }
 
-/// The parser's error message in one line, without the usage text.
+/// Condenses the parser's error message to one line, without the usage text.
 pub fn parse_error_line(text: &str) -> String {
     let complaint: Vec<&str> = text
         .lines()

@@ -1,8 +1,8 @@
-//! A history file that is written during the recording.
+//! A history file that is written incrementally during a recording.
 //!
-//! It always ends with a complete line, even if the disk is full. The first line is the header,
-//! which is padded so that one value can be changed later: the world becomes open if something
-//! happened that the history does not have. After a write error nothing more is written, and the
+//! The file always ends with a complete line, even if the disk is full. The first line is the
+//! header. It can be rewritten in place to change the world from closed to open, which is necessary
+//! when an unrecorded write may have happened. After a write error nothing more is written, and the
 //! recording fails.
 
 use crate::usage_error::UsageError;
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Lines that are not written yet, and the file.
+/// The file and the lines buffered for it.
 #[derive(Debug)]
 struct Output {
     file: File,
@@ -30,10 +30,12 @@ impl Output {
         let mut done = 0;
         while done < self.lines.len() {
             match self.file.write(&self.lines[done..]) {
-                Ok(0) => return Err(self.cut(done, io::ErrorKind::WriteZero.into())),
+                Ok(0) => {
+                    return Err(self.truncate_partial_line(done, io::ErrorKind::WriteZero.into()));
+                }
                 Ok(bytes) => done += bytes,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.cut(done, error)),
+                Err(error) => return Err(self.truncate_partial_line(done, error)),
             }
         }
         self.written += done as u64;
@@ -42,7 +44,7 @@ impl Output {
     }
 
     /// Removes the incomplete line after a failed write.
-    fn cut(&mut self, done: usize, error: io::Error) -> io::Error {
+    fn truncate_partial_line(&mut self, done: usize, error: io::Error) -> io::Error {
         let mut lines = self.lines[..done].iter();
         let whole = lines
             .rposition(|byte| *byte == b'\n')
@@ -55,13 +57,13 @@ impl Output {
     }
 }
 
-/// The output, shared by the file and the writer of the format.
+/// The output, shared by [`HistoryFile`] and the format's writer.
 #[derive(Clone, Debug)]
 struct SharedOutput(Arc<Mutex<Output>>);
 
 impl SharedOutput {
     fn lock(&self) -> MutexGuard<'_, Output> {
-        // Nothing panics between two writes of a line.
+        // No code panics in the middle of a line, so a poisoned lock still holds valid data.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -166,7 +168,7 @@ impl HistoryFile {
         let mut line = header_line(&self.header)?;
         assert!(
             line.len() <= self.header_bytes,
-            "open is shorter than closed"
+            "the amended header must not be longer than the original"
         );
         line.resize(self.header_bytes, b' ');
         let mut output = self.output.lock();
@@ -188,7 +190,7 @@ impl HistoryFile {
         self.failed.clone().map_or(Ok(()), Err)
     }
 
-    /// Returns the number of records.
+    /// Flushes the file and returns the number of records.
     ///
     /// # Errors
     ///
@@ -202,7 +204,7 @@ impl HistoryFile {
             && self.failed.is_none()
         {
             let line = format!(
-                "{}: {error}; it has the records up to this error",
+                "{}: {error}; the file contains only the records before this error",
                 self.path.display()
             );
             self.failed = Some(UsageError::new(line));
@@ -242,14 +244,14 @@ mod tests {
 
     #[test]
     fn check_writable_leaves_no_file_and_changes_none() {
-        let folder = tempfile::tempdir().unwrap();
-        let [fresh, old] = ["fresh.jsonl", "old.jsonl"].map(|name| folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let [fresh, old] = ["fresh.jsonl", "old.jsonl"].map(|name| dir.path().join(name));
         std::fs::write(&old, "kept").unwrap();
         assert_eq!(HistoryFile::check_writable(&fresh), Ok(()));
         assert!(!fresh.exists());
         assert_eq!(HistoryFile::check_writable(&old), Ok(()));
         assert_eq!(std::fs::read_to_string(&old).unwrap(), "kept");
-        for bad in [folder.path().join("none/a.jsonl"), folder.path().into()] {
+        for bad in [dir.path().join("none/a.jsonl"), dir.path().into()] {
             let error = HistoryFile::check_writable(&bad).unwrap_err().to_string();
             assert!(error.starts_with(&*bad.to_string_lossy()), "{error}");
         }
@@ -257,8 +259,8 @@ mod tests {
 
     #[test]
     fn open_world_changes_the_header() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.jsonl");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("history.jsonl");
         let mut file = HistoryFile::create(&path, Header::default()).unwrap();
         file.push(&final_mark());
         file.open_world();
@@ -270,7 +272,7 @@ mod tests {
         assert_eq!(history.records, [final_mark(), final_mark()]);
     }
 
-    /// A full disk may accept a part of a line.
+    /// A write to a full disk may store only part of a line.
     #[test]
     fn partial_line_is_removed_when_the_disk_is_full() {
         let mut file = tempfile::tempfile().unwrap();
@@ -280,7 +282,7 @@ mod tests {
             lines: b"two\nthree\n".to_vec(),
             written: 4,
         };
-        let full = output.cut(7, io::ErrorKind::StorageFull.into());
+        let full = output.truncate_partial_line(7, io::ErrorKind::StorageFull.into());
         assert_eq!(full.kind(), io::ErrorKind::StorageFull);
         assert_eq!((output.written, output.lines.len()), (8, 0));
         assert_eq!(output.file.metadata().unwrap().len(), 8);
@@ -288,8 +290,8 @@ mod tests {
 
     #[test]
     fn write_error_fails_the_recording_and_keeps_earlier_records() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history.jsonl");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("history.jsonl");
         let mut file = HistoryFile::create(&path, Header::default()).unwrap();
         file.push(&final_mark());
         file.flush().unwrap();

@@ -1,5 +1,5 @@
-//! Resolves the servers of a connect string, `host:port,host:port`. The chroot of ZooKeeper's
-//! connect strings has its own flag here.
+//! Resolves the servers of a connect string, `host:port,host:port`. Unlike in ZooKeeper's connect
+//! strings, the chroot is passed separately.
 
 use crate::usage_error::UsageError;
 use gamekeeper_workload::Server;
@@ -8,11 +8,11 @@ use tokio::net::lookup_host;
 
 pub const HOSTS_MAX: usize = 256;
 
-/// The servers of `h1:2181,h2:2181`, numbered from 1 in this order.
+/// Resolves `h1:2181,h2:2181`. The servers get ids from 1, in the order given.
 ///
 /// # Errors
 ///
-/// An entry is not `host:port` or has no address; there are too many entries.
+/// An entry is not `host:port` or cannot be resolved, or there are too many entries.
 pub async fn resolve(hosts: &str) -> Result<Vec<Server>, UsageError> {
     let names: Vec<&str> = hosts.split(',').map(str::trim).collect();
     if names.len() > HOSTS_MAX {
@@ -32,11 +32,11 @@ pub async fn resolve(hosts: &str) -> Result<Vec<Server>, UsageError> {
     Ok(servers)
 }
 
-/// The address of `host:port`; IPv4 is preferred.
+/// Resolves `host:port`, preferring IPv4.
 ///
 /// # Errors
 ///
-/// It is not `host:port`, or has no address.
+/// The name is not `host:port`, or cannot be resolved.
 pub async fn address(name: &str) -> Result<SocketAddr, UsageError> {
     let port = name.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     if !matches!(port, Some(Ok(_))) {
@@ -45,12 +45,12 @@ pub async fn address(name: &str) -> Result<SocketAddr, UsageError> {
     }
     let found = match lookup_host(name).await {
         Ok(found) => found.collect::<Vec<_>>(),
-        Err(error) => return Err(UsageError::new(format!("{name:?} has no address: {error}"))),
+        Err(error) => return Err(UsageError::new(format!("cannot resolve {name:?}: {error}"))),
     };
     let first = found.iter().find(|addr| addr.is_ipv4()).or(found.first());
     first
         .copied()
-        .ok_or_else(|| UsageError::new(format!("{name:?} has no address")))
+        .ok_or_else(|| UsageError::new(format!("{name:?} resolves to no address")))
 }
 
 #[cfg(test)]

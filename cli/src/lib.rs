@@ -1,4 +1,5 @@
-//! The command `zkcli`: a client shell, and recorders of live clusters for `zkcheck`.
+//! The `zkcli` binary: a client shell, and recorders that capture histories from live clusters for
+//! `zkcheck`.
 //!
 //! | module | content |
 //! |---|---|

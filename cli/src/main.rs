@@ -1,5 +1,8 @@
-//! Exit code of recordings: 0 when complete; 2 for wrong usage, a file that cannot be written, or a
-//! cluster that does not answer, with one line on standard error. For the shell see [`shell::run`].
+//! Entry point of `zkcli`.
+//!
+//! A recording exits with 0 when it is complete. It exits with 2 and prints one line on standard
+//! error after a usage error, a write error, or if the cluster does not respond. For the shell's
+//! exit codes see [`shell::run`].
 
 use clap::Parser;
 use gamekeeper_cli::arguments::{Arguments, Command, parse_error_line, two_dashes};
@@ -10,7 +13,7 @@ fn main() -> ExitCode {
     let arguments = match Arguments::try_parse_from(two_dashes(std::env::args_os())) {
         Ok(arguments) => arguments,
         Err(error) if !error.use_stderr() => {
-            // If this cannot be printed, no other message can.
+            // If printing fails, there is no way to report the failure either.
             let _ = error.print();
             return ExitCode::SUCCESS;
         }

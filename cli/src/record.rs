@@ -1,8 +1,8 @@
 //! `zkcli record`: runs workloads against a live cluster and records what their clients observe.
 //!
-//! The run creates a node with a random name, works below it, and deletes it at the end. Other data is
-//! not touched, and since no other client knows the name, the history is complete. Servers may be
-//! killed and restarted during the run.
+//! The run creates a root node with a random name, works below it, and deletes it at the end. Other
+//! data is not touched, and since no other client knows the name, the history is complete. Servers
+//! may be killed and restarted during the run.
 
 use crate::arguments::{RecordArguments, ShellOptions};
 use crate::history_file::HistoryFile;
@@ -28,23 +28,23 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Longest time to connect and create the run's node.
+/// Timeout for connecting and creating the run's root node.
 const OPEN_WAIT: Duration = Duration::from_secs(30);
-/// Pause before the cluster is tried again.
+/// Delay between retries.
 const RETRY: Duration = Duration::from_millis(500);
 /// How often records are written to the file.
 const WRITE_EVERY: Duration = Duration::from_millis(200);
-/// Longest time for the final reads of each server.
+/// Timeout for the final reads of each server.
 const FINAL_READS_MS: u64 = 60_000;
-/// Pause of a client after it has tried every server.
+/// Backoff after a client has tried every server.
 const REST_MS: u32 = 100;
-/// How often the run's node is deleted before it is left.
+/// Maximum number of attempts to delete the run's root node.
 const DELETE_TRIES: usize = 5;
 
 #[derive(Debug)]
 pub struct RecordSummary {
     pub records: u64,
-    /// The node that the run worked below, and why it could not be deleted.
+    /// The run's root node and the error, if the node could not be deleted.
     pub left: Option<(String, String)>,
     pub stats: Stats,
     pub read: FinalReads,
@@ -56,7 +56,7 @@ impl fmt::Display for RecordSummary {
             ok,
             failed,
             unknown,
-            given_up: _,
+            timed_out: _,
             sessions,
         } = self.stats;
         write!(
@@ -69,8 +69,8 @@ impl fmt::Display for RecordSummary {
             let missed: Vec<String> = self.read.missed.iter().map(u32::to_string).collect();
             write!(f, ", not read: {}", missed.join(", "))?;
         }
-        if let Some((folder, reason)) = &self.left {
-            write!(f, "; {folder} could not be deleted: {reason}")?;
+        if let Some((root_path, reason)) = &self.left {
+            write!(f, "; could not delete {root_path}: {reason}")?;
         }
         Ok(())
     }
@@ -78,15 +78,16 @@ impl fmt::Display for RecordSummary {
 
 /// # Errors
 ///
-/// The cluster does not answer, the chroot does not exist, or the file cannot be written.
+/// The cluster does not respond, the chroot does not exist, or the file cannot be written.
 pub async fn run(arguments: RecordArguments) -> Result<RecordSummary, UsageError> {
     let servers = hosts::resolve(&arguments.hosts).await?;
     let specs = specs(&arguments)?;
     let rt = TokioRuntime::new();
-    let (root, start) = open_folder(&rt, &servers, &arguments).await?;
-    let world = match arguments.open {
-        true => World::Open,
-        false => World::Closed,
+    let (root, start) = open_root(&rt, &servers, &arguments).await?;
+    let world = if arguments.open {
+        World::Open
+    } else {
+        World::Closed
     };
     let header = arguments.service.header(world, start);
     let mut file = HistoryFile::create(&arguments.out, header.clone())?;
@@ -123,7 +124,7 @@ pub async fn run(arguments: RecordArguments) -> Result<RecordSummary, UsageError
     let records = file.finish()?;
     Ok(RecordSummary {
         records,
-        left: delete_folder(&arguments, root.path()).await,
+        left: delete_root(&arguments, root.path()).await,
         stats,
         read,
     })
@@ -140,7 +141,7 @@ fn specs(arguments: &RecordArguments) -> Result<Vec<WorkloadSpec>, UsageError> {
         spec.check().map_err(UsageError::new)?;
         if specs.contains(&spec) {
             return Err(UsageError::new(format!(
-                "--workload: {kind:?} is named twice"
+                "--workload: {kind:?} is listed twice"
             )));
         }
         specs.push(spec);
@@ -184,8 +185,8 @@ async fn record_until_done<T>(
     }
 }
 
-/// Creates the run's node. Also returns the state of the nodes that the run can see.
-async fn open_folder(
+/// Creates the run's root node. Also returns the initial state of the nodes visible to the run.
+async fn open_root(
     rt: &TokioRuntime,
     servers: &[Server],
     arguments: &RecordArguments,
@@ -195,16 +196,16 @@ async fn open_folder(
         let line = format!("--chroot: {chroot:?} is not an absolute path, as in /tests");
         return Err(UsageError::new(line));
     }
-    // Checked first, so that no node is created in vain.
+    // Checked first, so that a failure leaves no node behind.
     HistoryFile::check_writable(&arguments.out)?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let stamp = since.unwrap_or_default().as_millis();
     // Unique, because the checker assumes that no other client writes below it.
     let nonce = RandomState::new().build_hasher().finish();
-    let folder = format!("{chroot}/gamekeeper-{stamp:x}-{nonce:016x}");
+    let root_path = format!("{chroot}/gamekeeper-{stamp:x}-{nonce:016x}");
     let nodes = match tokio::time::timeout(
         OPEN_WAIT,
-        make_folder(rt, servers, chroot, &folder, arguments),
+        create_root(rt, servers, chroot, &root_path, arguments),
     )
     .await
     {
@@ -218,15 +219,15 @@ async fn open_folder(
             return Err(UsageError::new(line));
         }
     };
-    Ok((Chroot::new(&folder), nodes))
+    Ok((Chroot::new(&root_path), nodes))
 }
 
-/// Tries until the node exists or a server refuses it.
-async fn make_folder(
+/// Retries until the node exists or a server rejects the create.
+async fn create_root(
     rt: &TokioRuntime,
     servers: &[Server],
     chroot: &str,
-    folder: &str,
+    root_path: &str,
     arguments: &RecordArguments,
 ) -> Result<Start, UsageError> {
     loop {
@@ -237,16 +238,16 @@ async fn make_folder(
             read_only: false,
         };
         let (client, _) = Client::open(rt, config, ());
-        match try_folder(&client, chroot, folder).await {
+        match try_create_root(&client, chroot, root_path).await {
             Ok(start) => {
-                // An error of the close does not matter.
+                // A failure to close the session is harmless.
                 let _ = client.close().await;
                 return Ok(start);
             }
             Err(ClientError::Server(code)) => {
                 let line = match code {
                     ErrorCode::NoNode => format!("--chroot: {chroot:?} does not exist"),
-                    other => format!("--chroot: {folder:?} cannot be created: {other:?}"),
+                    other => format!("--chroot: cannot create {root_path:?}: {other:?}"),
                 };
                 return Err(UsageError::new(line));
             }
@@ -255,19 +256,23 @@ async fn make_folder(
     }
 }
 
-async fn try_folder(client: &Client, chroot: &str, folder: &str) -> Result<Start, ClientError> {
+async fn try_create_root(
+    client: &Client,
+    chroot: &str,
+    root_path: &str,
+) -> Result<Start, ClientError> {
     let State::Connected { .. } = client.ready().await else {
         return Err(ClientError::Closed);
     };
     let create = Request::Write(WriteRequest::Create(CreateRequest {
         op: CreateOp::Create,
-        path: folder.into(),
+        path: root_path.into(),
         data: Some(Bytes::new()),
         acl: Some(Acl::open()),
         flags: 0,
     }));
     match client.submit(create).await {
-        // Created by an earlier attempt whose answer was lost.
+        // Created by an earlier attempt whose response was lost.
         Ok(_) | Err(ClientError::Server(ErrorCode::NodeExists)) => {}
         Err(error) => return Err(error),
     }
@@ -279,12 +284,12 @@ async fn try_folder(client: &Client, chroot: &str, folder: &str) -> Result<Start
     if !chroot.is_empty() {
         nodes.push(read_node(client, chroot).await?.1);
     }
-    let (zxid, node) = read_node(client, folder).await?;
+    let (zxid, node) = read_node(client, root_path).await?;
     nodes.push(node);
     Ok(Start::Nodes { zxid, nodes })
 }
 
-/// The current state of a node, and its zxid.
+/// Reads a node's stat. Also returns the zxid of the read.
 async fn read_node(client: &Client, path: &str) -> Result<(i64, StartNode), ClientError> {
     let exists = Request::Read(ReadRequest::Exists(WatchRequest {
         path: path.into(),
@@ -304,23 +309,24 @@ async fn read_node(client: &Client, path: &str) -> Result<(i64, StartNode), Clie
     Ok((zxid.to_wire(), node))
 }
 
-/// Deletes the run's node. Returns it with the reason if that fails.
-async fn delete_folder(arguments: &RecordArguments, folder: &str) -> Option<(String, String)> {
-    let gone = Failure::of(ClientError::Server(ErrorCode::NoNode), folder);
+/// Deletes the run's root node. On failure, returns its path and the error.
+async fn delete_root(arguments: &RecordArguments, root_path: &str) -> Option<(String, String)> {
+    let gone = Failure::of(ClientError::Server(ErrorCode::NoNode), root_path);
     let mut left = None;
     for _ in 0..DELETE_TRIES {
-        match try_delete(arguments, folder).await {
+        match try_delete(arguments, root_path).await {
             Ok(()) => return None,
             Err(error) if error == gone => return None,
-            Err(Failure::Refused(reason) | Failure::Usage(reason)) => left = Some(reason),
+            Err(Failure::Rejected(reason) | Failure::Usage(reason)) => left = Some(reason),
         }
-        // A session may still end, and Apache checks a delete against an ACL that was just replaced.
+        // Retry: a session may still be expiring, and Apache ZooKeeper can check a delete against
+        // an ACL that was just replaced.
         tokio::time::sleep(RETRY).await;
     }
-    left.map(|reason| (folder.to_owned(), reason))
+    left.map(|reason| (root_path.to_owned(), reason))
 }
 
-async fn try_delete(arguments: &RecordArguments, folder: &str) -> Result<(), Failure> {
+async fn try_delete(arguments: &RecordArguments, root_path: &str) -> Result<(), Failure> {
     let options = ShellOptions {
         server: arguments.hosts.clone(),
         timeout: arguments.session_timeout_ms,
@@ -338,10 +344,10 @@ async fn try_delete(arguments: &RecordArguments, folder: &str) -> Result<(), Fai
                 session.client.add_auth("digest", secret).await
             };
             let added: Result<(), ClientError> = added.await;
-            added.map_err(|error| Failure::of(error, folder))?;
+            added.map_err(|error| Failure::of(error, root_path))?;
         }
-        // The ACL of a node may forbid to delete its children.
-        for path in session.subtree(folder, false).await? {
+        // A node's ACL may forbid deleting its children.
+        for path in session.subtree(root_path, false).await? {
             let request = SetAclRequest {
                 path: path.as_str().into(),
                 acl: Some(Acl::open()),
@@ -350,10 +356,10 @@ async fn try_delete(arguments: &RecordArguments, folder: &str) -> Result<(), Fai
             let request = Request::Write(WriteRequest::SetAcl(request));
             session.ask(&path, request).await?;
         }
-        session.delete_subtree(folder).await
+        session.delete_subtree(root_path).await
     };
     let deleted = deleted.await;
-    // An error of the close does not matter.
+    // A failure to close the session is harmless.
     let _ = session.client.close().await;
     deleted
 }

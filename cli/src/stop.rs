@@ -1,7 +1,7 @@
 use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Waits for `seconds` (`None`: for ever), SIGINT or SIGTERM.
+/// Waits until `seconds` have elapsed (`None`: no limit), or SIGINT or SIGTERM arrives.
 pub(crate) async fn until_stopped(seconds: Option<u64>) {
     let time = async {
         match seconds {
@@ -17,7 +17,7 @@ pub(crate) async fn until_stopped(seconds: Option<u64>) {
     }
 }
 
-/// Waits for ever if the signal cannot be handled.
+/// Waits for a signal, or forever if its handler could not be installed.
 async fn received(signal: std::io::Result<Signal>) {
     match signal {
         Ok(mut signal) => {

@@ -1,8 +1,8 @@
-//! An error message in one line that names the input and how to fix it.
+//! A one-line error message that names the invalid input and how to fix it.
 
 use std::fmt;
 
-/// The command ends with exit code 2.
+/// An error that makes the command exit with code 2.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UsageError(String);
 

@@ -1,12 +1,12 @@
-//! Sends the same random requests to two fresh, single servers and stops at the first answer that
-//! differs.
+//! Differential test: sends the same random requests to two fresh standalone servers and stops at
+//! the first response that differs.
 //!
 //! ```sh
 //! cargo run --release --example compare -- 127.0.0.1:2181 127.0.0.1:2182 SEED REQUESTS
 //! ```
 //!
-//! `ci/compare.sh` starts ZooKeeper and this server for it. Left out is what differs on purpose
-//! (`docs/DIFFERENCES.md`), and what names a session or a time.
+//! `ci/steps/compare.sh` starts ZooKeeper and Gamekeeper for this test. Intentional differences
+//! (`docs/DIFFERENCES.md`), session ids and timestamps are not compared.
 
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientConfig, ClientError, Events, State};
@@ -26,7 +26,7 @@ use std::time::Duration;
 const SESSIONS: usize = 2;
 /// Requests between two comparisons of the events.
 const ROUND: usize = 20;
-/// By then every event has arrived.
+/// How long to wait for a further watch event.
 const EVENTS_WAIT: Duration = Duration::from_millis(30);
 
 struct Server {
@@ -82,7 +82,7 @@ fn id_of(client: &Client) -> SessionId {
     }
 }
 
-/// Leaves what two servers can agree on.
+/// Normalises the fields that legitimately differ between two servers.
 fn normalise(response: &mut Response, sessions: &[SessionId]) {
     let plain = |stat: &mut Stat| {
         for zxid in [&mut stat.czxid, &mut stat.mzxid, &mut stat.pzxid] {
@@ -120,7 +120,7 @@ fn normalise(response: &mut Response, sessions: &[SessionId]) {
     }
 }
 
-/// Draws requests, most of which refer to few nodes.
+/// Generates random requests, mostly on a small set of nodes.
 struct Requests(ChaCha8Rng);
 
 impl Requests {
@@ -232,8 +232,8 @@ impl Requests {
         }
     }
 
-    /// Sets or deletes a quota as the shells do, or reads its usage. (Hard limits and quotas within each
-    /// other differ on purpose.)
+    /// Sets or deletes a quota as the shells do, or reads its usage. Hard limits and nested quotas
+    /// are omitted because they differ intentionally.
     fn quota(&mut self) -> Request {
         let quota = format!("/zookeeper/quota{}", self.one_of(&["/a", "/b"]));
         let nodes =
@@ -357,5 +357,5 @@ async fn main() {
             }
         }
     }
-    println!("{requests} requests, {differences} answers differ");
+    println!("{requests} requests, {differences} responses differ");
 }

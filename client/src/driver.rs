@@ -2,11 +2,11 @@
 //!
 //! One task polls everything in a fixed order (dial, read, commands, timer, write) until there is
 //! no progress. `select!` would choose an order at random, which would make simulator runs
-//! irreproducible. The session makes all decisions; the driver carries out its outputs and shows
-//! each to the tap first.
+//! irreproducible. The session makes all decisions; the driver passes each output to the tap and
+//! then executes it.
 
 use crate::error::ClientError;
-use crate::frame::FrameCutter;
+use crate::frame::FrameDecoder;
 use crate::limits::{OUTSTANDING_MAX, READ_CHUNK_BYTES, READS_PER_WAKE_MAX};
 use crate::session::{ClientSession, Input, Outcome, Output, RequestId};
 use crate::shared::Shared;
@@ -24,20 +24,20 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{mpsc, oneshot};
 
-/// From a handle to the driver.
+/// A command from a handle to the driver.
 #[derive(Debug)]
 pub(crate) enum Command {
     Submit {
         request: Request,
-        answer: oneshot::Sender<Outcome>,
+        reply: oneshot::Sender<Outcome>,
     },
     AddAuth {
         scheme: String,
         secret: Bytes,
-        answer: oneshot::Sender<Result<(), ClientError>>,
+        reply: oneshot::Sender<Result<(), ClientError>>,
     },
     Close {
-        answer: oneshot::Sender<Outcome>,
+        reply: oneshot::Sender<Outcome>,
     },
     SwitchServer,
 }
@@ -52,11 +52,11 @@ enum Waiter {
 type Dial<R> =
     Pin<Box<dyn Future<Output = io::Result<(<R as Runtime>::Read, <R as Runtime>::Write)>> + Send>>;
 
-/// A connection, its received bytes and its unsent ones.
+/// A connection with its receive and send buffers.
 struct Connection<R: Runtime> {
     read: R::Read,
     write: R::Write,
-    cutter: FrameCutter,
+    frame_decoder: FrameDecoder,
     unsent: BytesMut,
     /// The stream has ended. Frames received before are still handled.
     ended: bool,
@@ -123,7 +123,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
         }
     }
 
-    /// Handles one input and carries out the outputs.
+    /// Handles one input and executes the outputs.
     fn step(&mut self, input: Input) {
         let now = self.rt.now().mono;
         let mut outputs = std::mem::take(&mut self.outputs);
@@ -160,11 +160,11 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                 self.complete(id, outcome);
             }
             Output::Lost { id, .. } => self.complete(id, Err(ClientError::ConnectionLoss)),
-            Output::Refused { id, error } => self.complete(id, Err(error)),
+            Output::Rejected { id, error } => self.complete(id, Err(error)),
             Output::AuthAnswered { id, error } => {
-                if let Some(Waiter::Auth(answer)) = id.and_then(|id| self.waiters.remove(&id)) {
+                if let Some(Waiter::Auth(reply)) = id.and_then(|id| self.waiters.remove(&id)) {
                     // The caller may have stopped waiting.
-                    let _ = answer.send(error.map_or(Ok(()), |e| Err(ClientError::Server(e))));
+                    let _ = reply.send(error.map_or(Ok(()), |e| Err(ClientError::Server(e))));
                 }
             }
             Output::Event(event) => self.shared.push_event(event),
@@ -174,10 +174,10 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
     }
 
     fn complete(&mut self, id: RequestId, outcome: Outcome) {
-        // Sending fails when the caller has stopped waiting; that is no error.
+        // Sending fails if the caller has stopped waiting, which is not an error.
         match self.waiters.remove(&id) {
-            Some(Waiter::Request(answer)) => drop(answer.send(outcome)),
-            Some(Waiter::Auth(answer)) => drop(answer.send(outcome.map(|_| ()))),
+            Some(Waiter::Request(reply)) => drop(reply.send(outcome)),
+            Some(Waiter::Auth(reply)) => drop(reply.send(outcome.map(|_| ()))),
             None => {}
         }
     }
@@ -195,7 +195,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                 self.connection = Some(Connection {
                     read,
                     write,
-                    cutter: FrameCutter::default(),
+                    frame_decoder: FrameDecoder::default(),
                     unsent: BytesMut::new(),
                     ended: false,
                 });
@@ -209,7 +209,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
         true
     }
 
-    /// Reads frames and passes them to the session, as long as the queue of events has space.
+    /// Reads frames and passes them to the session while the event queue has capacity.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> bool {
         let mut moved = false;
         for _ in 0..READS_PER_WAKE_MAX {
@@ -218,7 +218,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                 return moved;
             };
             if connection.ended {
-                if self.shared.has_room(cx) {
+                if self.shared.has_capacity(cx) {
                     self.step(Input::Disconnected);
                     return true;
                 }
@@ -229,7 +229,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
             match Pin::new(&mut connection.read).poll_read(cx, &mut chunk) {
                 Poll::Pending => return moved,
                 Poll::Ready(Ok(())) if !chunk.filled().is_empty() => {
-                    connection.cutter.feed(chunk.filled());
+                    connection.frame_decoder.feed(chunk.filled());
                 }
                 Poll::Ready(Ok(())) => connection.ended = true,
                 Poll::Ready(Err(error)) => {
@@ -244,11 +244,11 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
 
     fn feed_frames(&mut self, cx: &mut Context<'_>) -> bool {
         let mut moved = false;
-        while self.shared.has_room(cx) {
+        while self.shared.has_capacity(cx) {
             let Some(connection) = &mut self.connection else {
                 break;
             };
-            match connection.cutter.cut() {
+            match connection.frame_decoder.next_frame() {
                 Ok(Some(frame)) => self.step(Input::Frame(frame)),
                 Ok(None) => break,
                 Err(_) => self.step(Input::Disconnected),
@@ -258,7 +258,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
         moved
     }
 
-    /// Handles commands while the session may have more outstanding requests.
+    /// Handles commands while the session is below its limit of outstanding requests.
     fn poll_commands(&mut self, cx: &mut Context<'_>) -> bool {
         let mut moved = false;
         while !self.session.is_over() && self.session.outstanding() < OUTSTANDING_MAX {
@@ -275,24 +275,24 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
         let id = RequestId(self.next_id);
         self.next_id += 1;
         match command {
-            Some(Command::Submit { request, answer }) => {
-                self.waiters.insert(id, Waiter::Request(answer));
+            Some(Command::Submit { request, reply }) => {
+                self.waiters.insert(id, Waiter::Request(reply));
                 self.step(Input::Submit { id, request });
             }
             Some(Command::AddAuth {
                 scheme,
                 secret,
-                answer,
+                reply,
             }) => {
-                self.waiters.insert(id, Waiter::Auth(answer));
+                self.waiters.insert(id, Waiter::Auth(reply));
                 self.step(Input::AddAuth { id, scheme, secret });
             }
-            Some(Command::Close { answer }) => {
-                self.waiters.insert(id, Waiter::Request(answer));
+            Some(Command::Close { reply }) => {
+                self.waiters.insert(id, Waiter::Request(reply));
                 self.step(Input::Close { id });
             }
             Some(Command::SwitchServer) => self.step(Input::SwitchServer),
-            // The last handle was dropped: nobody can close the session any more.
+            // The last handle was dropped, so the session can no longer be closed.
             None => self.step(Input::Abandon),
         }
     }
@@ -320,7 +320,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
             moved = true;
         }
         if let Some(connection) = &mut self.connection {
-            // A failure shows at the next read.
+            // The next read reports any failure.
             let _flushed = Pin::new(&mut connection.write).poll_flush(cx);
         }
         moved

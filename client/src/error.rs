@@ -7,35 +7,35 @@ use thiserror::Error;
 ///
 /// | variant | did it take effect? |
 /// |---|---|
-/// | `Server` | no: the server refused it |
-/// | `ConnectionLoss` | **unknown**: it was sent, but the answer never arrived |
+/// | `Server` | no: the server rejected it |
+/// | `ConnectionLoss` | **unknown**: it was sent, but the response never arrived |
 /// | all others | no: it was never sent |
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ClientError {
-    /// Nothing changed.
-    #[error("the server answered {0:?}")]
+    /// The server rejected the request, so nothing changed.
+    #[error("the server returned {0:?}")]
     Server(ErrorCode),
-    /// It was sent, and the connection was lost before the answer. The client never sends it again,
-    /// because a write may have taken effect (JETCD-0.8.2).
-    #[error("connection lost before the answer: outcome unknown")]
+    /// The request was sent, but the connection was lost before the response arrived. The client
+    /// never resends it, because a write may have taken effect (JETCD-0.8.2).
+    #[error("connection lost before the response arrived; the outcome is unknown")]
     ConnectionLoss,
     /// There was no connection for a whole session timeout.
-    #[error("no connection: not sent")]
+    #[error("request not sent: no connection within the session timeout")]
     NotSent,
-    /// It is larger than any server accepts.
-    #[error("request larger than a frame: not sent")]
+    /// The request is larger than any server accepts.
+    #[error("request not sent: it exceeds the maximum frame size")]
     TooLarge,
-    /// Sessions send pings, credentials and setWatches themselves.
-    #[error("sent by sessions themselves: not sent")]
+    /// Pings, auth packets and setWatches are sent by the session itself and cannot be submitted.
+    #[error("request not sent: ping, auth and setWatches cannot be submitted directly")]
     NotARequest,
     /// The session already has the maximum number of credentials.
-    #[error("too many credentials: not sent")]
+    #[error("credential not sent: the session has too many credentials")]
     TooManyCredentials,
     #[error("the session has expired")]
     SessionExpired,
     #[error("authentication failed")]
     AuthFailed,
-    /// The session was closed by its own side.
+    /// The client has closed the session.
     #[error("the session is closed")]
     Closed,
 }

@@ -10,24 +10,24 @@ use thiserror::Error;
 #[error("frame length {0} is outside 0..={REPLY_BYTES_MAX}")]
 pub struct BadLength(pub i32);
 
-/// Takes bytes in pieces and returns complete frames.
+/// Buffers received bytes and returns complete frames.
 #[derive(Debug, Default)]
-pub struct FrameCutter {
+pub struct FrameDecoder {
     bytes: BytesMut,
 }
 
-impl FrameCutter {
+impl FrameDecoder {
     /// Adds received bytes.
     pub fn feed(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next frame without its length, `None` until one is complete.
+    /// Returns the next frame without its length prefix, or `None` if no frame is complete.
     ///
     /// # Errors
     ///
-    /// For an invalid length. The connection must be closed.
-    pub fn cut(&mut self) -> Result<Option<Bytes>, BadLength> {
+    /// The length is invalid. The caller must close the connection.
+    pub fn next_frame(&mut self) -> Result<Option<Bytes>, BadLength> {
         let length = frame_bytes(&self.bytes, 0..=REPLY_BYTES_MAX).map_err(BadLength)?;
         if self.bytes.len() < length {
             return Ok(None);
@@ -46,11 +46,11 @@ mod tests {
     fn frames_are_complete_however_the_bytes_arrive() {
         let stream = [0, 0, 0, 2, 7, 8, 0, 0, 0, 0, 0, 0, 0, 1, 9];
         for chunk in 1..=stream.len() {
-            let mut cutter = FrameCutter::default();
+            let mut frame_decoder = FrameDecoder::default();
             let mut frames = Vec::new();
             for part in stream.chunks(chunk) {
-                cutter.feed(part);
-                while let Some(frame) = cutter.cut().expect("valid lengths") {
+                frame_decoder.feed(part);
+                while let Some(frame) = frame_decoder.next_frame().expect("valid lengths") {
                     frames.push(frame.to_vec());
                 }
             }
@@ -61,9 +61,9 @@ mod tests {
     #[test]
     fn an_invalid_length_is_an_error() {
         for bad in [-1, i32::MAX] {
-            let mut cutter = FrameCutter::default();
-            cutter.feed(&i32::to_be_bytes(bad));
-            assert_eq!(cutter.cut(), Err(BadLength(bad)));
+            let mut frame_decoder = FrameDecoder::default();
+            frame_decoder.feed(&i32::to_be_bytes(bad));
+            assert_eq!(frame_decoder.next_frame(), Err(BadLength(bad)));
         }
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A handle sends commands to the session's driver and waits for the results. It holds no state of
 //! the session and is cheap to clone. Requests are sent in the order in which [`Client::send`] (or
-//! the first poll of any other method) handed them over. To pipeline requests, call `send` for each
-//! and await the answers later.
+//! the first poll of any other method) submitted them. To pipeline requests, call `send` for each
+//! and await the responses later.
 
 use crate::driver::{Command, Driver};
 use crate::error::ClientError;
@@ -27,52 +27,53 @@ pub struct ClientConfig {
     /// The servers, in the order in which they are tried. Shuffle them, or all clients connect to
     /// the first.
     pub servers: Vec<SocketAddr>,
-    /// The requested session timeout, ms.
+    /// The requested session timeout, in ms.
     pub timeout_ms: u32,
-    /// Pause after every server was tried without success, ms.
+    /// Backoff after every server has been tried without success, in ms.
     pub rest_ms: u32,
-    /// Accept a server that only serves reads, because it has lost the others.
+    /// Allows connecting to a read-only server that has lost contact with the quorum.
     pub read_only: bool,
 }
 
 /// A handle of a session. When the last clone is dropped, the session is left to expire;
-/// [`Client::close`] ends it at once.
+/// [`Client::close`] ends it immediately.
 #[derive(Clone, Debug)]
 pub struct Client {
     commands: mpsc::Sender<Command>,
     shared: Arc<Shared>,
 }
 
-/// A request that was handed over.
+/// A submitted request whose outcome can be awaited.
 #[derive(Debug)]
 pub struct InFlight {
-    answer: oneshot::Receiver<Outcome>,
+    reply: oneshot::Receiver<Outcome>,
     shared: Arc<Shared>,
 }
 
 impl InFlight {
-    /// The zxid in the reply's header, and the response.
+    /// Waits for the response, and returns it with the zxid from the reply header.
     ///
     /// # Errors
     ///
-    /// [`ClientError`]; only after `ConnectionLoss` it is unknown whether the request took effect.
+    /// See [`ClientError`]. Only `ConnectionLoss` leaves it unknown whether the request took
+    /// effect.
     pub async fn outcome(self) -> Outcome {
-        match self.answer.await {
+        match self.reply.await {
             Ok(outcome) => outcome,
             // The driver ended before it received the command.
-            Err(_) => Err(self.shared.state().refusal()),
+            Err(_) => Err(self.shared.state().request_error()),
         }
     }
 }
 
-/// A response of another type than the request's. Impossible, because responses are decoded
-/// according to their request.
+/// Panics on a response whose type does not match its request. This cannot happen, because
+/// responses are decoded according to their request.
 fn mismatch(response: Response) -> ! {
-    unreachable!("answer of another kind: {response:?}")
+    unreachable!("unexpected response type: {response:?}")
 }
 
 impl Client {
-    /// Opens a session. Its driver starts to connect at once.
+    /// Opens a session. Its driver starts to connect immediately.
     ///
     /// # Panics
     ///
@@ -113,30 +114,31 @@ impl Client {
             .await
     }
 
-    /// Hands a request over without waiting for the answer.
+    /// Submits a request without waiting for the response.
     ///
     /// # Errors
     ///
     /// The session has ended; nothing was sent.
     pub async fn send(&self, request: Request) -> Result<InFlight, ClientError> {
-        let (answer, receiver) = oneshot::channel();
-        self.command(Command::Submit { request, answer }).await?;
+        let (reply, receiver) = oneshot::channel();
+        self.command(Command::Submit { request, reply }).await?;
         Ok(InFlight {
-            answer: receiver,
+            reply: receiver,
             shared: self.shared.clone(),
         })
     }
 
     async fn command(&self, command: Command) -> Result<(), ClientError> {
         let sent = self.commands.send(command).await;
-        sent.map_err(|_| self.shared.state().refusal())
+        sent.map_err(|_| self.shared.state().request_error())
     }
 
-    /// Sends a request and waits for the answer.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
     ///
-    /// [`ClientError`]; only after `ConnectionLoss` it is unknown whether the request took effect.
+    /// See [`ClientError`]. Only `ConnectionLoss` leaves it unknown whether the request took
+    /// effect.
     pub async fn submit(&self, request: impl Into<Request>) -> Outcome {
         self.send(request.into()).await?.outcome().await
     }
@@ -146,32 +148,32 @@ impl Client {
     }
 
     /// Adds a credential to this and every later connection of the session, and waits for the first
-    /// answer.
+    /// response.
     ///
     /// # Errors
     ///
-    /// `Server(AuthFailed)` when it is refused, which also ends the use of the session. Other
-    /// errors when the session ends first.
+    /// `Server(AuthFailed)` if the server rejects the credential, which also makes the session
+    /// unusable. Other errors if the session ends first.
     pub async fn add_auth(
         &self,
         scheme: &str,
         secret: impl Into<Bytes>,
     ) -> Result<(), ClientError> {
-        let (answer, receiver) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         let (scheme, secret) = (scheme.to_owned(), secret.into());
         let command = Command::AddAuth {
             scheme,
             secret,
-            answer,
+            reply,
         };
         self.command(command).await?;
         match receiver.await {
             Ok(outcome) => outcome,
-            Err(_) => Err(self.shared.state().refusal()),
+            Err(_) => Err(self.shared.state().request_error()),
         }
     }
 
-    /// Moves the session to the next server in the list. Unanswered requests are lost, as if the
+    /// Moves the session to the next server in the list. Pending requests are lost, as if the
     /// connection had failed. Without a connection nothing happens. Until the driver has handled
     /// this, [`Client::ready`] may still report the old connection.
     ///
@@ -182,15 +184,15 @@ impl Client {
         self.command(Command::SwitchServer).await
     }
 
-    /// Closes the session after all requests handed over before.
+    /// Closes the session after all previously submitted requests.
     ///
     /// # Errors
     ///
-    /// `ConnectionLoss` when the answer did not arrive, `Closed` when there was no connection. In
-    /// both cases the session ends when its timeout is over, at the latest.
+    /// `ConnectionLoss` if the response did not arrive, `Closed` if there was no connection. In
+    /// both cases the session ends at the latest when its timeout expires.
     pub async fn close(&self) -> Result<(), ClientError> {
-        let (answer, receiver) = oneshot::channel();
-        self.command(Command::Close { answer }).await?;
+        let (reply, receiver) = oneshot::channel();
+        self.command(Command::Close { reply }).await?;
         let outcome = receiver.await;
         outcome.unwrap_or(Err(ClientError::Closed)).map(|_| ())
     }
@@ -198,7 +200,7 @@ impl Client {
 
 /// ZooKeeper's operations. All fail like [`Client::submit`].
 impl Client {
-    /// Creates a node and returns its path, including a sequence number.
+    /// Creates a node and returns its path, including any sequence number.
     ///
     /// # Errors
     ///
@@ -217,7 +219,7 @@ impl Client {
         }
     }
 
-    /// Creates a node and returns its path, including a sequence number, and its stat.
+    /// Creates a node and returns its path, including any sequence number, and its stat.
     ///
     /// # Errors
     ///
@@ -247,7 +249,7 @@ impl Client {
         self.ask(request).await.map(drop)
     }
 
-    /// The stat of a node, `None` when there is none.
+    /// Returns a node's stat, or `None` if the node does not exist.
     ///
     /// # Errors
     ///
@@ -261,7 +263,7 @@ impl Client {
         }
     }
 
-    /// A node's data (which may be null) and stat.
+    /// Returns a node's data (which may be null) and stat.
     ///
     /// # Errors
     ///
@@ -295,7 +297,7 @@ impl Client {
         }
     }
 
-    /// The names of a node's children, in no particular order.
+    /// Returns the names of a node's children, in no particular order.
     ///
     /// # Errors
     ///
@@ -310,7 +312,7 @@ impl Client {
         }
     }
 
-    /// The names of a node's children, in no particular order, and its stat.
+    /// Returns the names of a node's children, in no particular order, and its stat.
     ///
     /// # Errors
     ///
@@ -327,7 +329,8 @@ impl Client {
         }
     }
 
-    /// Waits until the server has applied everything committed before. The path has no meaning.
+    /// Waits until the server has applied everything committed before the call. The path is
+    /// ignored.
     ///
     /// # Errors
     ///
@@ -337,8 +340,8 @@ impl Client {
         self.ask(Request::Sync { path }).await.map(drop)
     }
 
-    /// Several writes, of which all succeed or none. A failed multi is an `Ok` whose results are
-    /// errors, as in the protocol.
+    /// Executes several writes atomically. As in the protocol, a failed multi is an `Ok` whose
+    /// results are errors.
     ///
     /// # Errors
     ///
@@ -350,7 +353,7 @@ impl Client {
         }
     }
 
-    /// A node's ACL and stat.
+    /// Returns a node's ACL and stat.
     ///
     /// # Errors
     ///

@@ -11,8 +11,8 @@
 //!                                    └── every Output ──▶ Tap
 //! ```
 //!
-//! A request is never sent twice, the wall clock decides nothing, and sockets and executor are only
-//! used through `gamekeeper_runtime`.
+//! A request is never sent twice, no decision depends on the wall clock, and sockets and the
+//! executor are accessed only through `gamekeeper_runtime`.
 
 mod driver;
 pub mod error;

@@ -1,8 +1,8 @@
 //! What a driver shares with the handles of its session: the state, and the queue of watch events
 //! for the application.
 //!
-//! It uses plain mutexes, and wakes waiting tasks in the order in which they came. Channels of a
-//! library may choose that order at random, which would make simulator runs irreproducible.
+//! This uses plain mutexes and wakes waiting tasks in FIFO order. Library channels may choose the
+//! order at random, which would make simulator runs irreproducible.
 
 use crate::limits::EVENTS_MAX;
 use crate::session::{State, Watched};
@@ -49,7 +49,7 @@ impl Shared {
         self.lock().state
     }
 
-    /// Publishes a state. A final state also ends the events.
+    /// Publishes a state. A final state also ends the event stream.
     pub(crate) fn set_state(&self, state: State) {
         let mut inner = self.lock();
         inner.state = state;
@@ -77,24 +77,21 @@ impl Shared {
         .await
     }
 
-    /// True when another event fits. Otherwise the caller is woken when it does.
-    pub(crate) fn has_room(&self, cx: &Context<'_>) -> bool {
+    /// True if the event queue has capacity. Otherwise the caller is woken once it does.
+    pub(crate) fn has_capacity(&self, cx: &Context<'_>) -> bool {
         let mut inner = self.lock();
-        let room = inner.events.len() < EVENTS_MAX;
-        inner.event_writer = (!room).then(|| cx.waker().clone());
-        room
+        let capacity = inner.events.len() < EVENTS_MAX;
+        inner.event_writer = (!capacity).then(|| cx.waker().clone());
+        capacity
     }
 
-    /// Queues an event; [`Shared::has_room`] must have been true.
+    /// Queues an event; [`Shared::has_capacity`] must have been true.
     pub(crate) fn push_event(&self, event: Watched) {
         let mut inner = self.lock();
         if !inner.events_wanted {
             return;
         }
-        assert!(
-            inner.events.len() < EVENTS_MAX,
-            "the queue of events is full"
-        );
+        assert!(inner.events.len() < EVENTS_MAX, "the event queue is full");
         inner.events.push_back(event);
         let wake = inner.event_reader.take();
         drop(inner);
@@ -117,7 +114,7 @@ impl Shared {
         Poll::Pending
     }
 
-    /// The application will take no more events.
+    /// Discards all queued and future events, because the application has dropped the stream.
     pub(crate) fn close_events(&self) {
         let mut inner = self.lock();
         inner.events_wanted = false;
@@ -130,8 +127,8 @@ impl Shared {
 
 /// The watch events of one session, in the order in which the server sent them.
 ///
-/// Take them or drop this: after [`EVENTS_MAX`] events that nobody has taken, the session stops
-/// reading.
+/// Consume the events or drop this stream: once [`EVENTS_MAX`] events are queued, the session stops
+/// reading from its connection.
 #[derive(Debug)]
 pub struct Events {
     pub(crate) shared: Arc<Shared>,

@@ -1,11 +1,11 @@
-//! A client on real sockets, against a tiny server that knows one node and closes the connection on
+//! Tests the client over real sockets, against a minimal server that closes the connection on
 //! request.
 //!
 //! The state machine has its own tests. These cover the driver: connecting, framing, callers,
 //! events, taps and the end of the session.
 
 use bytes::{Bytes, BytesMut};
-use gamekeeper_client::frame::FrameCutter;
+use gamekeeper_client::frame::FrameDecoder;
 use gamekeeper_client::{Client, ClientConfig, ClientError, Output, State, Tap};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::Record;
@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 const SESSION: SessionId = SessionId(7);
 
-/// Serves one connection after the other. A request for `/break` closes it.
+/// Serves connections sequentially. A delete of `/break` closes the connection.
 async fn serve(listener: TcpListener) {
     loop {
         let (stream, _) = listener.accept().await.expect("accept");
@@ -30,18 +30,19 @@ async fn serve(listener: TcpListener) {
 }
 
 async fn connection(mut stream: TcpStream) {
-    let mut cutter = FrameCutter::default();
+    let mut frame_decoder = FrameDecoder::default();
     let mut bytes = BytesMut::with_capacity(4096);
     let (mut greeted, mut zxid) = (false, 10);
     loop {
-        while let Some(frame) = cutter.cut().expect("a length") {
+        while let Some(frame) = frame_decoder.next_frame().expect("a length") {
             zxid += 1;
-            let answers = match greeted {
-                false => vec![greeting(&frame)],
-                true => match answers(&frame, zxid) {
+            let answers = if !greeted {
+                vec![greeting(&frame)]
+            } else {
+                match answers(&frame, zxid) {
                     Some(answers) => answers,
                     None => return,
-                },
+                }
             };
             greeted = true;
             for answer in answers {
@@ -56,7 +57,7 @@ async fn connection(mut stream: TcpStream) {
         }
         bytes.clear();
         match stream.read_buf(&mut bytes).await {
-            Ok(n) if n > 0 => cutter.feed(&bytes),
+            Ok(n) if n > 0 => frame_decoder.feed(&bytes),
             _ => return,
         }
     }
@@ -75,7 +76,7 @@ fn greeting(frame: &[u8]) -> Bytes {
     response.to_bytes()
 }
 
-/// The answer to a request; `None` closes the connection.
+/// The frames to send in response to a request; `None` closes the connection.
 fn answers(frame: &[u8], zxid: u64) -> Option<Vec<Bytes>> {
     let (header, body) = RequestHeader::split(frame).expect("a header");
     let stat = Stat::default();
@@ -87,9 +88,10 @@ fn answers(frame: &[u8], zxid: u64) -> Option<Vec<Bytes>> {
             let reply = Response::GetData { data, stat }.frame(header.xid, Zxid(zxid));
             let kind = EventType::NodeDataChanged;
             let event = WatcherEvent { kind, path: r.path };
-            return Some(match r.watch {
-                true => vec![reply, event.frame(zxid as i64 + 1)],
-                false => vec![reply],
+            return Some(if r.watch {
+                vec![reply, event.frame(zxid as i64 + 1)]
+            } else {
+                vec![reply]
             });
         }
         Request::Read(ReadRequest::Exists(_)) => {
@@ -113,7 +115,7 @@ impl Tap for OutputLog {
             Output::Drop { .. } => "drop",
             Output::Reply { .. } => "reply",
             Output::Lost { .. } => "lost",
-            Output::Refused { .. } => "refused",
+            Output::Rejected { .. } => "rejected",
             Output::AuthAnswered { .. } => "auth",
             Output::SetWatchesAnswered { .. } => "watches",
             Output::PingAnswered { .. } => "pong",
@@ -160,7 +162,7 @@ async fn a_session_survives_a_lost_connection_and_ends_with_close() {
 
     let lost = client.delete("/break", -1).await;
     assert_eq!(lost, Err(ClientError::ConnectionLoss));
-    // Handed over without a connection, and sent on the next one.
+    // Submitted while disconnected, and sent on the next connection.
     assert_eq!(client.delete("/a", -1).await, Ok(()));
     let State::Connected { reattached, .. } = client.state() else {
         panic!("not attached");
@@ -178,7 +180,7 @@ async fn a_session_survives_a_lost_connection_and_ends_with_close() {
 }
 
 #[tokio::test]
-async fn pipelined_requests_are_answered_in_order() {
+async fn pipelined_requests_complete_in_order() {
     let rt = TokioRuntime::new();
     let (client, events) = Client::open(&rt, config().await, ());
     drop(events);
@@ -186,8 +188,8 @@ async fn pipelined_requests_are_answered_in_order() {
     for i in 0..3000 {
         let path = format!("/{i}").into();
         let request = Request::Read(ReadRequest::GetData(WatchRequest { path, watch: false }));
-        // These are more than may be outstanding, so the handle has to wait.
-        flights.push(client.send(request).await.expect("handed over"));
+        // This exceeds the limit of outstanding requests, so the handle has to wait.
+        flights.push(client.send(request).await.expect("submitted"));
     }
     let mut last = Zxid::ZERO;
     for flight in flights {
@@ -213,7 +215,7 @@ async fn dropping_all_handles_ends_the_driver() {
 }
 
 #[tokio::test]
-async fn a_refused_connection_is_tried_again_after_a_pause() {
+async fn a_failed_connection_attempt_is_retried() {
     let rt = TokioRuntime::new();
     let closed = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let nobody = closed.local_addr().expect("address");

@@ -2,9 +2,9 @@
 //! log, acknowledge, commit and apply. Links and disks have no delay, so only the state machine is
 //! measured, not `server`.
 //!
-//! One iteration is one burst of 32 clients, each with 16 requests, and then all their replies. The
-//! nodes that they write are spread over all, as they would be in use: with a million nodes most of the
-//! time goes into memory that is not in a cache.
+//! One iteration is a burst of 16 requests from each of 32 clients, followed by all the replies.
+//! The writes are spread over the whole tree, as in production, so with a million nodes cache
+//! misses dominate the time.
 
 #[path = "../tests/integration/testbed/mod.rs"]
 mod testbed;
@@ -25,7 +25,7 @@ struct Ensemble {
     leader: ServerId,
     conns: Vec<ConnId>,
     nodes: usize,
-    /// Changes with each request.
+    /// A counter that is incremented for each request.
     next: usize,
 }
 
@@ -45,7 +45,7 @@ fn create(path: String) -> CreateRequest {
 
 impl Ensemble {
     fn new(voters: u8, nodes: usize) -> Ensemble {
-        // Without snapshots, whose time depends on the number of nodes.
+        // Snapshots are disabled, because their cost depends on the number of nodes.
         let mut cluster = Cluster::configured(voters, |config| config.snapshot_txns = u64::MAX);
         cluster.run(5000);
         cluster.forget_events();
@@ -74,7 +74,8 @@ impl Ensemble {
         assert_eq!(header.err, 0);
     }
 
-    /// Sends a burst and takes the replies. `request` gets numbers that do not repeat for long.
+    /// Sends a burst and consumes the replies. `request` is called with a request counter and the
+    /// number of nodes.
     fn burst(&mut self, request: impl Fn(usize, usize) -> Request) {
         for xid in 0..IN_FLIGHT {
             for conn in self.conns.clone() {
@@ -94,7 +95,7 @@ impl Ensemble {
 }
 
 fn set(number: usize, nodes: usize) -> Request {
-    // A large prime, so that neighbours do not follow each other.
+    // A large prime, so that consecutive requests do not write adjacent nodes.
     let path = path(number * 7_368_787 % nodes).into();
     let data = Some(vec![number as u8; VALUE_BYTES].into());
     let version = -1;
@@ -106,7 +107,7 @@ fn set(number: usize, nodes: usize) -> Request {
     .into()
 }
 
-/// Creates a node, then deletes it, so that the number of nodes stays.
+/// Alternately creates and deletes a node, so that the number of nodes stays constant.
 fn create_delete(number: usize, _: usize) -> Request {
     let path = format!(
         "/group-000/new-{:09}",

@@ -11,14 +11,14 @@ use std::hint::black_box;
 
 const GROUPS: usize = 100;
 
-/// A database and the next zxid.
+/// A database and the data version of each of its nodes.
 struct TreeBench {
     database: Database,
     versions: Vec<i32>,
 }
 
 impl TreeBench {
-    /// `nodes` nodes of 100 bytes under a hundred parents.
+    /// Creates `nodes` nodes of 100 bytes under a hundred parents.
     fn new(nodes: usize) -> TreeBench {
         let mut world = TreeBench {
             database: Database::new(),

@@ -1,8 +1,8 @@
-//! The committed log: what passes between the machine that agrees on it ([`crate::replication`]) and
-//! the one that applies it ([`crate::service`]).
+//! The committed log: the interface between the state machine that replicates the log
+//! ([`crate::replication`]) and the one that applies it ([`crate::service`]).
 //!
-//! Neither knows more of the other than this page. Whatever yields [`Update`]s, be it a log that is
-//! replayed, an import or another ensemble, can stand in the place of replication.
+//! This module is all that either one knows about the other. Any source of [`Update`]s, such as a
+//! replayed log, an import or another ensemble, can replace replication.
 
 use crate::base::limits::EPOCH_ENDS_MAX;
 use crate::base::{Epoch, Incarnation, LinkId, Mono, ServerId, SessionId, Zxid};
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// A transaction or a configuration at its place in the log.
+/// A transaction or a configuration, with its position in the log.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Entry {
     pub zxid: Zxid,
@@ -71,15 +71,15 @@ impl Lineage {
     }
 }
 
-/// What the service has to know, in this order.
+/// A notification from replication to the service, which must process them in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Update {
-    /// Load this snapshot beside the present state, and answer with [`Command::Loaded`].
+    /// Load this snapshot alongside the current state, and reply with [`Command::Loaded`].
     Load {
         zxid: Zxid,
         snapshot: Bytes,
     },
-    /// The loaded snapshot is durable: it is the state now.
+    /// The loaded snapshot is durable and replaces the current state.
     Restore,
     /// The next committed entry. Apply it.
     Committed(Entry),
@@ -99,20 +99,20 @@ pub enum Update {
         leader: ServerId,
         epoch: Epoch,
     },
-    /// There is no leader. What was sent to one may still take effect.
+    /// There is no leader. Requests that were already sent to a leader may still take effect.
     Stop,
     /// Sent by [`Command::Send`] on another server: from the leader, or to it.
     Message {
         from: ServerId,
         message: Bytes,
     },
-    /// The answer to the oldest [`Command::Confirm`] that has none: a quorum still followed this leader
-    /// after it. `committed` is what was committed when it was given.
+    /// The response to the oldest pending [`Command::Confirm`]: a quorum still followed this leader
+    /// after that command. `committed` is the commit index at the time of the command.
     Confirmed {
         committed: Zxid,
     },
-    /// The leader has pinged this server, or is this server and has pinged the others: time to report which clients
-    /// are alive.
+    /// This server has received a ping from the leader, or is the leader and has sent one. The
+    /// service should now report which sessions are alive.
     Pinged,
     /// A quorum still followed this leader at this time.
     Followed {
@@ -128,7 +128,7 @@ pub enum Update {
         reader: SnapshotReader,
         zxid: Zxid,
     },
-    /// Answer with one [`Command::SnapshotChunk`], unless the last one was sent.
+    /// Reply with one [`Command::SnapshotChunk`], unless the last chunk was already sent.
     SnapshotNext {
         reader: SnapshotReader,
         bytes_max: usize,
@@ -138,7 +138,7 @@ pub enum Update {
     },
 }
 
-/// What the service asks for.
+/// A request from the service to replication.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     /// Propose the next entry of this leader's epoch. It is dropped if the leadership has ended.
@@ -153,7 +153,7 @@ pub enum Command {
         chunk: Bytes,
         last: bool,
     },
-    /// What the snapshot of [`Update::Load`] holds, or why it cannot be used.
+    /// The metadata of the snapshot in [`Update::Load`], or why it cannot be loaded.
     Loaded(Result<Loaded, String>),
 }
 
@@ -163,7 +163,7 @@ pub struct Loaded {
     pub lineage: Lineage,
 }
 
-/// For whom a snapshot is read.
+/// The destination of a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SnapshotReader {
     /// This server's disk.

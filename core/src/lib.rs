@@ -1,21 +1,22 @@
 //! The server as a state machine: no I/O, no clock, no threads.
 //!
-//! A [`server::Server`] takes [`server::Input`]s and returns [`server::Output`]s. The crate `server`, the
-//! simulator and the tests all run it this way. Time is part of the input. Disk operations leave as
-//! numbered outputs, and their completions come back as inputs. Nothing here is global, and no unordered
-//! map is ever iterated, so equal inputs give equal outputs.
+//! A [`server::Server`] takes [`server::Input`]s and returns [`server::Output`]s. The `server`
+//! crate, the simulator and the tests all drive it this way. Time is part of the input. Disk
+//! operations are outputs with a token, and their completions are inputs. There is no global state
+//! and no unordered map is ever iterated, so equal inputs produce equal outputs.
 //!
-//! It consists of two machines, joined at the committed log. Each module uses only those above it.
+//! The server consists of two state machines that meet at the committed log. Each module depends
+//! only on those above it.
 //!
-//! | module | what it holds |
+//! | module | content |
 //! |---|---|
 //! | [`base`] | identifiers, time, limits, disk operations, inputs, outputs and events |
 //! | [`jute`], [`proto`], [`txn`] | ZooKeeper's encoding; requests and responses; transactions |
-//! | [`members`] | who belongs to the ensemble |
-//! | [`committed_log`] | all that the two machines say to each other |
-//! | [`replication`] | agrees with the other servers on the log, and keeps it on disk |
+//! | [`members`] | the membership of the ensemble |
+//! | [`committed_log`] | the interface between the two state machines |
+//! | [`replication`] | replicates the log and persists it |
 //! | [`service`] | applies the log, and serves clients |
-//! | [`server`] | joins the two |
+//! | [`server`] | connects the two state machines |
 
 pub mod base;
 pub mod committed_log;

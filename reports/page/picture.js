@@ -1,5 +1,5 @@
-// The picture of a run: a row for each server and client, time from left to right, messages as arrows.
-// Everything it shows is in the element `run`, which `src/html.rs` writes.
+// Draws the timeline diagram of a run: one row per server and client, time from left to right, and
+// messages as arrows. The data comes from the element `run`, which `src/html.rs` writes.
 "use strict";
 
 const run = JSON.parse(document.getElementById("run").textContent);
@@ -9,7 +9,7 @@ const $ = (id) => document.getElementById(id);
 const canvas = $("picture");
 const context = canvas.getContext("2d");
 const LEFT = 90, TOP = 20, SERVER = 44, CLIENT = 22;
-// With more moments in view, those of every transaction are left out.
+// Routine (per-transaction) events are hidden when more than this many events are in view.
 const ROUTINE_MAX = 1500;
 
 const rowOf = new Map();
@@ -33,7 +33,7 @@ const timeAt = (px) => view[0] + ((px - LEFT) / (width() - LEFT - 8)) * (view[1]
 const seconds = (us) => (us / 1e6).toFixed(6);
 const colour = (name) => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`);
 
-// The first moment at or after a time.
+// Returns the index of the first event at or after `time`.
 function firstFrom(time) {
   let [low, high] = [0, run.moments.length];
   while (low < high) {
@@ -114,7 +114,7 @@ function draw() {
     const hit = marked.has(index);
     const special = moment.kind === EVIDENCE || index === selected;
     if (!special && !hit && !all && moment.kind === ROUTINE) continue;
-    // One for each column of pixels is enough.
+    // Draw at most one event per row and pixel column.
     const column = `${moment.who} ${Math.round(x(moment.time))} ${hit}`;
     if (!special && taken.has(column)) continue;
     taken.add(column);
@@ -144,13 +144,13 @@ function zoom(factor, at = (view[0] + view[1]) / 2) {
   show(at - (at - view[0]) * factor, at + (view[1] - at) * factor);
 }
 
-// Selects a moment in the picture, in the story and in the line below the picture.
+// Selects an event in the diagram, in the timeline table and in the status line.
 function select(index, centre = true) {
   if (index === undefined) return;
   selected = index;
   const moment = run.moments[index];
   $("words").textContent = `${seconds(moment.time)}  ${place(moment)}  ${moment.text}`;
-  document.querySelectorAll("#story tr").forEach((row) => {
+  document.querySelectorAll("#timeline tr").forEach((row) => {
     row.classList.toggle("selected", Number(row.dataset.moment) === index);
     if (centre === false && row.classList.contains("selected")) row.scrollIntoView({ block: "nearest" });
   });
@@ -162,7 +162,7 @@ function select(index, centre = true) {
 function search() {
   const text = $("search").value.trim().toLowerCase();
   found = text ? run.moments.flatMap((m, index) => (m.text.toLowerCase().includes(text) ? [index] : [])) : [];
-  $("words").textContent = text ? `${found.length} found; Enter shows the next` : "";
+  $("words").textContent = text ? `${found.length} found; press Enter for the next match` : "";
   draw();
 }
 
@@ -175,13 +175,13 @@ function next(list, step) {
 }
 
 const violation = () => (ends.length ? select(ends[ends.length - 1]) : show(...run.window));
-const story = [...document.querySelectorAll("#story tr[data-moment]")].map((row) => Number(row.dataset.moment));
+const timeline = [...document.querySelectorAll("#timeline tr[data-moment]")].map((row) => Number(row.dataset.moment));
 const keys = {
   ArrowLeft: () => move(-0.2), ArrowRight: () => move(0.2),
   "+": () => zoom(0.5), "=": () => zoom(0.5), "-": () => zoom(2),
   0: () => show(0, run.end), v: violation,
   n: () => next(found, 1), p: () => next(found, -1),
-  ArrowDown: () => next(story, 1), ArrowUp: () => next(story, -1),
+  ArrowDown: () => next(timeline, 1), ArrowUp: () => next(timeline, -1),
   "/": () => $("search").focus(),
 };
 document.addEventListener("keydown", (event) => {
@@ -194,7 +194,7 @@ document.addEventListener("keydown", (event) => {
   act();
 });
 document.querySelectorAll("[data-key]").forEach((button) => button.addEventListener("click", () => keys[button.dataset.key]()));
-document.querySelectorAll("#story tr[data-moment]").forEach((row) => row.addEventListener("click", () => select(Number(row.dataset.moment))));
+document.querySelectorAll("#timeline tr[data-moment]").forEach((row) => row.addEventListener("click", () => select(Number(row.dataset.moment))));
 $("search").addEventListener("input", search);
 
 const nearest = (event) => {

@@ -1,18 +1,18 @@
-//! The state of every server at one time, put together from what they reported before.
+//! Reconstructs the state of every server at a given time from its earlier events.
 
 use crate::read::Run;
-use crate::story::{Who, event_words, seconds};
+use crate::timeline::{Who, event_words, seconds};
 use gamekeeper_checker::history::{Body, SessionEvent};
 use gamekeeper_rundir::{Event, Role, ServerEvent, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-/// A message that never arrives is shown for this long.
+/// How long a lost message is listed after it was sent.
 const LOST_NS: u64 = 1_000_000_000;
-/// Messages that are listed for each pair of servers.
+/// Maximum number of messages listed per pair of servers.
 const LISTED_MAX: usize = 3;
 
-/// Messages of discovery and synchronisation.
+/// The messages of Zab's discovery and synchronisation phases.
 const STAGES: [&str; 10] = [
     "LearnerInfo",
     "LeaderInfo",
@@ -31,14 +31,14 @@ pub struct ServerState {
     role: Option<(Role, u64)>,
     accepted: u32,
     current: u32,
-    /// Where the log ends: in memory, and of what was written to the disk.
+    /// The last zxid of the log in memory. `written` is the last zxid written to disk.
     memory: Zxid,
     pub written: Zxid,
     acknowledged: Zxid,
     delivered: Zxid,
-    /// Since when memory and disk differ.
+    /// The time since which `memory` and `written` have differed.
     differ: Option<u64>,
-    /// The last message of discovery and synchronisation, and who sent it.
+    /// The last discovery or synchronisation message received, and its sender.
     stage: Option<(String, u16)>,
 }
 
@@ -85,14 +85,15 @@ impl ServerState {
             }
             _ => {}
         }
-        self.differ = match self.memory == self.written {
-            true => None,
-            false => self.differ.or(Some(event.time)),
+        self.differ = if self.memory == self.written {
+            None
+        } else {
+            self.differ.or(Some(event.time))
         };
     }
 }
 
-/// The zxid that a text begins with.
+/// Parses the zxid at the start of `text`.
 pub fn first_zxid(text: &str) -> Option<Zxid> {
     let digits = text.split([' ', ',']).next()?.strip_prefix("0x")?;
     u64::from_str_radix(digits, 16).ok().map(Zxid)
@@ -100,8 +101,8 @@ pub fn first_zxid(text: &str) -> Option<Zxid> {
 
 pub fn text(run: &Run, time: u64) -> String {
     let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
-    // By sender and receiver.
-    let mut under_way: BTreeMap<(u16, u16), Vec<&str>> = BTreeMap::new();
+    // Keyed by sender and receiver.
+    let mut in_flight: BTreeMap<(u16, u16), Vec<&str>> = BTreeMap::new();
     for event in &run.events {
         match &event.event {
             Event::Received {
@@ -109,13 +110,13 @@ pub fn text(run: &Run, time: u64) -> String {
                 sent,
                 message,
             } if *sent <= time && event.time > time => {
-                under_way
+                in_flight
                     .entry((*from, event.server))
                     .or_default()
                     .push(message);
             }
             Event::Lost { to, message } if event.time <= time && event.time + LOST_NS > time => {
-                under_way
+                in_flight
                     .entry((event.server, *to))
                     .or_default()
                     .push(message);
@@ -128,7 +129,7 @@ pub fn text(run: &Run, time: u64) -> String {
     }
     let mut out = format!("at {} s\n", seconds(time));
     let mut line = |text: std::fmt::Arguments<'_>| {
-        writeln!(out, "{text}").expect("a string takes everything");
+        writeln!(out, "{text}").expect("writing to a String cannot fail");
     };
     for (id, state) in &servers {
         let role = state.role.map(|(role, since)| {
@@ -142,7 +143,7 @@ pub fn text(run: &Run, time: u64) -> String {
         ));
         let since = state
             .differ
-            .map(|since| format!("; they differ since {} s", seconds(since)));
+            .map(|since| format!("; different since {} s", seconds(since)));
         line(format_args!(
             "    log up to {} in memory, up to {} written{}",
             state.memory,
@@ -151,12 +152,12 @@ pub fn text(run: &Run, time: u64) -> String {
         ));
         if let Some((kind, from)) = &state.stage {
             line(format_args!(
-                "    synchronisation: last got {kind} from server {from}"
+                "    synchronisation: last message was {kind} from server {from}"
             ));
         }
         line(format_args!("    sessions: {}", sessions(run, *id, time)));
     }
-    for ((from, to), messages) in under_way {
+    for ((from, to), messages) in in_flight {
         let more = messages.len().saturating_sub(LISTED_MAX);
         let listed = messages[..messages.len() - more].join("; ");
         let more = if more > 0 {
@@ -165,13 +166,13 @@ pub fn text(run: &Run, time: u64) -> String {
             String::new()
         };
         line(format_args!(
-            "s{from} -> s{to}  on the way or lost: {listed}{more}"
+            "s{from} -> s{to}  in flight or lost: {listed}{more}"
         ));
     }
     out
 }
 
-/// Of recorded clients that are connected to this server.
+/// Lists the sessions of the recorded clients that are connected to `server` at `time`.
 fn sessions(run: &Run, server: u16, time: u64) -> String {
     let mut connected = BTreeSet::new();
     for record in run
@@ -198,9 +199,10 @@ fn sessions(run: &Run, server: u16, time: u64) -> String {
     let names = connected
         .iter()
         .map(|(process, id)| format!("{id:#x} ({})", Who::Client(*process)));
-    match connected.is_empty() {
-        true => "none".into(),
-        false => names.collect::<Vec<String>>().join(", "),
+    if connected.is_empty() {
+        "none".into()
+    } else {
+        names.collect::<Vec<String>>().join(", ")
     }
 }
 
@@ -211,14 +213,14 @@ mod tests {
     use crate::testing::Directory;
 
     #[test]
-    fn state_has_what_memory_holds_and_the_disk_does_not() {
+    fn state_shows_entries_that_are_not_yet_on_disk() {
         let run = read(Directory::new("at").path()).unwrap();
         let text = text(&run, 1_060_000_000);
         for part in [
             "s1  leads epoch 1 since 0.500000 s",
-            "up to 0x100000001 in memory, up to 0x0 written; they differ since 1.055000 s",
+            "up to 0x100000001 in memory, up to 0x0 written; different since 1.055000 s",
             "sessions: 0x1 (process 1)",
-            "s1 -> s3  on the way or lost: Propose 0x100000001",
+            "s1 -> s3  in flight or lost: Propose 0x100000001",
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }

@@ -1,9 +1,10 @@
-//! The summary of sweeps for CI systems: as XML of JUnit and as annotations of GitHub Actions.
+//! Formats a sweep summary for CI systems, as JUnit XML or GitHub Actions annotations.
 
 use crate::html::escape;
 use crate::sweep::{Failure, SweepSummary};
 
-/// A test for each failure, and one that fails if runs are missing. Known failures count as skipped.
+/// Returns JUnit XML with one test case per failure, and one that fails if runs are missing. Known
+/// failures are marked as skipped.
 pub fn junit(summary: &SweepSummary) -> String {
     let known = summary.failures.iter().filter(|f| f.known).count();
     let missing = !summary.not_run.is_empty();
@@ -19,16 +20,18 @@ pub fn junit(summary: &SweepSummary) -> String {
             "<testcase classname=\"sim sweep\" name=\"{name}\">{result}</testcase>\n"
         ));
     };
-    let result = match missing {
-        true => format!("<failure>{}</failure>", escape(&missing_runs(summary))),
-        false => String::new(),
+    let result = if missing {
+        format!("<failure>{}</failure>", escape(&missing_runs(summary)))
+    } else {
+        String::new()
     };
-    test("all runs took place", &result);
+    test("all runs completed", &result);
     for failure in &summary.failures {
         let text = escape(&failure.to_string());
-        let result = match failure.known {
-            true => format!("<skipped>{text}</skipped>"),
-            false => format!("<failure>{text}</failure>"),
+        let result = if failure.known {
+            format!("<skipped>{text}</skipped>")
+        } else {
+            format!("<failure>{text}</failure>")
         };
         test(&failure.signature, &result);
     }
@@ -36,7 +39,8 @@ pub fn junit(summary: &SweepSummary) -> String {
     out
 }
 
-/// An error for each failure and for missing runs; a notice for each known failure and for what was not seen any more.
+/// Returns GitHub Actions annotations: an error for each failure and for missing runs, and a notice
+/// for each known failure and each failure that no longer occurs.
 pub fn annotations(summary: &SweepSummary) -> String {
     let line = |level: &str, title: &str, text: &str| {
         let text = text
@@ -48,15 +52,13 @@ pub fn annotations(summary: &SweepSummary) -> String {
         format!("::{level} title={title}::{text}\n")
     };
     let of_failure = |failure: &Failure| {
-        let level = match failure.known {
-            true => "notice",
-            false => "error",
-        };
+        let level = if failure.known { "notice" } else { "error" };
         line(level, &failure.signature, &failure.to_string())
     };
-    let missing = match summary.not_run.is_empty() {
-        true => String::new(),
-        false => line("error", "runs are missing", &missing_runs(summary)),
+    let missing = if summary.not_run.is_empty() {
+        String::new()
+    } else {
+        line("error", "runs are missing", &missing_runs(summary))
     };
     let mut lines = missing;
     lines.extend(summary.failures.iter().map(of_failure));
@@ -105,7 +107,7 @@ mod tests {
         );
         let lines = annotations(&summary);
         let [new, known] = lines.lines().collect::<Vec<_>>()[..] else {
-            panic!("two lines: {lines}");
+            panic!("expected two lines: {lines}");
         };
         assert!(
             new.starts_with("::error title=") && new.ends_with("100%25"),

@@ -1,9 +1,9 @@
-//! The arguments for the report about a run, which simulators take, too.
+//! Command-line arguments for the report on a run. The simulator binaries accept them too.
 
 use crate::lanes::Lanes;
 use crate::read::read;
 use crate::summary::{Summary, seconds};
-use crate::{at, html, perfetto, story};
+use crate::{at, html, perfetto, timeline};
 use clap::Args;
 use std::fs;
 use std::io::{self, Write};
@@ -13,22 +13,22 @@ use std::path::PathBuf;
 pub struct RunArguments {
     /// The run directory.
     dir: PathBuf,
-    /// Write an HTML page with a picture of servers, clients and messages over time.
+    /// Write an HTML page with a timeline diagram of servers, clients and messages.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Write a trace that https://ui.perfetto.dev opens, with messages as flows.
+    /// Write a trace for https://ui.perfetto.dev, with messages as flows.
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
     /// Print the state of every server at this time, in seconds.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with_all = ["from", "to", "server", "json"])]
     at: Option<u64>,
-    /// Print everything that happened from this time on, in seconds.
+    /// Print all events from this time on, in seconds.
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<u64>,
-    /// The same, until this time.
+    /// Print all events up to this time, in seconds.
     #[arg(long, value_name = "TIME", value_parser = time)]
     to: Option<u64>,
-    /// Only what this server did, sent and received.
+    /// Print only the events of this server and the messages that it sent or received.
     #[arg(long, value_name = "N")]
     server: Option<u16>,
     /// Print one JSON object instead of text.
@@ -36,7 +36,7 @@ pub struct RunArguments {
     json: bool,
 }
 
-/// Seconds with at most nine decimals, as nanoseconds.
+/// Parses seconds with at most nine decimals into nanoseconds.
 fn time(text: &str) -> Result<u64, String> {
     let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
     let nanoseconds = || {
@@ -47,7 +47,7 @@ fn time(text: &str) -> Result<u64, String> {
             .checked_mul(1_000_000_000)?
             .checked_add(part)
     };
-    nanoseconds().ok_or_else(|| format!("`{text}` is no time in seconds"))
+    nanoseconds().ok_or_else(|| format!("`{text}` is not a time in seconds"))
 }
 
 impl RunArguments {
@@ -72,7 +72,7 @@ impl RunArguments {
         }
     }
 
-    /// Prints the report, and writes what was asked for.
+    /// Prints the report and writes the requested files.
     pub fn report(&self) -> Result<(), String> {
         let run = read(&self.dir).map_err(|error| error.to_string())?;
         if self.at.is_some() && run.scenario.timing.is_none() {
@@ -97,7 +97,7 @@ impl RunArguments {
                     let is_about = |server| moment.servers().any(|id| id == server);
                     (from..=to).contains(&moment.time) && self.server.is_none_or(is_about)
                 });
-                story::lines(&moments)
+                timeline::lines(&moments)
             }
             (None, None) if self.json => {
                 format!(

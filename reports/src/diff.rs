@@ -1,4 +1,4 @@
-//! What differs between two sweeps: failures, and runs with another fingerprint or verdict.
+//! Compares two sweeps by their failures and by the fingerprint and verdict of each run.
 
 use crate::results::SweepRun;
 use crate::sweep::{Failure, SweepSummary, merge};
@@ -13,13 +13,13 @@ const RUNS_LISTED: usize = 8;
 #[derive(Debug, Serialize)]
 pub struct Difference {
     pub old: SweepSummary,
-    /// Its failures say whether `old` has them.
+    /// The `seen` field of each failure records whether `old` has it too.
     pub new: SweepSummary,
     /// Failures that only `old` has.
     pub gone: Vec<Failure>,
-    /// How many runs are in both.
+    /// The number of runs that are in both sweeps.
     pub in_both: u64,
-    /// The commands that repeat those of them that had another fingerprint or verdict.
+    /// Replay commands of the common runs whose fingerprint or verdict changed.
     pub changed: Vec<String>,
 }
 
@@ -29,7 +29,7 @@ impl Difference {
             let outcome = &run.outcome;
             (outcome.fingerprint.clone(), outcome.verdict.signature())
         };
-        // By the command that repeats the run. The seed in front sorts them.
+        // Runs are keyed by replay command. The leading seed determines the sort order.
         let key = |run: &SweepRun| (run.outcome.seed, run.replay.clone());
         let mut before = BTreeMap::new();
         let old = merge(&[old_path], |run| {
@@ -44,7 +44,7 @@ impl Difference {
         })?;
         changed.sort();
         new.compare(&[old.night(&old_path.display().to_string())], &[]);
-        // Those of `old` are told whole instead.
+        // Failures that only `old` has are reported in full in `gone` instead.
         new.absent.clear();
         let is_gone = |failure: &&Failure| {
             let mut failures = new.failures.iter();
@@ -59,7 +59,7 @@ impl Difference {
         })
     }
 
-    /// As that of `diff`: 1 if there are other failures, or runs that changed.
+    /// Returns 1 if the failures differ or any run changed, and 0 otherwise, like `diff`.
     pub fn exit_code(&self) -> u8 {
         let mut failures = self.new.failures.iter();
         let is_same = self.gone.is_empty() && failures.all(|failure| failure.seen.is_some());
@@ -75,7 +75,7 @@ impl fmt::Display for Difference {
             writeln!(f, "gone       {failure}")?;
         }
         let (changed, both) = (self.changed.len(), self.in_both);
-        writeln!(f, "changed    {changed} of {both} runs that are in both")?;
+        writeln!(f, "changed    {changed} of {both} common runs")?;
         for replay in self.changed.iter().take(RUNS_LISTED) {
             writeln!(f, "           {replay}")?;
         }
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn difference_is_in_failures_and_in_the_course_of_runs() {
+    fn difference_covers_failures_and_changed_runs() {
         let (old, mut new) = (
             results(0, ["P1", "P2", "P3"]),
             results(1, ["P2", "P3", "P2"]),

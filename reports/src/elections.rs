@@ -10,17 +10,17 @@ pub struct Election {
     pub epoch: u32,
     pub leader: u16,
     pub incarnation: u32,
-    /// When a quorum followed it, nanoseconds.
+    /// When the leader was established, in nanoseconds.
     pub from: u64,
-    /// When it stopped leading, nanoseconds.
+    /// When the leader stopped leading, in nanoseconds.
     pub until: u64,
-    /// Time since the previous leader stopped, nanoseconds.
+    /// Time since the previous leader stopped leading, in nanoseconds.
     pub gap: u64,
-    /// The last transaction in its history when it was established.
+    /// The last zxid in the leader's history when it was established.
     pub last: Zxid,
     /// All followers and observers.
     pub learners: BTreeSet<u16>,
-    /// Transactions of this epoch that were delivered by any server.
+    /// The number of transactions of this epoch that any server delivered.
     pub commits: usize,
 }
 

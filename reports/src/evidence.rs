@@ -1,5 +1,5 @@
-//! Finds the records and times that the sentences of a verdict refer to, so that they can be
-//! highlighted. Sentences of an unknown form are ignored.
+//! Finds the history records and times that a verdict's messages refer to, so that reports can
+//! highlight them. Messages in an unknown format are ignored.
 
 use gamekeeper_checker::describe;
 use gamekeeper_checker::history::Record;
@@ -8,17 +8,17 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub struct Evidence {
-    /// Indices of records of the history.
+    /// Indices of history records.
     pub records: BTreeSet<usize>,
     /// Server and time in nanoseconds.
     pub moments: BTreeSet<(u16, u64)>,
-    /// First and last time that is mentioned, nanoseconds.
+    /// The earliest and latest time mentioned, in nanoseconds.
     pub times: Option<(u64, u64)>,
 }
 
 impl Evidence {
-    /// Known forms are those of [`words`] (`process 1 at 2.500000 s: …`) and of the simulator's
-    /// events (`at 2.500000 s server 1 …`).
+    /// Parses the formats of [`describe`] (`process 1 at 2.500000 s: …`) and of simulator events
+    /// (`at 2.500000 s server 1 …`).
     pub fn of(sentences: &[String], records: &[Record]) -> Evidence {
         let mut found = Evidence::default();
         let mut times = Vec::new();

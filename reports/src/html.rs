@@ -1,12 +1,12 @@
-//! The HTML page: verdict, a picture of servers and clients over time, the story, the report as text.
+//! Renders the HTML page: verdict, timeline diagram, events before the violation, and text report.
 //!
-//! The page loads no other file. Every text from a run directory is escaped by [`escape`], or is data that
-//! the script shows as text.
+//! The page is self-contained. Every string from a run directory is either escaped by [`escape`] or
+//! passed as data that the script displays as plain text.
 
 use crate::lanes::{ClientLane, Lanes, ServerLane, State};
 use crate::read::Run;
-use crate::story::{self, Moment, MomentKind, Who};
 use crate::summary::Summary;
+use crate::timeline::{self, Moment, MomentKind, Who};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -14,19 +14,19 @@ use std::fmt::Write as _;
 const STYLE: &str = include_str!("../page/page.css");
 const SCRIPT: &str = include_str!("../page/picture.js");
 
-/// Longest text of a moment in the picture.
+/// Maximum length of an event's text in the diagram.
 const TEXT_CHARS_MAX: usize = 240;
 
 const CONTROLS: &str = r#"<div class="controls">
 <button data-key="v">violation (v)</button> <button data-key="0">whole run (0)</button>
-<button data-key="+">closer (+)</button> <button data-key="-">wider (-)</button>
+<button data-key="+">zoom in (+)</button> <button data-key="-">zoom out (-)</button>
 <button data-key="ArrowLeft">◀</button> <button data-key="ArrowRight">▶</button>
 <input id="search" type="search" placeholder="search (/)" aria-label="search">
 <button data-key="p">previous (p)</button> <button data-key="n">next (n)</button>
 </div>
 <div class="frame"><canvas id="picture" role="img" aria-label="servers and clients over time"></canvas></div>
 <div id="words" role="status"></div>
-<p>Wheel: closer or wider. Drag: earlier or later. Arrows up and down: the story. A dashed arrow is a message that did not arrive.</p>
+<p>Scroll to zoom and drag to pan. The up and down keys step through the events before the violation. A dashed arrow is a lost message.</p>
 "#;
 
 pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {
@@ -60,7 +60,8 @@ pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {
 }
 
 fn add(out: &mut String, text: std::fmt::Arguments<'_>) {
-    out.write_fmt(text).expect("a string takes everything");
+    out.write_fmt(text)
+        .expect("writing to a String cannot fail");
 }
 
 fn verdict(out: &mut String, run: &Run, summary: &Summary) {
@@ -83,13 +84,14 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary) {
     }
 }
 
-/// The picture, which the script draws, and the story under it.
+/// Appends the diagram, which the script draws, and the timeline table below it.
 fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
     out.push_str(CONTROLS);
     out.push_str("<div class=\"legend\">");
-    let results = match lanes.clients.is_empty() {
-        true => &[][..],
-        false => &["ok", "failed", "unknown"],
+    let results = if lanes.clients.is_empty() {
+        &[][..]
+    } else {
+        &["ok", "failed", "unknown"]
     };
     let spans = || lanes.servers.iter().flat_map(|lane| &lane.spans);
     let states = State::ALL.into_iter();
@@ -104,11 +106,11 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
     }
     out.push_str("</div>\n");
     let drawn = drawn(lanes);
-    if !lanes.story.is_empty() {
+    if !lanes.timeline.is_empty() {
         out.push_str(
-            "<h2>Before the violation</h2>\n<div class=\"scroll\">\n<table id=\"story\">\n",
+            "<h2>Before the violation</h2>\n<div class=\"scroll\">\n<table id=\"timeline\">\n",
         );
-        for index in &lanes.story {
+        for index in &lanes.timeline {
             let moment = &lanes.moments[*index];
             let index = drawn.partition_point(|drawn| drawn < index);
             let class = if moment.evidence {
@@ -121,7 +123,7 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
                 out,
                 format_args!(
                     "<tr data-moment=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
-                    story::seconds(moment.time),
+                    timeline::seconds(moment.time),
                     escape(&moment.place()),
                     escape(&words)
                 ),
@@ -129,9 +131,9 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
         }
         out.push_str("</table>\n</div>\n");
     }
-    let data =
-        serde_json::to_string(&Picture::of(run, lanes, &drawn)).expect("it has texts and numbers");
-    // In JSON, `<` is only in texts.
+    let data = serde_json::to_string(&Picture::of(run, lanes, &drawn))
+        .expect("strings and numbers always serialize");
+    // In JSON, `<` occurs only inside strings, where it can be escaped.
     let data = data.replace('<', "\\u003c");
     add(
         out,
@@ -141,16 +143,16 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
     );
 }
 
-/// What the script draws. Times are microseconds.
+/// The data that the script draws. Times are in microseconds.
 #[derive(Serialize)]
 struct Picture {
     end: f64,
-    /// What it shows first.
+    /// The initially visible time range.
     window: (f64, f64),
-    /// As planned; the outcome only says which kinds were injected.
+    /// The planned faults. The outcome records only which kinds were injected.
     faults: Vec<(f64, f64, String)>,
     servers: Vec<PictureServer>,
-    /// Those of the story first.
+    /// Client names, starting with the clients that appear in the timeline.
     clients: Vec<String>,
     operations: Vec<(String, f64, f64, &'static str)>,
     moments: Vec<PictureMoment>,
@@ -163,11 +165,11 @@ struct PictureServer {
     pauses: Vec<(f64, f64)>,
 }
 
-/// Time, who, text, kind (0 rare, 1 with every transaction, 2 in the verdict), and the receivers of a
-/// message with the times of arrival.
+/// An event in the diagram: time, actor, text, kind (0 rare, 1 routine, 2 cited by the verdict),
+/// and the receivers of a message with their arrival times.
 type PictureMoment = (f64, String, String, u8, Vec<(String, Option<f64>)>);
 
-/// The moments that are drawn. The others repeat what one of these says.
+/// Returns the indices of the events to draw. Redundant events are omitted.
 fn drawn(lanes: &Lanes) -> Vec<usize> {
     let moments = lanes.moments.iter().enumerate();
     let shown = moments.filter(|(_, m)| m.evidence || m.kind != MomentKind::Repetition);
@@ -196,11 +198,11 @@ impl Picture {
                 )
             })
         });
-        let told: BTreeSet<Who> = (lanes.story.iter())
+        let in_timeline: BTreeSet<Who> = (lanes.timeline.iter())
             .map(|index| lanes.moments[*index].who)
             .collect();
         let mut clients: Vec<&ClientLane> = lanes.clients.iter().collect();
-        clients.sort_by_key(|client| !told.contains(&Who::Client(client.process)));
+        clients.sort_by_key(|client| !in_timeline.contains(&Who::Client(client.process)));
         let machines = lanes.moments.iter().map(|moment| moment.who);
         let machines: BTreeSet<Who> = machines
             .filter(|who| matches!(who, Who::Machine(_)))
@@ -222,10 +224,14 @@ impl Picture {
     }
 }
 
-/// The second half of the story, or the whole run.
+/// Returns the time range of the second half of the timeline, or of the whole run if the timeline
+/// is empty.
 fn window(lanes: &Lanes) -> (f64, f64) {
     let time = |index: &usize| us(lanes.moments[*index].time);
-    match (lanes.story.get(lanes.story.len() / 2), lanes.story.last()) {
+    match (
+        lanes.timeline.get(lanes.timeline.len() / 2),
+        lanes.timeline.last(),
+    ) {
         (Some(from), Some(until)) => {
             let margin = (time(until) - time(from)) / 10.0 + 100.0;
             (time(from) - margin, time(until) + margin)
@@ -262,9 +268,10 @@ fn picture_moment(moment: &Moment) -> PictureMoment {
         .to
         .iter()
         .map(|(to, at)| (Who::Server(*to).to_string(), at.map(us)));
-    let kind = match moment.evidence {
-        true => 2,
-        false => u8::from(moment.kind != MomentKind::Rare),
+    let kind = if moment.evidence {
+        2
+    } else {
+        u8::from(moment.kind != MomentKind::Rare)
     };
     let text = moment.text.chars().take(TEXT_CHARS_MAX).collect();
     (
@@ -336,12 +343,15 @@ mod tests {
         let page = whole_page(&dir);
         assert!(!page.contains(HOSTILE), "{page}");
         let scripts = page.matches("<script").count();
-        assert_eq!(scripts, 2, "its data and the program that draws them");
+        assert_eq!(
+            scripts, 2,
+            "expected one script element for data and one for code"
+        );
         assert!(page.matches("&lt;script&gt;").count() > 8);
     }
 
     #[test]
-    fn extreme_times_are_drawn() {
+    fn extreme_times_are_rendered() {
         let dir = Directory::new("html-extreme");
         let most = u64::MAX.to_string();
         for (file, from, to) in [

@@ -1,11 +1,11 @@
-//! The content of a run by server and client: what each did over time.
+//! Groups the events of a run into one lane per server and client.
 //!
 //! The spans of a server cover the whole run without gaps or overlaps.
 
 use crate::elections::{Election, elections};
 use crate::evidence::Evidence;
 use crate::read::Run;
-use crate::story::{self, Moment};
+use crate::timeline::{self, Moment};
 use gamekeeper_checker::history::{Body, Record, SessionEvent};
 use gamekeeper_rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
 use serde::Serialize;
@@ -13,16 +13,16 @@ use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub struct Lanes {
-    /// End of the run, nanoseconds.
+    /// The end of the run, in nanoseconds.
     pub end: u64,
-    /// Sorted by number.
+    /// Sorted by server id.
     pub servers: Vec<ServerLane>,
     pub clients: Vec<ClientLane>,
     pub elections: Vec<Election>,
-    /// Everything that happened, in the order of time.
+    /// All events, in time order.
     pub moments: Vec<Moment>,
-    /// Indices of the moments that explain the violation.
-    pub story: Vec<usize>,
+    /// The timeline: indices of the events that explain the violation.
+    pub timeline: Vec<usize>,
 }
 
 /// The state of a server, as the report shows it.
@@ -30,11 +30,11 @@ pub struct Lanes {
 #[serde(rename_all = "kebab-case")]
 pub enum State {
     Down,
-    /// In a system without roles, or without the lead.
+    /// Running in a system that has no roles, or that reports only the leader role.
     Running,
-    /// Reading its disk.
+    /// Recovering its state from disk.
     Recovering,
-    /// Without a leader, or joining one.
+    /// Has no leader, or is synchronising with one.
     Looking,
     Following,
     Observing,
@@ -43,7 +43,7 @@ pub enum State {
 }
 
 impl State {
-    /// In the order of the legend.
+    /// All states, in the order of the legend.
     pub const ALL: [State; 8] = [
         State::Down,
         State::Running,
@@ -55,7 +55,7 @@ impl State {
         State::Halted,
     ];
 
-    /// Also the CSS class.
+    /// Returns the display name, which is also the name of the state's colour in the stylesheet.
     pub fn name(self) -> &'static str {
         match self {
             State::Down => "down",
@@ -83,10 +83,10 @@ pub struct Span {
 pub struct ServerLane {
     pub id: u16,
     pub observer: bool,
-    /// How often its process was started.
+    /// The number of times that the server's process was started.
     pub incarnations: u32,
     pub spans: Vec<Span>,
-    /// When its process was paused.
+    /// The intervals during which the process was paused.
     pub pauses: Vec<(u64, u64)>,
 }
 
@@ -99,7 +99,7 @@ pub enum Completion {
 }
 
 impl Completion {
-    /// Also the name of its colour.
+    /// Returns the display name, which is also the name of the result's colour in the stylesheet.
     pub fn name(self) -> &'static str {
         match self {
             Completion::Ok => "ok",
@@ -113,12 +113,12 @@ impl Completion {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Operation {
     pub xid: i32,
-    /// Index of its record.
+    /// Index of the invocation record.
     pub invoke: usize,
-    /// Index of the record of the answer, or of the lost connection.
+    /// Index of the record of the response or of the connection loss.
     pub end: Option<usize>,
     pub from: u64,
-    /// When it was answered or lost, otherwise the end of the run.
+    /// The time of the response or connection loss, or the end of the run if there was neither.
     pub until: u64,
     pub completion: Completion,
 }
@@ -146,9 +146,9 @@ impl Lanes {
             .map(|id| server_lane(run, id, id > cluster.voters && id <= cluster.members(), end))
             .collect();
         let evidence = Evidence::of(run.outcome.records(), &run.history.records);
-        let moments = story::moments(run, &evidence);
+        let moments = timeline::moments(run, &evidence);
         Lanes {
-            story: story::choose(run, &evidence, &moments),
+            timeline: timeline::choose(run, &evidence, &moments),
             moments,
             end,
             elections: elections(&run.events, &servers),
@@ -216,7 +216,7 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
     let mut events = run.events.iter().filter(mine).peekable();
     loop {
         let event_at = events.peek().map_or(u64::MAX, |event| event.time);
-        // At the same time, a start comes before the process's events, and an end after them.
+        // On a tie, a process start precedes that process's events, and an exit follows them.
         let process_event = process_events.next_if(|event| match event.kind {
             TraceKind::Start => event.time <= event_at,
             _ => event.time < event_at || event_at == u64::MAX,
@@ -304,7 +304,7 @@ fn client_lanes(records: &[Record], end: u64) -> Vec<ClientLane> {
             }
             Body::Ping { .. } => continue,
         };
-        // Numbers start again with each session: the newest unanswered request is meant.
+        // Xids restart with each session, so match the most recent pending request.
         let open = lane.operations.iter_mut().rev();
         if let Some(operation) = { open }.find(|op| op.xid == xid && op.end.is_none()) {
             operation.end = Some(index);
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_matched_to_requests() {
+    fn responses_are_matched_to_requests() {
         let lanes = lanes("lanes-answers");
         let completions: Vec<Completion> = lanes.clients[1]
             .operations

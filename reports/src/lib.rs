@@ -1,12 +1,11 @@
-//! Reports about runs of the simulator, as text, JSON and HTML.
+//! Reports on simulator runs, as text, JSON and HTML.
 //!
-//! A run directory (`docs/SIMULATION.md`, "Run directories") is read by [`read`], sorted by server
-//! and client in [`lanes`], summed up in [`summary`] and drawn by [`html`]. The crate
-//! depends only on the file formats, not on the simulator. The same directory gives the same
-//! output.
+//! [`read`] loads a run directory (`docs/SIMULATION.md`, "Run directories"), [`lanes`] groups its
+//! events by server and client, [`summary`] summarises them and [`html`] renders them. The crate
+//! depends only on the file formats, not on the simulator. The output is deterministic.
 //!
-//! The runs of whole sweeps are in the files of [`results`]. [`sweep`] sums up any number of them, and [`diff`]
-//! compares two. [`nights`] remembers what earlier ones found.
+//! [`results`] defines the results files of sweeps. [`sweep`] summarises any number of these files,
+//! and [`diff`] compares two sweeps. [`nights`] keeps the failure history of nightly runs.
 
 pub mod at;
 pub mod ci;
@@ -22,8 +21,8 @@ pub mod perfetto;
 pub mod read;
 pub mod results;
 pub mod scenario;
-pub mod story;
 pub mod summary;
 pub mod sweep;
 #[cfg(test)]
 mod testing;
+pub mod timeline;

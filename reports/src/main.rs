@@ -1,5 +1,7 @@
-//! Exit code of the report about a run: 0 when it was written, whatever the verdict. Any command: 2 when
-//! something cannot be read or written, with one line on standard error.
+//! The `report` command.
+//!
+//! Reporting on a run exits with code 0 once the report is written, regardless of the verdict. Any
+//! command exits with code 2 and one line on standard error if a file cannot be read or written.
 
 use clap::{Args, Parser, Subcommand};
 use gamekeeper_reports::cli::{RunArguments, print};
@@ -9,7 +11,7 @@ use gamekeeper_reports::{ci, nights};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Summarises a run directory of the simulator, or the results of sweeps.
+/// Summarise a simulator run directory, or the results of sweeps.
 #[derive(Parser)]
 #[command(name = "report", version)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -22,14 +24,14 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Sums up the results of many sweeps, or of all shards of one.
+    /// Merge and summarise the results of several sweeps, or of all shards of one sweep.
     ///
-    /// Exit code: 1 if a run was a violation that is not listed as known, 3 if one was undecided, tested nothing or is
-    /// missing, else 0.
+    /// Exit code: 1 if a run found a violation that is not listed as known, 3 if a run was
+    /// undecided, tested nothing or is missing, and 0 otherwise.
     Merge(MergeArguments),
-    /// Compares the results of two sweeps: new failures, and runs with another fingerprint or verdict.
+    /// Compare two sweeps: list new failures, and runs whose fingerprint or verdict changed.
     ///
-    /// Exit code: 0 if there are none, else 1.
+    /// Exit code: 0 if there are no differences, and 1 otherwise.
     Diff {
         /// The results of `sim sweep`: a file or a directory.
         old: PathBuf,
@@ -42,26 +44,27 @@ enum Command {
 
 #[derive(Args)]
 struct MergeArguments {
-    /// The results of `sim sweep`; a directory stands for all in it and below.
+    /// The results of `sim sweep`. Directories are searched recursively.
     #[arg(required = true, value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
-    /// Say since when each failure is there. The file has what earlier nights found, and this one is added.
+    /// Report when each failure first appeared. FILE holds the failures of earlier nightly runs,
+    /// and this run is added to it.
     #[arg(long, value_name = "FILE", requires = "night")]
     history: Option<PathBuf>,
-    /// What this night is called in the history. Merged again, it replaces itself.
+    /// The name of this nightly run in the history. An entry with the same name is replaced.
     #[arg(long, value_name = "NAME", requires = "history")]
     night: Option<String>,
-    /// A list of failures that you know and accept for now, one a line, as they are printed after "1 x". Without
-    /// such a file there are none.
+    /// Accept the known failures listed in FILE, one signature per line, as printed after "1 x". A
+    /// missing file counts as an empty list.
     #[arg(long, value_name = "FILE")]
     known: Option<PathBuf>,
     /// Print one JSON object instead of text.
     #[arg(long, group = "format")]
     json: bool,
-    /// Print the XML of JUnit instead: a test for each failure.
+    /// Print JUnit XML instead of text, with one test case per failure.
     #[arg(long, group = "format")]
     junit: bool,
-    /// Print annotations for GitHub Actions instead.
+    /// Print GitHub Actions annotations instead of text.
     #[arg(long, group = "format")]
     github: bool,
 }
@@ -71,7 +74,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             let code = if error.use_stderr() { 2 } else { 0 };
-            // If this cannot be printed, no other message can.
+            // A failure to print the error cannot be reported either.
             let _ = error.print();
             return ExitCode::from(code);
         }
@@ -80,7 +83,7 @@ fn main() -> ExitCode {
         (Some(Command::Merge(arguments)), _) => report_merged(arguments),
         (Some(Command::Diff { old, new, json }), _) => report_difference(old, new, *json),
         (None, Some(arguments)) => arguments.report().map(|()| 0),
-        (None, None) => Err("name a run directory (see --help)".into()),
+        (None, None) => Err("no run directory was given (see --help)".into()),
     };
     match done {
         Ok(code) => ExitCode::from(code),
@@ -114,12 +117,11 @@ fn report_merged(arguments: &MergeArguments) -> Result<u8, String> {
 
 fn report_difference(old: &Path, new: &Path, json: bool) -> Result<u8, String> {
     let difference = Difference::between(old, new).map_err(|error| error.to_string())?;
-    print(&match json {
-        true => {
-            let text = serde_json::to_string(&difference).map_err(|error| error.to_string())?;
-            format!("{text}\n")
-        }
-        false => difference.to_string(),
+    print(&if json {
+        let text = serde_json::to_string(&difference).map_err(|error| error.to_string())?;
+        format!("{text}\n")
+    } else {
+        difference.to_string()
     })?;
     Ok(difference.exit_code())
 }

@@ -1,6 +1,8 @@
-//! What earlier nights found: one line of JSON for each, in a file that `report merge --history` reads and extends.
+//! The failure history of nightly runs: one JSON line per run, in a file that `report merge
+//! --history` reads and extends.
 //!
-//! It only says since when a failure is there. That one is accepted is for a person to say, in a list of signatures.
+//! The history records only when a failure first appeared. A failure is accepted only if a
+//! maintainer adds its signature to the list of known failures.
 
 use gamekeeper_rundir::Error;
 use serde::{Deserialize, Serialize};
@@ -12,22 +14,22 @@ use std::path::Path;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Night {
     pub name: String,
-    /// Whether all its runs took place. If not, a failure may be absent by chance.
+    /// Whether all runs completed. If not, a failure may be absent by chance.
     pub complete: bool,
     /// The signatures of its failures.
     pub failures: Vec<String>,
 }
 
-/// The last nights in a row that had a failure.
+/// The most recent streak of consecutive nightly runs that had a failure.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Seen {
     pub since: String,
-    /// The first night without it.
+    /// The first nightly run without the failure.
     pub until: Option<String>,
 }
 
 impl Seen {
-    /// `None` if no night had it.
+    /// Returns `None` if no nightly run had the failure.
     pub fn of(signature: &str, nights: &[Night]) -> Option<Seen> {
         let mut seen: Option<Seen> = None;
         for night in nights {
@@ -58,7 +60,8 @@ impl fmt::Display for Seen {
     }
 }
 
-/// Writes a night into the file and returns those before it. One that is there already is replaced.
+/// Adds a nightly run to the file and returns the earlier runs. An existing entry with the same
+/// name is replaced.
 pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
     let file_error = |error| Error::file(path, error);
     let text = match fs::read_to_string(path) {
@@ -69,7 +72,7 @@ pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
         serde_json::from_str(line).map_err(|_| Error::Line {
             path: path.to_path_buf(),
             line: at + 1,
-            reason: "not from `report merge --history`".into(),
+            reason: "not written by `report merge --history`".into(),
         })
     };
     let lines = text
@@ -83,20 +86,21 @@ pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
     let later = nights.split_off(at);
     let lines = nights.iter().chain([&night]).chain(later.iter().skip(1));
     let lines = lines.map(|night| {
-        let line = serde_json::to_string(night).expect("a night is made of names");
+        let line = serde_json::to_string(night).expect("a nightly run always serializes");
         line + "\n"
     });
-    // Whoever is stopped here leaves the old file or the new one.
+    // Write and rename, so that an interrupted process leaves either the old file or the new one.
     let new = path.with_extension("new");
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).map_err(file_error)?;
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory).map_err(file_error)?;
     }
     fs::write(&new, lines.collect::<String>()).map_err(|error| Error::file(&new, error))?;
     fs::rename(&new, path).map_err(file_error)?;
     Ok(nights)
 }
 
-/// The signatures in a list that a person keeps: one a line, `#` begins a comment. Without a file there are none.
+/// Reads the list of known failures: one signature per line, with `#` starting a comment line. A
+/// missing file counts as an empty list.
 pub fn listed(path: &Path) -> Result<Vec<String>, Error> {
     let text = match fs::read_to_string(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
@@ -121,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_is_gone_after_a_whole_night_without_it() {
+    fn failure_is_gone_after_a_complete_nightly_run_without_it() {
         let nights = [
             night("8", true, &["a", "b"]),
             night("9", true, &["b"]),
@@ -138,9 +142,9 @@ mod tests {
     }
 
     #[test]
-    fn night_that_is_summed_up_again_keeps_its_place() {
+    fn nightly_run_keeps_its_position_when_merged_again() {
         let dir = Directory::new("nights");
-        let path = dir.path().join("new folder/nights.jsonl");
+        let path = dir.path().join("new directory/nights.jsonl");
         let record = |name, failures: &[&str]| record(&path, night(name, true, failures)).unwrap();
         assert_eq!(record("9", &["a"]), []);
         assert_eq!(record("10", &["b"]).len(), 1);

@@ -1,10 +1,10 @@
-//! The run in the trace-event format that Perfetto and Chrome's viewer open: a track for each server and
-//! client, messages as flows between them.
+//! Exports a run in the trace-event format of Perfetto and Chrome's trace viewer, with one track
+//! per server and client, and messages as flows between tracks.
 //!
 //! Format: "Trace Event Format" of the Chromium project.
 
 use crate::lanes::Lanes;
-use crate::story::{Moment, Who};
+use crate::timeline::{Moment, Who};
 use serde_json::{Value, json};
 
 const SERVERS: u32 = 1;
@@ -34,7 +34,7 @@ pub fn trace(lanes: &Lanes) -> Value {
 }
 
 fn add(events: &mut Vec<Value>, number: usize, moment: &Moment) {
-    /// A flow begins and ends at a slice, which must have a length.
+    /// The duration of a message slice. A flow must begin and end at slices of nonzero length.
     const MESSAGE_NS: u64 = 1_000;
     let track = match moment.who {
         Who::Server(id) => (SERVERS, u32::from(id)),

@@ -1,4 +1,4 @@
-//! Reads what reports show of a run directory. [`gamekeeper_rundir`] describes the files.
+//! Reads the parts of a run directory that reports need. [`gamekeeper_rundir`] describes the files.
 
 use crate::scenario::Scenario;
 use gamekeeper_checker::history::History;
@@ -11,22 +11,26 @@ pub struct Run {
     pub outcome: Outcome,
     pub scenario: Scenario,
     pub history: History,
-    /// What servers reported, sorted by time.
+    /// The events that servers reported, sorted by time.
     pub events: Vec<ServerEvent>,
-    /// What happened in the simulated world, sorted by time.
+    /// The events of the simulated world, sorted by time.
     pub trace: Vec<TraceEvent>,
-    /// The checker's words about an invalid history.
+    /// The checker's explanation of an invalid history.
     pub explanation: Option<String>,
 }
 
+/// Reads the run directory `dir`.
+///
 /// # Errors
 ///
-/// The first file that is missing, truncated, malformed or of another version.
+/// Fails on the first file that is missing, truncated, malformed or of an unsupported version.
 pub fn read(dir: &Path) -> Result<Run, Error> {
     let dir = RunDir::open(dir)?;
     let scenario: Scenario = dir.scenario()?;
     if scenario.cluster.voters == 0 {
-        return Err(dir.file(SCENARIO)?.malformed(1, "a cluster of no voters"));
+        return Err(dir
+            .file(SCENARIO)?
+            .malformed(1, "the cluster has no voters"));
     }
     let (outcome, history) = (dir.outcome()?, dir.history()?);
     let (mut events, mut trace) = (dir.events()?, dir.trace()?);
@@ -64,13 +68,13 @@ mod tests {
         assert_eq!(run.scenario.cluster.servers(), 3);
         assert_eq!(run.outcome.verdict.name(), "invalid");
         assert_eq!(run.history.records.len(), 8);
-        let last = run.trace.last().expect("it has events");
+        let last = run.trace.last().expect("the trace has events");
         assert_eq!((last.server(), last.kind), (Some(1), TraceKind::Start));
         assert_eq!(last.detail, TraceDetail::Numbers([2, 0, 0]));
     }
 
     #[test]
-    fn damaged_file_is_one_line_that_names_file_and_line() {
+    fn corrupt_file_gives_a_one_line_error_with_file_and_line() {
         let cases: [(&str, Option<&str>, &str); 11] = [
             ("version", None, "version: "),
             ("version", Some("2\n"), "line 1: version \"2\""),
@@ -92,16 +96,16 @@ mod tests {
             (
                 "trace.log",
                 Some("1.000000 s1 start 1 0 0\n1.0"),
-                "line 2: cut off",
+                "line 2: truncated",
             ),
             (
                 "trace.log",
                 Some("soon s1 start 1 0 0\n"),
-                "line 1: no time",
+                "line 1: invalid time",
             ),
         ];
         for (name, bytes, expected) in cases {
-            let dir = Directory::new("read-damaged");
+            let dir = Directory::new("read-corrupt");
             match bytes {
                 Some(bytes) => dir.put(name, bytes),
                 None => dir.remove(name),
@@ -123,12 +127,12 @@ mod tests {
             "events.jsonl",
             "trace.log",
         ] {
-            let dir = Directory::new("read-cut");
+            let dir = Directory::new("read-truncated");
             let whole = fs::read(dir.path().join(name)).unwrap();
-            // A prime step cuts lines at different positions.
+            // A prime step truncates lines at varying positions.
             for end in (0..whole.len()).step_by(7) {
                 fs::write(dir.path().join(name), &whole[..end]).unwrap();
-                // A file that is cut between two lines may be valid.
+                // A file that is truncated at a line boundary may be valid.
                 if let Err(error) = read(dir.path()) {
                     assert!(error.to_string().contains(name), "{error}");
                 }

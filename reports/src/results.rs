@@ -1,10 +1,11 @@
-//! The results of a sweep: a file of JSON lines that grows with every run.
+//! The results of a sweep: an append-only file of JSON lines.
 //!
-//! The first line is a [`Sweep`], every other one a [`SweepRun`], in the order in which the runs ended. So a
-//! sweep that is killed has told all but the runs it was in. A last line without its end was being written
-//! then, and does not count.
+//! The first line is a [`Sweep`], and every other line is a [`SweepRun`], in order of completion. A
+//! killed sweep therefore loses only the runs that were in progress. An unterminated last line is a
+//! partial write and is ignored.
 //!
-//! Files of older programs stay readable: a new field has a default. Any other change needs a new [`VERSION`].
+//! Files written by older versions remain readable because every new field has a default. Any other
+//! change requires a new [`VERSION`].
 
 use gamekeeper_rundir::{Error, Outcome};
 use serde::de::DeserializeOwned;
@@ -16,19 +17,20 @@ use std::path::{Path, PathBuf};
 const VERSION: u32 = 1;
 pub const SHARDS_MAX: u64 = 100_000;
 
-/// What a sweep is to run.
+/// The parameters of a sweep.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sweep {
     pub version: u32,
-    /// The commit and a hash of the program, and a hash of the scenario files if there are any.
+    /// The commit, a hash of the binary, and a hash of the scenario files if there are any.
     pub revision: String,
-    /// The command, with all that decides what is run, but for the shard.
+    /// The command line with every option that determines the runs, except the shard.
     pub command: String,
-    /// Half-open.
+    /// The half-open range of seeds.
     pub seeds: (u64, u64),
-    /// How many scenario files every seed runs; 1 if there are none.
+    /// The number of scenario files that run with each seed, or 1 if there are none.
     pub files: u64,
-    /// The number of this part of the sweep, from 0, and of all parts. A part has every n-th seed.
+    /// The zero-based index of this shard, and the number n of shards. A shard runs every n-th
+    /// seed.
     pub shard: (u64, u64),
     /// Rare code paths that a run can reach.
     pub probes: Vec<String>,
@@ -44,11 +46,11 @@ pub struct SweepRun {
     /// The scenario file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scenario: Option<String>,
-    /// What happened in it that every sweep should have.
+    /// The coverage goals of the sweep that this run reached.
     pub coverage: Vec<String>,
-    /// The command that repeats it.
+    /// The command that replays the run.
     pub replay: String,
-    /// Its run directory, if it has one. In the file it is relative to the file.
+    /// The run directory, if one was written. It is stored relative to the results file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dir: Option<String>,
     /// Why a run directory could not be written.
@@ -70,7 +72,8 @@ impl Sweep {
         }
     }
 
-    /// Shards have files of their own, so that they can share a directory.
+    /// Returns the path of the results file. Each shard has its own, so shards can share a
+    /// directory.
     fn path(&self, dir: &Path) -> PathBuf {
         dir.join(match self.shard {
             (_, 1) => "results.jsonl".into(),
@@ -78,12 +81,12 @@ impl Sweep {
         })
     }
 
-    /// Whether a file found in a directory has this kind of name.
+    /// Returns whether `name` is the name of a results file.
     pub fn is_file_name(name: &str) -> bool {
         name.starts_with("results") && name.ends_with(".jsonl")
     }
 
-    /// The command for one part of the sweep.
+    /// Returns the command that runs one shard of the sweep.
     pub fn shard_command(&self, shard: u64) -> String {
         match self.shard.1 {
             1 => self.command.clone(),
@@ -91,7 +94,7 @@ impl Sweep {
         }
     }
 
-    /// How many runs a shard has.
+    /// Returns the number of runs in a shard.
     pub fn runs(&self, shard: u64) -> u64 {
         let seeds = (self.seeds.1 - self.seeds.0).saturating_sub(shard);
         seeds.div_ceil(self.shard.1).saturating_mul(self.files)
@@ -101,7 +104,7 @@ impl Sweep {
         let (shard, shards) = self.shard;
         match () {
             () if self.version != VERSION => Err(format!(
-                "version {}, this program reads {VERSION}",
+                "version {} is not supported; this binary reads version {VERSION}",
                 self.version
             )),
             () if shard >= shards || shards > SHARDS_MAX => {
@@ -113,7 +116,7 @@ impl Sweep {
     }
 }
 
-/// Reads a results file run by run, also while it is being written.
+/// Reads a results file one run at a time. The file may still be growing.
 #[derive(Debug)]
 pub struct Results {
     pub sweep: Sweep,
@@ -121,7 +124,7 @@ pub struct Results {
 }
 
 impl Results {
-    /// `None` if not even the first line is written yet.
+    /// Opens a results file. Returns `None` if its first line is not complete yet.
     pub fn open(path: &Path) -> Result<Option<Results>, Error> {
         let file = File::open(path).map_err(|error| Error::file(path, error))?;
         Results::read(path, file)
@@ -137,7 +140,7 @@ impl Results {
         let not_one = |_| {
             Error::file(
                 path,
-                "these are no results of `sim sweep`, or of a newer one",
+                "not a results file of `sim sweep`, or written by a newer version",
             )
         };
         let Some(sweep) = lines.parse::<Sweep>().map_err(not_one)? else {
@@ -168,12 +171,12 @@ struct Lines {
     reader: BufReader<File>,
     /// The number of the last line that was read.
     line: usize,
-    /// The length of all whole lines so far.
+    /// The total length of the complete lines read so far.
     bytes: u64,
 }
 
 impl Lines {
-    /// The next line, unless it is missing or cut off.
+    /// Parses the next line. Returns `None` if it is missing or unterminated.
     fn parse<T: DeserializeOwned>(&mut self) -> Result<Option<T>, Error> {
         let mut line = Vec::new();
         let read = self.reader.read_until(b'\n', &mut line);
@@ -184,7 +187,7 @@ impl Lines {
         self.line += 1;
         let value = serde_json::from_slice(&line).map_err(|error| {
             let text = error.to_string();
-            // The position that follows is one within this line.
+            // Drop serde's position, which is relative to this line.
             self.malformed(text.split(" at line ").next().unwrap_or_default())
         })?;
         self.bytes += line.len() as u64;
@@ -200,7 +203,7 @@ impl Lines {
     }
 }
 
-/// The results file of a sweep that is running. No other sweep can write to it meanwhile.
+/// Writes the results file of a running sweep, and locks it against other sweeps.
 #[derive(Debug)]
 pub struct ResultsWriter {
     path: PathBuf,
@@ -209,7 +212,8 @@ pub struct ResultsWriter {
 }
 
 impl ResultsWriter {
-    /// Begins the file in `dir`, or continues it and passes on the runs that it has.
+    /// Creates the file in `dir`. With `resume`, appends to an existing file and passes each run
+    /// that it already contains to `known`.
     pub fn open(
         dir: &Path,
         sweep: &Sweep,
@@ -222,18 +226,19 @@ impl ResultsWriter {
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(false);
         let file = options.open(&path).map_err(file_error)?;
-        // Some file systems have no locks; there it is up to the caller.
+        // Some file systems do not support locks. There, the caller must ensure exclusive access.
         if let Err(TryLockError::WouldBlock) = file.try_lock() {
-            let reason = "another sweep writes it; choose another directory with --out";
+            let reason = "another sweep is writing to it; choose another directory with --out";
             return Err(Error::file(&path, reason));
         }
         if !is_ours(&file).map_err(file_error)? {
             let reason = "is not the results file of a sweep; choose another directory with --out";
             return Err(Error::file(&path, reason));
         }
-        let bytes = match resume {
-            true => resumed(&path, &file, sweep, known)?,
-            false => 0,
+        let bytes = if resume {
+            resumed(&path, &file, sweep, known)?
+        } else {
+            0
         };
         file.set_len(bytes).map_err(file_error)?;
         let mut writer = ResultsWriter { path, file, bytes };
@@ -250,20 +255,21 @@ impl ResultsWriter {
     }
 
     fn write(&mut self, value: &impl Serialize) -> Result<(), Error> {
-        let mut line = serde_json::to_vec(value).expect("results are made of names and numbers");
+        let mut line = serde_json::to_vec(value).expect("results always serialize");
         line.push(b'\n');
         let end = SeekFrom::Start(self.bytes);
         let written = self.file.seek(end).and_then(|_| self.file.write_all(&line));
         match written {
             Ok(()) => self.bytes += line.len() as u64,
-            // On a full disk a part of the line may be there, and the next one could be shorter.
+            // Remove a partial line left by a full disk: a shorter next line would not cover it.
             Err(_) => self.file.set_len(self.bytes).unwrap_or_default(),
         }
         written.map_err(|error| Error::file(&self.path, error))
     }
 }
 
-/// True also for a file whose first line was cut off, or that is empty.
+/// Returns whether the file starts like a results file. An empty file or a truncated first line
+/// counts too.
 fn is_ours(mut file: &File) -> std::io::Result<bool> {
     const START: &[u8] = b"{\"version\":";
     let mut start = Vec::new();
@@ -272,7 +278,7 @@ fn is_ours(mut file: &File) -> std::io::Result<bool> {
     Ok(START.starts_with(&start))
 }
 
-/// Returns the length of what the file already has of the sweep.
+/// Validates the existing file and returns the length of its complete lines.
 fn resumed(
     path: &Path,
     file: &File,
@@ -287,11 +293,11 @@ fn resumed(
         let Sweep {
             command, revision, ..
         } = sweep;
-        format!("`{command}` (program and scenario files: {revision})")
+        format!("`{command}` (binary and scenario files: {revision})")
     });
     if found != wanted {
         let reason = format!(
-            "has the runs of {found}, and this is {wanted}: choose another --out, or leave out --resume to \
+            "contains the runs of {found}, but this sweep is {wanted}: choose another --out, or omit --resume to \
              overwrite them"
         );
         return Err(Error::file(path, reason));
@@ -316,7 +322,7 @@ mod tests {
         Sweep::new(format!("sim sweep {seeds:?}"), "abc", seeds, (1, 2))
     }
 
-    /// Continues a sweep with one more seed and returns those it found.
+    /// Resumes a sweep, adds one seed, and returns the seeds that were already in the file.
     fn resume(dir: &Path, sweep: &Sweep, seed: u64) -> Result<Vec<u64>, Error> {
         let mut found = Vec::new();
         let mut writer = ResultsWriter::open(dir, sweep, true, |run| found.push(run.outcome.seed))?;
@@ -325,16 +331,20 @@ mod tests {
     }
 
     #[test]
-    fn resumed_file_loses_only_the_line_that_was_cut_off() {
+    fn resumed_file_loses_only_the_truncated_line() {
         let dir = Directory::new("results");
         let dir = dir.path();
         let (sweep, path) = (sweep((0, 9)), dir.join("results-1-of-2.jsonl"));
         assert!(resume(dir, &sweep, 1).unwrap().is_empty());
         let whole = fs::read(&path).unwrap();
-        // The first run is whole again and again, and whatever there is of the second does not count.
-        for cut in [0, 1, 100] {
+        // The first run is always intact, and any partial second run is ignored.
+        for extra_bytes in [0, 1, 100] {
             assert_eq!(resume(dir, &sweep, 3).unwrap(), [1]);
-            fs::write(&path, &fs::read(&path).unwrap()[..whole.len() + cut]).unwrap();
+            fs::write(
+                &path,
+                &fs::read(&path).unwrap()[..whole.len() + extra_bytes],
+            )
+            .unwrap();
         }
         let kept = SweepRun {
             dir: Some(dir.join("seed-5").display().to_string()),
@@ -346,7 +356,10 @@ mod tests {
         assert_eq!(read.unwrap(), [run(1), kept]);
 
         let locked = resume(dir, &sweep, 7).unwrap_err().to_string();
-        assert!(locked.contains("another sweep writes it"), "{locked}");
+        assert!(
+            locked.contains("another sweep is writing to it"),
+            "{locked}"
+        );
         drop(writer);
         let other = resume(dir, &self::sweep((0, 99)), 7).unwrap_err();
         assert!(other.to_string().contains("(0, 99)"), "{other}");
@@ -354,10 +367,10 @@ mod tests {
         let broken = resume(dir, &sweep, 7).unwrap_err().to_string();
         assert!(broken.contains("line 3"), "{broken}");
         fs::write(&path, "my results").unwrap();
-        let foreign = ResultsWriter::open(dir, &sweep, false, |_| ()).unwrap_err();
+        let unrelated = ResultsWriter::open(dir, &sweep, false, |_| ()).unwrap_err();
         assert!(
-            foreign.to_string().contains("not the results file"),
-            "{foreign}"
+            unrelated.to_string().contains("not the results file"),
+            "{unrelated}"
         );
     }
 }

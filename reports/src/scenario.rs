@@ -1,5 +1,5 @@
-//! The part of `scenario.toml` that reports show. Other keys are ignored, and older directories may
-//! have faults that the simulator does not know any more.
+//! The part of `scenario.toml` that reports show. Other keys are ignored, and faults are untyped
+//! because older directories may contain kinds that the simulator no longer supports.
 
 use gamekeeper_rundir::{Cluster, Phases, Timing};
 use serde::Deserialize;
@@ -7,7 +7,7 @@ use serde::Deserialize;
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 pub struct Scenario {
     pub cluster: Cluster,
-    /// Only Gamekeeper's own scenarios have it.
+    /// Present only in Gamekeeper's own scenarios.
     pub timing: Option<Timing>,
     pub phases: Phases,
     #[serde(default)]

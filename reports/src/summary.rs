@@ -4,7 +4,7 @@ use crate::elections::Election;
 use crate::lanes::{Completion, Lanes, ServerLane, Span, State};
 use crate::meaning::meaning;
 use crate::read::Run;
-use crate::story::{self, Moment, plain};
+use crate::timeline::{self, Moment, plain};
 use gamekeeper_checker::history::{Body, Op, Record, SessionEvent};
 use gamekeeper_rundir::{Outcome, Verdict, counted, counts};
 use serde::Serialize;
@@ -26,10 +26,11 @@ pub struct Summary {
     /// By kind of request, then by server.
     pub requests: Vec<RequestSummary>,
     pub elections: Vec<Election>,
-    /// The shortest part of what the clients observed that fails in the same way.
+    /// The smallest part of the client history that has the same violation.
     pub reduced: Option<String>,
-    /// What happened before the violation.
-    pub story: Vec<Moment>,
+    /// The events that led to the violation.
+    #[serde(rename = "story")]
+    pub timeline: Vec<Moment>,
 }
 
 #[derive(Debug, Serialize)]
@@ -37,7 +38,7 @@ pub struct ServerSummary {
     pub id: u16,
     pub observer: bool,
     pub incarnations: u32,
-    /// Time in each state, nanoseconds.
+    /// Time in each state, in nanoseconds.
     pub states_ns: BTreeMap<&'static str, u64>,
     pub spans: Vec<Span>,
     /// The states as one line of characters, see [`strip`].
@@ -55,18 +56,19 @@ pub struct ClientSummary {
     pub notified: u64,
 }
 
-/// How long clients waited for answers, until the faults had ended and everything was read.
+/// Request latencies. The final reads after the faults have ended are excluded.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct RequestSummary {
-    /// A kind of request, or `s1 reads`.
+    /// A kind of request, or a server and a request class, such as `s1 reads`.
     pub requests: String,
-    pub answered: u64,
+    #[serde(rename = "answered")]
+    pub completed: u64,
     pub median_ns: u64,
     pub p99_ns: u64,
     pub max_ns: u64,
-    /// Requests without an answer.
+    /// The number of requests without a response.
     pub unknown: u64,
-    /// The longest time after which one of them was given up.
+    /// The longest time that a client waited before it abandoned such a request.
     pub unknown_max_ns: u64,
 }
 
@@ -99,8 +101,8 @@ impl Summary {
             clients: client_summaries(run, lanes),
             requests: request_summaries(run, lanes),
             elections: lanes.elections.clone(),
-            story: lanes
-                .story
+            timeline: lanes
+                .timeline
                 .iter()
                 .map(|index| lanes.moments[*index].clone())
                 .collect(),
@@ -108,15 +110,15 @@ impl Summary {
     }
 
     pub fn text(&self) -> String {
-        self.facts() + &self.story_text()
+        self.facts() + &self.timeline_text()
     }
 
-    /// Everything but the story.
+    /// Formats everything except the timeline.
     pub fn facts(&self) -> String {
         let mut out = String::new();
         let mut line = |name: &str, text: String| {
             if !text.is_empty() {
-                writeln!(out, "{name:<11} {text}").expect("a string takes everything");
+                writeln!(out, "{name:<11} {text}").expect("writing to a String cannot fail");
             }
         };
         let outcome = &self.outcome;
@@ -140,7 +142,7 @@ impl Summary {
         if !outcome.skipped.is_empty() {
             line("skipped", plain(&counts(&outcome.skipped)));
         }
-        // Not every system has elections, or clients that record what they see.
+        // Not every system has elections or recording clients.
         if !self.clients.is_empty() {
             line("operations", outcome.ops.to_string());
         }
@@ -155,8 +157,8 @@ impl Summary {
         out
     }
 
-    /// What happened before the violation; empty without one.
-    pub fn story_text(&self) -> String {
+    /// Formats the reduced history and the timeline. The result is empty if there is no violation.
+    pub fn timeline_text(&self) -> String {
         let mut text = String::new();
         for (at, line) in self
             .reduced
@@ -168,23 +170,23 @@ impl Summary {
             text += &plain(line);
             text.push('\n');
         }
-        if !self.story.is_empty() {
-            text += "\nbefore the violation (! in the verdict)\n";
-            text += &story::lines(&self.story);
+        if !self.timeline.is_empty() {
+            text += "\nbefore the violation (! marks events cited by the verdict)\n";
+            text += &timeline::lines(&self.timeline);
         }
         text
     }
 
-    /// What the violated property demands, and what usually breaks it.
+    /// Returns what the violated property requires, and the usual cause of a violation.
     pub fn meaning(&self) -> Vec<(&'static str, &'static str)> {
         let Verdict::Invalid { property, .. } = &self.outcome.verdict else {
             return Vec::new();
         };
         let (holds, breaks) = meaning(property).unzip();
-        let holds = holds.map(|text| ("demands", text));
+        let holds = holds.map(|text| ("requires", text));
         holds
             .into_iter()
-            .chain(breaks.flatten().map(|text| ("often", text)))
+            .chain(breaks.flatten().map(|text| ("usual cause", text)))
             .collect()
     }
 
@@ -220,7 +222,7 @@ impl Summary {
                 .collect();
             writeln!(out, "  s{:<3} |{}|", server.id, server.strip)
                 .and_then(|()| writeln!(out, "       {processes}{observer}: {}", states.join(", ")))
-                .expect("a string takes everything");
+                .expect("writing to a String cannot fail");
         }
     }
 
@@ -242,7 +244,7 @@ impl Summary {
                 election.last.to_string(),
                 learners(election),
             )
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         }
     }
 
@@ -262,27 +264,27 @@ impl Summary {
                 client.expired,
                 client.notified
             )
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         }
     }
 
     fn print_requests(&self, out: &mut String) {
         out.push_str(
-            "\nrequests (milliseconds until the answer)\n                answered     median        p99        max  unknown   waited up to\n",
+            "\nrequests (latency in milliseconds)\n               completed        p50        p99        max  unknown   longest wait\n",
         );
         for row in &self.requests {
             writeln!(
                 out,
                 "  {:<13} {:>8} {:>10} {:>10} {:>10} {:>8} {:>14}",
                 row.requests,
-                row.answered,
+                row.completed,
                 milliseconds(row.median_ns),
                 milliseconds(row.p99_ns),
                 milliseconds(row.max_ns),
                 row.unknown,
                 milliseconds(row.unknown_max_ns)
             )
-            .expect("a string takes everything");
+            .expect("writing to a String cannot fail");
         }
     }
 }
@@ -302,9 +304,10 @@ pub fn learners(election: &Election) -> String {
         .iter()
         .map(|id| format!("s{id}"))
         .collect();
-    match ids.is_empty() {
-        true => "none".into(),
-        false => ids.join(" "),
+    if ids.is_empty() {
+        "none".into()
+    } else {
+        ids.join(" ")
     }
 }
 
@@ -323,11 +326,11 @@ fn server_summary(lane: &ServerLane, end: u64) -> ServerSummary {
     }
 }
 
-/// Each character is the state that the server was in longest during that part of the run.
+/// Renders the states as one line. Each character is the dominant state in that part of the run.
 pub fn strip(spans: &[Span], end: u64) -> String {
     let edge = |index: u64| {
         let at = u128::from(end) * u128::from(index) / u128::from(STRIP_CHARS);
-        u64::try_from(at).expect("no later than the end")
+        u64::try_from(at).expect("the edge is at most `end`")
     };
     (0..STRIP_CHARS)
         .map(|index| {
@@ -391,7 +394,7 @@ fn request_summaries(run: &Run, lanes: &Lanes) -> Vec<RequestSummary> {
     let records = &run.history.records;
     let is_final = |record: &Record| record.body == Body::Final;
     let last = records.iter().position(is_final).unwrap_or(records.len());
-    // How long requests waited that were answered, and those that were not.
+    // Per row: the latencies of completed requests, and the waits of those without a response.
     let mut rows: BTreeMap<(u32, String), [Vec<u64>; 2]> = BTreeMap::new();
     let operations = lanes.clients.iter().flat_map(|lane| &lane.operations);
     for operation in operations.filter(|operation| operation.invoke < last) {
@@ -418,9 +421,9 @@ fn request_summaries(run: &Run, lanes: &Lanes) -> Vec<RequestSummary> {
         let server = record.server.unwrap_or(0);
         let at_server = (server, format!("s{server} {family}"));
         for name in [(0, op.name().to_string()), at_server] {
-            let [answered, unknown] = rows.entry(name).or_default();
+            let [completed, unknown] = rows.entry(name).or_default();
             let times = match operation.completion {
-                Completion::Ok | Completion::Failed => answered,
+                Completion::Ok | Completion::Failed => completed,
                 Completion::Unknown => unknown,
             };
             times.push(operation.until - operation.from);
@@ -428,14 +431,14 @@ fn request_summaries(run: &Run, lanes: &Lanes) -> Vec<RequestSummary> {
     }
     let summarize = |((_, requests), [mut times, unknown]): ((u32, String), [Vec<u64>; 2])| {
         times.sort_unstable();
-        // The shortest time within which so many of a hundred were answered.
+        // Nearest-rank percentile.
         let within = |percent: usize| match times.len() {
             0 => 0,
-            answered => times[(answered * percent).div_ceil(100) - 1],
+            completed => times[(completed * percent).div_ceil(100) - 1],
         };
         RequestSummary {
             requests,
-            answered: times.len() as u64,
+            completed: times.len() as u64,
             median_ns: within(50),
             p99_ns: within(99),
             max_ns: within(100),
@@ -479,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_have_their_times_by_kind_and_server() {
+    fn request_latencies_are_grouped_by_kind_and_server() {
         let requests = summary("summary-requests").requests;
         let names: Vec<&str> = requests.iter().map(|row| row.requests.as_str()).collect();
         assert_eq!(
@@ -489,10 +492,10 @@ mod tests {
         let create = &requests[0];
         let times = (create.median_ns, create.p99_ns, create.max_ns);
         assert_eq!(
-            (create.answered, times),
+            (create.completed, times),
             (1, (100_000_000, 100_000_000, 100_000_000))
         );
-        assert_eq!((requests[1].answered, requests[1].unknown), (0, 1));
+        assert_eq!((requests[1].completed, requests[1].unknown), (0, 1));
     }
 
     #[test]

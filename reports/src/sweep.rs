@@ -1,6 +1,7 @@
 //! The summary of one or many sweeps.
 //!
-//! Failures are grouped by signature, so that one bug is one line however many seeds and shards find it.
+//! Failures are grouped by signature, so that a bug is listed once no matter how many seeds and
+//! shards find it.
 
 use crate::nights::{Night, Seen};
 use crate::results::{Results, Sweep, SweepRun};
@@ -13,7 +14,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Further run directories of the same failure add nothing new.
+/// Maximum number of run directories kept per signature. Further ones add no information.
 const KEPT_PER_SIGNATURE: usize = 5;
 const SEEDS_LISTED: usize = 8;
 const SHARDS_LISTED: usize = 8;
@@ -27,17 +28,17 @@ pub struct Failure {
     pub count: u64,
     /// The smallest seeds, sorted.
     pub seeds: Vec<u64>,
-    /// The command that repeats the first of them.
+    /// The command that replays the run with the smallest seed.
     pub replay: String,
-    /// Run directories that were written, the one that `replay` repeats first.
+    /// The run directories that were written, starting with the run that `replay` reproduces.
     pub kept: Vec<String>,
-    /// When earlier nights had it.
+    /// When earlier nightly runs had this failure.
     pub seen: Option<Seen>,
-    /// A person has listed it, so it does not fail the sweep.
+    /// Whether this is a listed known failure, which does not fail the sweep.
     pub known: bool,
 }
 
-/// What no run had, though the night before did or a person has listed it.
+/// A failure that did not occur, although the previous nightly run had it or it is listed as known.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Absent {
     pub signature: String,
@@ -48,10 +49,10 @@ pub struct Absent {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SweepSummary {
     pub runs: u64,
-    /// How many runs are missing, by the command that was to run them.
+    /// The number of missing runs, keyed by the command that completes them.
     pub not_run: BTreeMap<String, u64>,
     pub verdicts: BTreeMap<String, u64>,
-    /// Thousandths of the runs with a leader change, a recovery, a partition and a disk fault.
+    /// The share of runs with a leader change, a recovery, a partition and a disk fault, per mille.
     pub coverage_permille: BTreeMap<String, u64>,
     pub chaos_s_median: u64,
     pub commits_median: u64,
@@ -84,17 +85,18 @@ pub struct SweepSummary {
     pub messages: BTreeMap<String, u64>,
     /// Message types that no server received.
     pub messages_not_delivered: Vec<String>,
-    /// Known ones last, then by frequency.
+    /// Sorted by frequency, with known failures last.
     pub failures: Vec<Failure>,
     pub absent: Vec<Absent>,
-    /// The last error of writing a run directory.
+    /// The last error from writing a run directory.
     pub not_kept: Option<String>,
-    /// Whether it was compared with earlier nights.
+    /// Whether the summary was compared with earlier nightly runs.
     pub compared: bool,
 }
 
 impl SweepSummary {
-    /// 1 if a run was a violation that is not known, else 3 if one was unknown or vacuous or is missing, else 0.
+    /// Returns 1 if there is a violation that is not listed as known, 3 if a run is unknown,
+    /// vacuous or missing, and 0 otherwise.
     pub fn exit_code(&self) -> u8 {
         let mut open = self.failures.iter().filter(|failure| !failure.known);
         match () {
@@ -105,10 +107,10 @@ impl SweepSummary {
     }
 
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("a summary is made of names and numbers")
+        serde_json::to_string(self).expect("a summary always serializes")
     }
 
-    /// What later nights are to know of this one.
+    /// Returns the entry for this sweep in the history of nightly runs.
     pub fn night(&self, name: &str) -> Night {
         let signatures = self.failures.iter().map(|f| f.signature.clone());
         Night {
@@ -118,7 +120,8 @@ impl SweepSummary {
         }
     }
 
-    /// Says since when each failure is there, and which ones a person has listed as `known`.
+    /// Marks each failure with its first appearance in `earlier`, and with whether it is in
+    /// `known`.
     pub fn compare(&mut self, earlier: &[Night], known: &[String]) {
         self.compared = true;
         for failure in &mut self.failures {
@@ -143,17 +146,17 @@ impl SweepSummary {
     }
 }
 
-/// A sweep, and which of its runs there are, by seed and scenario file.
+/// A sweep and its completed runs, identified by seed and scenario file.
 #[derive(Debug)]
 struct Part {
     sweep: Sweep,
     shards: Range<u64>,
-    /// Where the results of each shard are.
+    /// The results directory of each shard.
     places: BTreeMap<u64, PathBuf>,
     done: BTreeSet<(u64, Option<String>)>,
 }
 
-/// Adds up runs, in any order.
+/// Aggregates runs, in any order.
 #[derive(Debug, Default)]
 pub struct Tally {
     parts: Vec<Part>,
@@ -166,8 +169,8 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Expects the runs of these shards of the sweep, whose results are in `place`. Returns its number for
-    /// [`Tally::add`].
+    /// Registers the shards of a sweep whose results are in `place`. Returns the index of the sweep
+    /// for [`Tally::add`].
     pub fn expect(&mut self, sweep: &Sweep, shards: Range<u64>, place: &Path) -> usize {
         let is_same = |part: &Part| {
             part.sweep.command == sweep.command && part.sweep.revision == sweep.revision
@@ -199,7 +202,8 @@ impl Tally {
         self.failures.values().map(Vec::len).sum()
     }
 
-    /// Whether there are few enough run directories of this failure.
+    /// Returns whether the directory of this run should be kept: the run failed, and is among the
+    /// first few with its signature.
     pub fn wants_directory(&self, run: &SweepRun) -> bool {
         let runs = self.failures.get(&run.outcome.verdict.signature());
         let before = runs
@@ -209,7 +213,7 @@ impl Tally {
         run.outcome.verdict != Verdict::Valid && before.count() < KEPT_PER_SIGNATURE
     }
 
-    /// Adds a run, unless it is there already.
+    /// Adds a run. Duplicates are ignored.
     pub fn add(&mut self, part: usize, run: SweepRun) {
         let id = (run.outcome.seed, run.scenario.clone());
         if !self.parts[part].done.insert(id) {
@@ -279,7 +283,7 @@ impl Tally {
 }
 
 impl SweepRun {
-    /// Its place among all runs, which does not depend on who was faster.
+    /// Returns the sort key of the run, which is independent of the order of completion.
     fn place(&self) -> (u64, &str) {
         (self.outcome.seed, &self.replay)
     }
@@ -303,11 +307,11 @@ impl Part {
             .collect()
     }
 
-    /// The command that runs what is missing of a shard.
+    /// Returns the command that completes the missing runs of a shard.
     fn resume(&self, shard: u64) -> String {
         let place = self.places.get(&shard).or(self.places.values().next());
         let place = place.map_or(".".into(), |place| place.display().to_string());
-        // It only fails for a zero byte, which no path has.
+        // Quoting fails only for a NUL byte, which a path cannot contain.
         let place = shlex::try_quote(&place).unwrap_or_default();
         let command = self.sweep.shard_command(shard);
         format!("{command} --out {place} --resume")
@@ -347,17 +351,18 @@ fn median(of: &mut [u64]) -> u64 {
     of.get(of.len() / 2).copied().unwrap_or(0)
 }
 
-/// All results files in these files and directories, and in the directories below.
+/// Returns the results files in `paths`. Directories are searched recursively.
 pub fn find(paths: &[impl AsRef<Path>]) -> Result<Vec<PathBuf>, Error> {
     let mut found = Vec::new();
     for path in paths.iter().map(AsRef::as_ref) {
         let before = found.len();
-        match path.is_dir() {
-            true => search(path, &mut found)?,
-            false => found.push(path.to_path_buf()),
+        if path.is_dir() {
+            search(path, &mut found)?
+        } else {
+            found.push(path.to_path_buf())
         }
         if found.len() == before {
-            let reason = "has no results of `sim sweep`, which are called results*.jsonl";
+            let reason = "has no results of `sim sweep` (files named results*.jsonl)";
             return Err(Error::file(path, reason));
         }
     }
@@ -378,7 +383,7 @@ fn search(dir: &Path, found: &mut Vec<PathBuf>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Adds up all runs of many results files. `each` sees them too.
+/// Aggregates the runs of several results files, and passes every run to `each`.
 pub fn merge(
     paths: &[impl AsRef<Path>],
     mut each: impl FnMut(&SweepRun),
@@ -413,7 +418,7 @@ impl fmt::Display for SweepSummary {
                 writeln!(f, "           and {} more shards", more + 1)?;
             }
         }
-        // What all runs did is of interest when none has failed; `--json` always has it.
+        // Coverage is printed only if no run failed. `--json` always includes it.
         if self.failures.is_empty() {
             self.print_coverage(f)?;
         }
@@ -459,7 +464,8 @@ impl fmt::Display for Absent {
             write!(f, "\n           {seen}")?;
         }
         if self.known {
-            let advice = "is in the list of known failures; once it is mended, remove it there";
+            let advice =
+                "is in the list of known failures; remove it from the list once it is fixed";
             write!(f, "\n           {advice}")?;
         }
         Ok(())
@@ -534,7 +540,7 @@ mod tests {
         Verdict::invalid("P5", vec![format!("session {seed} read old data")])
     }
 
-    /// The summary of seeds 1 to 9 with these runs.
+    /// Summarises `runs` as a sweep of seeds 1 to 9.
     fn summary(runs: Vec<SweepRun>) -> SweepSummary {
         let sweep = Sweep::new("sim sweep --seeds 1..10".into(), "abc", (1, 10), (2, 3));
         let mut tally = Tally::default();
@@ -558,7 +564,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_runs_are_told_with_the_command_that_runs_them() {
+    fn missing_runs_are_reported_with_a_resume_command() {
         let some = summary([1, 4, 7, 2].map(|seed| run(seed, Verdict::Valid)).into());
         let missing = some
             .not_run
@@ -575,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_passes_only_if_a_person_listed_it() {
+    fn failure_passes_only_if_listed_as_known() {
         let why = "nothing committed".to_string();
         let mut runs: Vec<SweepRun> = (1..9).map(|seed| run(seed, stale(seed))).collect();
         let earlier = [summary(runs.clone()).night("yesterday")];
@@ -597,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn failure_that_is_gone_or_listed_in_vain_is_told() {
+    fn failure_that_is_gone_or_needlessly_listed_is_reported() {
         let earlier = [summary(vec![run(1, stale(1))]).night("yesterday")];
         let mut now = summary((1..10).map(|seed| run(seed, Verdict::Valid)).collect());
         now.compare(&earlier, &["P9: a typing error".into()]);

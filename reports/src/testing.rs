@@ -1,5 +1,5 @@
-//! A small run directory for tests, with three servers, two clients and one violation. It is
-//! deleted when dropped. And a run of a sweep.
+//! Test fixtures: a sweep run, and a small run directory with three servers, two clients and one
+//! violation. The directory is deleted when dropped.
 
 use crate::results::SweepRun;
 use gamekeeper_rundir::{Outcome, Verdict};
@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A text that is dangerous on a page if it is not escaped.
+/// A string that injects a script into a page unless it is escaped.
 pub const HOSTILE: &str = "<script>alert('x')&\"";
 
 const SCENARIO: &str = r#"seed = 5
@@ -102,8 +102,8 @@ impl Directory {
     pub fn new(name: &str) -> Directory {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let folder = format!("gamekeeper-report-{}-{name}-{number}", std::process::id());
-        let dir = Directory(std::env::temp_dir().join(folder));
+        let directory = format!("gamekeeper-report-{}-{name}-{number}", std::process::id());
+        let dir = Directory(std::env::temp_dir().join(directory));
         fs::create_dir_all(&dir.0).unwrap();
         let quoted = serde_json::to_string(HOSTILE).unwrap();
         let hostile = &quoted[1..quoted.len() - 1];
@@ -135,7 +135,7 @@ impl Directory {
 
 impl Drop for Directory {
     fn drop(&mut self) {
-        // It is in the temporary directory, so an error does not matter.
+        // The directory is temporary, so a failure to remove it is harmless.
         let _ = fs::remove_dir_all(&self.0);
     }
 }

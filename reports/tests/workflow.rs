@@ -1,4 +1,5 @@
-//! Runs the last script of `.github/workflows/sweep.yml` through nights, as GitHub's runner does.
+//! Runs the last script of `.github/workflows/sweep.yml` over a series of nightly runs, as a GitHub
+//! runner would.
 
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
 use gamekeeper_rundir::{Outcome, Verdict};
@@ -8,7 +9,7 @@ use std::process::Command;
 
 const BUG: &str = "P5: went back";
 
-/// A runner's folder, of which only the cache is left after a night.
+/// A runner's working directory. Only the cache persists between nightly runs.
 struct Runner(PathBuf);
 
 impl Runner {
@@ -19,7 +20,8 @@ impl Runner {
         runner
     }
 
-    /// A sweep of two seeds, of which only those in `valid` ran, each valid or with the bug.
+    /// Simulates a nightly sweep of two seeds. `valid` has one entry per completed run: `true` if
+    /// it was valid, and `false` if it hit the bug.
     fn night(&self, number: u32, valid: &[bool], listed: &str) -> (i32, String) {
         let path = |name: &str| self.0.join(name);
         let _ = fs::remove_dir_all(path("results"));
@@ -28,10 +30,10 @@ impl Runner {
         }
         fs::create_dir_all(path("ci")).unwrap();
         fs::write(path("ci/known-failures.txt"), listed).unwrap();
-        let program = Path::new(env!("CARGO_BIN_EXE_report"));
+        let binary = Path::new(env!("CARGO_BIN_EXE_report"));
         let packed = Command::new("tar")
-            .args(["-cf", "programs.tar", "ci/known-failures.txt", "-C"])
-            .args([program.parent().unwrap(), Path::new("report")])
+            .args(["-cf", "binaries.tar", "ci/known-failures.txt", "-C"])
+            .args([binary.parent().unwrap(), Path::new("report")])
             .current_dir(&self.0)
             .status();
         assert!(packed.unwrap().success());
@@ -52,7 +54,7 @@ impl Runner {
 
 impl Drop for Runner {
     fn drop(&mut self) {
-        // It is in the temporary directory, so an error does not matter.
+        // The directory is temporary, so a failure to remove it is harmless.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -81,7 +83,7 @@ fn results(dir: &Path, valid: &[bool]) {
     }
 }
 
-/// The text of the last `run: |`, which is indented more than that line.
+/// Returns the body of the workflow's last `run: |` block.
 fn last_script() -> String {
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -96,7 +98,7 @@ fn last_script() -> String {
 }
 
 #[test]
-fn failure_is_red_every_night_until_it_is_gone_or_listed() {
+fn failure_fails_every_nightly_run_until_it_is_gone_or_listed() {
     let runner = Runner::new();
     let (fails, valid) = ([false, true], [true, true]);
     let expect = |number, runs: &[bool], listed, code, text: &str| {
@@ -116,8 +118,8 @@ fn failure_is_red_every_night_until_it_is_gone_or_listed() {
     expect(16, &fails, "", 1, "back       1 x P5");
     expect(16, &fails, "", 1, "since 9, gone in 14");
     expect(17, &fails, BUG, 0, "known      1 x P5");
-    expect(18, &valid, BUG, 0, "remove it there");
+    expect(18, &valid, BUG, 0, "remove it from the list");
     expect(19, &fails, "", 1, "since 16, gone in 18");
-    // An old night is merged again: what came later does not count.
+    // When an old nightly run is merged again, later runs are ignored.
     expect(10, &fails, "", 1, "since 9\n");
 }

@@ -1,8 +1,8 @@
-//! The interface to the outside: tasks, time, network, disk.
+//! The runtime abstraction: tasks, time, network and disk.
 //!
 //! `server` and `client` are generic over [`Runtime`] and use no executor, socket or file directly.
-//! There are two implementations: `runtime/tokio` for production, and the simulator's in `sim`. Both
-//! must pass the tests in `conformance`.
+//! There are two implementations: `runtime/tokio` for production, and the simulator's in `sim`.
+//! Both must pass the tests in `conformance`.
 
 pub mod conformance;
 pub mod race;
@@ -16,11 +16,11 @@ use std::net::SocketAddr;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// What one process can use.
+/// The tasks, clocks, network and disk available to one process.
 pub trait Runtime: Clone + Send + Sync + 'static {
     type Read: AsyncRead + Unpin + Send + 'static;
-    /// Dropping both halves closes the connection; what was written and flushed before still
-    /// arrives, then the end of the stream.
+    /// Dropping both halves closes the connection. The other side receives all flushed bytes, then
+    /// the end of the stream.
     type Write: AsyncWrite + Unpin + Send + 'static;
     type Listener: Listener<Read = Self::Read, Write = Self::Write>;
     type Timer: Timer;
@@ -31,7 +31,7 @@ pub trait Runtime: Clone + Send + Sync + 'static {
 
     fn now(&self) -> Now;
 
-    /// Returns at once when the time has passed.
+    /// Sleeps until `at`. Returns immediately if that time has passed.
     fn sleep_until(&self, at: Mono) -> impl Future<Output = ()> + Send;
 
     fn timer(&self) -> Self::Timer;
@@ -50,28 +50,28 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         }
     }
 
-    /// The addresses of `host:port`, resolved anew each time.
+    /// Resolves `host:port`. Results are not cached.
     fn resolve(&self, name: &str) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + Send;
 
-    /// Connects. This may never return when the other side is unreachable: the caller must limit
-    /// the time.
+    /// Connects to `addr`. This may never return if the address is unreachable, so the caller must
+    /// apply a timeout.
     fn connect(
         &self,
         addr: SocketAddr,
     ) -> impl Future<Output = io::Result<(Self::Read, Self::Write)>> + Send;
 
-    /// Whom the certificate of the other side names, in the form of RFC 2253. Known once something
-    /// was read from it.
+    /// The subject of the peer's certificate, in RFC 2253 form. Available after the first read from
+    /// the connection.
     fn subject(connection: &Self::Write) -> Option<&str> {
         let _ = connection;
         None
     }
 
-    /// Checks that the certificate of the other side names one of these hosts, if it has to name the
-    /// right one. Possible once something was read from it.
+    /// Checks that the peer's certificate names one of these hosts, if hostname verification is
+    /// enabled. Call this after the first read from the connection.
     ///
     /// # Errors
-    /// What it names instead.
+    /// The hosts that the certificate names instead.
     fn check_host(connection: &Self::Write, wanted: &[&str]) -> Result<(), String> {
         let _ = (connection, wanted);
         Ok(())
@@ -81,8 +81,8 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// there.
     ///
     /// # Errors
-    /// [`io::ErrorKind::ResourceBusy`] while another server uses it. Other errors do not pass by
-    /// waiting.
+    /// [`io::ErrorKind::ResourceBusy`] while another server uses the directory. Other errors are
+    /// permanent.
     fn disk(&self, dir: &str, log_dir: Option<&str>) -> io::Result<Self::Disk>;
 }
 
@@ -98,13 +98,14 @@ pub trait Listener: Send + 'static {
     fn local_addr(&self) -> io::Result<SocketAddr>;
 }
 
-/// A timer that can be set and polled often at little cost.
+/// A timer that is cheap to set and poll repeatedly.
 pub trait Timer: Send + Unpin + 'static {
-    /// Makes the timer fire at `at` or before. A set timer keeps an earlier time: deadlines mostly
-    /// move later, and one timer that fires early is cheaper than one that is moved with each.
+    /// Makes the timer fire no later than `at`. An armed timer keeps an earlier time, because
+    /// deadlines mostly move later and one early wake-up is cheaper than resetting the timer for
+    /// each.
     fn arm(&mut self, at: Mono);
 
-    /// Ready once when the time has come. Then the timer is stopped.
+    /// Ready once when the armed time is reached. The timer is then disarmed.
     fn poll_due(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 

@@ -1,7 +1,7 @@
 //! Waits for the first of two futures; if both are ready, the left one wins.
 //!
-//! It replaces `select!`, which chooses at random, so that a seed reproduces a run. A time limit
-//! for anything is `race(runtime.sleep_until(at), work)`.
+//! It replaces `select!`, which chooses at random, so that a seed reproduces a run. To apply a
+//! timeout, use `race(runtime.sleep_until(at), work)`.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;

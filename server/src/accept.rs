@@ -1,7 +1,7 @@
 //! Accepts connections from clients and servers, and reads from them.
 //!
-//! Only `accept` itself waits without a limit. Every task ends when the driver does, because its
-//! channel is closed then.
+//! Only `accept` itself waits without a timeout. Every task ends with the driver, because the
+//! driver's channels close.
 
 use crate::client_slots::ClientSlots;
 use crate::dial::{check_certificate, within};
@@ -24,7 +24,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Semaphore, oneshot};
 use tracing::debug;
 
-/// Clients that were refused because of a limit. The process is one server.
+/// Number of client connections rejected by a limit. Global, because a process runs one server.
 pub static CONNECTIONS_REJECTED: AtomicU64 = AtomicU64::new(0);
 
 /// Accepts clients until the driver has ended.
@@ -36,7 +36,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R
         let slot = match slots.take(addr.ip(), &shared.config) {
             Ok(slot) => slot,
             Err(reason) => {
-                repeated.refused(shared.runtime.now(), addr, &reason);
+                repeated.rejected(shared.runtime.now(), addr, &reason);
                 CONNECTIONS_REJECTED.fetch_add(1, Ordering::Relaxed);
                 continue;
             }
@@ -59,7 +59,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R
     }
 }
 
-/// Accepts other servers until the driver has ended.
+/// Accepts connections from peers until the driver has ended.
 pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>) {
     let free_slots = Arc::new(Semaphore::new(shared.config.links_accepted_max));
     let mut pending = PendingLinks::default();
@@ -67,7 +67,10 @@ pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>)
     while let Some((read, write, addr)) = port.accept(&shared).await {
         accepted += 1;
         let link = LinkId(accepted);
-        assert!(!link.is_dialled(), "accepted links have their own numbers");
+        assert!(
+            !link.is_dialled(),
+            "accepted and dialled link ids must not overlap"
+        );
         pending.resolve_members(&shared);
         let closed = pending.add(addr.ip());
         let slots = free_slots.clone();
@@ -76,7 +79,7 @@ pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>)
     }
 }
 
-/// Handles an accepted link: reads its hello, answers it, then reads messages until the link ends.
+/// Handles an accepted link: exchanges hellos, then reads messages until the link closes.
 async fn introduce<R: Runtime>(
     shared: Arc<Shared<R>>,
     link: LinkId,
@@ -86,9 +89,9 @@ async fn introduce<R: Runtime>(
     closed: oneshot::Receiver<Infallible>,
     free_slots: Arc<Semaphore>,
 ) {
-    let refused = |error: &dyn Display| {
+    let rejected = |error: &dyn Display| {
         let now = shared.runtime.now();
-        shared.link_log().refused(now, addr, error);
+        shared.link_log().rejected(now, addr, error);
     };
     let (peer, kind) = {
         let greeted = within(
@@ -96,20 +99,20 @@ async fn introduce<R: Runtime>(
             shared.config.hello_ms_max,
             greet(&shared, &mut read, &mut write),
         );
-        // All are closed when the driver has ended.
+        // `closed` also fires for every pending link when the driver has ended.
         match race(closed, greeted).await {
             Either::First(_) => return,
             Either::Second(Ok(introduced)) => introduced,
             // A port scan or a health check.
-            Either::Second(Err(error)) if !error.is_mistake() => {
-                debug!("a connection to the port for servers from {addr} ended: {error}");
+            Either::Second(Err(error)) if !error.is_misconfiguration() => {
+                debug!(%addr, %error, "quorum port connection ended before the hello");
                 return;
             }
-            Either::Second(Err(error)) => return refused(&error),
+            Either::Second(Err(error)) => return rejected(&error),
         }
     };
     let Ok(_slot) = free_slots.try_acquire() else {
-        return refused(&"too many are open");
+        return rejected(&"too many peer connections are open");
     };
     let (control, permit) = permit();
     let up = IoEvent::LinkUp {
@@ -137,7 +140,7 @@ async fn greet<R: Runtime>(
     hello.check_dialled(config.me)?;
     let addresses = shared.peers().get(&hello.from).cloned();
     check_certificate::<R>(write, hello.from, &addresses.unwrap_or_default())?;
-    write.write_all(&hello.answer().encode()).await?;
+    write.write_all(&hello.reply().encode()).await?;
     write.flush().await?;
     Ok((hello.from, hello.kind))
 }

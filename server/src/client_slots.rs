@@ -1,8 +1,8 @@
-//! What clients take: connections, and memory for what they have not read.
+//! Limits on client connections and on the memory that holds their unread responses.
 //!
-//! A slot is held until its socket and its unread bytes are gone, also after the machine has closed the
-//! connection. No address can take all the memory: it gets no long answers while it leaves more unread
-//! than is free for the others.
+//! A slot is held until its socket and its unread bytes are gone, even after the state machine has
+//! closed the connection. No client address can use all the memory: an address gets no large
+//! responses while its unread bytes exceed the memory that is still free.
 
 use crate::config::HostConfig;
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Size of the table of addresses at which those without a connection are removed.
+/// Size of the address table above which addresses without a connection are removed.
 const ADDRS_KEPT_MAX: usize = 4096;
 
-/// Unread bytes. Besides the table each slot has a reference.
+/// A count of unread bytes, shared by the table and by every slot that contributes to it.
 type Unread = Arc<AtomicUsize>;
 
 #[derive(Default)]
@@ -23,7 +23,7 @@ pub(crate) struct ClientSlots {
 }
 
 pub(crate) struct ClientSlot {
-    /// Limit for all clients.
+    /// Limit on the unread bytes of all clients together.
     unread_max: usize,
     unread: AtomicUsize,
     of_addr: Unread,
@@ -35,8 +35,10 @@ fn taken(slots: &Unread) -> usize {
 }
 
 impl ClientSlots {
+    /// Takes a connection slot for a client at `addr`.
+    ///
     /// # Errors
-    /// Why there is none for this address.
+    /// Describes the connection limit that was reached.
     pub(crate) fn take(
         &mut self,
         addr: IpAddr,
@@ -49,11 +51,11 @@ impl ClientSlots {
         let of_addr = self.by_addr.entry(addr.to_canonical()).or_default();
         if taken(of_addr) >= max_per_addr {
             return Err(format!(
-                "{max_per_addr} from its address are open (maxClientCnxns)"
+                "its address already has {max_per_addr} connections (maxClientCnxns)"
             ));
         }
         if taken(&self.all) >= max {
-            return Err(format!("{max} are open"));
+            return Err(format!("the server already has {max} client connections"));
         }
         Ok(Arc::new(ClientSlot {
             unread_max: config.clients_backlog_bytes_max,
@@ -75,8 +77,8 @@ impl ClientSlot {
         }
     }
 
-    /// May its client leave more unread?
-    pub(crate) fn has_room(&self) -> bool {
+    /// Whether the client's address may accumulate more unread bytes.
+    pub(crate) fn has_capacity(&self) -> bool {
         let free = self.unread_max.saturating_sub(self.of_all.load(Relaxed));
         self.of_addr.load(Relaxed) < free
     }
@@ -99,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn many_clients_of_one_address_leave_half_of_the_memory_to_others() {
+    fn one_address_can_use_only_half_of_the_memory() {
         let (mut slots, mut config) = (ClientSlots::default(), config());
         config.clients_backlog_bytes_max = 1000;
         let mut take = |last| {
@@ -109,12 +111,12 @@ mod tests {
         };
         let (greedy, other): (Vec<_>, _) = ((0..100).map(|_| take(1)).collect(), take(2));
         for slot in greedy.iter().cycle().take(1000) {
-            if slot.has_room() {
+            if slot.has_capacity() {
                 slot.set_unread(slot.unread.load(Relaxed) + 10);
             }
         }
         assert_eq!(greedy[0].of_all.load(Relaxed), 500);
-        assert!(!greedy[0].has_room() && other.has_room());
+        assert!(!greedy[0].has_capacity() && other.has_capacity());
         drop(greedy);
         assert_eq!(other.of_all.load(Relaxed), 0);
         assert_eq!(taken(&slots.all), 1);

@@ -1,5 +1,4 @@
-//! A client's connection in the driver's tables: its socket, and its requests that wait for their
-//! turn.
+//! The driver's state for a client connection: its socket and its queued requests.
 
 use crate::shared::ReadEnd;
 use crate::wire::take_client_frame;
@@ -11,13 +10,13 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use tokio::io::AsyncWrite;
 
-/// A client whose requests wait has to read as much in its session's timeout.
+/// Bytes that a client with blocked requests must read per session timeout to count as alive.
 const READ_BYTES_MIN: usize = 64 << 10;
 
 /// Complete frames, with their headers, as they were read.
 struct Batch {
     frames: Bytes,
-    /// Their length when they were read.
+    /// The original length of `frames`.
     bytes: usize,
     received: Mono,
 }
@@ -27,19 +26,19 @@ pub(crate) struct ClientSocket<W> {
     pub(crate) addr: SocketAddr,
     /// True after the first complete frame: later bytes are not a four-letter word.
     pub(crate) sent_frame: bool,
-    /// The machine takes no requests from it.
+    /// The state machine has paused this connection and accepts no requests from it.
     pub(crate) paused: bool,
-    /// It is in the driver's list of clients whose next answer is long.
-    pub(crate) needs_room: bool,
-    /// So many bytes may wait to be written to it.
+    /// The client is in the driver's queue of clients that wait for memory for a large response.
+    pub(crate) needs_capacity: bool,
+    /// Limit on the bytes that wait to be written to the client.
     backlog_bytes_max: usize,
-    /// What it has read since that was reported.
+    /// Bytes that the client has read since its progress was last reported.
     read: usize,
-    /// Requests in their order. Their number is limited, because the reader waits for them.
+    /// Queued requests, in order. The queue is bounded by the reader's read-ahead limit.
     waiting: VecDeque<Batch>,
-    /// It is in the driver's list of clients that have a turn.
-    pub(crate) has_turn: bool,
-    /// Reading has ended; to be handled after what was read before.
+    /// The client is in the driver's round-robin queue.
+    pub(crate) is_scheduled: bool,
+    /// Why reading has ended. Handled after the queued requests.
     pub(crate) end: Option<ReadEnd>,
 }
 
@@ -54,11 +53,11 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
             addr,
             sent_frame: false,
             paused: false,
-            needs_room: false,
+            needs_capacity: false,
             backlog_bytes_max,
             read: 0,
             waiting: VecDeque::new(),
-            has_turn: false,
+            is_scheduled: false,
             end: None,
         }
     }
@@ -72,31 +71,36 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
         });
     }
 
-    /// True once reading has ended and nothing that was read waits.
+    /// True once reading has ended and every request has been handled.
     pub(crate) fn has_ended(&self) -> bool {
-        self.end.is_some() && self.waiting.is_empty() && !self.needs_room
+        self.end.is_some() && self.waiting.is_empty() && !self.needs_capacity
     }
 
-    /// May its next request be handled? Not before the answers to earlier ones are on their way.
+    /// Whether the next request may be handled. Unsent responses apply backpressure.
     pub(crate) fn is_ready(&self) -> bool {
-        !self.waiting.is_empty() && !self.paused && (self.buffer.backlog() == 0 || self.has_room())
+        !self.waiting.is_empty()
+            && !self.paused
+            && (self.buffer.backlog() == 0 || self.has_capacity())
     }
 
-    /// May it get a long answer?
-    pub(crate) fn has_room(&self) -> bool {
-        self.buffer.backlog() <= unread_bytes(self.backlog_bytes_max) && self.buffer.has_room()
+    /// Whether there is buffer capacity for a large response.
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.buffer.backlog() <= unread_bytes(self.backlog_bytes_max) && self.buffer.has_capacity()
     }
 
-    /// Is a further frame of this length still sent to it?
+    /// Whether another frame of this length fits within the backlog limit.
     pub(crate) fn takes(&mut self, frame_bytes: usize) -> bool {
-        let backlog_bytes_max = match self.buffer.has_room() {
-            true => self.backlog_bytes_max,
-            false => 0,
+        let backlog_bytes_max = if self.buffer.has_capacity() {
+            self.backlog_bytes_max
+        } else {
+            0
         };
         self.buffer.takes(frame_bytes, backlog_bytes_max)
     }
 
-    /// It has read as much. True if the machine has to know it, because the client's requests wait.
+    /// Records that the client has read `bytes`. Returns true if the state machine must be notified
+    /// of this progress, because the client's requests are blocked and cannot show that it is
+    /// alive.
     pub(crate) fn has_read(&mut self, bytes: usize) -> bool {
         if self.waiting.is_empty() || self.is_ready() {
             return false;
@@ -109,7 +113,7 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
         reported
     }
 
-    /// Its next request and when it was received, if it is ready.
+    /// Returns the next request and its arrival time, if the connection is ready.
     pub(crate) fn next_frame(&mut self) -> Option<(Bytes, Mono)> {
         if !self.is_ready() {
             return None;

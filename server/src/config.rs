@@ -12,11 +12,11 @@ pub struct HostConfig {
     pub data_dir: String,
     /// `dataLogDir`.
     pub log_dir: Option<String>,
-    /// Longest wait for the lock of the directory, ms. A killed server holds it until the kernel
-    /// has freed its memory.
+    /// Timeout for acquiring the data directory lock, ms. A killed server holds the lock until the
+    /// kernel has freed its memory.
     pub lock_ms_max: u64,
-    /// Most batches, and most disk completions, handled before other tasks run; at least 1. The
-    /// simulator varies it, because its crashes fall between two such runs.
+    /// Maximum number of batches, and of disk completions, handled before yielding to other tasks;
+    /// at least 1. The simulator varies it, because it injects crashes at those yield points.
     pub drain_max: usize,
     /// Largest client frame, bytes (`jute.maxbuffer`).
     pub client_frame_bytes_max: usize,
@@ -24,24 +24,27 @@ pub struct HostConfig {
     pub peer_frame_bytes_max: usize,
     /// Smallest and largest read, bytes. The size doubles while reads fill the buffer.
     pub read_buffer_bytes: (usize, usize),
-    /// A client that has more unread bytes than this besides its longest answer is closed.
+    /// A client is disconnected if its unread bytes, excluding its largest response, exceed this.
     pub client_backlog_bytes_max: usize,
-    /// Unread bytes of all clients from which on long answers wait, and each client has to read its
-    /// answers before its next request is handled. For one address it is half of that.
+    /// Limit on the unread bytes of all clients; half of it applies to a single address. At the
+    /// limit, large responses are delayed, and a client must read its responses before its next
+    /// request is handled.
     pub clients_backlog_bytes_max: usize,
     /// A link that has more unread bytes than this is closed.
     pub link_backlog_bytes_max: usize,
-    /// Most client connections. Further ones are closed at once.
+    /// Maximum number of client connections. Further connections are closed immediately.
     pub clients_max: usize,
-    /// Most client connections from one address (`maxClientCnxns`).
+    /// Maximum number of client connections from one address (`maxClientCnxns`).
     pub clients_per_addr_max: usize,
-    /// Most accepted links that have introduced themselves. Further ones are closed at once.
+    /// Maximum number of accepted links that have completed the hello. Further links are closed
+    /// immediately.
     pub links_accepted_max: usize,
-    /// Longest wait for a connection to another server, ms (`cnxTimeout`).
+    /// Timeout for connecting to a peer, ms (`cnxTimeout`).
     pub connect_ms_max: u64,
-    /// Longest wait for another server's hello, ms.
+    /// Timeout for a peer's hello, ms.
     pub hello_ms_max: u64,
-    /// Longest time that a closed connection is kept for the remaining bytes while they are not read, ms.
+    /// How long a closed connection with unsent bytes lingers while the other side reads nothing,
+    /// ms.
     pub linger_ms_max: u64,
 }
 

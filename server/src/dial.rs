@@ -1,5 +1,5 @@
-//! Connects to other servers. Each dial is a task with a time limit, so an unreachable server never
-//! delays another (ZOOKEEPER-822).
+//! Connects to peers. Each dial is a separate task with a timeout, so an unreachable peer never
+//! delays a connection to another (ZOOKEEPER-822).
 
 use crate::config::HostConfig;
 use crate::hello::{HELLO_BYTES, Hello, LinkError};
@@ -19,8 +19,8 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Checks that the other side's certificate, if there are certificates, names `peer` or the host of one of its
-/// `addresses`.
+/// Checks that the peer's certificate names `peer` or the host of one of its `addresses`. Succeeds
+/// on a connection without TLS.
 pub(crate) fn check_certificate<R: Runtime>(
     write: &R::Write,
     peer: ServerId,
@@ -42,7 +42,7 @@ pub(crate) fn check_certificate<R: Runtime>(
     })
 }
 
-/// Limits the time of a future.
+/// Runs a future with a timeout of `ms`.
 pub(crate) async fn within<R: Runtime, T>(
     runtime: &R,
     ms: u64,
@@ -51,7 +51,7 @@ pub(crate) async fn within<R: Runtime, T>(
     let deadline = runtime.now().mono.plus_ms(ms);
     match race(future, runtime.sleep_until(deadline)).await {
         Either::First(result) => result,
-        Either::Second(()) => Err(LinkError::Silence(ms)),
+        Either::Second(()) => Err(LinkError::Timeout(ms)),
     }
 }
 
@@ -101,7 +101,7 @@ pub(crate) async fn dial<R: Runtime>(
 /// Asks a server for its status, without taking part in its election.
 ///
 /// # Errors
-/// Why there is no status.
+/// If the server is unreachable or sends no status.
 pub async fn probe<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
@@ -126,7 +126,7 @@ pub async fn probe<R: Runtime>(
     };
     match within(runtime, config.hello_ms_max, first_message).await {
         Ok(Ok(Message::Status(status))) => Ok(status),
-        Ok(_) => Err("it sent no status".into()),
+        Ok(_) => Err("the peer sent no status".into()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -151,8 +151,9 @@ impl KnownAddresses {
     }
 }
 
-/// Tries the addresses of `name` in order. If the name does not resolve promptly, the last address that worked is tried
-/// meanwhile, so an ensemble survives an outage of its name servers. An error comes with the place that it is about.
+/// Tries the addresses of `name` in order. If the name does not resolve promptly, the last address
+/// that worked is tried meanwhile, so an ensemble survives a DNS outage. An error includes the
+/// address that failed.
 async fn connect<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
@@ -208,7 +209,7 @@ async fn introduce<R: Runtime>(
         write.flush().await?;
         let mut bytes = [0; HELLO_BYTES];
         read.read_exact(&mut bytes).await?;
-        Ok(hello.check_answer(&Hello::decode(&bytes)?)?)
+        Ok(hello.check_reply(&Hello::decode(&bytes)?)?)
     };
     within(runtime, config.hello_ms_max, introduce).await?;
     Ok((read, write))

@@ -1,20 +1,21 @@
-//! The loop that runs the machine.
+//! The event loop that drives the state machine.
 //!
-//! Every wake-up handles the same sources in the same order: unsent bytes, other servers, disk
-//! completions, the timer, clients. Then it writes once to every connection that got output. No
-//! single frame costs a task or a message on a channel. However much the clients send, the other
-//! sources never wait for more than [`CLIENT_BYTES_PER_ROUND`] of it, or [`CLIENT_MS_PER_ROUND`].
+//! Every wake-up handles the same sources in the same order: unsent bytes, peers, disk completions,
+//! the timer, clients. The driver then writes once to every connection that has output. Frames are
+//! batched, so no single frame costs a task or a channel message. Client load delays the other
+//! sources by at most [`CLIENT_BYTES_PER_ROUND`] or [`CLIENT_MS_PER_ROUND`].
 //!
-//! Clients whose requests wait take turns of at most [`TURN_MS`]. So what one of them asks for delays
-//! another by one turn, or by one request if that takes longer.
+//! Clients with queued requests are served round-robin, in time slices of at most [`TIME_SLICE_MS`]. One
+//! client therefore delays another by at most one time slice, or by one request if that takes
+//! longer.
 //!
-//! What always holds:
+//! Invariants:
 //!
-//! * Outputs are carried out in order, all those of one input before the next input.
-//! * A closed connection is removed at once. Its late frames are not fed to the machine
-//!   (ZOOKEEPER-4907), and output to it is dropped. The machine is told once that a connection has
-//!   ended, and not at all when it closed the connection itself.
-//! * The machine gets no frame from a paused client.
+//! * Outputs are executed in order, and all outputs of one input before the next input.
+//! * A closed connection is removed immediately. Its late frames are not passed to the state
+//!   machine (ZOOKEEPER-4907), and output to it is dropped. The state machine is notified exactly
+//!   once that a connection has ended, unless it closed the connection itself.
+//! * The state machine receives no frame from a paused client.
 
 use crate::client_socket::ClientSocket;
 use crate::dial;
@@ -39,15 +40,15 @@ use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 use tracing::debug;
 
-/// Bytes of requests, and time spent on them, after which a round takes no more of them.
+/// Budget for client requests in one round, in bytes and in time.
 const CLIENT_BYTES_PER_ROUND: usize = 256 << 10;
 const CLIENT_MS_PER_ROUND: u64 = 5;
 
-/// Bytes of requests, and time spent on them, after which it is another client's turn.
-const TURN_BYTES: usize = 64 << 10;
-const TURN_MS: u64 = 1;
+/// Budget for one client's time slice, in bytes and in time.
+const TIME_SLICE_BYTES: usize = 64 << 10;
+const TIME_SLICE_MS: u64 = 1;
 
-/// Most rounds in one poll before other tasks may run.
+/// Maximum number of rounds in one poll before yielding to other tasks.
 const ROUNDS_MAX: usize = 16;
 
 /// A connection with a client or with another server.
@@ -62,16 +63,17 @@ struct PeerLink<W> {
     sequence: u64,
 }
 
-/// A closed connection with unsent bytes, and until when it is kept if the other side does not read.
+/// A closed connection that lingers to send its remaining bytes. It is dropped at `until` unless
+/// the other side has read some of them.
 struct Draining<W> {
     outgoing: Outgoing<W>,
     until: Mono,
-    /// Unsent bytes when that was decided.
+    /// Unsent bytes at the time `until` was set.
     backlog: usize,
 }
 
-/// A move of the listeners that is not complete. The files are not rewritten before it is, because a file with a
-/// port that cannot be opened would prevent the next start.
+/// A move of the listeners that is in progress. The configuration files are rewritten only after it
+/// completes, because a file with a port that cannot be bound would prevent the next start.
 struct PortMove {
     line: Member,
     ports_left: usize,
@@ -79,10 +81,10 @@ struct PortMove {
     rewrite: Option<Event>,
 }
 
-/// The machine has halted.
+/// The state machine has halted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Halted {
-    /// The error; `None` when it was asked to stop.
+    /// The error, or `None` after a requested shutdown.
     pub reason: Option<String>,
 }
 
@@ -91,12 +93,12 @@ enum DriverEnd {
     Died,
 }
 
-/// Runs the machine and carries out its outputs.
+/// Runs the state machine and executes its outputs.
 pub(crate) struct Driver<R: Runtime, M, H> {
     shared: Arc<Shared<R>>,
     disk: R::Disk,
     timer: R::Timer,
-    /// The machine's deadline, read again after each step.
+    /// The state machine's deadline, refreshed after each step.
     deadline: Option<Mono>,
     stepped: bool,
     machine: M,
@@ -114,13 +116,15 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     staged: Vec<SocketId>,
     /// Connections whose socket was full.
     blocked: Vec<SocketId>,
-    /// Clients whose requests wait, in the order in which they are served.
-    turns: VecDeque<ConnId>,
-    /// Clients whose next answer is long, in the order in which they get it.
-    needing_room: VecDeque<ConnId>,
-    /// Clients that the machine takes requests from again. Those of others came before.
+    /// The round-robin queue of clients with requests to handle.
+    ready_clients: VecDeque<ConnId>,
+    /// Clients that wait for memory for a large response, in FIFO order.
+    awaiting_capacity: VecDeque<ConnId>,
+    /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
+    /// other clients.
     resumed: Vec<ConnId>,
-    /// What the machine has to be told in the next round, mostly of connections closed by the driver.
+    /// Inputs for the state machine in the next round, mostly about connections that the driver has
+    /// closed.
     reports: Vec<Input>,
     inbox: Vec<IoEvent<R::Write>>,
     outbox: Outbox,
@@ -159,8 +163,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             port_move: None,
             staged: Vec::new(),
             blocked: Vec::new(),
-            turns: VecDeque::new(),
-            needing_room: VecDeque::new(),
+            ready_clients: VecDeque::new(),
+            awaiting_capacity: VecDeque::new(),
             resumed: Vec::new(),
             reports: Vec::new(),
             inbox: Vec::new(),
@@ -172,7 +176,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    /// Works until nothing is left to do. Ready when the machine has halted.
+    /// Runs until no work is left. Ready when the state machine has halted.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Halted> {
         if self.end.is_none() {
             self.retry_blocked(cx);
@@ -187,8 +191,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    /// Repeats until a round finds nothing. When a source may have more than the limit allowed, or it
-    /// took long, the poll ends, so that sockets are read and a simulated crash can fall between.
+    /// Runs rounds until one finds no work. Yields early if a source may have more work than its
+    /// budget allowed or the time budget is spent, so that reader tasks run and the simulator can
+    /// inject a crash.
     fn rounds(&mut self, cx: &mut Context<'_>) {
         let mut now = self.shared.runtime.now();
         let ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
@@ -200,9 +205,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             more |= self.take_completions(self.shared.runtime.now(), cx);
             more |= self.check_timer(cx);
             more |= self.take_client_events(cx);
-            more |= self.take_turns(self.shared.runtime.now());
-            more |= self.give_room();
-            more |= self.answer_question(self.shared.runtime.now(), cx);
+            more |= self.serve_clients(self.shared.runtime.now());
+            more |= self.grant_capacity();
+            more |= self.run_query(self.shared.runtime.now(), cx);
             self.flush(cx);
             if self.end.is_some() {
                 return;
@@ -213,7 +218,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             }
             // A channel wakes the driver only after it was found empty.
             let nothing_came = before == (self.steps, self.io_events);
-            let waiting = self.turns.len() + self.resumed.len() + self.reports.len();
+            let waiting = self.ready_clients.len() + self.resumed.len() + self.reports.len();
             if nothing_came && waiting == 0 {
                 return;
             }
@@ -227,7 +232,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
         let mut outbox = mem::take(&mut self.outbox);
         self.machine.start(now, &mut outbox);
-        self.carry_out_all(now, outbox);
+        self.execute_all(now, outbox);
         self.steps += 1;
     }
 
@@ -251,14 +256,14 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         matches!(polled, Poll::Ready(count) if count == drain_max)
     }
 
-    /// Only lists the requests: a turn serves them.
+    /// Queues client requests. `serve_clients` handles them.
     fn take_client_events(&mut self, cx: &mut Context<'_>) -> bool {
         let mut inbox = mem::take(&mut self.inbox);
         let drain_max = self.shared.config.drain_max;
         let polled = (self.client_events).poll_recv_many(cx, &mut inbox, drain_max);
         self.handle_io_events(inbox);
         for conn in mem::take(&mut self.resumed) {
-            self.queue_turn(conn);
+            self.schedule_client(conn);
         }
         matches!(polled, Poll::Ready(count) if count == drain_max)
     }
@@ -273,25 +278,25 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.inbox = events;
     }
 
-    /// Serves the clients whose requests wait, one after the other. True if some are left.
-    fn take_turns(&mut self, mut now: Now) -> bool {
+    /// Serves clients with queued requests round-robin. Returns true if requests remain.
+    fn serve_clients(&mut self, mut now: Now) -> bool {
         let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
         let mut bytes = 0;
         while bytes < CLIENT_BYTES_PER_ROUND && now.mono < round_ends {
-            let Some(conn) = self.turns.pop_front() else {
+            let Some(conn) = self.ready_clients.pop_front() else {
                 return false;
             };
-            bytes += self.take_turn(&mut now, conn);
+            bytes += self.serve_client(&mut now, conn);
         }
-        !self.turns.is_empty()
+        !self.ready_clients.is_empty()
     }
 
-    /// Passes a client's requests to the machine until its turn is over, the machine pauses or closes
-    /// the connection, or nothing is left. Returns their bytes.
-    fn take_turn(&mut self, now: &mut Now, conn: ConnId) -> usize {
-        let turn_ends = now.mono.plus_ms(TURN_MS);
+    /// Passes a client's requests to the state machine until the time slice ends, the state machine
+    /// pauses or closes the connection, or the queue is empty. Returns the bytes handled.
+    fn serve_client(&mut self, now: &mut Now, conn: ConnId) -> usize {
+        let slice_ends = now.mono.plus_ms(TIME_SLICE_MS);
         let mut bytes = 0;
-        while bytes < TURN_BYTES && now.mono < turn_ends {
+        while bytes < TIME_SLICE_BYTES && now.mono < slice_ends {
             let Some(client) = self.clients.get_mut(&conn) else {
                 return bytes;
             };
@@ -310,35 +315,35 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             *now = self.shared.runtime.now();
         }
         if let Some(client) = self.clients.get_mut(&conn) {
-            client.has_turn = false;
-            self.queue_turn(conn);
+            client.is_scheduled = false;
+            self.schedule_client(conn);
             self.end_client(*now, conn);
         }
         bytes
     }
 
-    /// Lets clients have long answers, one at a time, as far as there is memory for them. True if that
-    /// took long and others may be left.
-    fn give_room(&mut self) -> bool {
-        if self.needing_room.is_empty() {
+    /// Grants memory for large responses to waiting clients, one at a time, while memory is
+    /// available. Returns true if the time budget ran out first.
+    fn grant_capacity(&mut self) -> bool {
+        if self.awaiting_capacity.is_empty() {
             return false;
         }
         let mut now = self.shared.runtime.now();
         let round_ends = now.mono.plus_ms(CLIENT_MS_PER_ROUND);
-        for _ in 0..self.needing_room.len() {
+        for _ in 0..self.awaiting_capacity.len() {
             if now.mono >= round_ends {
                 return true;
             }
-            let conn = self.needing_room.pop_front().expect("just counted");
+            let conn = self.awaiting_capacity.pop_front().expect("just counted");
             let Some(client) = self.clients.get_mut(&conn) else {
                 continue;
             };
-            client.needs_room = !client.has_room();
-            if client.needs_room {
-                self.needing_room.push_back(conn);
+            client.needs_capacity = !client.has_capacity();
+            if client.needs_capacity {
+                self.awaiting_capacity.push_back(conn);
             } else {
-                let has_room = true;
-                self.step(now, Input::ClientReads { conn, has_room });
+                let has_capacity = true;
+                self.step(now, Input::ClientReads { conn, has_capacity });
                 self.end_client(now, conn);
                 now = self.shared.runtime.now();
             }
@@ -346,29 +351,30 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         false
     }
 
-    /// To be called whenever a client may have become ready.
-    fn queue_turn(&mut self, conn: ConnId) {
+    /// Adds a client to the round-robin queue if it is ready. Call this whenever a client may have
+    /// become ready.
+    fn schedule_client(&mut self, conn: ConnId) {
         if let Some(client) = self.clients.get_mut(&conn)
-            && !client.has_turn
+            && !client.is_scheduled
             && client.is_ready()
         {
-            client.has_turn = true;
-            self.turns.push_back(conn);
+            client.is_scheduled = true;
+            self.ready_clients.push_back(conn);
         }
     }
 
-    /// Ends a connection that the client has ended, once the requests that came before are handled. The
-    /// client may still read: answers that were written are sent first.
+    /// Closes a connection whose read side has ended, once its earlier requests are handled. The
+    /// client may still be reading, so buffered responses are sent first.
     fn end_client(&mut self, now: Now, conn: ConnId) {
         if !self.clients.get(&conn).is_some_and(ClientSocket::has_ended) {
             return;
         }
         let mut client = self.clients.remove(&conn).expect("just seen");
         match client.end.take().expect("just seen") {
-            ReadEnd::Wire(error) => self.answer_word(now, &mut client, error),
-            // TLS refused what it sent.
+            ReadEnd::Wire(error) => self.handle_frame_error(now, &mut client, error),
+            // A TLS error.
             ReadEnd::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.repeated.refused(now, client.addr, &error);
+                self.repeated.rejected(now, client.addr, &error);
             }
             ReadEnd::Ours | ReadEnd::Eof | ReadEnd::Io(_) => {}
         }
@@ -376,7 +382,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.step(now, Input::ClientClosed { conn });
     }
 
-    fn answer_question(&mut self, now: Now, cx: &mut Context<'_>) -> bool {
+    fn run_query(&mut self, now: Now, cx: &mut Context<'_>) -> bool {
         let Poll::Ready(question) = self.monitor.poll_question(cx) else {
             return false;
         };
@@ -464,7 +470,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 write,
                 control,
             } => {
-                // The machine may have closed the link while it was being dialled.
+                // The state machine may have closed the link while it was being dialled.
                 let Some(control) = control.or_else(|| self.dialling.remove(&link)) else {
                     return;
                 };
@@ -473,7 +479,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     sequence: 0,
                 };
                 assert!(self.links.insert(link, up).is_none(), "{link:?} twice");
-                debug!(%peer, ?link, ?kind, "connected with a server");
+                debug!(%peer, ?link, ?kind, "peer link established");
                 self.step(
                     now,
                     Input::LinkUp {
@@ -497,14 +503,20 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     port_move.ports_left == 0
                 });
                 if let Some(rewrite) = moved.and_then(|moved| moved.rewrite) {
-                    self.carry_out(now, Output::Event(rewrite));
+                    self.execute(now, Output::Event(rewrite));
                 }
             }
         }
     }
 
-    /// A four-letter word reads as an invalid length.
-    fn answer_word(&mut self, now: Now, client: &mut ClientSocket<R::Write>, error: FrameError) {
+    /// Replies to a four-letter command, which the framing reports as an invalid length. Logs any
+    /// other framing error.
+    fn handle_frame_error(
+        &mut self,
+        now: Now,
+        client: &mut ClientSocket<R::Write>,
+        error: FrameError,
+    ) {
         if let FrameError::Length { length } = error
             && let Ok(word) = i32::try_from(length)
             && let Some(server) = self.machine.server().filter(|_| !client.sent_frame)
@@ -516,7 +528,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 self.step(now, input);
             }
         } else {
-            self.repeated.refused(now, client.addr, &error);
+            self.repeated.rejected(now, client.addr, &error);
         }
     }
 
@@ -531,7 +543,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let subject = subject.to_string();
             self.step(now, Input::ClientCertified { conn, subject });
         }
-        self.queue_turn(conn);
+        self.schedule_client(conn);
     }
 
     fn link_frames(&mut self, now: Now, link: LinkId, mut batch: Bytes) {
@@ -558,10 +570,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.stepped = true;
         let mut outbox = mem::take(&mut self.outbox);
         self.machine.step(now, input, &mut outbox);
-        self.carry_out_all(now, outbox);
+        self.execute_all(now, outbox);
     }
 
-    fn carry_out_all(&mut self, now: Now, mut outbox: Outbox) {
+    fn execute_all(&mut self, now: Now, mut outbox: Outbox) {
         for output in outbox.drain(..) {
             if self.monitor.before(now, &output) == Flow::Die {
                 self.end = Some(DriverEnd::Died);
@@ -569,12 +581,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             if self.end.is_some() {
                 break;
             }
-            self.carry_out(now, output);
+            self.execute(now, output);
         }
         self.outbox = outbox;
     }
 
-    fn carry_out(&mut self, now: Now, output: Output) {
+    fn execute(&mut self, now: Now, output: Output) {
         match output {
             Output::ClientSend { conn, frame } => self.send_client(conn, &frame),
             Output::ClientClose { conn } => {
@@ -590,11 +602,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     self.resumed.push(conn);
                 }
             }
-            Output::ClientNeedsRoom { conn } => {
+            Output::ClientNeedsCapacity { conn } => {
                 if let Some(client) = self.clients.get_mut(&conn)
-                    && !mem::replace(&mut client.needs_room, true)
+                    && !mem::replace(&mut client.needs_capacity, true)
                 {
-                    self.needing_room.push_back(conn);
+                    self.awaiting_capacity.push_back(conn);
                 }
             }
             Output::Dial {
@@ -617,7 +629,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             }
             Output::LinkSend { link, message } => self.send_link(link, &message),
             Output::LinkClose { link } => {
-                // The machine closes the link itself, so it need not be told that it has ended.
+                // The state machine closes the link itself, so it needs no `LinkDown`.
                 self.reports
                     .retain(|loss| *loss != Input::LinkDown { link });
                 self.dialling.remove(&link);
@@ -646,7 +658,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             return;
         };
         if !client.takes(frame.len()) {
-            self.give_up(SocketId::Client(conn), &"it does not read");
+            self.abort_connection(SocketId::Client(conn), &"send backlog limit exceeded");
         } else if client.buffer.stage(|out| put_client_frame(out, frame)) {
             self.staged.push(SocketId::Client(conn));
         }
@@ -656,14 +668,14 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let config = &self.shared.config;
         assert!(
             message.len() <= config.peer_frame_bytes_max,
-            "a message of {} bytes would be refused at the other end",
+            "a message of {} bytes exceeds the peer's frame size limit",
             message.len()
         );
         let Some(up) = self.links.get_mut(&link) else {
             return;
         };
         if !(up.buffer).takes(message.len(), config.link_backlog_bytes_max) {
-            self.give_up(SocketId::Link(link), &"it does not read");
+            self.abort_connection(SocketId::Link(link), &"send backlog limit exceeded");
             return;
         }
         let sequence = up.sequence;
@@ -677,7 +689,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn dial(&mut self, link: LinkId, to: ServerId, kind: LinkKind, address: Arc<str>) {
-        assert!(link.is_dialled(), "accepted links have their own numbers");
+        assert!(
+            link.is_dialled(),
+            "accepted and dialled link ids must not overlap"
+        );
         let config = &self.shared.config;
         let hello = Hello {
             dialled: true,
@@ -694,8 +709,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         self.shared.runtime.spawn("dial", task);
     }
 
-    /// Closes a connection for the machine. Bytes written before are still sent, for a limited
-    /// time.
+    /// Closes a connection. Buffered bytes are still sent, subject to the linger timeout.
     fn close_after_flush(&mut self, now: Now, buffer: WriteBuffer<R::Write>) {
         if buffer.backlog() > 0 {
             self.drain(now, buffer.into_outgoing());
@@ -710,12 +724,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         });
     }
 
-    /// Closes a connection that failed. The machine is told in the next round.
-    fn give_up(&mut self, id: SocketId, why: &dyn std::fmt::Display) {
+    /// Closes a failed connection. The state machine is notified in the next round.
+    fn abort_connection(&mut self, id: SocketId, why: &dyn std::fmt::Display) {
         if let SocketId::Client(conn) = id
             && let Some(client) = self.clients.get(&conn)
         {
-            debug!("closed the connection of client {}: {why}", client.addr);
+            debug!(addr = %client.addr, reason = %why, "closed a client connection");
         }
         let (known, loss) = match id {
             SocketId::Client(conn) => (
@@ -724,11 +738,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             ),
             SocketId::Link(link) => (self.links.remove(&link).is_some(), Input::LinkDown { link }),
         };
-        assert!(known, "{id:?} was closed before");
+        assert!(known, "{id:?} is already closed");
         self.reports.push(loss);
     }
 
-    /// Writes again to sockets that were full.
+    /// Retries writes to sockets that were full.
     fn retry_blocked(&mut self, cx: &mut Context<'_>) {
         for id in mem::take(&mut self.blocked) {
             self.write(cx, id);
@@ -751,14 +765,14 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             SocketId::Client(conn) => self.clients.get_mut(&conn).map(|client| &mut client.buffer),
             SocketId::Link(link) => self.links.get_mut(&link).map(|link| &mut link.buffer),
         };
-        // It may have been closed meanwhile.
+        // The connection may have been closed in the meantime.
         let Some(buffer) = buffer else { return };
         let before = buffer.backlog();
         let written = buffer.poll_write(cx);
         let read = before - buffer.backlog();
         match written {
             Poll::Ready(Ok(())) => {}
-            Poll::Ready(Err(error)) => return self.give_up(id, &error),
+            Poll::Ready(Err(error)) => return self.abort_connection(id, &error),
             Poll::Pending => {
                 self.blocked.push(id);
                 if let SocketId::Client(conn) = id
@@ -767,14 +781,14 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                         .get_mut(&conn)
                         .is_some_and(|client| client.has_read(read))
                 {
-                    let has_room = false;
-                    self.reports.push(Input::ClientReads { conn, has_room });
+                    let has_capacity = false;
+                    self.reports.push(Input::ClientReads { conn, has_capacity });
                 }
             }
         }
-        // It may have become ready.
+        // The write may have lifted the backpressure on this client.
         if let SocketId::Client(conn) = id {
-            self.queue_turn(conn);
+            self.schedule_client(conn);
         }
     }
 

@@ -1,7 +1,8 @@
 //! The hello: the first message in either direction of a connection between servers.
 //!
-//! It detects mistakes, such as a wrong address or two versions. The status that follows
-//! it names the ensemble. It does not protect against attackers. The layout is in `docs/FORMATS.md`.
+//! The hello detects misconfiguration, such as a wrong address or a version mismatch. The ensemble
+//! is identified by the status message that follows. The hello does not authenticate the peer. The
+//! layout is in `docs/FORMATS.md`.
 
 use bytes::{Buf, BufMut};
 use gamekeeper_core::base::ServerId;
@@ -15,67 +16,64 @@ pub const HELLO_MAGIC: u32 = u32::from_be_bytes(*b"GKPW");
 /// The first three bytes of a TLS connection: a handshake, in the format of TLS 1.0.
 const TLS_BEGIN: u32 = 0x16_03_01;
 
-/// Version of the protocol between servers. Servers with different versions do not connect.
+/// Version of the peer protocol. Servers with different versions do not connect.
 pub const PEER_WIRE_VERSION: u16 = 8;
 
-/// Bytes.
+/// Length of an encoded hello.
 pub const HELLO_BYTES: usize = 24;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Hello {
-    /// True in the hello of the server that dialled, false in the answer.
+    /// True in the hello of the server that dialled, false in the reply.
     pub dialled: bool,
     pub from: ServerId,
     pub to: ServerId,
-    /// What the link is for.
+    /// The purpose of the link.
     pub kind: LinkKind,
 }
 
-/// Why a hello was refused.
+/// Why a hello was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum HelloError {
-    /// Something else than a server connects to this port.
-    #[error("it does not begin with a server's hello")]
+    /// The other side is not a Gamekeeper server.
+    #[error("the connection does not begin with a Gamekeeper hello")]
     Magic,
-    #[error("it uses TLS and this server does not: sslQuorum must be the same on all")]
+    #[error("the peer uses TLS and this server does not: set sslQuorum identically on all servers")]
     Tls,
-    #[error("its hello does not match its checksum")]
+    #[error("checksum mismatch in the peer's hello")]
     Checksum,
-    #[error(
-        "it uses version {0} of the protocol between servers and this server version {PEER_WIRE_VERSION}"
-    )]
+    #[error("the peer uses protocol version {0}, but this server uses version {PEER_WIRE_VERSION}")]
     Version(u16),
-    #[error("it asks for a link of unknown kind {0}")]
+    #[error("the peer requested unknown link kind {0}")]
     Kind(u8),
     /// The `dialled` flag is wrong.
-    #[error("it confuses the two ends of the connection")]
+    #[error("the peer's hello has the wrong direction flag")]
     Side,
-    #[error("it wants server {to} and this is server {me}")]
+    #[error("the peer's hello is addressed to server {to}, but this is server {me}")]
     Addressee { to: ServerId, me: ServerId },
-    /// This server itself, or not the one that was dialled.
-    #[error("server {0} is not expected here")]
-    Stranger(ServerId),
-    #[error("it answers for another kind of link")]
+    /// The sender has this server's own id, or is not the server that was dialled.
+    #[error("the peer has the unexpected server id {0}")]
+    UnexpectedPeer(ServerId),
+    #[error("the peer replied with a different link kind")]
     OtherKind,
 }
 
-/// Why there is no link with another server.
+/// Why a link to a peer could not be established.
 #[derive(Debug, Error)]
 pub(crate) enum LinkError {
     #[error("{0}")]
     Io(io::Error),
-    #[error("it has closed the connection; if it is a server of this ensemble, its log says why")]
+    #[error("the peer closed the connection; if it is a member of this ensemble, check its log")]
     Closed,
-    /// The time limit passed.
-    #[error("no answer within {0} ms")]
-    Silence(u64),
-    /// The other side is not the server that was dialled.
+    #[error("timed out after {0} ms")]
+    Timeout(u64),
+    /// The peer's hello was rejected.
     #[error("{0}")]
     Hello(#[from] HelloError),
-    /// It may be another server, or a client.
+    /// The certificate does not name the peer. It may belong to another server or to a client.
     #[error(
-        "its certificate names {named}, and that of server {peer} must name {host} or server.{peer} \
-         (ssl.quorum.hostnameVerification=false switches this off)"
+        "the peer's certificate names {named}, but the certificate of server {peer} must name \
+         {host} or server.{peer} (ssl.quorum.hostnameVerification=false disables this check)"
     )]
     Certificate {
         peer: ServerId,
@@ -94,11 +92,11 @@ impl From<io::Error> for LinkError {
 }
 
 impl LinkError {
-    /// False when nobody answers, or something that is no server: that is normal.
-    pub(crate) fn is_mistake(&self) -> bool {
+    /// Whether the error indicates misconfiguration. Timeouts and closed connections are routine.
+    pub(crate) fn is_misconfiguration(&self) -> bool {
         match self {
-            LinkError::Silence(_) | LinkError::Closed => false,
-            // A certificate was refused.
+            LinkError::Timeout(_) | LinkError::Closed => false,
+            // A TLS error, such as a rejected certificate.
             LinkError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
             LinkError::Hello(_) | LinkError::Certificate { .. } => true,
         }
@@ -121,8 +119,8 @@ impl Hello {
         bytes
     }
 
-    /// The magic number is checked first and the version before the checksum, so that the error is
-    /// the most helpful one.
+    /// Decodes a hello. Checks the magic number, then the version, then the checksum, so that the
+    /// most helpful error is reported.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, HelloError> {
         let mut input = &bytes[..];
         match input.get_u32() {
@@ -151,21 +149,21 @@ impl Hello {
         })
     }
 
-    /// Checks the hello of a server that has dialled this one. It need not be a member.
+    /// Checks the hello of a server that has dialled this one. That server need not be a member.
     pub fn check_dialled(&self, me: ServerId) -> Result<(), HelloError> {
         if !self.dialled {
             Err(HelloError::Side)
         } else if self.to != me {
             Err(HelloError::Addressee { to: self.to, me })
         } else if self.from == me {
-            Err(HelloError::Stranger(self.from))
+            Err(HelloError::UnexpectedPeer(self.from))
         } else {
             Ok(())
         }
     }
 
-    /// The expected answer to this hello.
-    pub fn answer(&self) -> Hello {
+    /// The expected reply to this hello.
+    pub fn reply(&self) -> Hello {
         Hello {
             dialled: false,
             from: self.to,
@@ -174,18 +172,18 @@ impl Hello {
         }
     }
 
-    pub fn check_answer(&self, answer: &Hello) -> Result<(), HelloError> {
-        let wanted = self.answer();
-        if answer.dialled {
+    pub fn check_reply(&self, reply: &Hello) -> Result<(), HelloError> {
+        let wanted = self.reply();
+        if reply.dialled {
             Err(HelloError::Side)
-        } else if answer.from != wanted.from {
-            Err(HelloError::Stranger(answer.from))
-        } else if answer.to != wanted.to {
+        } else if reply.from != wanted.from {
+            Err(HelloError::UnexpectedPeer(reply.from))
+        } else if reply.to != wanted.to {
             Err(HelloError::Addressee {
-                to: answer.to,
+                to: reply.to,
                 me: wanted.to,
             })
-        } else if answer.kind != wanted.kind {
+        } else if reply.kind != wanted.kind {
             Err(HelloError::OtherKind)
         } else {
             Ok(())
@@ -224,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn hello_comes_back_as_written_and_every_flipped_bit_is_detected() {
+    fn hello_round_trips_and_every_bit_flip_is_detected() {
         let bytes = hello().encode();
         assert_eq!(Hello::decode(&bytes), Ok(hello()));
         for bit in 0..HELLO_BYTES * 8 {
@@ -250,12 +248,12 @@ mod tests {
     }
 
     #[test]
-    fn only_another_server_that_wants_this_one_is_let_in() {
+    fn only_another_server_that_addresses_this_one_is_accepted() {
         let check = |hello: Hello| hello.check_dialled(ME);
         let (to, me) = (ServerId(3), ME);
         for (said, expected) in [
             (hello(), Ok(())),
-            (hello().answer(), Err(HelloError::Side)),
+            (hello().reply(), Err(HelloError::Side)),
             (
                 Hello { to, ..hello() },
                 Err(HelloError::Addressee { to, me }),
@@ -265,7 +263,7 @@ mod tests {
                     from: ME,
                     ..hello()
                 },
-                Err(HelloError::Stranger(ME)),
+                Err(HelloError::UnexpectedPeer(ME)),
             ),
         ] {
             assert_eq!(check(said), expected, "{said:?}");
@@ -273,10 +271,10 @@ mod tests {
     }
 
     #[test]
-    fn answer_must_come_from_the_one_that_was_dialled() {
-        let good = hello().answer();
+    fn reply_must_come_from_the_dialled_server() {
+        let good = hello().reply();
         let election = LinkKind::Election;
-        assert_eq!(hello().check_answer(&good), Ok(()));
+        assert_eq!(hello().check_reply(&good), Ok(()));
         for bad in [
             hello(),
             Hello {
@@ -292,7 +290,7 @@ mod tests {
                 ..good
             },
         ] {
-            assert!(hello().check_answer(&bad).is_err(), "{bad:?}");
+            assert!(hello().check_reply(&bad).is_err(), "{bad:?}");
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Runs a [`Machine`](gamekeeper_core::server::Machine) on sockets, disk and clock.
 //!
-//! It is generic over the runtime, so the simulator runs it unchanged. [`serve()`] opens a server and
-//! carries out the machine's outputs in order. Framing, flow control and the identity of connections are
-//! handled here; what the frames mean is not known here.
+//! The crate is generic over the runtime, so the simulator runs it unchanged. [`serve()`] starts a
+//! server and executes the state machine's outputs in order. This crate handles framing, flow
+//! control and connection identity; it does not interpret frames.
 //!
 //! ```text
 //!  client socket ── reader task ─┐
@@ -11,22 +11,22 @@
 //!                                               (machine) └── timer
 //! ```
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
 //! | [`config`] | addresses and limits |
-//! | [`monitor`] | receives events and outputs; can stop the server between two of them |
-//! | [`hello`] | how servers introduce themselves to each other |
+//! | [`monitor`] | observes events and outputs; can crash the server between two outputs |
+//! | [`hello`] | the handshake between peers |
 //! | [`wire`] | framing, for clients and between servers |
 //! | [`log`] | log messages for the operator |
-//! | `shared` | what all tasks of a server use, and what they tell the driver |
+//! | `shared` | state shared by a server's tasks, and their events for the driver |
 //! | `read_control` | lets the driver pause or end the reading of a connection |
-//! | `reader` | turns what a socket receives into batches of frames |
-//! | `accept`, `dial` | how connections are established |
+//! | `reader` | turns received bytes into batches of frames |
+//! | `accept`, `dial` | connection establishment |
 //! | `port` | a listener that follows reconfigurations |
-//! | `pending_links` | limits the connections of servers that have not introduced themselves |
-//! | `client_slots` | limits clients' connections, and the memory for what they do not read |
-//! | `write_buffer`, `client_socket` | the writing side of a connection; what the driver knows of a client's |
-//! | `driver` | the loop that runs the machine |
+//! | `pending_links` | limits peer connections that have not completed the hello |
+//! | `client_slots` | limits client connections and the memory for unread responses |
+//! | `write_buffer`, `client_socket` | the write side of a connection; per-client state |
+//! | `driver` | the event loop that drives the state machine |
 
 mod accept;
 mod client_slots;

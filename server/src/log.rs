@@ -1,6 +1,6 @@
-//! Log messages for the operator: events as sentences, refused clients at a limited rate.
+//! The operator's log: structured events, rate-limited where a remote host can trigger them.
 //!
-//! Handling a request writes at most to the audit log.
+//! Normal request handling writes only to the audit log.
 
 use crate::hello::LinkError;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
@@ -12,20 +12,22 @@ use std::io;
 use std::net::SocketAddr;
 use tracing::{debug, error, info, warn};
 
-/// Most messages of a kind per minute. Clients can neither fill the disk with them nor hide the others.
+/// Maximum messages of one kind per minute, so that clients can neither fill the disk nor drown out
+/// other messages.
 const REPEATED_MAX: u32 = 10;
 
-/// Most different messages about a server that cannot be reached.
+/// Maximum number of distinct connection errors logged per unreachable peer.
 const FAILURES_MAX: usize = 10;
 
-/// How many messages of each kind there were, and since when.
+/// A rate limiter. For each kind of message it holds the start of the current window and the
+/// message count.
 #[derive(Debug, Default)]
 pub(crate) struct Repeated(BTreeMap<&'static str, (Mono, u32)>);
 
 impl Repeated {
-    pub(crate) fn refused(&mut self, now: Now, addr: SocketAddr, reason: &dyn Display) {
-        if self.allow(now, "clients refused") {
-            info!("refused client {addr}: {reason}");
+    pub(crate) fn rejected(&mut self, now: Now, addr: SocketAddr, reason: &dyn Display) {
+        if self.allow(now, "rejected_client") {
+            info!(%addr, %reason, "rejected a client");
         }
     }
 
@@ -33,7 +35,8 @@ impl Repeated {
         let (since, lines) = self.0.entry(kind).or_default();
         if now.mono.ms_since(*since) >= 60_000 {
             if *lines > REPEATED_MAX {
-                info!("{} more {kind}", *lines - REPEATED_MAX);
+                let count = *lines - REPEATED_MAX;
+                info!(%kind, count, "suppressed repeated log messages");
             }
             (*since, *lines) = (now.mono, 0);
         }
@@ -42,36 +45,38 @@ impl Repeated {
     }
 }
 
-/// Logs why servers do not connect.
+/// Logs connection failures between peers.
 #[derive(Debug, Default)]
 pub(crate) struct LinkLog {
-    refused: Repeated,
-    /// What was logged about each server since this one has last connected to it.
+    rejected: Repeated,
+    /// The errors logged for each peer since the last successful connection to it.
     failed: BTreeMap<ServerId, BTreeSet<String>>,
 }
 
 impl LinkLog {
-    /// Anybody can cause these.
-    pub(crate) fn refused(&mut self, now: Now, addr: SocketAddr, reason: &dyn Display) {
-        if self.refused.allow(now, "connections of servers refused") {
-            warn!("refused a server's connection from {addr}: {reason}");
+    /// Logs a rejected peer connection. Rate-limited, because any host can trigger it.
+    pub(crate) fn rejected(&mut self, now: Now, addr: SocketAddr, reason: &dyn Display) {
+        if self.rejected.allow(now, "rejected_peer") {
+            warn!(%addr, %reason, "rejected a peer connection");
         }
     }
 
-    /// Mostly because too many files are open, and then again and again.
+    /// Logs a failed `accept`. Rate-limited, because the usual cause, running out of file
+    /// descriptors, persists.
     pub(crate) fn not_accepted(&mut self, now: Now, error: &io::Error) {
-        if self.refused.allow(now, "connections not accepted") {
-            warn!("cannot accept a connection: {error}");
+        if self.rejected.allow(now, "accept_failed") {
+            warn!(%error, "cannot accept a connection");
         }
     }
 
-    /// This server could not connect to another one. Most of these failures repeat.
+    /// Logs a failed connection to a peer. Repeats of the same error are logged at `debug`.
     pub(crate) fn failed(&mut self, server: ServerId, place: &str, error: &LinkError) {
-        let text = format!("cannot connect to server {server} at {place}: {error}");
-        match (self.is_new(server, &text), error.is_mistake()) {
-            (false, _) => debug!("{text}"),
-            (true, false) => info!("{text}"),
-            (true, true) => warn!("{text}"),
+        let text = format!("{place}: {error}");
+        let (peer, addr) = (server, place);
+        match (self.is_new(server, &text), error.is_misconfiguration()) {
+            (false, _) => debug!(%peer, %addr, %error, "cannot connect to a peer"),
+            (true, false) => info!(%peer, %addr, %error, "cannot connect to a peer"),
+            (true, true) => warn!(%peer, %addr, %error, "cannot connect to a peer"),
         }
     }
 
@@ -85,51 +90,56 @@ impl LinkLog {
     }
 }
 
-/// Logs an event. Those that matter to an operator are above level `debug`.
+/// Logs an event. Events that matter to an operator are logged at `info` or above.
 pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
     match event {
-        Event::Notice(Notice::ClientRefused { addr, reason }) => {
-            repeated.refused(now, *addr, reason)
+        Event::Notice(Notice::ClientRejected { addr, reason }) => {
+            repeated.rejected(now, *addr, reason)
         }
         Event::Notice(Notice::Problem(
             problem @ (Problem::BootstrapWaits(_) | Problem::BootstrapListens),
         )) => {
-            info!("{problem}");
+            info!(reason = %problem, "waiting to bootstrap");
         }
-        Event::Notice(Notice::Problem(problem)) => warn!("{problem}"),
-        Event::Notice(Notice::LearnerUp(server)) => info!("server {server} has joined"),
-        Event::Notice(Notice::LearnerDown(server)) => warn!("lost server {server}"),
-        Event::Notice(Notice::EpochRefused {
+        Event::Notice(Notice::Problem(problem)) => warn!(%problem, "membership problem"),
+        Event::Notice(Notice::LearnerUp(peer)) => info!(%peer, "learner caught up"),
+        Event::Notice(Notice::RoleEnded(reason)) => info!(reason, "starting an election"),
+        Event::Notice(Notice::LearnerDown(peer)) => warn!(%peer, "learner disconnected"),
+        Event::Notice(Notice::EpochRejected {
             server,
             epoch,
             known,
         }) => {
-            if repeated.allow(now, "epochs refused") {
+            if repeated.allow(now, "rejected_epoch") {
                 error!(
-                    "refused server {server}: it claims epoch {epoch}, and this server knows {known}. No \
-                     majority can have accepted that: its files are damaged, or it is no server of yours"
+                    peer = %server,
+                    %epoch,
+                    known_epoch = %known,
+                    "rejected a peer whose epoch no majority can have accepted; its data is \
+                     corrupt or it does not belong to this ensemble"
                 );
             }
         }
         Event::Notice(Notice::QuotaExceeded(path)) => {
-            if repeated.allow(now, "quotas exceeded") {
-                warn!("{path} exceeds its quota");
+            if repeated.allow(now, "quota_exceeded") {
+                warn!(%path, "quota exceeded");
             }
         }
-        Event::Notice(Notice::WatchRefused(session)) => {
-            if repeated.allow(now, "watches refused") {
+        Event::Notice(Notice::WatchRejected(session)) => {
+            if repeated.allow(now, "rejected_watch") {
                 warn!(
-                    "refused a watch of session {session}: its client, or others from the same address, have \
-                     too many (gamekeeper.watchBytesPerClient, gamekeeper.watchBytes)"
+                    %session,
+                    "rejected a watch: the client or its address is at the watch memory limit \
+                     (gamekeeper.watchBytesPerClient, gamekeeper.watchBytes)"
                 );
             }
         }
         Event::Notice(Notice::DiskFull(true)) => {
-            error!("the disk is full: this server waits until there is space");
+            error!("the disk is full; waiting for free space");
         }
-        // The program writes the audit log.
+        // The binary writes the audit log.
         Event::Notice(Notice::Audited(_)) => {}
-        Event::Notice(Notice::DiskFull(false)) => info!("the disk has space again"),
+        Event::Notice(Notice::DiskFull(false)) => info!("disk space is available again"),
         Event::Recovered {
             snapshot,
             last,
@@ -137,45 +147,46 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
             condition,
             ..
         } => {
-            let ms = now.mono.0 / 1_000_000;
-            info!("recovered in {ms} ms: snapshot {snapshot}, log to {last}, epoch {current}");
+            let elapsed_ms = now.mono.0 / 1_000_000;
+            info!(%snapshot, last_zxid = %last, epoch = %current, elapsed_ms, "recovery complete");
             match condition {
-                DiskCondition::Whole | DiskCondition::Empty => {}
-                DiskCondition::Damaged { mark } => warn!(
-                    "the log on disk is damaged (it reached {mark}): this server does not vote \
-                     until a leader has brought it up to date"
+                DiskCondition::Intact | DiskCondition::Empty => {}
+                DiskCondition::Corrupt { mark } => warn!(
+                    logged_zxid = %mark,
+                    "the transaction log is corrupt; this server cannot vote until it has caught \
+                     up with a leader"
                 ),
                 DiskCondition::PromisesLost => warn!(
-                    "both files with this server's epochs are damaged: it does not vote until a leader \
-                     has brought it up to date"
+                    "both epoch files are corrupt; this server cannot vote until it has caught up \
+                     with a leader"
                 ),
             }
         }
         Event::Role(role) => match role {
-            Role::Recovering => info!("reading the disk"),
-            Role::Looking => info!("looking for a leader"),
-            Role::Electing { leader } => info!("server {leader} is elected: synchronising"),
-            Role::Leading { epoch } => info!("leading in epoch {epoch}"),
+            Role::Recovering => info!(role = %"recovering", "role changed"),
+            Role::Looking => info!(role = %"looking", "role changed"),
+            Role::Electing { leader } => info!(role = %"synchronizing", %leader, "role changed"),
+            Role::Leading { epoch } => info!(role = %"leader", %epoch, "role changed"),
             Role::Following { leader, epoch } => {
-                info!("following server {leader} in epoch {epoch}")
+                info!(role = %"follower", %leader, %epoch, "role changed");
             }
             Role::Observing { leader, epoch } => {
-                info!("following server {leader} in epoch {epoch} without a vote");
+                info!(role = %"observer", %leader, %epoch, "role changed");
             }
             Role::Halted => {}
         },
         Event::SessionExpiring(session) => {
-            if repeated.allow(now, "sessions expired") {
-                info!("session {session} has expired: its client was silent for too long");
+            if repeated.allow(now, "session_expired") {
+                info!(%session, "session expired");
             }
         }
         Event::Truncated { zxid } => {
-            info!("cut the log after {zxid}: what followed was never committed");
+            info!(last_zxid = %zxid, "truncated uncommitted log entries");
         }
-        Event::SnapshotInstalled { zxid, .. } => info!("took over the leader's state at {zxid}"),
-        Event::SnapshotTaken { zxid } => info!("wrote a snapshot at {zxid}"),
-        Event::Halted { reason } => error!("stopped: {reason}"),
-        Event::Probe(what) => info!("{what}"),
+        Event::SnapshotInstalled { zxid, .. } => info!(%zxid, "installed the leader's snapshot"),
+        Event::SnapshotTaken { zxid } => info!(%zxid, "wrote a snapshot"),
+        Event::Halted { reason } => error!(%reason, "server halted"),
+        Event::Probe(name) => debug!(probe = *name, "reached a probe"),
         Event::Configuration(configuration) => {
             let voters = |seats: &Seats| {
                 id_list(
@@ -211,13 +222,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_to_connect_is_logged_once_until_it_succeeds() {
+    fn connection_error_is_logged_once_until_a_connection_succeeds() {
         let mut log = LinkLog::default();
         let (one, two) = (ServerId(1), ServerId(2));
-        assert!(log.is_new(one, "refused") && log.is_new(two, "refused"));
-        assert!(log.is_new(one, "silent") && !log.is_new(one, "refused"));
+        assert!(log.is_new(one, "reset") && log.is_new(two, "reset"));
+        assert!(log.is_new(one, "timed out") && !log.is_new(one, "reset"));
         log.connected(one);
-        assert!(log.is_new(one, "refused") && !log.is_new(two, "refused"));
+        assert!(log.is_new(one, "reset") && !log.is_new(two, "reset"));
         let new = (0..100).filter(|n| log.is_new(one, &n.to_string()));
         assert_eq!(new.count(), FAILURES_MAX - 1);
     }

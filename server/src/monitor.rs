@@ -1,4 +1,4 @@
-//! A monitor sees what the machine does and can stop the server between two outputs.
+//! A monitor observes the state machine and can crash the server between two outputs.
 //!
 //! In production it collects metrics. In the simulator it checks invariants, writes the trace and
 //! crashes servers at chosen points ("between append and sync").
@@ -8,43 +8,43 @@ use gamekeeper_core::server::{Input, Output, Server};
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
-/// Looks at the server for another task, between two steps. The machine gets the input that it
-/// returns.
+/// A closure from another task that inspects the server between two steps. An input that it returns
+/// is passed to the state machine.
 pub type Question = Box<dyn FnOnce(&Server, Now) -> Option<Input> + Send>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
     Continue,
-    /// Stop for ever at this point, as if the process had crashed. Earlier outputs have reached
+    /// Stop forever at this point, as if the process had crashed. Earlier outputs have reached
     /// disk and network; this one and all later ones are dropped. The future of `serve` stays
     /// pending and keeps its sockets until it is dropped.
     Die,
 }
 
-/// Watches one server. Runs between two steps, so it must be fast.
+/// Observes one server. Its methods run on the driver's task, so they must be fast.
 pub trait Monitor: Send + 'static {
-    /// The sockets are open. `peer` is `None` without other servers.
+    /// Called once the ports are bound. `peer` is `None` if there is no quorum port.
     fn listening(&mut self, client: SocketAddr, peer: Option<SocketAddr>) {
         let _ = (client, peer);
     }
 
-    /// Called when the event is carried out among the other outputs.
+    /// Called for each event, in order with the other outputs.
     fn event(&mut self, now: Now, event: &Event);
 
-    /// Called before each output is carried out, events included.
+    /// Called before each output is executed, including events.
     fn before(&mut self, now: Now, output: &Output) -> Flow {
         let _ = (now, output);
         Flow::Continue
     }
 
-    /// The next question of another task.
+    /// Polls for the next query from another task.
     fn poll_question(&mut self, cx: &mut Context<'_>) -> Poll<Question> {
         let _ = cx;
         Poll::Pending
     }
 
-    /// The answer to a four-letter command, and what the machine must be told. `None` if there is none
-    /// of this name.
+    /// Returns the response to a four-letter command and an optional input for the state machine,
+    /// or `None` if the command is unknown.
     fn four_letter_command(
         &mut self,
         word: [u8; 4],

@@ -1,8 +1,9 @@
-//! Accepted connections of servers that have not introduced themselves yet.
+//! Connections to the quorum port that have not completed the hello.
 //!
-//! Anybody can open these, so they never keep a member out: there is room for every new one. For it
-//! the one is closed that has waited longest, of those from the same address if they are many, else
-//! of those from addresses that no member has.
+//! Any host can open these, so they must not lock out a member. A new connection is therefore
+//! always admitted, and an old one is evicted if a limit is exceeded: the oldest from the same
+//! address for the per-address limit, and otherwise the oldest from an address that belongs to no
+//! member.
 
 use crate::shared::Shared;
 use gamekeeper_core::base::{Mono, ServerId};
@@ -17,23 +18,23 @@ const PENDING_MAX: usize = 512;
 
 const PENDING_PER_ADDR_MAX: usize = 128;
 
-/// Shortest time between two look-ups of the members' names, ms.
+/// Minimum interval between DNS lookups of the members' names, ms.
 const RESOLVE_MS: u64 = 10_000;
 
 type Members = BTreeMap<ServerId, Vec<SocketAddr>>;
 
 #[derive(Default)]
 pub(crate) struct PendingLinks {
-    /// The oldest first. Dropping a sender closes its connection.
+    /// Oldest first. Dropping a sender closes its connection.
     links: VecDeque<(IpAddr, oneshot::Sender<Infallible>)>,
-    /// Known once there were too many links.
+    /// The members' addresses, resolved only when the number of links nears the limit.
     members: Arc<Mutex<Members>>,
     resolved_at: Option<Mono>,
 }
 
 impl PendingLinks {
-    /// Adds one, which is pending as long as the receiver exists. When that is ready, the connection
-    /// has to be closed.
+    /// Adds a connection, which stays pending while the returned receiver exists. When the receiver
+    /// completes, the caller must close the connection.
     pub(crate) fn add(&mut self, addr: IpAddr) -> oneshot::Receiver<Infallible> {
         self.links.retain(|(_, link)| !link.is_closed());
         let (link, closed) = oneshot::channel();
@@ -58,7 +59,7 @@ impl PendingLinks {
         closed
     }
 
-    /// Looks up the members' addresses if they are needed soon.
+    /// Resolves the members' addresses if eviction may need them soon.
     pub(crate) fn resolve_members<R: Runtime>(&mut self, shared: &Shared<R>) {
         let now = shared.runtime.now().mono;
         let fresh = self
@@ -94,7 +95,7 @@ mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
 
     #[test]
-    fn strangers_cannot_keep_a_member_out() {
+    fn non_members_cannot_lock_out_a_member() {
         let mut pending = PendingLinks::default();
         let member = SocketAddr::from(([10, 0, 0, 1], 2888));
         lock(&pending.members).insert(ServerId(1), vec![member]);

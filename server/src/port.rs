@@ -8,7 +8,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use tokio::sync::mpsc;
 use tracing::{error, info};
 
-/// Wait after a failed accept, ms. If the process is out of file descriptors, an immediate retry would fail too.
+/// Delay after a failed accept, ms. If the process is out of file descriptors, an immediate retry
+/// would fail too.
 const ACCEPT_RETRY_MS: u64 = 50;
 
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +47,13 @@ impl<R: Runtime> Port<R> {
                 Either::Second(Either::First(line)) => {
                     let line = line?;
                     if let Err(error) = self.follow(&shared.runtime, &line).await {
-                        error!(port = ?self.kind, %line, %error, "cannot listen at the reconfigured address; the old port stays open and the files are not rewritten");
+                        error!(
+                            port = ?self.kind,
+                            %line,
+                            %error,
+                            "cannot listen at the reconfigured address; the old port stays open \
+                             and the files are not rewritten"
+                        );
                     } else {
                         let _ended = shared.link_events.send(IoEvent::PortMoved { line }).await;
                     }
@@ -86,8 +93,8 @@ impl<R: Runtime> Port<R> {
     }
 }
 
-/// The address to bind for the quorum port of this line. A host name may resolve differently later, so it stands for
-/// all interfaces.
+/// The address to bind for the quorum port of this line. For a host name it is the wildcard
+/// address, because the name may resolve differently later.
 pub fn quorum_addr(line: &Member) -> SocketAddr {
     let ip = match line.host.as_str() {
         "localhost" => IpAddr::from([127, 0, 0, 1]),

@@ -7,12 +7,12 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// A connection is not read while this many bytes of it are not handled.
+/// Read-ahead limit: a connection is not read while this many of its bytes are unhandled.
 const READ_AHEAD_BYTES: usize = 128 << 10;
 
 #[derive(Default)]
 struct ReadState {
-    /// Bytes that were read and are not handled.
+    /// Bytes read but not yet handled.
     ahead: usize,
     closed: bool,
     waker: Option<Waker>,
@@ -24,7 +24,7 @@ pub(crate) struct ReadControl(SharedReadState);
 
 pub(crate) struct ReadPermit(SharedReadState);
 
-/// The reader may read from the start.
+/// Creates a control and its permit. The reader may read immediately.
 pub(crate) fn permit() -> (ReadControl, ReadPermit) {
     let shared = SharedReadState::default();
     (ReadControl(shared.clone()), ReadPermit(shared))
@@ -53,13 +53,13 @@ impl Drop for ReadControl {
 }
 
 impl ReadPermit {
-    /// A batch of this length goes to the driver.
+    /// Records that a batch of this length is being sent to the driver.
     pub(crate) fn read(&self, bytes: usize) {
         lock(&self.0).ahead += bytes;
     }
 
-    /// Pending while too much is not handled. Then true if the reader may read, and false if it must
-    /// end.
+    /// Pending while the read-ahead limit is reached. Otherwise true if the reader may read, and
+    /// false if it must end.
     pub(crate) fn poll_pass(&self, cx: &mut Context<'_>) -> Poll<bool> {
         let mut state = lock(&self.0);
         register(&mut state, cx);
@@ -92,7 +92,7 @@ fn register(state: &mut ReadState, cx: &Context<'_>) {
     }
 }
 
-/// To be called after unlocking, because a waker may run code of the scheduler.
+/// Call this after unlocking, because a waker may run scheduler code.
 fn wake(waker: Option<Waker>) {
     if let Some(waker) = waker {
         waker.wake();

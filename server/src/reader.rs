@@ -1,9 +1,8 @@
-//! Reads a connection: finds the complete frames in what the socket received and sends them to the
-//! driver, one batch per read.
+//! Reads a connection, finds the complete frames and sends them to the driver, one batch per read.
 //!
-//! A batch is the bytes as received, with headers. The driver finds the frames in it again and
-//! passes them on as slices, so a frame costs no allocation. A machine that keeps a frame keeps the
-//! memory of the whole batch; what it stores for long should be copied.
+//! A batch is the bytes as received, including headers. The driver splits it into frames as slices,
+//! so a frame costs no allocation. A retained frame keeps the whole batch in memory, so the state
+//! machine should copy long-lived data.
 
 use crate::client_slots::ClientSlot;
 use crate::read_control::ReadPermit;
@@ -27,12 +26,12 @@ pub(crate) struct FrameReader<R, F> {
     framing: F,
     buffer: BytesMut,
     /// Size of the next read. It grows while reads fill the buffer, so an idle connection uses
-    /// little memory and a busy one few calls.
+    /// little memory and a busy one needs few system calls.
     read_bytes: usize,
     read_bytes_max: usize,
     /// Length of the next frame as far as it is known.
     need: usize,
-    /// An error found after good frames, which are returned first.
+    /// An error that follows valid frames, which are returned first.
     error: Option<FrameError>,
 }
 
@@ -55,31 +54,32 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
         }
     }
 
-    /// The next batch; see [`Framing::REPORTS_PROGRESS`] for empty ones. Waits while too much is not handled.
+    /// Returns the next batch; see [`Framing::REPORTS_PROGRESS`] for empty batches. Waits while the
+    /// read-ahead limit is reached.
     pub(crate) async fn batch(&mut self) -> Result<Bytes, ReadEnd> {
         loop {
             if let Some(error) = self.error {
                 return Err(error.into());
             }
-            self.make_room();
+            self.reserve_space();
             if self.fill().await? == 0 {
                 return Err(ReadEnd::Eof);
             }
-            let cut = self.framing.find_frames(&self.buffer);
-            match cut.next {
+            let found = self.framing.find_frames(&self.buffer);
+            match found.next {
                 Ok(need) => self.need = need,
                 Err(error) => self.error = Some(error),
             }
-            if cut.whole > 0 || F::REPORTS_PROGRESS {
-                self.permit.read(cut.whole);
-                return Ok(self.buffer.split_to(cut.whole).freeze());
+            if found.whole > 0 || F::REPORTS_PROGRESS {
+                self.permit.read(found.whole);
+                return Ok(self.buffer.split_to(found.whole).freeze());
             }
         }
     }
 
     /// Reserves space for the next read. The buffer at most doubles, whatever length a frame's
     /// header claims.
-    fn make_room(&mut self) {
+    fn reserve_space(&mut self) {
         let spare = self.buffer.capacity() - self.buffer.len();
         let missing = self.need.saturating_sub(self.buffer.len());
         let wanted = missing.min(self.buffer.len()).max(self.read_bytes);
@@ -145,18 +145,18 @@ pub(crate) async fn read_link<R: Runtime>(
     if let Some(end) = read_all(&shared.link_events, reader, batch).await {
         match end {
             ReadEnd::Wire(error) => {
-                warn!("the connection with server {peer} is broken: {error}");
+                warn!(%peer, %error, "closed a peer link after an invalid frame");
             }
             ReadEnd::Ours | ReadEnd::Eof | ReadEnd::Io(_) => {
-                debug!(%peer, ?link, "the connection with a server ended: {end}");
+                debug!(%peer, ?link, reason = %end, "peer link closed");
             }
         }
         let _ = shared.link_events.send(IoEvent::LinkGone { link }).await;
     }
 }
 
-/// Sends every batch to the driver. Returns why reading ended, or `None` if the driver has ended
-/// it.
+/// Sends every batch to the driver. Returns why reading ended, or `None` if the driver closed the
+/// connection.
 async fn read_all<R: AsyncRead + Unpin, W, F: Framing>(
     events: &mpsc::Sender<IoEvent<W>>,
     mut reader: FrameReader<R, F>,

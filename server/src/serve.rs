@@ -1,4 +1,4 @@
-//! Starts a server and ends it: sockets, disk, driver and tasks.
+//! Server startup and shutdown: sockets, disk, driver and tasks.
 
 use crate::accept;
 use crate::config::HostConfig;
@@ -18,10 +18,11 @@ use thiserror::Error;
 use tokio::sync::mpsc;
 use tracing::info;
 
-/// Most batches of frames that wait for the driver. When it is reached, connections are not read.
+/// Capacity of the driver's channels, in batches. Connections are not read while their channel is
+/// full.
 const QUEUE_MAX: usize = 1024;
 
-/// Wait before the lock of the directory is tried again, ms.
+/// Retry interval for the data directory lock, ms.
 const LOCK_RETRY_MS: u64 = 50;
 
 #[derive(Debug, Error)]
@@ -32,15 +33,16 @@ pub enum ServeError {
     Directory { dir: String, error: io::Error },
 }
 
-/// Runs a machine until it halts. When `stop` is ready, the machine is asked to stop.
+/// Runs a state machine until it halts. When `stop` completes, the state machine is asked to shut
+/// down.
 ///
-/// Opens the client port, the port for other servers (if there are any) and the directory, then
-/// runs the machine. Returns when the machine has halted and all its tasks and sockets are gone, so
-/// the same addresses and directory can be opened again. Dropping the future is like a crash of
-/// this one server: its tasks end by themselves.
+/// Opens the data directory, the client port and the quorum port (if configured), then runs the
+/// state machine. Returns when it has halted and all tasks and sockets are gone, so the same
+/// addresses and directory can be reused. Dropping the future acts like a crash of this server; its
+/// tasks end by themselves.
 ///
 /// # Errors
-/// Only before the machine's first step.
+/// If a port or the directory cannot be opened. This happens only before the first step.
 pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     runtime: R,
     config: HostConfig,
@@ -98,7 +100,8 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
     Ok(halted)
 }
 
-/// Opens the directory. Waits while another server holds its lock, mostly one that was just killed.
+/// Opens the data directory. Waits while another server holds its lock, usually one that was just
+/// killed.
 async fn disk<R: Runtime>(runtime: &R, config: &HostConfig) -> Result<R::Disk, ServeError> {
     let deadline = runtime.now().mono.plus_ms(config.lock_ms_max);
     let mut logged = false;
@@ -112,7 +115,7 @@ async fn disk<R: Runtime>(runtime: &R, config: &HostConfig) -> Result<R::Disk, S
                     return Err(ServeError::Directory { dir, error });
                 }
                 if !std::mem::replace(&mut logged, true) {
-                    info!("waiting: {error}");
+                    info!(%error, "waiting for the data directory lock");
                 }
                 runtime.sleep_until(now.plus_ms(LOCK_RETRY_MS)).await;
             }

@@ -1,4 +1,4 @@
-//! What the tasks of one server share, and what they tell the driver.
+//! State shared by the tasks of one server, and the events that they send to the driver.
 
 use crate::client_slots::ClientSlot;
 use crate::config::HostConfig;
@@ -42,12 +42,13 @@ pub(crate) enum IoEvent<W> {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
-        /// Where an accepted link comes from.
+        /// The source address of an accepted link.
         source: Option<IpAddr>,
         write: W,
         control: Option<ReadControl>,
     },
-    /// Complete frames, with their headers; the checksums were verified. Empty if only a part of a frame has arrived.
+    /// Complete frames, with their headers; the checksums were verified. Empty if only a part of a
+    /// frame has arrived.
     LinkFrames { link: LinkId, frames: Bytes },
     /// Reading from a link has ended, or it could not be dialled.
     LinkGone { link: LinkId },
@@ -70,7 +71,7 @@ pub(crate) enum ReadEnd {
     Wire(#[from] FrameError),
 }
 
-/// Every task holds a reference.
+/// State shared by all tasks of a server.
 pub(crate) struct Shared<R: Runtime> {
     pub(crate) runtime: R,
     pub(crate) config: HostConfig,
@@ -80,8 +81,9 @@ pub(crate) struct Shared<R: Runtime> {
     /// See [`Output::PeerAddresses`](gamekeeper_core::base::Output::PeerAddresses).
     pub(crate) peers: Mutex<Addresses>,
     pub(crate) known_addresses: KnownAddresses,
-    /// Tell each port of this server's line after a reconfiguration has changed it. (A `watch` channel wakes its
-    /// receivers in a random order, which the simulator cannot repeat.)
+    /// Channels that send this server's line to each port after a reconfiguration has changed it.
+    /// (A `watch` channel wakes its receivers in a random order, which the simulator cannot
+    /// replay.)
     pub(crate) ports: Mutex<Vec<mpsc::UnboundedSender<Member>>>,
     /// `serve` returns when this is dropped, with the last reference.
     pub(crate) _alive: mpsc::Sender<Infallible>,

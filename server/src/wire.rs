@@ -1,9 +1,9 @@
 //! Framing: how frames are found in, and written to, byte streams.
 //!
-//! The layout is drawn in `docs/FORMATS.md`. Clients use ZooKeeper's framing: a length and the
+//! The layout is specified in `docs/FORMATS.md`. Clients use ZooKeeper's framing: a length and the
 //! data, without a checksum. Between servers, after a `hello` in each direction, every frame has a
-//! checksum that includes its number in the stream. So a changed, lost, repeated or reordered frame
-//! ends the link and never becomes a message. (ZooKeeper relies on TCP for this.)
+//! checksum that covers its sequence number. A corrupted, lost, duplicated or reordered frame
+//! therefore closes the link and is never delivered. (ZooKeeper relies on TCP for this.)
 //!
 //! A length is checked before it is used.
 
@@ -18,8 +18,8 @@ pub enum FrameError {
     /// "Len error" in ZooKeeper's log.
     #[error("{}", describe_length(*length))]
     Length { length: i64 },
-    /// The frame, or its number in the stream, is not what was sent.
-    #[error("frame {sequence} does not match its checksum")]
+    /// The frame's content or sequence number differs from what was sent.
+    #[error("checksum mismatch in frame {sequence}")]
     Checksum {
         /// Counted from 0.
         sequence: u64,
@@ -30,26 +30,24 @@ fn describe_length(length: i64) -> String {
     let bytes = i32::try_from(length).unwrap_or_default().to_be_bytes();
     match str::from_utf8(&bytes) {
         Ok(word) if word.chars().all(|c| c.is_ascii_graphic()) => {
-            format!(
-                "it sent {word:?}, which is neither a request nor a four-letter word known here"
-            )
+            format!("received {word:?}, which is neither a request nor a known four-letter command")
         }
-        Ok(_) | Err(_) => format!("a frame of {length} bytes is outside its bounds"),
+        Ok(_) | Err(_) => format!("frame length {length} is out of range"),
     }
 }
 
 /// The result of looking for frames at the start of a buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WholeFrames {
-    /// Length of all complete, good frames.
+    /// Total length of the complete, valid frames.
     pub whole: usize,
-    /// Length of the next frame as far as it is known, header included; or what is wrong with it.
+    /// Length of the next frame as far as it is known, header included, or the error in that frame.
     pub next: Result<usize, FrameError>,
 }
 
 /// How to find the frames of one direction of a connection.
 pub trait Framing: Send {
-    /// Whether the driver is told of bytes that do not complete a frame.
+    /// Whether the driver is notified of bytes that do not complete a frame.
     const REPORTS_PROGRESS: bool;
 
     /// Finds the complete frames at the start of `bytes`. The next call must start after them.
@@ -70,7 +68,7 @@ impl Framing for ClientFraming {
         let mut whole = 0;
         loop {
             let rest = &bytes[whole..];
-            // An empty frame is an error, too: it has no room for a header.
+            // An empty frame is invalid too, because it cannot contain a request header.
             match frame_bytes(rest, 1..=self.bytes_max) {
                 Ok(frame) if frame <= rest.len() => whole += frame,
                 next => {
@@ -100,8 +98,9 @@ pub fn put_client_frame(out: &mut Vec<u8>, payload: &[u8]) {
     out.put_slice(payload);
 }
 
-/// Frames between servers: length, its complement, checksum and payload. The complement reveals a corrupt length before
-/// the payload has arrived. Otherwise later frames would be taken for the rest of this one, and keep the link alive.
+/// Frames between servers: length, its complement, checksum and payload. The complement reveals a
+/// corrupt length before the payload has arrived. Without it, later frames would be read as the
+/// rest of this one and would keep the link alive.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerFraming {
     /// Largest payload, bytes.
@@ -162,7 +161,7 @@ pub fn take_peer_frame(batch: &mut Bytes) -> Option<Bytes> {
     Some(batch.split_to(length as usize))
 }
 
-/// Appends a frame between servers with its number in the stream.
+/// Appends a peer frame with the given sequence number.
 pub fn put_peer_frame(out: &mut Vec<u8>, sequence: u64, payload: &[u8]) {
     let length = u32::try_from(payload.len()).expect("a message fits its length field");
     out.put_u32(length);
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn client_length_is_checked_as_zookeeper_does() {
+    fn client_frame_length_is_validated_as_in_zookeeper() {
         for (length, expected) in [
             (1, Ok(5)),
             (10, Ok(14)),
@@ -211,27 +210,27 @@ mod tests {
             (i32::MIN, too_long(i64::from(i32::MIN))),
             (i32::from_be_bytes(*b"ruok"), too_long(0x7275_6f6b)),
         ] {
-            let cut = client(&length.to_be_bytes());
-            assert_eq!((cut.whole, cut.next), (0, expected), "{length}");
+            let found = client(&length.to_be_bytes());
+            assert_eq!((found.whole, found.next), (0, expected), "{length}");
         }
     }
 
     #[test]
-    fn good_frames_before_a_bad_one_are_kept() {
+    fn valid_frames_before_an_invalid_one_are_kept() {
         let mut bytes = Vec::new();
         put_client_frame(&mut bytes, b"one");
         put_client_frame(&mut bytes, b"two");
         bytes.extend([0xff; 9]);
-        let cut = client(&bytes);
-        assert_eq!((cut.whole, cut.next), (14, too_long(-1)));
-        let mut batch = Bytes::copy_from_slice(&bytes[..cut.whole]);
+        let found = client(&bytes);
+        assert_eq!((found.whole, found.next), (14, too_long(-1)));
+        let mut batch = Bytes::copy_from_slice(&bytes[..found.whole]);
         assert_eq!(take_client_frame(&mut batch).as_deref(), Some(&b"one"[..]));
         assert_eq!(take_client_frame(&mut batch).as_deref(), Some(&b"two"[..]));
         assert_eq!(take_client_frame(&mut batch), None);
     }
 
     #[test]
-    fn a_stream_cut_anywhere_yields_the_same_frames() {
+    fn stream_split_at_any_offset_yields_the_same_frames() {
         let mut stream = Vec::new();
         for (sequence, said) in [&b"a"[..], b"", b"ten bytes."].iter().enumerate() {
             put_peer_frame(&mut stream, sequence as u64, said);
@@ -244,11 +243,11 @@ mod tests {
             };
             let first = framing.find_frames(&stream[..at]);
             let second = framing.find_frames(&stream[first.whole..]);
-            assert_eq!(first.whole + second.whole, stream.len(), "cut at {at}");
-            let missing = first.next.expect("nothing is wrong");
+            assert_eq!(first.whole + second.whole, stream.len(), "split at {at}");
+            let missing = first.next.expect("the stream is valid");
             assert!(
                 missing > at - first.whole,
-                "cut at {at} needs more than it has"
+                "split at {at}: the next frame must be incomplete"
             );
         }
     }
@@ -268,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn lost_repeated_and_swapped_frames_are_detected() {
+    fn lost_duplicated_and_reordered_frames_are_detected() {
         let said = [&b"same"[..], b"same", b"same"];
         let frames: Vec<Vec<u8>> = said
             .iter()

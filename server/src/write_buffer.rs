@@ -16,7 +16,7 @@ pub(crate) struct Outgoing<W> {
     write: W,
     staged: Vec<u8>,
     written: usize,
-    /// That of a client.
+    /// The connection slot, if the other side is a client.
     slot: Option<Arc<ClientSlot>>,
 }
 
@@ -82,7 +82,7 @@ pub(crate) struct WriteBuffer<W> {
     control: ReadControl,
     outgoing: Outgoing<W>,
     writing: WriteState,
-    /// Longest frame since everything was written.
+    /// Length of the largest frame since the buffer was last empty.
     longest: usize,
 }
 
@@ -105,7 +105,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         }
     }
 
-    /// A batch of this length that came from the other side was handled.
+    /// Records that the driver has handled a received batch of this length.
     pub(crate) fn handled(&self, bytes: usize) {
         self.control.handled(bytes);
     }
@@ -119,8 +119,8 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         self.outgoing.backlog()
     }
 
-    /// May a further frame of this length be written, although the other side does not read? Besides the
-    /// longest frame, `backlog_bytes_max` bytes may wait.
+    /// Whether another frame of this length may be buffered. The backlog may exceed the largest
+    /// frame by at most `backlog_bytes_max`.
     pub(crate) fn takes(&mut self, frame_bytes: usize, backlog_bytes_max: usize) -> bool {
         let backlog = self.backlog();
         if backlog == 0 {
@@ -131,12 +131,12 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         takes
     }
 
-    /// Is there memory for a long answer?
-    pub(crate) fn has_room(&self) -> bool {
+    /// Whether there is memory for a large response.
+    pub(crate) fn has_capacity(&self) -> bool {
         self.outgoing
             .slot
             .as_ref()
-            .is_none_or(|slot| slot.has_room())
+            .is_none_or(|slot| slot.has_capacity())
     }
 
     /// Appends a frame. Returns true when the driver must add the connection to its list.
@@ -160,7 +160,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         done
     }
 
-    /// Ends the reading, and keeps the socket to send the remaining bytes.
+    /// Stops reading, and keeps the socket to send the remaining bytes.
     pub(crate) fn into_outgoing(self) -> Outgoing<W> {
         self.outgoing
     }

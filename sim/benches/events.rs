@@ -1,4 +1,5 @@
-//! Simulator events per second: inputs processed by all servers of a run. (A sweep measures the same per CPU minute.)
+//! Simulator events per second: inputs processed by all servers of a run. (A sweep measures the
+//! same per CPU minute.)
 //!
 //! Runs are short, 15 virtual seconds, so that a sample takes tens of milliseconds.
 
@@ -19,10 +20,10 @@ fn events(criterion: &mut Criterion) {
         .sample_size(10)
         .measurement_time(Duration::from_secs(3));
     let system = Gamekeeper::default();
-    let file = ScenarioFile::parse(FILE).expect("the file is TOML");
+    let file = ScenarioFile::parse(FILE).expect("the constant is valid TOML");
     for seed in SEEDS {
         let scenario = file.complete(&system, seed, INTENSITY_NORMAL);
-        let scenario = scenario.expect("the file names what scenarios have");
+        let scenario = scenario.expect("the constant is a valid scenario");
         let run = || system.run(&scenario, Keep::Outcome);
         group.throughput(Throughput::Elements(run().outcome.events));
         group.bench_function(format!("seed-{seed}"), |bencher| bencher.iter(run));

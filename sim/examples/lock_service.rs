@@ -4,9 +4,10 @@
 //! cargo run --release --example lock_service -- sweep --seeds 0..20 --scenario sim/examples/lock_service.toml
 //! ```
 //!
-//! `Lock` is ordinary client code. It knows only the trait `Runtime`, as the built-in workloads do, so the
-//! same code runs on tokio against real servers. `use_lock` is what each simulated client does with it.
-//! A failed assertion ends the run, and the report shows what happened before.
+//! `Lock` is ordinary client code. It depends only on the trait `Runtime`, as the built-in
+//! workloads do, so the same code runs on tokio against real servers. `use_lock` is what each
+//! simulated client does with it. A failed assertion ends the run, and the report shows what
+//! happened before.
 
 use gamekeeper_client::{Client, ClientConfig, ClientError, Events, State};
 use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode};
@@ -19,16 +20,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 const LOCKS: &str = "/locks";
 
-/// A lock that is held until it is dropped, its session ends, or `is_held` says no.
+/// A lock that is held until it is dropped, its session ends, or `is_held` returns false.
 struct Lock {
     client: Client,
-    /// Grows with each holder.
+    /// A fencing token, which increases with each holder.
     token: u64,
 }
 
 impl Lock {
-    /// Waits in a queue of sequential nodes. The nodes vanish with the session, so that a client that
-    /// dies or gives up blocks nobody for longer than its timeout.
+    /// Acquires the lock by queueing an ephemeral sequential node. The node is deleted when its
+    /// session ends, so a client that dies or abandons the attempt blocks others for at most its
+    /// session timeout.
     async fn acquire(client: Client, mut events: Events) -> Result<Lock, ClientError> {
         client.ready().await;
         let persistent = CreateMode::default();
@@ -62,13 +64,13 @@ impl Lock {
         }
     }
 
-    /// False once the session may have expired: then somebody else may hold the lock.
+    /// False once the session may have expired, because another client may then hold the lock.
     fn is_held(&self) -> bool {
         matches!(self.client.state(), State::Connected { .. })
     }
 }
 
-/// What the lock protects: it remembers who used it last.
+/// The resource that the lock protects. It records the highest fencing token that has used it.
 #[derive(Default)]
 struct Protected(AtomicU64);
 
@@ -79,7 +81,7 @@ impl Protected {
     }
 }
 
-/// One client: takes the lock, works with it for a while, and gives it back.
+/// Runs one client, which repeatedly acquires the lock, uses the resource, and releases the lock.
 async fn use_lock<R: Runtime>(task: ClientTask<R>, protected: Arc<Protected>) -> Stats {
     let mut stats = Stats::default();
     let pause = |ms| task.rt.sleep_until(task.rt.now().mono.plus_ms(ms));
@@ -92,7 +94,7 @@ async fn use_lock<R: Runtime>(task: ClientTask<R>, protected: Arc<Protected>) ->
             rest_ms: 100,
             read_only: false,
         };
-        // The checker checks what this client sees, too.
+        // Record this client's history, so that the checker verifies it too.
         let recorder = task
             .recorder
             .session_recorder(servers.iter().map(|s| s.id).collect());
@@ -110,7 +112,7 @@ async fn use_lock<R: Runtime>(task: ClientTask<R>, protected: Arc<Protected>) ->
             }
             Err(_) => stats.failed += 1,
         }
-        // If this fails, the session ends by itself.
+        // If closing fails, the session expires.
         let _closed = client.close().await;
         pause(100).await;
     }
@@ -132,15 +134,18 @@ mod tests {
     use gamekeeper_sim::scenario::ScenarioFile;
 
     #[test]
-    fn nobody_uses_the_lock_after_the_next_holder() {
+    fn no_client_uses_the_lock_after_the_next_holder() {
         let protected = Arc::new(Protected::default());
         let used = protected.clone();
         let system = Gamekeeper::with_clients(move || {
             let protected = used.clone();
             move |task| use_lock(task, protected.clone())
         });
-        let file = ScenarioFile::parse(include_str!("lock_service.toml")).expect("it is TOML");
-        let scenario = file.complete(&system, 1, 1000).expect("it is a scenario");
+        let file =
+            ScenarioFile::parse(include_str!("lock_service.toml")).expect("the file is valid TOML");
+        let scenario = file
+            .complete(&system, 1, 1000)
+            .expect("the file is a valid scenario");
         let run = system.run(&scenario, Keep::Outcome);
         assert_eq!(run.outcome.verdict, Verdict::Valid);
         let holders = protected.0.load(Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Names the commit, for run directories.
+//! Embeds the commit hash, which is recorded in run directories.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +8,8 @@ fn main() {
     println!("cargo:rustc-env=GAMEKEEPER_REVISION={}", revision());
 }
 
-/// That of the environment, where there is no checkout. Also has the program built again after the next commit.
+/// Returns the revision from the environment, for builds without a checkout, or else from git. Also
+/// triggers a rebuild after the next commit.
 fn revision() -> String {
     println!("cargo:rerun-if-env-changed=GAMEKEEPER_REVISION");
     if let Ok(revision) = std::env::var("GAMEKEEPER_REVISION") {

@@ -1,4 +1,4 @@
-//! The command `sim`; see `gamekeeper_runner::cli`.
+//! The `sim` binary; see `gamekeeper_runner::cli`.
 
 use gamekeeper_sim::Gamekeeper;
 use std::process::ExitCode;

@@ -1,4 +1,5 @@
-//! Rare code paths, messages and refusals that every large sweep should have.
+//! Coverage goals: the rare code paths, messages and rejections that every large sweep should
+//! reach.
 
 use crate::invariants::all::PROTOCOL_ERRORS;
 use crate::run::message_counts::MESSAGES;
@@ -8,15 +9,13 @@ use gamekeeper_runner::Milestones;
 const PROBES: &[&str] = include!(concat!(env!("OUT_DIR"), "/probes.rs"));
 
 /// Probes that no generated run can reach, with the reason. A sweep does not list them as missing.
-const PROBES_UNREACHABLE: &[(&str, &str)] = &[(
-    "learner needs what is no longer in memory",
-    TOO_MUCH_TRAFFIC,
-)];
+const PROBES_UNREACHABLE: &[(&str, &str)] =
+    &[("learner fell behind the in-memory log", TOO_MUCH_TRAFFIC)];
 
-const TOO_MUCH_TRAFFIC: &str = "a minute of drawn traffic does not come near the bound";
+const TOO_MUCH_TRAFFIC: &str = "a minute of generated traffic stays far below the bound";
 
-/// With which errors requests must have been refused.
-const REFUSALS: &[(&str, &[&str])] = &[
+/// The errors with which each request type must be rejected at least once.
+const REJECTIONS: &[(&str, &[&str])] = &[
     (
         "create",
         &[
@@ -58,13 +57,13 @@ fn probes_reachable() -> Vec<String> {
     let unreachable = PROBES_UNREACHABLE.iter().map(|(name, _)| name);
     let unreachable: Vec<&&str> = unreachable.chain(PROTOCOL_ERRORS).collect();
     let probes = PROBES.iter().filter(|probe| !unreachable.contains(probe));
-    let refusals = REFUSALS.iter().flat_map(|(request, errors)| {
+    let rejections = REJECTIONS.iter().flat_map(|(request, errors)| {
         errors
             .iter()
             .map(move |error| format!("{request}: {error}"))
     });
     let probes = probes.map(|probe| probe.to_string());
-    probes.chain(refusals).collect()
+    probes.chain(rejections).collect()
 }
 
 #[cfg(test)]
@@ -74,20 +73,20 @@ mod tests {
     #[test]
     fn probes_are_found_in_the_sources() {
         for name in [
-            "log cut by the leader",
-            "log waits for space",
+            "log truncated by the leader",
+            "log blocked by a full disk",
             "log: a hole is covered by the snapshot",
             "lost the leader",
-            "learner needs what is no longer in memory",
+            "learner fell behind the in-memory log",
         ] {
             assert!(PROBES.contains(&name), "{name} is missing in {PROBES:?}");
         }
         let unreachable = PROBES_UNREACHABLE.iter().map(|(name, _)| name);
         for name in unreachable.chain(PROTOCOL_ERRORS) {
-            assert!(PROBES.contains(name), "{name} is not a probe any more");
+            assert!(PROBES.contains(name), "{name} is no longer a probe");
         }
         let beyond = PROBES_UNREACHABLE.len() + PROTOCOL_ERRORS.len();
-        let refusals: usize = REFUSALS.iter().map(|(_, errors)| errors.len()).sum();
-        assert_eq!(probes_reachable().len(), PROBES.len() - beyond + refusals);
+        let rejections: usize = REJECTIONS.iter().map(|(_, errors)| errors.len()).sum();
+        assert_eq!(probes_reachable().len(), PROBES.len() - beyond + rejections);
     }
 }

@@ -1,9 +1,9 @@
-//! Gamekeeper, as the runner tests it.
+//! Gamekeeper as a system under test for the runner.
 
 use crate::milestones::milestones;
 use crate::run::{self, ClientProgram, explain_history};
 use crate::scenario::{self, Scenario, Settings};
-use gamekeeper_core::base::limits::LEADER_SILENCE_MS_MIN;
+use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_rundir::Cluster;
 use gamekeeper_runner::plan::PlannedFault;
 use gamekeeper_runner::scenario::{Problems, program};
@@ -16,13 +16,13 @@ use std::sync::Arc;
 /// Whole ensembles of servers with their clients.
 #[derive(Clone, Default)]
 pub struct Gamekeeper {
-    /// What clients do instead of the workloads of the scenario, made anew for each run.
+    /// Creates, for each run, the code that clients execute instead of the scenario's workloads.
     clients: Option<Arc<dyn Fn() -> ClientProgram + Send + Sync>>,
 }
 
 impl Gamekeeper {
-    /// Ensembles whose clients run other code: for each run what `make` returns. The workloads of a scenario still
-    /// say how many clients there are, and where.
+    /// Creates a system whose clients run custom code, which `make` returns for each run. The
+    /// workloads of a scenario still determine the number and location of the clients.
     pub fn with_clients<P, F>(make: impl Fn() -> P + Send + Sync + 'static) -> Gamekeeper
     where
         P: Fn(ClientTask<SimRuntime>) -> F + Send + Sync + 'static,
@@ -76,11 +76,12 @@ impl System for Gamekeeper {
     fn subject(&self, scenario: &Scenario) -> Subject {
         let timing = scenario.settings.timing;
         Subject {
-            // The limit depends on the configurations in force; `FileFaults::is_spared` enforces it.
+            // The limit depends on the configurations in force; `FileFaults::is_spared` enforces
+            // it.
             tolerated: scenario.cluster.servers(),
             restart_ms: timing.restart_ms,
             leader_timeout_ms: timing.tick_ms * timing.sync_limit,
-            silence_ms: (timing.tick_ms / 2).max(LEADER_SILENCE_MS_MIN),
+            silence_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
             loses_power_often: false,
             crash_points: &run::CRASH_POINTS,
             is_drawn: |_| true,
@@ -112,7 +113,7 @@ impl System for Gamekeeper {
 
     fn milestones(&self) -> Milestones {
         match self.clients {
-            // Nobody knows what they ask for.
+            // The requests of custom clients are unknown.
             Some(_) => Milestones::default(),
             None => milestones(),
         }

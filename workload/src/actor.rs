@@ -2,8 +2,8 @@
 //!
 //! The kinds of workload decide only what to request. An actor continues until it is stopped,
 //! whatever happens to the cluster: errors are counted, and a lost session is replaced by a new
-//! client object, which is a new process in the history. If an answer does not come within
-//! [`Actor::answer_wait_ms`], the session is abandoned.
+//! client object, which is a new process in the history. If a response does not arrive within
+//! [`Actor::request_timeout_ms`], the session is abandoned.
 //!
 //! All random choices come from the actor's own stream.
 
@@ -31,12 +31,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Server {
-    /// Its number in the history.
+    /// The server id in the history.
     pub id: u32,
     pub addr: SocketAddr,
 }
 
-/// Tells clients to finish. Clones share the signal.
+/// A signal that stops the clients. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Stop(Arc<AtomicBool>);
 
@@ -45,7 +45,7 @@ impl Stop {
         Stop::default()
     }
 
-    /// Cannot be undone. Clients finish their current step.
+    /// Sets the signal permanently. Clients finish their current step first.
     pub fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -59,13 +59,12 @@ impl Stop {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stats {
     pub ok: u64,
-    /// Requests that had no effect: answered with an error, or never sent.
+    /// Requests that had no effect: they returned an error, or were never sent.
     pub failed: u64,
-    /// Requests whose connection was lost before the answer.
+    /// Requests whose connection was lost before the response.
     pub unknown: u64,
-    /// Sessions that were abandoned because an answer did not come although the connection was
-    /// alive.
-    pub given_up: u64,
+    /// Sessions that were abandoned because a request timed out although the connection was alive.
+    pub timed_out: u64,
     pub sessions: u64,
 }
 
@@ -84,7 +83,7 @@ impl AddAssign for Stats {
         self.ok += other.ok;
         self.failed += other.failed;
         self.unknown += other.unknown;
-        self.given_up += other.given_up;
+        self.timed_out += other.timed_out;
         self.sessions += other.sessions;
     }
 }
@@ -94,14 +93,14 @@ pub(crate) struct Actor<R: Runtime> {
     pub(crate) spec: WorkloadSpec,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) stats: Stats,
-    /// Number among the clients of the workload; part of every name and value it writes.
+    /// The client's index within its workload; part of every name and value that it writes.
     pub(crate) index: u32,
     root: Chroot,
     pub(crate) servers: Vec<Server>,
     pub(crate) recorder: Recorder,
     stop: Stop,
     session: Option<(Client, Events)>,
-    /// What was asked of that session, or the last one.
+    /// The requests submitted to the current or most recent session.
     application: Application,
     time_limit: TimeLimit<R>,
     serial: u64,
@@ -138,9 +137,9 @@ impl<R: Runtime> Actor<R> {
         !spent && !self.stop.is_set()
     }
 
-    /// Longer than a session can be without any message, so that only a server that answers pings
-    /// but no requests is given up.
-    fn answer_wait_ms(&self) -> u64 {
+    /// The request timeout. It is longer than a session can survive without any message, so it
+    /// fires only if a server responds to pings but not to requests.
+    fn request_timeout_ms(&self) -> u64 {
         u64::from(self.spec.timeout_ms) * 4
     }
 
@@ -168,7 +167,7 @@ impl<R: Runtime> Actor<R> {
         self.serial
     }
 
-    /// A value that is unique within the run: workload, client and serial number, filled up to a
+    /// A value that is unique within the run: workload, client and serial number, padded to a
     /// random length.
     pub(crate) fn value(&mut self) -> Bytes {
         let serial = self.serial();
@@ -214,21 +213,22 @@ impl<R: Runtime> Actor<R> {
     fn count(&mut self, outcome: &Outcome) {
         self.stats.count(outcome);
         if let Ok((zxid, _)) = outcome
-            && let Err(error) = self.application.is_told(*zxid)
+            && let Err(error) = self.application.check_returned(*zxid)
         {
             let error = format!("client library {error}");
             self.recorder.report_protocol_error(error);
         }
     }
 
-    /// Some clients ask for less or more than servers grant. With much less they would give up every connection.
+    /// Chooses a session timeout. Some clients request less or more than servers grant, but never
+    /// so little that every connection would time out.
     fn timeout_ms(&mut self) -> u32 {
         let usual = self.spec.timeout_ms;
-        match self.chance(20) {
-            true => self
-                .rng
-                .random_range(usual / 4 + 1..=usual.saturating_mul(3) / 2),
-            false => usual,
+        if self.chance(20) {
+            self.rng
+                .random_range(usual / 4 + 1..=usual.saturating_mul(3) / 2)
+        } else {
+            usual
         }
     }
 
@@ -262,15 +262,15 @@ impl<R: Runtime> Actor<R> {
         self.session = None;
     }
 
-    /// Closes the session and waits a limited time for the answer.
+    /// Closes the session and waits a limited time for the response.
     pub(crate) async fn close(&mut self) {
         if let Some((client, _)) = self.session.take() {
-            let answer_wait = self.answer_wait_ms();
-            let _ = self.time_limit.run(answer_wait, client.close()).await;
+            let request_timeout = self.request_timeout_ms();
+            let _ = self.time_limit.run(request_timeout, client.close()).await;
         }
     }
 
-    /// Sends requests and closes the session without waiting for their answers.
+    /// Sends requests and closes the session without waiting for their responses.
     pub(crate) async fn close_behind(&mut self, requests: Vec<Request>) {
         let Some(client) = self.attached().await else {
             return;
@@ -282,16 +282,16 @@ impl<R: Runtime> Actor<R> {
             }
         }
         self.close().await;
-        let answer_wait = self.answer_wait_ms();
+        let request_timeout = self.request_timeout_ms();
         for flight in flights {
-            let outcome = self.time_limit.run(answer_wait, flight.outcome()).await;
+            let outcome = self.time_limit.run(request_timeout, flight.outcome()).await;
             self.count(&outcome.unwrap_or(Err(ClientError::ConnectionLoss)));
         }
     }
 
-    /// Repeats an idempotent request until the server answers, even with an error, or the actor
+    /// Retries an idempotent request until the server responds, even with an error, or the actor
     /// should stop.
-    pub(crate) async fn submit_until_answered(&mut self, request: Request) {
+    pub(crate) async fn submit_until_response(&mut self, request: Request) {
         while self.should_continue() {
             match self.submit(request.clone()).await {
                 Some(Ok(_) | Err(ClientError::Server(_))) => return,
@@ -303,12 +303,12 @@ impl<R: Runtime> Actor<R> {
     /// Creates these nodes unless they exist; parents come first.
     pub(crate) async fn ensure_exist(&mut self, paths: &[String]) {
         for path in paths {
-            self.submit_until_answered(requests::create(path, Bytes::new(), Mode::Persistent))
+            self.submit_until_response(requests::create(path, Bytes::new(), Mode::Persistent))
                 .await;
         }
     }
 
-    /// `None` if there is no session, or it was given up.
+    /// Submits one request. Returns `None` if there is no session or the request timed out.
     pub(crate) async fn submit(&mut self, request: Request) -> Option<Outcome> {
         self.submit_all(vec![request]).await.pop()
     }
@@ -338,10 +338,10 @@ impl<R: Runtime> Actor<R> {
         let mut outcomes = Vec::with_capacity(flights.len());
         let mut waiting = flights.len() as u64;
         for flight in flights {
-            let answer_wait = self.answer_wait_ms();
-            let Some(outcome) = self.time_limit.run(answer_wait, flight.outcome()).await else {
-                tracing::warn!(kind = ?self.spec.kind, index = self.index, "gave a session up");
-                self.stats.given_up += 1;
+            let request_timeout = self.request_timeout_ms();
+            let Some(outcome) = self.time_limit.run(request_timeout, flight.outcome()).await else {
+                tracing::warn!(kind = ?self.spec.kind, index = self.index, "request timed out; abandoning the session");
+                self.stats.timed_out += 1;
                 self.stats.unknown += waiting;
                 self.abandon();
                 break;
@@ -354,17 +354,17 @@ impl<R: Runtime> Actor<R> {
         outcomes
     }
 
-    /// False if there was no connection.
+    /// Adds a digest credential. Returns false if there was no connection.
     pub(crate) async fn add_digest_auth(&mut self, user: &str, password: &str) -> bool {
         let client = self.attached().await;
         if let Some(client) = &client {
             let secret = Bytes::from(format!("{user}:{password}"));
-            let answer_wait = self.answer_wait_ms();
+            let request_timeout = self.request_timeout_ms();
             self.application.adds_credential(secret.clone());
-            // If the answer is lost, the client sends its credentials again after it reconnects.
+            // If the response is lost, the client resends its credentials after it reconnects.
             let _ = self
                 .time_limit
-                .run(answer_wait, client.add_auth("digest", secret))
+                .run(request_timeout, client.add_auth("digest", secret))
                 .await;
         }
         client.is_some()
@@ -389,11 +389,11 @@ impl<R: Runtime> Actor<R> {
     }
 }
 
-/// Of so many requests one sets a watch, if it is a read.
+/// Every n-th request sets a watch if it is a read.
 const WATCHED_EVERY: u64 = 16;
-/// Longest wait for a connection before the stop signal is checked again.
+/// Maximum wait for a connection before the stop signal is checked again.
 const ATTACH_WAIT_MS: u64 = 1000;
-/// Shortest pause of a client after it has tried every server.
+/// Minimum backoff after a client has tried every server.
 const REST_MS_MIN: u32 = 50;
-/// Longest pause of a client after it has tried every server.
+/// Maximum backoff after a client has tried every server.
 const REST_MS_MAX: u32 = 500;

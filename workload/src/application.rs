@@ -1,7 +1,8 @@
-//! What an application asked of its client library, and what it was told.
+//! Checks a client library against what its application submitted and received.
 //!
-//! The history has what the library sent and got. Whether that is what the application asked for, and whether it
-//! watches what it should, is compared here.
+//! The history contains only what the library sent and received. This module checks that this
+//! matches what the application requested, and that the library restores the right watches after a
+//! reconnect.
 
 use bytes::Bytes;
 use gamekeeper_client::WatchLists;
@@ -19,16 +20,16 @@ pub(crate) struct Application(Arc<Mutex<Asked>>);
 
 #[derive(Debug, Default)]
 struct Asked {
-    /// Not sent yet.
+    /// Requests that were submitted but not sent yet.
     requests: VecDeque<Request>,
-    /// The zxids of successful answers that the application has not got yet.
+    /// The zxids of successful responses that the application has not received yet.
     answers: VecDeque<Zxid>,
-    /// The session timeout that it asked for, ms.
+    /// The session timeout that the application requested, in ms.
     timeout_ms: u64,
     credentials: Vec<Bytes>,
-    /// How many of them the application had added when it asked for each unsent request.
+    /// For each unsent request, the number of credentials that had been added before it.
     credentials_needed: VecDeque<usize>,
-    /// How many of them were sent on the current connection.
+    /// The number of credentials sent on the current connection.
     credentials_sent: usize,
 }
 
@@ -54,11 +55,11 @@ impl Application {
         self.lock().credentials.push(secret);
     }
 
-    /// A new connection has a session. `granted` are the timeouts that servers grant.
+    /// Records a completed handshake. `granted` is the range of timeouts that servers grant.
     ///
     /// # Errors
-    /// The timeout is not the nearest one to what the application asked for.
-    pub(crate) fn is_connected(
+    /// The negotiated timeout is not the requested one clamped to that range.
+    pub(crate) fn check_connected(
         &self,
         timeout_ms: u64,
         granted: RangeInclusive<u64>,
@@ -75,19 +76,19 @@ impl Application {
     }
 
     /// # Errors
-    /// It is not the next one of the application's credentials.
-    pub(crate) fn is_credential_sent(&self, secret: &Bytes) -> Result<(), String> {
+    /// The credential is not the next one that the application added.
+    pub(crate) fn check_credential_sent(&self, secret: &Bytes) -> Result<(), String> {
         let mut asked = self.lock();
         asked.credentials_sent += 1;
         if asked.credentials.get(asked.credentials_sent - 1) == Some(secret) {
             return Ok(());
         }
-        Err("sent a credential that is not the next one of its application".into())
+        Err("sent a credential other than the next one that its application added".into())
     }
 
     /// # Errors
-    /// The application asked for something else before, or did not ask for this again.
-    pub(crate) fn is_sent(&self, request: &Request) -> Result<(), String> {
+    /// The request was sent out of order, twice, or before an earlier credential.
+    pub(crate) fn check_sent(&self, request: &Request) -> Result<(), String> {
         let mut asked = self.lock();
         if asked.credentials_needed.pop_front() > Some(asked.credentials_sent) {
             return Err(format!(
@@ -96,28 +97,30 @@ impl Application {
         }
         match asked.requests.pop_front() {
             Some(asked) if asked == *request => Ok(()),
-            asked => Err(format!("sent {request:?}, but was to send {asked:?}")),
+            asked => Err(format!(
+                "sent {request:?}, but the next submitted request was {asked:?}"
+            )),
         }
     }
 
-    /// The oldest request waited too long for a connection, and will not be sent.
-    pub(crate) fn is_given_up(&self) {
+    /// Records that the oldest request timed out waiting for a connection and will not be sent.
+    pub(crate) fn record_not_sent(&self) {
         let mut asked = self.lock();
         asked.requests.pop_front();
         asked.credentials_needed.pop_front();
     }
 
-    pub(crate) fn is_answered(&self, zxid: Zxid) {
+    pub(crate) fn record_response(&self, zxid: Zxid) {
         self.lock().answers.push_back(zxid);
     }
 
     /// # Errors
-    /// The next answer was another one.
-    pub(crate) fn is_told(&self, zxid: Zxid) -> Result<(), String> {
+    /// The zxid does not match the next response that the library received.
+    pub(crate) fn check_returned(&self, zxid: Zxid) -> Result<(), String> {
         match self.lock().answers.pop_front() {
             Some(answered) if answered == zxid => Ok(()),
             answered => Err(format!(
-                "told its caller of zxid {zxid}, but was answered {answered:?}"
+                "returned zxid {zxid} to its caller, but the server sent {answered:?}"
             )),
         }
     }
@@ -133,12 +136,13 @@ enum WatchKind {
 
 type Watches = BTreeSet<(WatchKind, Arc<str>)>;
 
-/// The watches that a client has, by what it was answered and told.
+/// The watches that a client should have, derived from its responses and notifications.
 #[derive(Debug, Default)]
 pub(crate) struct WatchModel {
     watches: Watches,
-    /// What the client asked for on a new connection, until it sends or gets something else.
-    asked_again: Option<Watches>,
+    /// The watches that the client has re-registered on a new connection. Collected until it sends
+    /// or receives anything else.
+    reregistered: Option<Watches>,
 }
 
 impl WatchModel {
@@ -192,11 +196,11 @@ impl WatchModel {
     }
 
     pub(crate) fn connected(&mut self) {
-        self.asked_again = Some(Watches::new());
+        self.reregistered = Some(Watches::new());
     }
 
-    pub(crate) fn asks_again(&mut self, lists: &WatchLists) {
-        let asked = self.asked_again.get_or_insert_default();
+    pub(crate) fn record_reregistration(&mut self, lists: &WatchLists) {
+        let asked = self.reregistered.get_or_insert_default();
         for (kind, paths) in [
             (WatchKind::Node, &lists.data),
             (WatchKind::Node, &lists.exist),
@@ -208,21 +212,21 @@ impl WatchModel {
         }
     }
 
-    /// The client has asked for everything that it wants to watch on a new connection.
+    /// Checks the watches that the client has re-registered on a new connection.
     ///
     /// # Errors
-    /// That is not what it watched.
-    pub(crate) fn has_asked_again(&mut self) -> Result<(), String> {
-        let Some(asked) = self.asked_again.take() else {
+    /// They differ from the watches that it had before.
+    pub(crate) fn check_reregistered(&mut self) -> Result<(), String> {
+        let Some(asked) = self.reregistered.take() else {
             return Ok(());
         };
         match asked.symmetric_difference(&self.watches).next() {
             None => Ok(()),
             Some((kind, path)) if asked.contains(&(*kind, path.clone())) => Err(format!(
-                "watches {path} ({kind:?}) again, which it did not watch"
+                "re-registered a watch on {path} ({kind:?}) that it did not have"
             )),
             Some((kind, path)) => Err(format!(
-                "does not watch {path} ({kind:?}) any more after it reconnected"
+                "did not re-register its watch on {path} ({kind:?}) after reconnecting"
             )),
         }
     }
@@ -234,21 +238,21 @@ mod tests {
     use crate::requests;
 
     #[test]
-    fn what_is_sent_twice_too_early_or_never_is_found() {
+    fn duplicated_reordered_and_dropped_requests_are_detected() {
         let [a, b] = ["/a", "/b"].map(|path| requests::get(path, false));
         let application = Application::default();
         application.asks(a.clone());
         application.asks(b.clone());
-        assert!(application.is_sent(&b).is_err(), "too early");
-        assert!(application.is_sent(&b).is_ok());
-        assert!(application.is_sent(&b).is_err(), "twice");
-        application.is_answered(Zxid(1));
-        application.is_answered(Zxid(2));
-        assert!(application.is_told(Zxid(2)).is_err());
+        assert!(application.check_sent(&b).is_err(), "too early");
+        assert!(application.check_sent(&b).is_ok());
+        assert!(application.check_sent(&b).is_err(), "twice");
+        application.record_response(Zxid(1));
+        application.record_response(Zxid(2));
+        assert!(application.check_returned(Zxid(2)).is_err());
     }
 
     #[test]
-    fn a_forgotten_watch_is_found() {
+    fn a_forgotten_watch_is_detected() {
         let mut model = WatchModel::default();
         for path in ["/a", "/b"] {
             let missing = Err(ErrorCode::NoNode);
@@ -258,11 +262,11 @@ mod tests {
         model.notified(EventType::NodeCreated, &"/b".into());
         let asks = |model: &mut WatchModel, exist: &[&str]| {
             model.connected();
-            model.asks_again(&WatchLists {
+            model.record_reregistration(&WatchLists {
                 exist: exist.iter().map(|path| (*path).into()).collect(),
                 ..WatchLists::default()
             });
-            model.has_asked_again()
+            model.check_reregistered()
         };
         assert_eq!(asks(&mut model, &["/a"]), Ok(()));
         assert!(asks(&mut model, &[]).is_err());

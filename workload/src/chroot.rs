@@ -1,7 +1,7 @@
-//! The folder that a run works in, so that it can use a cluster that has other data.
+//! The subtree in which a run works, so that it can use a cluster that holds other data.
 //!
 //! The workloads use `/mix`, `/register` and so on. The prefix is added to requests and removed
-//! from answers, as by the chroot of ZooKeeper's client. The history has the complete paths.
+//! from responses, like the chroot of ZooKeeper's client. The history contains the full paths.
 
 use gamekeeper_client::Watched;
 use gamekeeper_core::proto::{
@@ -14,7 +14,8 @@ use std::sync::Arc;
 pub struct Chroot(String);
 
 impl Chroot {
-    /// `path` is absolute and has no slash at its end; `/` and "" stand for the root of the tree.
+    /// Creates a chroot from an absolute path. Trailing slashes are ignored; `/` and "" mean the
+    /// root.
     pub fn new(path: &str) -> Chroot {
         Chroot(path.trim_end_matches('/').to_owned())
     }
@@ -85,7 +86,7 @@ impl Chroot {
         request
     }
 
-    /// Removes the prefix from an answer.
+    /// Removes the prefix from a response.
     pub fn inward(&self, mut response: Response) -> Response {
         match &mut response {
             Response::Create { path } | Response::Create2 { path, .. } => self.remove(path),
@@ -139,7 +140,7 @@ mod tests {
     use bytes::Bytes;
 
     #[test]
-    fn prefix_is_added_to_requests_and_removed_from_answers() {
+    fn prefix_is_added_to_requests_and_removed_from_responses() {
         let root = Chroot::new("/away/");
         assert_eq!(root.path(), "/away");
         let request = root.outward(requests::multi(vec![

@@ -1,4 +1,4 @@
-//! Converts requests and answers from the client's types to those of the checker, which shares no
+//! Converts requests and responses from the client's types to those of the checker, which shares no
 //! code with the server.
 
 use gamekeeper_core::proto::{
@@ -8,7 +8,8 @@ use gamekeeper_core::proto::{
 use gamekeeper_history::{self as seen, Answer, Op, ServerDeletion, Value, WatchKind, WatchMode};
 use std::sync::Arc;
 
-/// The operations of a request: one, those of a multiRead, or none if the history format has none for it.
+/// Converts a request to history operations: usually one, one per read of a multiRead, or none if
+/// the history format cannot express it.
 pub fn ops(request: &Request) -> Vec<Op> {
     if let Request::Read(ReadRequest::MultiRead(reads)) = request {
         let read = |read: &ReadOp| match read.clone() {
@@ -138,7 +139,7 @@ fn multi_op(op: &MultiOp) -> Option<Op> {
 
 /// # Panics
 ///
-/// On answers to requests that [`op`] does not convert.
+/// On responses to requests that [`op`] does not convert.
 pub fn answer(response: &Response) -> Answer {
     match response {
         Response::Empty | Response::AddWatch | Response::Sync { .. } => Answer::Done,

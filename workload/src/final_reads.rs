@@ -63,7 +63,7 @@ pub async fn final_reads_below<R: Runtime>(
     done
 }
 
-/// Tries until all nodes were read; returns their number.
+/// Retries until all nodes have been read, and returns their number.
 async fn read_until_done<R: Runtime>(
     rt: &R,
     root: &Chroot,
@@ -81,7 +81,7 @@ async fn read_until_done<R: Runtime>(
         // There are no watches, so the events are dropped.
         let (client, _) = Client::open(rt, config, recorder.session_recorder(vec![server.id]));
         if let Ok(nodes) = read_all(&client, root.path()).await {
-            // An error of the close does not matter.
+            // A failure to close the session is harmless.
             let _ = client.close().await;
             return nodes;
         }
@@ -125,8 +125,8 @@ async fn read_all(client: &Client, root: &str) -> Result<u64, ClientError> {
     Ok(nodes)
 }
 
-/// `None` for an error answer: a node may be deleted when its session expires, or its ACL may
-/// forbid reading. Any other error ends the attempt.
+/// Returns `None` for an error response, because a node may be deleted when its session expires, or
+/// its ACL may forbid reading. Any other error ends the attempt.
 fn seen(outcome: gamekeeper_client::Outcome) -> Result<Option<Response>, ClientError> {
     match outcome {
         Ok((_, response)) => Ok(Some(response)),

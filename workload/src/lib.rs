@@ -1,18 +1,18 @@
 //! Workloads for the simulator and for real clusters.
 //!
-//! They are generic over the runtime, so both get exactly the same requests. A recorder writes a history
-//! of what the clients observed, for the checker. A client's requests depend only on its specification,
-//! its random stream and the answers.
+//! The workloads are generic over the runtime, so both get exactly the same requests. A recorder
+//! writes a history of what the clients observed, for the checker. A client's requests depend only
+//! on its specification, its random stream and the responses.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`spec`] | the specification of a workload |
 //! | [`run`] | runs the clients of a workload |
 //! | `actor` | one client |
-//! | `application` | compares what an application asks with what its client library does |
-//! | `time_limit` | timeouts for its waits |
+//! | `application` | checks the client library against what the application submitted |
+//! | `time_limit` | timeouts for a client's waits |
 //! | `kinds` | a module for each kind of workload |
-//! | [`chroot`] | the folder that a run works in |
+//! | [`chroot`] | the subtree in which a run works |
 //! | [`recorder`] | records the history |
 //! | [`convert`] | from the client's types to the checker's |
 //! | [`final_reads`](mod@final_reads) | reads all data from all servers at the end |

@@ -1,14 +1,14 @@
 //! Records what clients observe, in the checker's format.
 //!
-//! A run has one [`Recorder`], and each client object one [`SessionRecorder`]. All records are in one
-//! order, which is the order of their times. The times come from one clock: the virtual time in the
-//! simulator, a monotonic clock elsewhere. Passwords are replaced by the identities they give.
+//! A run has one [`Recorder`], and each client object has one [`SessionRecorder`]. All records are
+//! totally ordered by time. The times come from one clock: virtual time in the simulator, a
+//! monotonic clock elsewhere. Passwords are replaced by the identities that they authenticate.
 //!
 //! | event of the client | record |
 //! |---|---|
 //! | request or closeSession sent | `invoke`, one for each read of a multiRead |
 //! | reply | `ok` or `fail`, with the zxid of the header |
-//! | connection lost with an unanswered request | `info` |
+//! | connection lost with a pending request | `info` |
 //! | handshake, credentials, setWatches, ping, end of a session | session records |
 //! | request that was never sent, failed dial | none: no server has seen it |
 
@@ -29,7 +29,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The process number of records that belong to no client.
 const NO_PROCESS: u32 = 0;
 
-/// Clones share the history.
+/// The history of a run. Clones share it.
 #[derive(Clone)]
 pub struct Recorder {
     recording: Arc<Mutex<Recording>>,
@@ -41,23 +41,23 @@ struct Recording {
     processes: u32,
     protocol_error: Option<String>,
     lost_connections: Vec<LostConnection>,
-    /// By process.
+    /// The oldest pending request of each process.
     outstanding: BTreeMap<u32, Outstanding>,
     /// Whether granted timeouts are compared with the bounds in the header.
     checks_timeouts: bool,
 }
 
-/// The oldest unanswered request of a connection.
+/// The oldest pending request of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Outstanding {
     pub process: u32,
     pub server: u32,
     pub session: i64,
-    /// When the client began to connect, ns.
+    /// When the client began to connect, in ns.
     pub connected: u64,
     pub xid: i32,
     pub op: OpCode,
-    /// When it was sent, or the previous request was answered, ns.
+    /// When the request was sent, or when the previous request completed, in ns.
     pub since: u64,
 }
 
@@ -76,25 +76,27 @@ impl fmt::Display for Outstanding {
     }
 }
 
-/// A server closed a client's connection, or the client gave it up because no answer came.
+/// A connection that the server closed, or that the client closed after a timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LostConnection {
     pub process: u32,
     pub server: u32,
     pub session: i64,
-    /// How often the client was told that it has this session.
+    /// The number of successful handshakes for this session.
     pub connects: usize,
-    /// Of the session, ms; 0 if it was never told on this connection.
+    /// The negotiated session timeout in ms; 0 if the handshake did not complete on this
+    /// connection.
     pub timeout_ms: u64,
-    /// When the client began to connect, ns.
+    /// When the client began to connect, in ns.
     pub connected: u64,
-    /// When the server last did something: when it closed the connection, unless it was silent. In ns.
+    /// When the server closed the connection or, after a timeout, when it last sent anything, in
+    /// ns.
     pub since: u64,
     pub until: u64,
 }
 
 impl Recorder {
-    /// `clock` returns nanoseconds and never goes back.
+    /// Creates a recorder. `clock` returns nanoseconds and must be monotonic.
     pub fn new(header: Header, clock: impl Fn() -> u64 + Send + Sync + 'static) -> Recorder {
         Recorder {
             recording: Arc::new(Mutex::new(Recording {
@@ -109,8 +111,8 @@ impl Recorder {
         }
     }
 
-    /// A recorder for a new client object, which is a new process in the history. `servers` are
-    /// their numbers, in the order in which the client tries them.
+    /// A recorder for a new client object, which is a new process in the history. `servers` are the
+    /// server ids, in the order in which the client tries them.
     pub fn session_recorder(&self, servers: Vec<u32>) -> SessionRecorder {
         let mut recording = self.lock();
         recording.processes += 1;
@@ -123,9 +125,9 @@ impl Recorder {
             closed: false,
             session: SessionId::NONE,
             pings: VecDeque::new(),
-            unanswered: VecDeque::new(),
+            pending_requests: VecDeque::new(),
             connected: 0,
-            heard: 0,
+            last_received: 0,
             connects: 0,
             timeout_ms: 0,
             several: VecDeque::new(),
@@ -142,7 +144,7 @@ impl Recorder {
         recording.history.push(NO_PROCESS, time, Body::Final);
     }
 
-    /// The first time that a server sent a client what the protocol does not allow.
+    /// The first protocol violation that a client observed.
     pub fn protocol_error(&self) -> Option<String> {
         self.lock().protocol_error.clone()
     }
@@ -152,24 +154,24 @@ impl Recorder {
         std::mem::take(&mut self.lock().lost_connections)
     }
 
-    /// The oldest unanswered request of every connection that has one.
+    /// The oldest pending request of every connection that has one.
     pub fn outstanding(&self) -> Vec<Outstanding> {
         self.lock().outstanding.values().cloned().collect()
     }
 
-    /// The header states exactly which timeouts the servers grant, so every granted one is checked.
+    /// Enables checking every negotiated timeout. The header must state the servers' exact bounds.
     pub fn check_timeouts(&self) {
         self.lock().checks_timeouts = true;
     }
 
-    /// `error` begins with the server that is to blame, if one is.
+    /// Records a protocol violation. `error` starts with the server at fault, if there is one.
     pub(crate) fn report_protocol_error(&self, error: String) {
         let us = (self.clock)() / 1000;
         let error = format!("at {}.{:06} s {error}", us / 1_000_000, us % 1_000_000);
         self.lock().protocol_error.get_or_insert(error);
     }
 
-    /// The session timeouts that servers grant, ms.
+    /// The session timeouts that servers grant, in ms.
     pub(crate) fn timeouts_ms(&self) -> RangeInclusive<u64> {
         let header = &self.lock().history.header;
         header.timeout_ms_min..=header.timeout_ms_max
@@ -191,7 +193,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Recording> {
-        // Records are added completely, so a panic elsewhere leaves a valid history.
+        // Records are added atomically, so a panic elsewhere leaves a valid history.
         self.recording
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -217,30 +219,31 @@ pub struct SessionRecorder {
     handshake_sent: bool,
     closed: bool,
     session: SessionId,
-    /// Times of the unanswered pings on this connection. The client closes a silent connection
-    /// after two of them.
+    /// Send times of the pending pings on this connection. The client closes an unresponsive
+    /// connection after two of them.
     pings: VecDeque<u64>,
-    /// Requests that were sent, and neither answered nor given up.
-    unanswered: VecDeque<(Xid, OpCode)>,
+    /// Requests that were sent and have neither completed nor been reported as lost.
+    pending_requests: VecDeque<(Xid, OpCode)>,
     /// When the client began to connect.
     connected: u64,
     /// When the server last sent something, or the client began to connect.
-    heard: u64,
-    /// How often the client was told that it has this session.
+    last_received: u64,
+    /// The number of successful handshakes for this session.
     connects: usize,
-    /// Of the session, ms; 0 until it is told on this connection.
+    /// The negotiated session timeout in ms; 0 until the handshake completes on this connection.
     timeout_ms: u64,
-    /// Unanswered requests that are not exactly one operation of the history, oldest first, with the numbers
-    /// of their operations there.
+    /// Pending requests that do not map to exactly one history operation, oldest first, each with
+    /// the synthetic xids of its operations.
     several: VecDeque<(Xid, Vec<i32>)>,
-    /// Operations that have such a number.
+    /// The number of synthetic xids assigned so far.
     several_sent: i32,
     application: Option<Application>,
     watches: WatchModel,
 }
 
 impl SessionRecorder {
-    /// Also compares what the client sends and answers with what the application asks for.
+    /// Also checks what the client library sends and returns against what the application
+    /// submitted.
     pub(crate) fn for_application(mut self, application: Application) -> SessionRecorder {
         self.application = Some(application);
         self
@@ -258,7 +261,7 @@ impl SessionRecorder {
         let until = (self.recorder.clock)();
         let since = match reason {
             Reason::Broken => until,
-            Reason::Silence | Reason::ConnectTimeout => self.heard,
+            Reason::Silence | Reason::ConnectTimeout => self.last_received,
             _ => return,
         };
         let (process, server) = (self.process, self.servers[self.server]);
@@ -275,10 +278,10 @@ impl SessionRecorder {
         });
     }
 
-    /// The oldest unanswered request is another one.
+    /// Publishes the oldest pending request after it has changed.
     fn publish_oldest(&self) {
         let mut recording = self.recorder.lock();
-        let Some((xid, op)) = self.unanswered.front() else {
+        let Some((xid, op)) = self.pending_requests.front() else {
             recording.outstanding.remove(&self.process);
             return;
         };
@@ -307,14 +310,14 @@ impl SessionRecorder {
                 })
             }
             Sent::Request { xid, request } => {
-                self.unanswered.push_back((*xid, request.op()));
-                if self.unanswered.len() == 1 {
+                self.pending_requests.push_back((*xid, request.op()));
+                if self.pending_requests.len() == 1 {
                     self.publish_oldest();
                 }
                 return self.requested(*xid, request);
             }
             Sent::SetWatches { relative, lists } => {
-                self.watches.asks_again(lists);
+                self.watches.record_reregistration(lists);
                 Body::Session(SessionEvent::SetWatches {
                     relative_zxid: relative.to_wire(),
                     data: lists.data.clone(),
@@ -325,7 +328,7 @@ impl SessionRecorder {
             }
             Sent::Auth { scheme, secret } => {
                 if let Some(application) = &self.application {
-                    self.library(application.is_credential_sent(secret));
+                    self.library(application.check_credential_sent(secret));
                 }
                 let identity = identity(scheme, secret);
                 Body::Session(SessionEvent::Auth { identity })
@@ -342,12 +345,12 @@ impl SessionRecorder {
         if let Some(application) = &self.application
             && *request != Request::Write(WriteRequest::CloseSession)
         {
-            self.library(application.is_sent(request));
+            self.library(application.check_sent(request));
         }
         let ops = convert::ops(request);
         let mut xids = vec![xid.0];
         if ops.len() != 1 {
-            // No client uses these itself.
+            // Synthetic xids, from a range that no client uses.
             let first = i32::MIN + self.several_sent;
             self.several_sent += ops.len() as i32;
             xids = (first..).take(ops.len()).collect();
@@ -359,7 +362,7 @@ impl SessionRecorder {
         }
     }
 
-    /// The numbers in the history of a request that is over.
+    /// Returns the history's xids for a request that has completed or was lost.
     fn xids_of(&mut self, xid: Xid) -> Vec<i32> {
         let several = self.several.pop_front_if(|(sent, _)| *sent == xid);
         several.map_or_else(|| vec![xid.0], |(_, xids)| xids)
@@ -379,7 +382,7 @@ impl SessionRecorder {
         result: &Result<Response, ErrorCode>,
     ) {
         let is_close = *request == Request::Write(WriteRequest::CloseSession);
-        self.unanswered.pop_front();
+        self.pending_requests.pop_front();
         self.publish_oldest();
         self.closed |= is_close && result.is_ok();
         self.watches.answered(request, result);
@@ -387,7 +390,7 @@ impl SessionRecorder {
             && result.is_ok()
             && !is_close
         {
-            application.is_answered(zxid);
+            application.record_response(zxid);
         }
         let results = convert::results(request, result);
         let zxid = zxid.to_wire();
@@ -407,7 +410,8 @@ impl SessionRecorder {
             } => {
                 self.timeout_ms = timeout_ms;
                 if let Some(application) = &self.application {
-                    let checked = application.is_connected(timeout_ms, self.recorder.timeouts_ms());
+                    let checked =
+                        application.check_connected(timeout_ms, self.recorder.timeouts_ms());
                     if self.recorder.lock().checks_timeouts {
                         self.library(checked);
                     }
@@ -448,7 +452,7 @@ fn identity(scheme: &str, secret: &[u8]) -> Identity {
 impl Tap for SessionRecorder {
     fn on_output(&mut self, output: &Output) {
         if !matches!(output, Output::Send { .. } | Output::Drop { .. }) {
-            self.heard = (self.recorder.clock)();
+            self.last_received = (self.recorder.clock)();
         }
         if !matches!(
             output,
@@ -457,19 +461,19 @@ impl Tap for SessionRecorder {
                 ..
             }
         ) {
-            let watches = self.watches.has_asked_again();
+            let watches = self.watches.check_reregistered();
             self.library(watches);
         }
         match output {
             Output::Connect { server } => {
-                if !std::mem::take(&mut self.unanswered).is_empty() {
+                if !std::mem::take(&mut self.pending_requests).is_empty() {
                     let client = self.process;
-                    let error = "did not tell its caller that requests were lost";
+                    let error = "did not report lost requests to its caller";
                     let error = format!("client {client} {error}");
                     self.recorder.report_protocol_error(error);
                 }
                 self.server = *server;
-                self.connected = self.heard;
+                self.connected = self.last_received;
                 self.handshake_sent = false;
                 self.timeout_ms = 0;
                 self.pings.clear();
@@ -500,15 +504,15 @@ impl Tap for SessionRecorder {
                 self.answered((*xid, *zxid), request, result);
             }
             Output::Lost { xid, .. } => {
-                self.unanswered.pop_front();
+                self.pending_requests.pop_front();
                 self.publish_oldest();
                 for xid in self.xids_of(*xid) {
                     self.write(Body::Lost { xid });
                 }
             }
-            Output::Refused { error, .. } => {
+            Output::Rejected { error, .. } => {
                 if let (ClientError::NotSent, Some(application)) = (error, &self.application) {
-                    application.is_given_up();
+                    application.record_not_sent();
                 }
             }
             Output::AuthAnswered { error, .. } => {

@@ -1,4 +1,4 @@
-//! Short constructors for requests, and accessors for answers.
+//! Short constructors for requests, and accessors for responses.
 
 use bytes::Bytes;
 use gamekeeper_core::proto::{
@@ -68,7 +68,7 @@ pub(crate) fn create2(path: &str, data: Bytes, mode: Mode) -> Request {
     )))
 }
 
-/// A node that the leader deletes once its last child is gone.
+/// Creates a container, which the leader deletes once its last child is gone.
 pub(crate) fn create_container(path: &str, data: Bytes) -> Request {
     let (op, mode) = (CreateOp::CreateContainer, Mode::Persistent);
     Request::Write(WriteRequest::Create(creation(
@@ -80,7 +80,8 @@ pub(crate) fn create_container(path: &str, data: Bytes) -> Request {
     )))
 }
 
-/// A node that the leader deletes when it has no children and was not set for this time.
+/// Creates a TTL node, which the leader deletes when it has no children and has not been set for
+/// `ttl_ms`.
 pub(crate) fn create_ttl(path: &str, data: Bytes, ttl_ms: i64) -> Request {
     const PERSISTENT_WITH_TTL: i32 = 5;
     Request::Write(WriteRequest::Create(CreateRequest {
@@ -146,7 +147,7 @@ pub(crate) fn all_children_number(path: &str) -> Request {
     Request::Read(ReadRequest::GetAllChildrenNumber { path })
 }
 
-/// The ephemeral nodes of the client's own session whose paths begin so.
+/// Lists the ephemeral nodes of the client's own session whose paths start with `prefix`.
 pub(crate) fn own_ephemerals(prefix: &str) -> Request {
     let prefix = prefix.into();
     Request::Read(ReadRequest::GetEphemerals { prefix })

@@ -10,13 +10,13 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::mpsc;
 
-/// One client of a workload, and all that it may use.
+/// One client of a workload, with everything that it needs to run.
 #[derive(Debug)]
 pub struct ClientTask<R> {
     pub rt: R,
     pub spec: WorkloadSpec,
-    /// Unique among the clients of a run with the same kind of workload: it is part of every name and
-    /// value they write.
+    /// Unique among the clients of a run with the same kind of workload: it is part of every name
+    /// and value they write.
     pub index: u32,
     pub servers: Vec<Server>,
     pub rng: ChaCha8Rng,

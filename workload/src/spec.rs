@@ -26,18 +26,19 @@ pub enum WorkloadKind {
     Reader,
     /// Also accepts servers in read-only mode. Not in the history.
     ReadOnly,
-    /// Changes of the ensemble's members, by one client. Only for this server.
+    /// `reconfig` requests from one client. Gamekeeper only.
     Members,
-    /// Nodes that only one client uses, with quotas. Only for this server, because the defaults of others
-    /// enforce none.
+    /// Nodes that only one client uses, with quotas. Gamekeeper only, because other servers do not
+    /// enforce quotas by default.
     Private,
-    /// Malformed, excessive and forbidden requests. Only for this server, and not in the history.
+    /// Malformed, oversized and forbidden requests. Gamekeeper only, and not recorded in the
+    /// history.
     #[serde(alias = "raw")]
     Hostile,
 }
 
 impl WorkloadKind {
-    /// The kinds for every ZooKeeper service.
+    /// The workloads that can run against any ZooKeeper implementation.
     pub const RECORDED: [WorkloadKind; 7] = [
         WorkloadKind::Mix,
         WorkloadKind::Register,
@@ -73,7 +74,7 @@ impl WorkloadKind {
 pub struct WorkloadSpec {
     pub kind: WorkloadKind,
     pub clients: u32,
-    /// Most operations that one client starts; 0: until it is stopped.
+    /// Maximum number of operations per client; 0 means until the client is stopped.
     pub ops_max: u64,
     /// Shortest pause of a client between two steps.
     pub think_ms_min: u32,
@@ -83,16 +84,17 @@ pub struct WorkloadSpec {
     pub value_bytes_max: u32,
     /// How many keys the clients share.
     pub keys: u32,
-    /// Most requests of one client in flight.
+    /// Maximum number of requests in flight per client.
     pub pipeline: u32,
-    /// Session timeout to ask for.
+    /// The session timeout to request.
     pub timeout_ms: u32,
-    /// In how many of a thousand steps a client first moves its session to another server.
+    /// The probability, in permille, that a client moves its session to another server before a
+    /// step.
     pub roam_permille: u32,
 }
 
 impl WorkloadSpec {
-    /// A client of it does about ten operations per second.
+    /// A workload in which each client performs about ten operations per second.
     pub fn moderate(kind: WorkloadKind) -> WorkloadSpec {
         WorkloadSpec {
             kind,
@@ -110,7 +112,7 @@ impl WorkloadSpec {
 
     /// # Errors
     ///
-    /// One line that names the invalid number.
+    /// A one-line message that names the invalid field.
     pub fn check(&self) -> Result<(), String> {
         let wrong = |what: &str| Err(format!("workload {:?}: {what}", self.kind));
         if self.clients == 0 || self.clients > CLIENTS_MAX {
@@ -143,9 +145,9 @@ impl WorkloadSpec {
 
 pub const CLIENTS_MAX: u32 = 1000;
 pub const KEYS_MAX: u32 = 10_000;
-/// Below the client's limit for outstanding requests.
+/// The maximum pipeline depth, which is below the client's limit of outstanding requests.
 pub const PIPELINE_MAX: u32 = 512;
-/// With path and header it must fit into a frame.
+/// The maximum value size. A value must fit into a frame together with its path and header.
 pub const VALUE_BYTES_MAX: u32 = 1_000_000;
 
 #[cfg(test)]
@@ -155,7 +157,7 @@ mod tests {
     #[test]
     fn moderate_specs_are_valid_and_errors_name_the_field() {
         for kind in WorkloadKind::RECORDED {
-            WorkloadSpec::moderate(kind).check().expect("sound");
+            WorkloadSpec::moderate(kind).check().expect("valid");
         }
         let absurd = WorkloadSpec {
             keys: 0,

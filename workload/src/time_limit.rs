@@ -21,7 +21,7 @@ impl<R: Runtime> TimeLimit<R> {
         }
     }
 
-    /// Waits for `work` for at most `ms`; `None` if the time is over first.
+    /// Waits for `work` for at most `ms`. Returns `None` on timeout.
     pub(crate) async fn run<T>(&mut self, ms: u64, work: impl Future<Output = T>) -> Option<T> {
         let deadline = self.rt.now().mono.plus_ms(ms);
         let mut work = pin!(work);

@@ -6,7 +6,7 @@
 //!
 //! | module | contains |
 //! |---|---|
-//! | `op`, `value` | requests, answers and data |
+//! | `op`, `value` | requests, responses and data |
 //! | `read`, `line` | JSON lines to records |
 //! | `write` | records to JSON lines |
 //!
@@ -20,7 +20,7 @@ macro_rules! named {
         pub enum $type { $($(#[$note])* #[serde(rename = $name)] $variant = $number),* }
 
         impl $type {
-            /// The name in the format.
+            /// Returns the name used in the history format.
             pub fn name(self) -> &'static str {
                 match self { $($type::$variant => $name),* }
             }
@@ -29,7 +29,7 @@ macro_rules! named {
                 match name { $($name => Some($type::$variant),)* _ => None }
             }
 
-            /// By number on the wire.
+            /// Looks up a variant by its wire number.
             pub fn of_number(number: i32) -> Option<Self> {
                 match number { $($number => Some($type::$variant),)* _ => None }
             }
@@ -54,7 +54,7 @@ pub use read::{Entry, LINE_BYTES_MAX, ReadError, Reader, read};
 pub use value::Value;
 pub use write::{Writer, write};
 
-/// A path or a child's name, shared cheaply.
+/// A reference-counted path or child name.
 pub type Path = Arc<str>;
 
 /// The version of the format that this crate reads and writes.
@@ -66,7 +66,7 @@ pub struct History {
     pub header: Header,
     /// In the order observed by the recorder.
     pub records: Vec<Record>,
-    /// The servers' transaction log, if it was imported. It helps with unanswered requests.
+    /// The servers' transaction log, if it was imported. It resolves indeterminate writes.
     pub txns: Vec<Txn>,
 }
 
@@ -84,8 +84,8 @@ impl History {
         self.header.txns == Some(self.txns.len() as u64)
     }
 
-    /// Appends a record: at `time` (nanoseconds since the start of the recording) client `process`
-    /// saw `body`. Call it in the order of observation.
+    /// Appends the record that client `process` observed `body` at `time` (nanoseconds since the
+    /// start of the recording). Records must be appended in the order of observation.
     pub fn push(&mut self, process: u32, time: u64, body: Body) {
         self.records.push(Record {
             process,
@@ -95,7 +95,7 @@ impl History {
         });
     }
 
-    /// As [`History::push`], with the server of the connection.
+    /// Like [`History::push`], but also records the server that the client is connected to.
     pub fn push_at(&mut self, process: u32, time: u64, server: u32, body: Body) {
         self.records.push(Record {
             process,
@@ -110,21 +110,21 @@ impl History {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Header {
-    /// Greatest error of the recorded times, nanoseconds; 0 when one process recorded all.
+    /// Maximum error of the recorded times, in nanoseconds; 0 if one process recorded them all.
     pub clock_error_ns: u64,
     pub world: World,
     pub sync: SyncPromise,
     pub tick_ms: u64,
-    /// How many ticks a follower may be silent before its leader drops it.
+    /// Number of ticks for which a follower may be unresponsive before its leader drops it.
     pub sync_limit: u64,
     /// Smallest session timeout that the servers grant.
     pub timeout_ms_min: u64,
     /// Largest session timeout that the servers grant.
     pub timeout_ms_max: u64,
-    /// How much faster than the recorder's clock a server's may run, parts per million: the
-    /// tolerance for early expiry (P14).
+    /// How much faster a server's clock may run than the recorder's, in parts per million. This is
+    /// the tolerance for early expiry (P14).
     pub clock_drift_ppm: u64,
-    /// How long servers keep a container that never had a child; 0 for ever
+    /// How long servers keep a container that never had a child; 0 means forever
     /// (`znode.container.maxNeverUsedIntervalMs`).
     #[serde(skip_serializing_if = "is_default")]
     pub container_unused_ms: u64,
@@ -168,17 +168,19 @@ pub enum World {
     Open,
 }
 
-/// What the service promises for `sync` (property P8).
+/// The guarantee that the service gives for `sync` (property P8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SyncPromise {
-    /// Confirmed by a quorum: a read after it sees every write answered before it was called.
+    /// A quorum confirms the sync: a later read sees every write that completed before the sync was
+    /// invoked.
     #[default]
     Quorum,
-    /// ZooKeeper's promise: the leader alone answers, and it may not know yet that it was deposed.
+    /// Apache ZooKeeper's guarantee: the leader responds alone, possibly without knowing that it
+    /// has been deposed.
     Leader,
-    /// Nothing. ZooKeeper's leader answers a sync of its own clients from what it has applied, and
-    /// a follower may have applied more.
+    /// No guarantee. Apache ZooKeeper's leader serves a sync of its own clients from the state it
+    /// has applied, and a follower may have applied more.
     None,
 }
 
@@ -186,7 +188,7 @@ pub enum SyncPromise {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(
     rename_all = "lowercase",
-    expecting = "expected \"fresh\", or an object of `zxid` and `nodes`, each with `path` and a whole `stat`"
+    expecting = "expected \"fresh\", or an object of `zxid` and `nodes`, each with `path` and a complete `stat`"
 )]
 pub enum Start {
     /// A new ensemble: `/`, `/zookeeper`, `/zookeeper/quota`, `/zookeeper/config`, no
@@ -198,7 +200,7 @@ pub enum Start {
     Nodes {
         /// The last zxid before the history.
         zxid: i64,
-        /// A node with one of the four paths above replaces it.
+        /// A node with one of the four built-in paths replaces the built-in node.
         nodes: Vec<StartNode>,
     },
 }
@@ -209,12 +211,12 @@ pub struct StartNode {
     pub path: Path,
     #[serde(rename = "value", default, skip_serializing_if = "is_default")]
     pub data: Option<Value>,
-    /// As a client would read it.
+    /// The Stat as a client would read it.
     pub stat: Stat,
-    /// Empty means open to the world.
+    /// An empty list stands for the open ACL.
     #[serde(default)]
     pub acl: Vec<Acl>,
-    /// When the servers remove it by themselves, if they do.
+    /// Set if this is a container or TTL node.
     #[serde(flatten, with = "op::server_deletion")]
     pub server_deletion: Option<ServerDeletion>,
 }
@@ -222,7 +224,7 @@ pub struct StartNode {
 /// Something that a client sent or received.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// The client. It has one connection at a time and one session after another.
+    /// The client, which has at most one connection and one session at a time.
     pub process: u32,
     /// Nanoseconds since the start of the recording.
     pub time: u64,
@@ -239,7 +241,7 @@ pub struct Txn {
     /// The session that sent it, or that it opens or closes.
     #[serde(serialize_with = "write::hex")]
     pub session: i64,
-    /// The xid of the request; meaningless for transactions of the servers themselves.
+    /// The xid of the request; meaningless for transactions that the servers originate.
     pub xid: i32,
     #[serde(flatten)]
     pub kind: TxnKind,
@@ -254,9 +256,10 @@ pub enum TxnKind {
     Close,
     /// A write that took effect.
     Write,
-    /// A write that was refused (an error transaction).
-    Refused,
-    /// The servers removed the container or TTL node at this path by themselves.
+    /// A write that was rejected (an error transaction).
+    #[serde(rename = "refused")]
+    Rejected,
+    /// The servers deleted the container or TTL node at this path.
     #[serde(rename = "lapse")]
     DeleteContainer(Path),
 }
@@ -265,9 +268,9 @@ pub enum TxnKind {
 #[serde(untagged)]
 pub enum Body {
     /// A request was handed to the client's connection. Exactly one [`Body::Return`] or
-    /// [`Body::Lost`] with the same process and xid follows, or the history ends before.
+    /// [`Body::Lost`] with the same process and xid follows, unless the history ends first.
     Invoke {
-        /// 0 while the client has none yet.
+        /// 0 if the client has no session yet.
         #[serde(serialize_with = "write::hex")]
         session: i64,
         /// Unique within process and session.
@@ -275,7 +278,7 @@ pub enum Body {
         #[serde(flatten, serialize_with = "write::op")]
         op: Op,
     },
-    /// A request was answered.
+    /// A response arrived.
     Return {
         xid: i32,
         /// The reply header's zxid.
@@ -283,7 +286,7 @@ pub enum Body {
         #[serde(flatten, serialize_with = "write::result")]
         result: Result<Answer, ErrorCode>,
     },
-    /// The client gave up a request. It is unknown whether it took effect.
+    /// The client abandoned a request. Whether it took effect is unknown.
     Lost { xid: i32 },
     /// A watch notification arrived.
     Notify {
@@ -292,11 +295,11 @@ pub enum Body {
         event: EventType,
         path: Path,
     },
-    /// Something happened to the client's session or connection.
+    /// The state of the client's session or connection changed.
     Session(SessionEvent),
-    /// A ping was answered (at the record's time).
+    /// The response to a ping arrived, at the record's time.
     Ping {
-        /// When it was sent, nanoseconds since the start of the recording.
+        /// When the ping was sent, in nanoseconds since the start of the recording.
         sent: u64,
     },
     /// The faults have ended, and the final reads begin.
@@ -319,7 +322,7 @@ named! {
 pub enum SessionEvent {
     /// The client sent a ConnectRequest.
     Connecting {
-        /// Session to re-attach to; 0 asks for a new one.
+        /// The session to reattach to; 0 requests a new session.
         #[serde(serialize_with = "write::hex")]
         session: i64,
         #[serde(rename = "last_zxid")]
@@ -329,7 +332,7 @@ pub enum SessionEvent {
     Connected {
         #[serde(serialize_with = "write::hex")]
         session: i64,
-        /// As negotiated.
+        /// The negotiated session timeout.
         timeout_ms: u64,
         /// True if the session existed before.
         reattached: bool,
@@ -338,15 +341,15 @@ pub enum SessionEvent {
         #[serde(skip_serializing_if = "is_default")]
         address: Option<Arc<str>>,
     },
-    /// The connection broke, or the client gave it up. Requests in flight get their own
+    /// The connection failed, or the client closed it. Each request in flight gets its own
     /// [`Body::Lost`].
     Disconnected,
-    /// The server answered that the session is gone (timeout 0).
+    /// The server reported that the session has expired (timeout 0).
     Expired {
         #[serde(serialize_with = "write::hex")]
         session: i64,
     },
-    /// The client gave the session up without asking the server to close it; it will expire.
+    /// The client abandoned the session without closing it, so it will expire.
     Abandoned {
         #[serde(serialize_with = "write::hex")]
         session: i64,
@@ -356,30 +359,31 @@ pub enum SessionEvent {
         #[serde(rename = "last_zxid")]
         relative_zxid: i64,
         data: Vec<Path>,
-        /// On absent nodes.
+        /// Watches on nodes that do not exist.
         exist: Vec<Path>,
         child: Vec<Path>,
         /// Persistent watches (setWatches2), the recursive ones last.
         #[serde(flatten, serialize_with = "write::persistent")]
         persistent: Vec<(Path, WatchMode)>,
     },
-    /// The oldest unanswered [`SessionEvent::SetWatches`] of this connection was answered.
+    /// The response to the oldest pending [`SessionEvent::SetWatches`] of this connection arrived.
     SetWatchesDone {
         /// The reply header's zxid.
         zxid: i64,
     },
-    /// From here until the connection ends, no watch of the client is recorded, and none is
-    /// checked: it registers or removes them by requests that the format does not have.
+    /// The client's watches are neither recorded nor checked for the rest of this connection,
+    /// because it registers or removes them with requests that the format cannot represent.
     WatchesLeftOut,
     /// The client sent an auth packet that adds this identity.
     Auth {
-        /// As ACLs name it (see [`digest_identity`]), never the secret itself.
+        /// The identity as it appears in ACLs (see [`digest_identity`]), never the secret itself.
         #[serde(flatten)]
         identity: Identity,
     },
-    /// The oldest unanswered auth packet of this connection was answered.
+    /// The response to the oldest pending auth packet of this connection arrived.
     AuthDone {
-        /// True if the identity was added; false if refused (the connection closes).
+        /// True if the identity was added; false if the server rejected it and closes the
+        /// connection.
         ok: bool,
     },
 }

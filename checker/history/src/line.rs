@@ -1,4 +1,4 @@
-//! A line of JSON as a record or transaction.
+//! Converts a line of JSON into a record or a transaction.
 
 use crate::op::server_deletion;
 use crate::read::Entry;
@@ -10,10 +10,10 @@ use serde::Deserialize;
 use std::borrow::Cow;
 use std::ops::Deref;
 
-/// The key that is wrong, and why.
+/// An invalid key and the reason.
 pub type Fault = (&'static str, String);
 
-/// A text that borrows from the line where it can.
+/// A string that borrows from the line where possible.
 #[derive(Deserialize)]
 #[serde(transparent)]
 struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
@@ -26,10 +26,11 @@ impl Deref for Text<'_> {
     }
 }
 
-/// Every line but the header, and the parts of a multi: the keys of all kinds, each optional.
+/// Any line except the header, or one part of a multi. It has the keys of all record types, each
+/// optional.
 ///
-/// Tagged enums would be shorter, but serde then no longer knows in which key an error is, and
-/// takes several times as long.
+/// Tagged enums would be shorter, but serde then cannot report which key an error is in, and
+/// parsing takes several times as long.
 #[derive(Deserialize)]
 #[serde(expecting = "an object")]
 pub struct Line<'a> {
@@ -120,7 +121,7 @@ impl Line<'_> {
                 "open" => TxnKind::Open,
                 "close" => TxnKind::Close,
                 "write" => TxnKind::Write,
-                "refused" => TxnKind::Refused,
+                "refused" => TxnKind::Rejected,
                 "lapse" => TxnKind::DeleteContainer(need(self.path.take(), "path")?),
                 other => return Err(unknown("f", other)),
             },
@@ -172,7 +173,7 @@ impl Line<'_> {
         let digits = text.strip_prefix("0x");
         let session = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
         session.map(|session| session as i64).ok_or_else(|| {
-            let reason = format!("expected a text like \"0x1f\", not {text:?}");
+            let reason = format!("expected a string like \"0x1f\", not {text:?}");
             ("session", reason)
         })
     }
@@ -248,7 +249,7 @@ impl Line<'_> {
         })
     }
 
-    /// A part of a multi.
+    /// Parses one part of a multi.
     fn part(mut self) -> Result<Op, Fault> {
         match self.f.as_deref() {
             Some("create" | "create2" | "delete" | "set" | "check") | None => self.op(),

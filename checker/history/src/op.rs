@@ -1,4 +1,4 @@
-//! Requests and answers as a client sees them, with ZooKeeper's fields. Paths are absolute and
+//! Requests and responses as a client sees them, with ZooKeeper's fields. Paths are absolute and
 //! without chroot.
 
 use crate::{Path, Value, is_default, write};
@@ -23,13 +23,13 @@ pub enum Op {
         /// Deleted when the session ends.
         #[serde(skip_serializing_if = "is_default")]
         ephemeral: bool,
-        /// Removed by the servers themselves; not for ephemeral nodes.
+        /// Set for containers and TTL nodes, which the servers delete. Excludes `ephemeral`.
         #[serde(flatten, with = "server_deletion")]
         server_deletion: Option<ServerDeletion>,
         /// The server appends the parent's create counter.
         #[serde(skip_serializing_if = "is_default")]
         sequential: bool,
-        /// create2: the answer carries a Stat.
+        /// create2: the response carries a Stat.
         #[serde(skip)]
         stat: bool,
     },
@@ -58,7 +58,7 @@ pub enum Op {
         path: Path,
         #[serde(skip_serializing_if = "is_default")]
         watch: bool,
-        /// getChildren2: the answer carries a Stat.
+        /// getChildren2: the response carries a Stat.
         #[serde(skip)]
         stat: bool,
     },
@@ -120,7 +120,7 @@ impl Op {
         }
     }
 
-    /// The parts of a multi, or the operation itself. Readers refuse a multi within a multi.
+    /// The parts of a multi, or the operation itself. Readers reject a multi within a multi.
     pub fn parts(&self) -> &[Op] {
         match self {
             Op::Multi { ops } => ops,
@@ -128,7 +128,7 @@ impl Op {
         }
     }
 
-    /// None for multi and close.
+    /// Returns the path of the operation; None for multi and close.
     pub fn path(&self) -> Option<&Path> {
         match self {
             Op::Create { path, .. }
@@ -172,7 +172,7 @@ impl Op {
         matches!(self, Op::AddWatch { .. } | Op::RemoveWatches { .. })
     }
 
-    /// True if the answer does not depend on the tree or on access rights.
+    /// True if the response depends on neither the tree nor ACLs.
     pub fn asks_no_node(&self) -> bool {
         self.arranges_watches() || matches!(self, Op::Sync { .. })
     }
@@ -189,13 +189,13 @@ named! {
 }
 
 impl WatchMode {
-    /// The paths with this mode.
+    /// Returns the paths that are watched in this mode.
     pub fn among(self, persistent: &[(Path, WatchMode)]) -> impl Iterator<Item = &Path> {
         let own = persistent.iter().filter(move |(_, mode)| *mode == self);
         own.map(|(path, _)| path)
     }
 
-    /// One list of both, the recursive ones last.
+    /// Joins both lists, with the recursive watches last.
     pub fn join(persistent: Vec<Path>, recursive: Vec<Path>) -> Vec<(Path, WatchMode)> {
         let of = |paths: Vec<Path>, mode| paths.into_iter().map(move |path| (path, mode));
         of(persistent, WatchMode::Persistent)
@@ -207,35 +207,38 @@ impl WatchMode {
 named! {
     /// Which watches on a path are removed (`WatcherType`).
     WatchKind {
-        /// Those of getChildren; before 3.9 all that report changes of the list of children.
+        /// Watches set by getChildren; before 3.9, all watches that report changes of the child
+        /// list.
         Children = 1 "children",
-        /// Those of getData and exists; before 3.9 all that report changes of the node.
+        /// Watches set by getData and exists; before 3.9, all watches that report changes of the
+        /// node.
         Data = 2 "data",
         Any = 3 "any",
-        /// Since 3.9: those of addWatch that are not recursive.
+        /// Since 3.9: non-recursive watches set by addWatch.
         Persistent = 4 "persistent",
-        /// Since 3.9: those of addWatch that are.
+        /// Since 3.9: recursive watches set by addWatch.
         Recursive = 5 "recursive",
     }
 }
 
-/// When the servers remove a node by themselves. No client is notified (`ContainerManager`).
+/// The condition under which the servers delete a node (`ContainerManager`). No client receives a
+/// response for the deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServerDeletion {
-    /// createContainer: when it has had a child and has none.
+    /// createContainer: the node has had a child and now has none.
     Container,
-    /// createTTL: when it has no child and was not written for so many milliseconds, 1 to
-    /// [`ServerDeletion::TTL_MS_MAX`]. 0 in a start state means that the kind of the node or its time is
+    /// createTTL: the node has no children and was not written for this many milliseconds, from 1
+    /// to [`ServerDeletion::TTL_MS_MAX`]. In a start state, 0 means that the node's kind or TTL is
     /// unknown.
     Ttl(u64),
 }
 
 impl ServerDeletion {
-    /// The longest time to live that servers accept: forty bits.
+    /// The longest TTL that servers accept: forty bits.
     pub const TTL_MS_MAX: u64 = (1 << 40) - 1;
 
-    /// The number that servers store as the owner of such a node. Most of them report 0 instead
-    /// (`EphemeralType`).
+    /// Returns the value that servers store as the ephemeral owner of such a node
+    /// (`EphemeralType`). Most implementations report 0 instead.
     pub fn owner(self) -> i64 {
         match self {
             ServerDeletion::Container => i64::MIN,
@@ -258,7 +261,7 @@ pub(crate) mod server_deletion {
     }
 
     impl Keys {
-        /// An error is the wrong key, and why.
+        /// Validates the keys. An error consists of the invalid key and the reason.
         pub fn server_deletion(
             &self,
             ttl_ms_min: u64,
@@ -266,7 +269,7 @@ pub(crate) mod server_deletion {
             match (self.container == Some(true), self.ttl_ms) {
                 (false, None) => Ok(None),
                 (true, None) => Ok(Some(ServerDeletion::Container)),
-                (true, Some(_)) => Err(("ttl_ms", "a container has no time to live".into())),
+                (true, Some(_)) => Err(("ttl_ms", "a container cannot have a TTL".into())),
                 (false, Some(ms)) if (ttl_ms_min..=ServerDeletion::TTL_MS_MAX).contains(&ms) => {
                     Ok(Some(ServerDeletion::Ttl(ms)))
                 }
@@ -304,11 +307,11 @@ pub(crate) mod server_deletion {
     }
 }
 
-/// A successful answer.
+/// A successful response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Answer {
-    /// create: the path made.
+    /// create: the created path.
     Path(Path),
     /// exists, setData, setACL.
     Stat(Stat),
@@ -317,10 +320,11 @@ pub enum Answer {
     /// multi, successful or not: a failed multi has an error in each part.
     #[serde(rename = "results", serialize_with = "write::results")]
     Multi(Vec<SubAnswer>),
-    /// Nothing: delete, close, check, addWatch, removeWatches; sync too, whose path says nothing.
+    /// No payload: delete, close, check, addWatch and removeWatches; also sync, whose returned path
+    /// carries no information.
     #[serde(untagged)]
     Done,
-    /// create2: the path made and its Stat.
+    /// create2: the created path and its Stat.
     #[serde(untagged)]
     Created { path: Path, stat: Stat },
     /// getData
@@ -339,7 +343,7 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// The name of its form in the format.
+    /// Returns the name of this variant in the history format.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Answer::Path(_) => "path",
@@ -355,33 +359,33 @@ impl Answer {
     }
 }
 
-/// The result of one part of a multi: an answer, or the code of an error result (0 before
-/// the part that failed, its own code there, -2 after).
+/// The result of one part of a multi: a response or an error code. In a failed multi the code is 0
+/// before the part that failed, that part's own error at it, and -2 after it.
 pub type SubAnswer = Result<Answer, ErrorCode>;
 
 /// A znode's Stat as a client reads it (`cversion` is the reported one).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(expecting = "an object of a Stat's eleven fields")]
+#[serde(expecting = "an object with the eleven fields of a Stat")]
 pub struct Stat {
     /// zxid of the create.
     pub czxid: i64,
     /// zxid of the last create or setData.
     pub mzxid: i64,
-    /// Wall clock of the create, milliseconds.
+    /// Wall-clock time of the create, in milliseconds.
     pub ctime: i64,
-    /// Wall clock of the last create or setData, milliseconds.
+    /// Wall-clock time of the last create or setData, in milliseconds.
     pub mtime: i64,
-    /// setData since the create.
+    /// Number of setData calls since the create.
     pub version: i32,
-    /// Creates and deletes of children: twice the creates less the children.
+    /// Number of child creates and deletes: twice the creates minus the current children.
     pub cversion: i32,
-    /// setACL since the create.
+    /// Number of setACL calls since the create.
     pub aversion: i32,
     /// Owning session, 0 for a node that is not ephemeral.
     pub ephemeral_owner: i64,
     pub data_length: i32,
     pub num_children: i32,
-    /// zxid of the last create or delete of a child, or of the own create.
+    /// zxid of the last create or delete of a child; initially that of the node's own create.
     pub pzxid: i64,
 }
 
@@ -431,7 +435,7 @@ impl Acl {
         }
     }
 
-    /// OPEN_ACL_UNSAFE: everything to everybody.
+    /// OPEN_ACL_UNSAFE: all permissions for `world:anyone`.
     pub fn open() -> Arc<[Acl]> {
         OPEN.clone()
     }
@@ -445,7 +449,7 @@ impl Acl {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ErrorCode(pub i32);
 
-/// Declares the codes with their names once.
+/// Declares the error codes together with their names.
 macro_rules! codes {
     ($($(#[$doc:meta])* $constant:ident = $code:expr, $name:expr;)*) => {
         impl ErrorCode {
@@ -456,7 +460,7 @@ macro_rules! codes {
                 match self.0 { $($code => Some($name),)* _ => None }
             }
 
-            /// By ZooKeeper's name.
+            /// Looks up a code by ZooKeeper's name for it.
             pub fn of_name(name: &str) -> Option<Self> {
                 match name { $($name => Some(ErrorCode($code)),)* _ => None }
             }
@@ -466,15 +470,16 @@ macro_rules! codes {
 
 codes! {
     OK = 0, "Ok";
-    /// Not tried, because an earlier part of the multi failed.
+    /// Not attempted, because an earlier part of the multi failed.
     RUNTIME_INCONSISTENCY = -2, "RuntimeInconsistency";
-    /// Clients say this when the connection ends; of the servers only ClickHouse Keeper sends it.
+    /// Client libraries report this when the connection ends. The only server that sends it is
+    /// ClickHouse Keeper.
     CONNECTION_LOSS = -4, "ConnectionLoss";
     MARSHALLING_ERROR = -5, "MarshallingError";
     UNIMPLEMENTED = -6, "Unimplemented";
-    /// As ConnectionLoss.
+    /// Treated like ConnectionLoss.
     OPERATION_TIMEOUT = -7, "OperationTimeout";
-    /// Bad path, flags or the like.
+    /// An invalid path, flag or other argument.
     BAD_ARGUMENTS = -8, "BadArguments";
     UNKNOWN_SESSION = -12, "UnknownSession";
     NO_NODE = -101, "NoNode";
@@ -486,14 +491,14 @@ codes! {
     SESSION_EXPIRED = -112, "SessionExpired";
     INVALID_ACL = -114, "InvalidAcl";
     AUTH_FAILED = -115, "AuthFailed";
-    /// Session is attached elsewhere now.
+    /// The session is now attached to another connection.
     SESSION_MOVED = -118, "SessionMoved";
     NOT_READ_ONLY = -119, "NotReadOnly";
     EPHEMERAL_ON_LOCAL_SESSION = -120, "EphemeralOnLocalSession";
     NO_WATCHER = -121, "NoWatcher";
     SESSION_CLOSED_REQUIRE_SASL_AUTH = -124, "SessionClosedRequireSaslAuth";
     QUOTA_EXCEEDED = -125, "QuotaExceeded";
-    /// Refused by the throttle before it was tried.
+    /// Rejected by the request throttler before execution.
     THROTTLED_OP = -127, "ThrottledOp";
 }
 

@@ -1,7 +1,8 @@
 //! Reads the JSON lines of a history.
 //!
-//! One object a line; the first is the header. Keys that are not known are ignored, so that a
-//! recorder may add its own. One line at a time is in memory, and an error names line and key.
+//! Each line is one object, and the first is the header. Unknown keys are ignored, so that a
+//! recorder may add its own. Only one line is in memory at a time. Errors name the line and the
+//! key.
 
 use crate::line::{Fault, Line};
 use crate::{FORMAT_VERSION, Header, History, Record, Txn};
@@ -9,17 +10,17 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::io::{self, BufRead, Read};
 
-/// Longest line that is read: a multi of a full frame in base64, and more.
+/// Maximum length of a line. It exceeds the size of a full-frame multi in base64.
 pub const LINE_BYTES_MAX: usize = 16 << 20;
 
-/// Most objects in a line: the nodes of a start state, the parts of a multi. An object of two
-/// bytes becomes a struct of hundreds, so that [`LINE_BYTES_MAX`] alone would allow gigabytes.
+/// Maximum number of objects in a line (nodes of a start state, parts of a multi). A two-byte
+/// object becomes a struct of hundreds of bytes, so [`LINE_BYTES_MAX`] alone would allow gigabytes.
 const OBJECTS_MAX: usize = 1 << 18;
 
-/// How many characters of a reason are shown: it may repeat a hostile line.
+/// Maximum number of characters shown of a reason, which may quote hostile input.
 const REASON_CHARS_MAX: usize = 300;
 
-/// Some editors write it at the beginning of a text.
+/// Some editors write this at the start of a file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Why a history could not be read.
@@ -27,12 +28,12 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 pub enum ReadError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// A line is not what the format says.
+    /// A line does not conform to the format.
     #[error("line {line}{}: {reason}", field.as_ref().map(|f| format!(", field `{f}`")).unwrap_or_default())]
     Line {
-        /// From 1.
+        /// The line number, starting at 1.
         line: u64,
-        /// The key that is wrong, if one is.
+        /// The invalid key, if the error is specific to one.
         field: Option<String>,
         reason: String,
     },
@@ -63,7 +64,7 @@ impl<B: BufRead> Reader<B> {
     /// Reads the header.
     ///
     /// # Errors
-    /// There is none, or it is not of the format.
+    /// The header is missing or malformed.
     pub fn new(mut input: B) -> Result<Self, ReadError> {
         if input.fill_buf()?.starts_with(BYTE_ORDER_MARK) {
             input.consume(BYTE_ORDER_MARK.len());
@@ -75,18 +76,18 @@ impl<B: BufRead> Reader<B> {
             line: 0,
         };
         if !reader.advance()? {
-            return Err(reader.refuse("the file is empty, a header was expected"));
+            return Err(reader.reject("the file is empty, a header was expected"));
         }
         let text = reader.text()?;
         if !text.trim_start().starts_with('{') {
-            return Err(reader.refuse("this begins no history: ours begin with {\"type\":\"header\",\"version\":1}, and those of others are recognised or named by --format"));
+            return Err(reader.reject("not a history header: a native history begins with {\"type\":\"header\",\"version\":1}; third-party formats are detected automatically or selected with --format"));
         }
         let kind: Kind = reader.parse(text)?;
         let fault = match kind {
             Kind { r#type, .. } if r#type != "header" => (
                 "type",
                 format!(
-                    "the first line must be of type \"header\", not {:?} (--format reads what others wrote)",
+                    "the first line must be of type \"header\", not {:?} (use --format for third-party histories)",
                     r#type
                 ),
             ),
@@ -107,7 +108,7 @@ impl<B: BufRead> Reader<B> {
         &self.header
     }
 
-    /// Number of the line that was read last, from 1.
+    /// Returns the number of the last line read, starting at 1.
     pub fn line(&self) -> u64 {
         self.line
     }
@@ -115,12 +116,14 @@ impl<B: BufRead> Reader<B> {
     /// The next record or transaction; None at the end.
     ///
     /// # Errors
-    /// Reading failed, or the line is not of the format.
+    /// Reading failed, or the line is malformed.
     pub fn entry(&mut self) -> Result<Option<Entry>, ReadError> {
         if !self.advance()? {
             return Ok(None);
         }
-        let entry = self.parsed().map_err(|error| self.cut_short(error));
+        let entry = self
+            .parsed()
+            .map_err(|error| self.explain_truncation(error));
         entry.map(Some)
     }
 
@@ -137,7 +140,7 @@ impl<B: BufRead> Reader<B> {
             let mut input = (&mut self.input).take(LINE_BYTES_MAX as u64 + 1);
             let bytes = input.read_until(b'\n', &mut self.buffer)?;
             if bytes > LINE_BYTES_MAX {
-                return Err(self.refuse(&format!("longer than {LINE_BYTES_MAX} bytes")));
+                return Err(self.reject(&format!("longer than {LINE_BYTES_MAX} bytes")));
             }
             if bytes == 0 || !self.buffer.trim_ascii_end().is_empty() {
                 return Ok(bytes > 0);
@@ -147,37 +150,38 @@ impl<B: BufRead> Reader<B> {
 
     fn text(&self) -> Result<&str, ReadError> {
         let text = std::str::from_utf8(&self.buffer).map_err(|error| {
-            self.refuse(&format!("invalid UTF-8 at byte {}", error.valid_up_to()))
+            self.reject(&format!("invalid UTF-8 at byte {}", error.valid_up_to()))
         })?;
         if holds_too_many_objects(text) {
-            return Err(self.refuse(&format!("more than {OBJECTS_MAX} objects")));
+            return Err(self.reject(&format!("more than {OBJECTS_MAX} objects")));
         }
         Ok(text)
     }
 
     fn parse<'l, T: Deserialize<'l>>(&self, text: &'l str) -> Result<T, ReadError> {
         serde_json::from_str(text).map_err(|error| {
-            // Without its "at line 1 column n", which would be misread as the file's line.
+            // Strip serde's "at line 1 column n", which would be mistaken for the line in the file.
             let reason = error.to_string();
             let reason = reason.split(" at line ").next().unwrap_or_default();
-            let reason = match error.is_syntax() {
-                true => format!("not JSON: {reason}"),
-                false => reason.to_string(),
+            let reason = if error.is_syntax() {
+                format!("not JSON: {reason}")
+            } else {
+                reason.to_string()
             };
             self.error(key_before(text, error.column()), &reason)
         })
     }
 
-    /// The same error, or what to do if the last line ends too early.
-    fn cut_short(&self, error: ReadError) -> ReadError {
+    /// Replaces the error with advice if the last line is truncated.
+    fn explain_truncation(&self, error: ReadError) -> ReadError {
         let read = serde_json::from_slice::<IgnoredAny>(&self.buffer);
         if self.buffer.ends_with(b"\n") || !read.is_err_and(|error| error.is_eof()) {
             return error;
         }
-        self.refuse("the file ends in the middle of this line, its recording was cut short: without it (head -n -1 FILE) the rest can be checked")
+        self.reject("the file ends in the middle of this line because the recording was truncated; remove the line (head -n -1 FILE) to check the rest")
     }
 
-    fn refuse(&self, reason: &str) -> ReadError {
+    fn reject(&self, reason: &str) -> ReadError {
         self.error(None, reason)
     }
 
@@ -186,19 +190,19 @@ impl<B: BufRead> Reader<B> {
     }
 
     fn error(&self, key: Option<&str>, reason: &str) -> ReadError {
-        let cut = |text: &str| match text.char_indices().nth(REASON_CHARS_MAX) {
+        let truncate = |text: &str| match text.char_indices().nth(REASON_CHARS_MAX) {
             Some((end, _)) => format!("{}…", &text[..end]),
             None => text.to_string(),
         };
         ReadError::Line {
             line: self.line,
-            field: key.map(cut),
-            reason: cut(reason),
+            field: key.map(truncate),
+            reason: truncate(reason),
         }
     }
 }
 
-/// Braces within strings do not count.
+/// True if the line has more than [`OBJECTS_MAX`] objects. Braces within strings do not count.
 fn holds_too_many_objects(line: &str) -> bool {
     if line.len() <= OBJECTS_MAX {
         return false;
@@ -216,7 +220,7 @@ fn holds_too_many_objects(line: &str) -> bool {
     objects > OBJECTS_MAX
 }
 
-/// The last key that begins before the given column: the one that a JSON error is about.
+/// Returns the last key that begins before `column`, which is the key that a JSON error refers to.
 fn key_before(text: &str, column: usize) -> Option<&str> {
     let head = &text[..text.floor_char_boundary(column)];
     let (head, _) = head.rsplit_once("\":")?;
@@ -226,7 +230,7 @@ fn key_before(text: &str, column: usize) -> Option<&str> {
 /// Reads a whole history.
 ///
 /// # Errors
-/// [`ReadError`] at the first place that is not of the format, or when reading fails.
+/// A [`ReadError`] for the first malformed line, or if reading fails.
 pub fn read(input: impl BufRead) -> Result<History, ReadError> {
     let mut reader = Reader::new(input)?;
     let mut history = History::new(reader.header.clone());

@@ -1,7 +1,7 @@
 //! The data of a znode.
 //!
-//! In JSON it is a string if it is UTF-8 without control characters, else `{"base64": "…"}`. Null
-//! is not a value but a missing one.
+//! In JSON it is a string if it is UTF-8 without control characters, and `{"base64": "…"}`
+//! otherwise. Null data is represented by the absence of a value.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Bytes, shared cheaply.
+/// Reference-counted bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value(Arc<[u8]>);
 
@@ -18,7 +18,7 @@ impl Value {
         &self.0
     }
 
-    /// The text that it is written as, if it can be.
+    /// Returns the value as a string, if it can be serialized as one.
     fn text(&self) -> Option<&str> {
         let text = std::str::from_utf8(&self.0).ok()?;
         (!text.chars().any(char::is_control)).then_some(text)
@@ -43,7 +43,7 @@ impl From<Vec<u8>> for Value {
     }
 }
 
-/// Most bytes of a value that a report shows.
+/// Maximum number of bytes of a value that a report shows.
 const SHOWN_BYTES_MAX: usize = 40;
 
 impl std::fmt::Debug for Value {

@@ -55,7 +55,7 @@ impl<W: Write> Writer<W> {
         self.output.write_all(b"\n")
     }
 
-    /// The output, for flushing.
+    /// Returns the underlying writer, so that the caller can flush it.
     pub fn into_inner(self) -> W {
         self.output
     }
@@ -113,7 +113,10 @@ impl Serialize for Record {
     }
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands it so")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 pub fn hex<S: Serializer>(session: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&format_args!("{session:#x}"))
 }

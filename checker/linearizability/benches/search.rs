@@ -1,9 +1,10 @@
-//! Linearizability without zxids: one register, clients that are never idle.
+//! Benchmarks linearizability checking without zxids: one register, and clients that are never
+//! idle.
 //!
-//! 5 clients and 100 k operations, 10 and 100 k,
-//! 20 and 1 k, and 20 writes of unknown outcome among 1 k, whole and broken, for few values
-//! and for distinct ones. The example `generate` prints the same histories;
-//! `ci/porcupine.sh` gives them to Porcupine, too.
+//! The cases are 5 and 10 clients with 100,000 operations, 20 clients with 1,000 operations, and 20
+//! indeterminate writes among 1,000 operations. Each case runs with a valid and an invalid history,
+//! and with few and with distinct values. The example `generate` prints the same histories, and
+//! `ci/steps/porcupine.sh` passes them to Porcupine too.
 
 #[path = "../tests/generate/mod.rs"]
 mod generate;
@@ -14,7 +15,7 @@ use gamekeeper_linearizability::models::Register;
 use generate::{Settings, Values, generate};
 use std::hint::black_box;
 
-/// Clients, operations, writes of unknown outcome.
+/// The numbers of clients, operations and indeterminate writes.
 const CASES: [(u32, u32, u32); 4] = [
     (5, 100_000, 0),
     (10, 100_000, 0),
@@ -25,20 +26,21 @@ const CASES: [(u32, u32, u32); 4] = [
 fn search(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("search");
     group.sample_size(10);
-    for (clients, operations, unanswered) in CASES {
+    for (clients, operations, indeterminate) in CASES {
         for values in [Values::Few, Values::Distinct] {
             for broken in [false, true] {
                 let settings = Settings {
                     clients,
                     operations,
-                    unanswered,
+                    indeterminate,
                     values,
                     broken,
                     ..Settings::default()
                 };
                 let rows = generate(&settings);
                 let history: Vec<_> = rows.into_iter().map(|(operation, _)| operation).collect();
-                let name = format!("{clients} clients, {operations} ops, {unanswered} unanswered");
+                let name =
+                    format!("{clients} clients, {operations} ops, {indeterminate} indeterminate");
                 let kind = format!("{values:?}{}", if broken { ", broken" } else { "" });
                 group.throughput(Throughput::Elements(u64::from(operations)));
                 group.bench_function(BenchmarkId::new(name, kind), |bencher| {

@@ -1,7 +1,10 @@
-//! Prints a random history of a register as tab-separated lines, for measuring:
-//! `cargo run --release --example generate -- operations=100000 values=distinct unanswered=20`.
+//! Prints a random register history as tab-separated lines, for benchmarks:
 //!
-//! Also `clients=5`, `seed=1`, `cas=10` (percent), `broken` and `stale`.
+//! ```sh
+//! cargo run --release --example generate -- operations=100000 values=distinct unanswered=20
+//! ```
+//!
+//! Further settings are `clients=5`, `seed=1`, `cas=10` (percent), `broken` and `stale`.
 
 #[path = "../tests/generate/mod.rs"]
 mod generate;
@@ -18,14 +21,14 @@ fn main() -> ExitCode {
             ("clients", _, Ok(number)) => settings.clients = number.max(1),
             ("operations", _, Ok(number)) => settings.operations = number,
             ("seed", _, Ok(number)) => settings.seed = number.into(),
-            ("unanswered", _, Ok(number)) => settings.unanswered = number,
+            ("unanswered", _, Ok(number)) => settings.indeterminate = number,
             ("cas", _, Ok(number)) => settings.cas_percent = number.min(50),
             ("values", "few", _) => settings.values = Values::Few,
             ("values", "distinct", _) => settings.values = Values::Distinct,
             ("broken", "", _) => settings.broken = true,
             ("stale", "", _) => settings.stale = true,
             _ => {
-                eprintln!("generate: {word} is no setting");
+                eprintln!("generate: unknown setting {word}");
                 return ExitCode::from(2);
             }
         }

@@ -1,6 +1,7 @@
 //! Replays an order and checks that it explains a history.
 //!
-//! It shares no code with the search: to trust a `Valid`, read this file and the model.
+//! This module shares no code with the search, so a `Valid` verdict depends only on this file and
+//! the model.
 //!
 //! Spec: Herlihy and Wing's definition, clause by clause.
 
@@ -10,7 +11,7 @@ use super::{Model, OperationOf};
 /// `key`.
 ///
 /// # Errors
-/// The operation that it does not explain, and why.
+/// Returns the first operation that the order does not explain, and the reason.
 pub(super) fn certify<M: Model>(
     model: &M,
     key: &M::Key,
@@ -23,19 +24,22 @@ pub(super) fn certify<M: Model>(
     for index in order {
         let operation = &history[*index as usize];
         if std::mem::replace(&mut placed[*index as usize], true) {
-            return Err((*index, "stands there twice"));
+            return Err((*index, "occurs twice"));
         }
         latest_call = latest_call.max(operation.call);
         if operation.ret.is_some_and(|ret| ret < latest_call) {
-            return Err((*index, "returned before the call of one placed ahead of it"));
+            return Err((
+                *index,
+                "returned before an operation ordered ahead of it was called",
+            ));
         }
         if !model.apply(&mut state, &operation.op, operation.outcome.as_ref()) {
-            return Err((*index, "would not have been answered like this"));
+            return Err((*index, "has an outcome that the model does not allow"));
         }
     }
     for (index, (operation, placed)) in (0..).zip(history.iter().zip(placed)) {
         if operation.ret.is_some() && !placed {
-            return Err((index, "was answered and is missing"));
+            return Err((index, "completed but is missing"));
         }
     }
     Ok(())

@@ -1,25 +1,25 @@
-//! The operations that each configuration has applied, as linked lists with shared beginnings.
+//! The operations that each configuration has applied, as linked lists with shared prefixes.
 //!
-//! A configuration stores the number of its last link, and each link that of the one before. Unused
-//! links are removed whenever the number of links has doubled.
+//! A configuration stores the index of its last link, and each link stores the index of its parent.
+//! Unreachable links are garbage-collected whenever the number of links has doubled.
 
-/// No link: the beginning.
+/// The parent of the first link of a chain.
 pub(super) const ROOT: u32 = u32::MAX;
 
-/// Fewer links than this are never collected.
+/// Garbage collection does not run below this number of links.
 const LINKS_MIN: usize = 1 << 16;
 
-/// An operation applied.
+/// An applied operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Step {
     /// Index of the operation in the history.
     pub(super) op: u32,
-    /// It took effect at some earlier time at which nobody could see it.
+    /// The operation took effect at an earlier point at which no other operation could observe it.
     pub(super) hidden: bool,
 }
 
 pub(super) struct Chains {
-    /// Each with the one before it.
+    /// Each step, with the index of its parent.
     links: Vec<(u32, Step)>,
     collect_at: usize,
 }
@@ -32,7 +32,7 @@ impl Chains {
         }
     }
 
-    /// A link after `parent`.
+    /// Appends a link after `parent` and returns its index.
     pub(super) fn push(&mut self, parent: u32, op: u32, hidden: bool) -> u32 {
         let link = self.links.len() as u32;
         assert!(link < ROOT, "links are numbered with 32 bits");
@@ -48,7 +48,7 @@ impl Chains {
         self.links.len() >= self.collect_at
     }
 
-    /// Drops every link that no `end` leads to, and renumbers the ends.
+    /// Drops every link that is unreachable from `ends`, and renumbers the ends.
     pub(super) fn collect<'a>(&mut self, ends: impl Iterator<Item = &'a mut u32>) {
         let ends: Vec<&mut u32> = ends.collect();
         let mut used = vec![false; self.links.len()];
@@ -72,7 +72,7 @@ impl Chains {
         }
     }
 
-    /// The chain that ends with `end`, from its beginning.
+    /// Returns the steps of the chain that ends at `end`, from first to last.
     pub(super) fn read(&self, end: u32) -> Vec<Step> {
         let link = |at: u32| self.links.get(at as usize);
         let steps = std::iter::successors(link(end), |(parent, _)| link(*parent));

@@ -4,18 +4,19 @@ use super::search::Search;
 use super::verdict::{LEFT_STATE, Property, Violation};
 use super::{Class, Model};
 
-/// How many states a violation contains, and how many of them its reason names.
+/// Maximum number of states that a violation stores, and that its reason lists.
 const STATES_KEPT_MAX: usize = 256;
 const STATES_NAMED_MAX: usize = 8;
 
-/// How many other operations a violation names.
+/// Maximum number of other operations that a violation lists.
 const OTHERS_NAMED_MAX: usize = 3;
 
 impl<M: Model, const W: usize> Search<'_, M, W> {
-    /// The order found. An operation whose effect nobody saw is put at the last position where it
-    /// does not change the state, or directly before an overwrite.
+    /// Returns the order that the search found. An operation whose effect was never observed is
+    /// placed at the last position where it does not change the state, or directly before an
+    /// overwrite.
     pub(super) fn order(&mut self, key: &M::Key) -> Vec<u32> {
-        let best = self.live.iter().next().expect("one is left");
+        let best = self.live.iter().next().expect("a configuration remains");
         let steps = self.chains.read(best.chain);
         let seen = steps.iter().filter(|step| !step.hidden);
         let seen: Vec<u32> = seen.map(|step| step.op).collect();
@@ -40,7 +41,7 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
                     gaps[gap][0].push(step.op);
                     break;
                 }
-                // Only an overwrite fits there whatever other unseen operations there are.
+                // Only an overwrite is safe here regardless of the other hidden operations.
                 let overwrites = |class| class == Class::Overwrite;
                 if overwrites(class) && gap < ahead && overwrites(self.class(seen[gap])) {
                     gaps[gap][1].push(step.op);
@@ -55,7 +56,7 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
             .collect()
     }
 
-    /// The violation at the return of `op`, after `returned` other returns.
+    /// Builds the violation at the return of `op`, after `returned` other returns.
     pub(super) fn violation(&self, op: u32, returned: usize) -> Violation {
         let mut states: Vec<u32> = self.live.iter().map(|entry| entry.state).collect();
         states.sort_unstable();
@@ -65,17 +66,21 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
         let words: Vec<String> = words.collect();
         let operation = &self.history[op as usize];
         let reason = format!(
-            "client {} was told {}, but every order of what came before leaves {}{}, and no operation in flight changes that",
+            "client {} observed {}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
             operation.client,
             (self.model).describe_operation(&operation.op, operation.outcome.as_ref()),
             words[..words.len().min(STATES_NAMED_MAX)].join(" or "),
             match words.len() {
                 0..=STATES_NAMED_MAX => "",
-                _ => " or one of others",
+                _ => " or another state",
             },
         );
-        // The last change in one of the orders so far has left the state.
-        let best = self.live.iter().next().expect("one was left until now");
+        // The last update in one of the remaining orders produced the current state.
+        let best = self
+            .live
+            .iter()
+            .next()
+            .expect("a configuration remained before this return");
         let steps = self.chains.read(best.chain).into_iter().rev();
         let mut changes =
             steps.filter(|step| !step.hidden && self.class(step.op) != Class::ReadOnly);
@@ -86,7 +91,8 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
         });
         let others = others.take(OTHERS_NAMED_MAX - last.iter().len());
         let last = last.map(|last| (last as usize, LEFT_STATE.to_owned()));
-        let others = others.map(|op| (op as usize, "in flight, and does not help".to_owned()));
+        let others =
+            others.map(|op| (op as usize, "in flight, but does not explain it".to_owned()));
         Violation {
             property: Property::Linearizability,
             operation: op as usize,

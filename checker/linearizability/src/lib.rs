@@ -1,25 +1,26 @@
-//! Checks linearizability of any object that can be written as a state and a step.
+//! A linearizability checker for any object that can be modelled as a state and a step function.
 //!
-//! To check an object of your own, implement [`Model`] (a page) and call [`check`].
+//! To check your own object, implement [`Model`] (about a page of code) and call [`check`].
 //!
-//! A history is linearizable if its operations can be put in one order that explains every outcome
-//! and in which an operation that returned before another was called comes first. Intervals are
-//! closed: one that returns at the very moment another is called may come after it. An operation
-//! that never returned may have taken effect at any time after its call, or never.
+//! A history is linearizable if its operations have a total order that explains every outcome, and
+//! in which an operation that returned before another was called comes first. Intervals are closed:
+//! an operation that returns at the instant at which another is called may be ordered after it. An
+//! indeterminate operation, which never returned, may take effect at any time after its call, or
+//! never.
 //!
-//! | verdict | means |
+//! | verdict | meaning |
 //! |---|---|
 //! | `Valid` | there is such an order; `certify`, which shares no code with the search, has replayed it |
 //! | `Invalid` | there is no such order |
 //! | `Unknown` | the budget ran out |
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
 //! | `certify` | the definition: replays an order |
 //! | `distinct` | histories whose values are all different, decided by sorting |
 //! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | all others: just-in-time linearization |
 //! | [`models`] | registers, texts, sets, queues, locks |
-//! | [`zookeeper`] | registers with zxids, checked against ZooKeeper's weaker promises |
+//! | [`zookeeper`] | registers with zxids, checked against ZooKeeper's weaker guarantees |
 //! | [`formats`] | files: Jepsen's and Knossos' events, tab-separated lines |
 //!
 //! Spec: Herlihy and Wing, *Linearizability* (1990), whose locality theorem allows
@@ -46,9 +47,9 @@ use std::hash::Hash;
 
 pub use verdict::{Linearization, Property, Verdict, Violation};
 
-/// What is checked against: a sequential object.
+/// The sequential specification of an object.
 ///
-/// A counter that answers what it held before it was incremented:
+/// For example, a counter that returns its value from before the increment:
 ///
 /// ```
 /// use gamekeeper_linearizability::{Model, Operation, check};
@@ -66,18 +67,18 @@ pub use verdict::{Linearization, Property, Verdict, Violation};
 ///     }
 ///
 ///     fn step(&self, state: &u64, _: &(), outcome: Option<&u64>) -> Option<u64> {
-///         outcome.is_none_or(|told| told == state).then_some(state + 1)
+///         outcome.is_none_or(|seen| seen == state).then_some(state + 1)
 ///     }
 ///
 ///     fn key(&self, _: &()) {}
 /// }
 ///
-/// let increment = |client, call, ret, told| Operation {
+/// let increment = |client, call, ret, seen| Operation {
 ///     client,
 ///     call,
 ///     ret: Some(ret),
 ///     op: (),
-///     outcome: Some(told),
+///     outcome: Some(seen),
 /// };
 /// let together = [increment(1, 0, 10, 1), increment(2, 5, 15, 0)];
 /// assert_eq!(check(&Counter, &together).word(), "valid");
@@ -85,24 +86,24 @@ pub use verdict::{Linearization, Property, Verdict, Violation};
 /// assert_eq!(check(&Counter, &one_after_another).word(), "invalid");
 /// ```
 ///
-/// Only `start`, `step` and `key` must be written; the rest makes the search faster
-/// ([`Model::class`]) or its reasons clearer. All methods must be functions of their
-/// arguments: the search calls them in any order and remembers the answers.
+/// Only `start`, `step` and `key` are required. The other methods speed up the search
+/// ([`Model::class`]) or improve its reports. All methods must be pure functions, because the
+/// search calls them in any order and caches the results.
 pub trait Model {
-    /// A request. Equal requests must have equal effects: if they run at the same time, the search
-    /// treats them as interchangeable if they have equal answers or none.
+    /// A request. Equal requests must have equal effects, because the search treats them as
+    /// interchangeable when they are concurrent and have equal or unknown outcomes.
     type Op: Clone + Eq + Hash + Debug;
     type Outcome: Clone + Eq + Hash + Debug;
     type State: Clone + Eq + Hash + Debug;
     /// Identifies one of several independent objects.
     type Key: Clone + Ord + Debug;
 
-    /// The state of the object `key` before the first operation.
+    /// Returns the initial state of the object `key`.
     fn start(&self, key: &Self::Key) -> Self::State;
 
-    /// The state after `op` in `state`, or `None` if it could not have been answered with
-    /// `outcome` there. An outcome of `None` was never learned: then the answer is what the
-    /// operation does to `state`, whatever it would have said.
+    /// Returns the state after applying `op` to `state`, or `None` if `op` cannot return `outcome`
+    /// in that state. An `outcome` of `None` is unknown: the result is then the effect of the
+    /// operation on `state`, whatever it would have returned.
     fn step(
         &self,
         state: &Self::State,
@@ -110,24 +111,24 @@ pub trait Model {
         outcome: Option<&Self::Outcome>,
     ) -> Option<Self::State>;
 
-    /// The object that `op` concerns. Objects are checked separately, which is sound for
-    /// linearizability (but not for most other properties). With a single key there is only one
-    /// object.
+    /// Returns the key of the object that `op` accesses. Objects are checked separately, which is
+    /// sound for linearizability but not for most other properties. With a single key there is only
+    /// one object.
     fn key(&self, op: &Self::Op) -> Self::Key;
 
-    /// Properties of `op` that make the search faster. The default assumes none.
+    /// Classifies `op` to speed up the search. The default makes no assumptions.
     fn class(&self, _op: &Self::Op, _outcome: Option<&Self::Outcome>) -> Class {
         Class::Update
     }
 
-    /// The operation in terms of a register, a queue or a set, if it is one of these. Histories
-    /// with distinct values are then decided without a search.
+    /// Expresses the operation as an access to a register, a queue or a set, if the object is one
+    /// of these. Histories with distinct values are then decided without a search.
     fn access(&self, _op: &Self::Op, _outcome: Option<&Self::Outcome>) -> Option<Access> {
         None
     }
 
-    /// The value that the operation writes, reads or removes. A reduction leaves out operations on
-    /// the same value together.
+    /// Returns the value that the operation writes, reads or removes. A reduction removes
+    /// operations on the same value together.
     fn related(&self, op: &Self::Op, outcome: Option<&Self::Outcome>) -> Option<u32> {
         match self.access(op, outcome)? {
             Access::Read(value) | Access::Write(value) => Some(value),
@@ -137,8 +138,9 @@ pub trait Model {
         }
     }
 
-    /// As [`Model::step`], but changes `state` itself, and only says whether the outcome fits (if
-    /// not, the state does not matter any more). For states that take long to copy.
+    /// Like [`Model::step`], but updates `state` in place and returns whether the outcome is legal.
+    /// If it is not, the resulting state is unspecified. Override this for states that are
+    /// expensive to copy.
     fn apply(
         &self,
         state: &mut Self::State,
@@ -149,12 +151,12 @@ pub trait Model {
         after.map(|after| *state = after).is_some()
     }
 
-    /// Bytes that a state holds, roughly: the search counts them against its budget.
+    /// Returns the approximate size of a state in bytes, which counts against the search budget.
     fn bytes(&self, _state: &Self::State) -> usize {
         std::mem::size_of::<Self::State>()
     }
 
-    /// The operation in words, for reports.
+    /// Describes the operation for reports.
     fn describe_operation(&self, op: &Self::Op, outcome: Option<&Self::Outcome>) -> String {
         match outcome {
             Some(outcome) => format!("{op:?} -> {outcome:?}"),
@@ -162,59 +164,59 @@ pub trait Model {
         }
     }
 
-    /// The state in words, for reports.
+    /// Describes the state for reports.
     fn describe_state(&self, state: &Self::State) -> String {
         format!("{state:?}")
     }
 }
 
-/// Properties of an operation with its outcome.
+/// The class of an operation with its outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// It never changes the state (a refused compare-and-set counts too).
+    /// Never changes the state. This includes a failed compare-and-set.
     ReadOnly,
-    /// It is legal in every state, and the state after it does not depend on the one before.
+    /// Is legal in every state, and the resulting state is independent of the previous one.
     Overwrite,
-    /// Neither.
+    /// Any other operation.
     Update,
 }
 
-/// How an operation touches a register, a queue or a set; values are any numbers that tell them
-/// apart.
+/// How an operation accesses a register, a queue or a set. Values are arbitrary numbers that
+/// identify them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Access {
-    /// A register: it read this value; 0 is the one at the start.
+    /// Register: read this value. 0 is the initial value.
     Read(u32),
-    /// A register: it wrote this value, whatever was there.
+    /// Register: wrote this value unconditionally.
     Write(u32),
-    /// A queue: it put this at the end.
+    /// Queue: appended this element.
     Enqueue(u32),
-    /// A queue: it took this from the front.
+    /// Queue: removed this element from the front.
     Dequeue(u32),
-    /// A queue: it found nothing to take.
+    /// Queue: found the queue empty.
     FindEmpty,
-    /// A queue: it took what was in front, if anything was; nobody learned what.
+    /// Queue: removed the front element, if there was one, with an unknown result.
     TakeAny,
-    /// A set: it added this.
+    /// Set: added this element.
     Add(u32),
-    /// A set: it read these elements.
+    /// Set: read these elements.
     Elements(Vec<u32>),
-    /// Any of them: it is about this value, in a way that only a search can decide.
+    /// Any object: accessed this value in a way that only a search can decide.
     Other(u32),
-    /// Any of them: it changes nothing and learned nothing.
+    /// Any object: neither changed nor observed the state.
     Nothing,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation<Op, Outcome> {
-    /// Used for reports.
+    /// The client id, used only in reports.
     pub client: u32,
-    /// Nanoseconds on a clock that all operations share.
+    /// The invocation time, in nanoseconds on a clock that all operations share.
     pub call: i64,
-    /// On the same clock; `None` if it never returned.
+    /// The completion time on the same clock, or `None` if the operation never returned.
     pub ret: Option<i64>,
     pub op: Op,
-    /// `None` if it is unknown.
+    /// The outcome, or `None` if it is unknown.
     pub outcome: Option<Outcome>,
 }
 
@@ -226,7 +228,7 @@ pub type OperationOf<M> = Operation<<M as Model>::Op, <M as Model>::Outcome>;
 pub struct Budget {
     /// Number of configurations that the search may visit, for all objects together.
     pub configurations: u64,
-    /// Memory of the search, in bytes.
+    /// Memory limit of the search, in bytes.
     pub bytes: usize,
 }
 
@@ -239,8 +241,8 @@ impl Default for Budget {
     }
 }
 
-/// How many configurations the search may visit to explain what sorting has decided: where states
-/// are plain values, and where they are collections.
+/// Maximum number of configurations that the search may visit to explain a violation found by
+/// sorting: for states that are plain values, and for states that are collections.
 const EXPLAINED_CONFIGURATIONS_MAX: [u64; 2] = [5_000_000, 10_000];
 
 /// Checks `history` against `model` within the default [`Budget`].
@@ -279,7 +281,7 @@ pub fn check_within<M: Model>(
                 (order.operations).extend(found.map(|place| indices[place as usize]));
             }
             Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
-            // An invalid object decides, even if another one is unknown.
+            // One invalid object makes the history invalid, even if another object is unknown.
             Verdict::Invalid(mut violation) => {
                 let with = violation.with.iter_mut().map(|(place, _)| place);
                 for place in with.chain([&mut violation.operation]) {
@@ -297,7 +299,7 @@ pub fn check_within<M: Model>(
     )
 }
 
-/// The verdict on a history with an operation that returns before it is called.
+/// Returns a `Malformed` verdict if an operation returns before it is called.
 fn malformed<Op, Outcome>(history: &[Operation<Op, Outcome>]) -> Option<Verdict> {
     let mut intervals = history.iter().map(|one| (one.call, one.ret));
     let index = intervals.position(|(call, ret)| ret.is_some_and(|ret| ret < call))?;
@@ -305,7 +307,7 @@ fn malformed<Op, Outcome>(history: &[Operation<Op, Outcome>]) -> Option<Verdict>
     Some(Verdict::Malformed { index, reason })
 }
 
-/// Checks the operations on one object, by sorting if that decides, else by a search.
+/// Checks the operations on one object, by sorting if possible and by a search otherwise.
 fn check_object<M: Model>(
     model: &M,
     key: &M::Key,
@@ -323,8 +325,8 @@ fn check_object<M: Model>(
         }
         Decision::NotApplicable => search::search(model, key, history, budget),
         Decision::Violation(operations, reason) => {
-            // The search gives the same verdict with a better explanation, if it does not take
-            // long.
+            // The search reaches the same verdict with a better explanation, so run it with a small
+            // budget.
             let most =
                 EXPLAINED_CONFIGURATIONS_MAX[usize::from(std::mem::needs_drop::<M::State>())];
             let budget = Budget {
@@ -344,9 +346,9 @@ fn check_object<M: Model>(
         }
     };
     if let Verdict::Valid(order) = &verdict
-        && let Err((index, flaw)) = certify::certify(model, key, history, &order.operations)
+        && let Err((index, reason)) = certify::certify(model, key, history, &order.operations)
     {
-        panic!("an order that does not explain the history: operation {index} {flaw}");
+        panic!("the order does not explain the history: operation {index} {reason}");
     }
     (verdict, visited)
 }

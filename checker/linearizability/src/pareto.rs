@@ -1,13 +1,14 @@
-//! The Pareto front of the configurations of a search: dominated ones are dropped.
+//! The Pareto front of the search's configurations. Dominated configurations are dropped.
 //!
-//! A configuration is a state and what of the operations in flight has been applied. Of an
-//! answered operation that changes the state a configuration may also say *either*: it took effect
-//! where nobody could see it, or it is still to come, whichever is needed later. One configuration
-//! dominates another if it allows all that the other allows:
+//! A configuration is a state and the set of in-flight operations that have been applied. It can
+//! also mark a completed update as *either*: the update has already taken effect unobserved, or is
+//! still to be applied, whichever a later return needs. Here, *completed* means that the operation
+//! returns somewhere in the history. One configuration dominates another if it permits every
+//! continuation that the other permits:
 //!
 //! * it has applied every read that the other has;
-//! * it agrees with the other, or says *either*, on every answered operation that changes the state;
-//! * it has used no unanswered operation that the other has not.
+//! * it agrees with the other, or says *either*, on every completed update;
+//! * it has used no indeterminate operation that the other has not.
 
 use super::slots::Slots;
 use rustc_hash::FxHashSet;
@@ -15,33 +16,33 @@ use rustc_hash::FxHashSet;
 /// No entry.
 const NONE: u32 = u32::MAX;
 
-/// How many configurations of one state a new one is tried to dominate. More removes more and
-/// costs more per removal.
+/// Maximum number of configurations with the same state that a new one can evict. A higher limit
+/// prunes more, at a higher cost per eviction.
 const DOMINATED_MAX: usize = 256;
 
-/// A new configuration is compared with at most so many; in a front with more, equal ones are found
-/// by hash, so that time does not grow with the square.
+/// Maximum number of configurations that a new one is compared with. A larger front finds
+/// duplicates by hashing, to avoid quadratic time.
 const COMPARED_MAX: usize = 1 << 12;
 
-/// One way to have explained everything so far.
+/// One way to linearize the history so far.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Configuration<const W: usize> {
-    /// Number of the state.
+    /// Index of the state.
     pub(super) state: u32,
-    /// Last link of its chain.
+    /// Last link of the chain of applied operations.
     pub(super) chain: u32,
-    /// The last step overwrote the state, and nothing has looked at it since.
+    /// The last step overwrote the state, and no operation has observed it since.
     pub(super) unseen: bool,
     pub(super) applied: Slots<W>,
     pub(super) either: Slots<W>,
 }
 
-/// What kinds of operations are in flight.
+/// The in-flight operations, by kind.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Kinds<const W: usize> {
-    /// Answered, and they change nothing.
+    /// Completed read-only operations.
     pub(super) reads: Slots<W>,
-    /// Never answered.
+    /// Indeterminate operations.
     pub(super) optional: Slots<W>,
 }
 
@@ -58,20 +59,20 @@ impl<const W: usize> Configuration<W> {
     }
 }
 
-/// What makes two configurations equal.
+/// The fields that determine whether two configurations are equal.
 type Identity<const W: usize> = (u32, bool, Slots<W>, Slots<W>);
 
-/// The front. Once entries were changed in place, nothing may be inserted before it was cleared.
+/// The front. After entries have been modified in place, it must be cleared before the next insert.
 pub(super) struct ParetoFront<const W: usize> {
     entries: Vec<Configuration<W>>,
-    /// Per entry: the one before it with the same state, and whether it is dominated.
+    /// Per entry: the previous entry with the same state, and whether this entry is dominated.
     links: Vec<(u32, bool)>,
-    /// By state: the last entry. It counts only with the front's stamp.
+    /// Per state: a stamp and the last entry. The entry is valid only if the stamp equals `stamp`.
     last: Vec<(u32, u32)>,
     stamp: u32,
-    /// Of a front with more than [`COMPARED_MAX`] entries.
+    /// The identities of all entries, once there are more than [`COMPARED_MAX`].
     known: FxHashSet<Identity<W>>,
-    /// With how many the last one inserted, or refused, was compared.
+    /// The number of comparisons that the last call to `insert` made.
     pub(super) compared: usize,
 }
 
@@ -114,24 +115,27 @@ impl<const W: usize> ParetoFront<W> {
             .map(|(entry, _)| entry)
     }
 
-    /// As [`ParetoFront::iter`], to change them all in the same way.
+    /// Like [`ParetoFront::iter`], for applying the same change to every entry.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Configuration<W>> {
         let both = self.entries.iter_mut().zip(&self.links);
         both.filter(|(_, (_, dominated))| !dominated)
             .map(|(entry, _)| entry)
     }
 
-    /// Entry number `at`, and whether it is dominated; `None` past the end.
+    /// Returns entry `at` and whether it is dominated, or `None` past the end.
     pub(super) fn get(&self, at: usize) -> Option<(Configuration<W>, bool)> {
         Some((*self.entries.get(at)?, self.links[at].1))
     }
 
     /// Sets the chain of the entry that was inserted last.
     pub(super) fn chain_last(&mut self, chain: u32) {
-        self.entries.last_mut().expect("one was inserted").chain = chain;
+        self.entries
+            .last_mut()
+            .expect("an entry was inserted")
+            .chain = chain;
     }
 
-    /// Adds `new` unless an entry dominates it; says whether it was added.
+    /// Adds `new` unless an entry dominates it. Returns whether it was added.
     pub(super) fn insert(&mut self, new: Configuration<W>, kinds: &Kinds<W>) -> bool {
         self.compared = 0;
         if self.entries.len() > COMPARED_MAX {

@@ -1,22 +1,21 @@
 //! Searches for a linearization (just-in-time linearization).
 //!
-//! The search follows the calls and returns in the order of time. It keeps every configuration that
-//! explains all answers so far: a state, and which of the running operations have been applied. An
-//! operation is applied only when a return needs it:
+//! The search processes calls and returns in time order. It keeps every configuration that explains
+//! all outcomes so far: a state, and the set of in-flight operations that have been applied. An
+//! operation is applied only when a return requires it:
 //!
-//! 1. At a call, a configuration whose state already gives the answer and is not changed by it
-//!    applies the operation at once. This never excludes a possibility.
-//! 2. At the return of x, a configuration without x applies x, or other running operations and then
-//!    x. Whatever would be applied after x can wait for a later return.
-//! 3. An operation that overwrites the state hides all other running overwrites: each of them may
-//!    have happened just before, unseen, or may happen later. The configuration keeps both
-//!    possibilities in one entry (`either`), and 2^k configurations become one.
-//! 4. For the same reason an overwrite is never applied directly after one that no operation has
-//!    seen.
-//! 5. Operations that never return are applied only if another operation sees their effect.
-//! 6. Equal operations that run at the same time are interchangeable, so the one that returns first
-//!    is applied first. (Swapping the two in an order gives another valid order.) If few values are
-//!    written, 2^k configurations become k.
+//! 1. At a call, a configuration applies the operation immediately if its state yields the outcome
+//!    and is not changed by it. This never excludes a linearization.
+//! 2. At the return of x, a configuration that has not applied x applies it, possibly after other
+//!    in-flight operations. Operations that would follow x can wait for a later return.
+//! 3. An overwrite hides all other in-flight overwrites: each of them may have taken effect just
+//!    before it, unobserved, or may take effect later. The configuration keeps both possibilities
+//!    in one entry (`either`), which collapses 2^k configurations into one.
+//! 4. For the same reason, an overwrite is never applied directly after an unobserved overwrite.
+//! 5. An indeterminate operation is applied only if another operation observes its effect.
+//! 6. Equal concurrent operations are interchangeable, because swapping them in a valid order gives
+//!    another valid order. The one that returns first is therefore applied first. If few distinct
+//!    values are written, this reduces 2^k configurations to k.
 //!
 //! The order found is replayed by `certify`, which shares no code with the search.
 //!
@@ -47,7 +46,7 @@ pub(super) fn search<M: Model>(
     let mut events: Vec<Event> = Vec::with_capacity(history.len() * 2);
     for (index, operation) in (0..).zip(history) {
         let class = model.class(&operation.op, operation.outcome.as_ref());
-        // An operation that never returned and changes nothing explains nothing.
+        // An indeterminate read-only operation cannot explain any outcome.
         if operation.ret.is_some() || class != Class::ReadOnly {
             events.push((operation.call, false, index));
             events.extend(operation.ret.map(|ret| (ret, true, index)));
@@ -70,13 +69,13 @@ pub(super) fn search<M: Model>(
         257..=1024 => Search::<M, 16>::run(model, key, history, &events, width, budget),
         1025..=4096 => Search::<M, 64>::run(model, key, history, &events, width, budget),
         _ => {
-            let reason = format!("{width} operations in flight at once");
+            let reason = format!("{width} concurrent operations");
             (Verdict::Unknown(reason), 0)
         }
     }
 }
 
-/// A running operation.
+/// An in-flight operation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Pending {
     pub(super) op: u32,
@@ -89,19 +88,19 @@ pub(super) struct Search<'a, M: Model, const W: usize> {
     pub(super) history: &'a [&'a OperationOf<M>],
     pub(super) states: States<'a, M>,
     pub(super) chains: Chains,
-    /// The configurations that explain all answers so far.
+    /// The configurations that explain all outcomes so far.
     pub(super) live: ParetoFront<W>,
     /// During a return: configurations that have not applied the returning operation yet.
     work: ParetoFront<W>,
-    /// During a return: those that have.
+    /// During a return: configurations that have applied the returning operation.
     next: ParetoFront<W>,
     /// By slot; valid only for `occupied` slots.
     pub(super) pending: Vec<Pending>,
-    /// By slot: equal running operations that are applied first (rule 6).
+    /// By slot: equal in-flight operations that must be applied first (rule 6).
     first: Vec<Slots<W>>,
     pub(super) occupied: Slots<W>,
     kinds: Kinds<W>,
-    /// Running operations that overwrite: the answered ones, and all.
+    /// In-flight overwrites: only the completed ones, and all of them.
     overwrites: Slots<W>,
     all_overwrites: Slots<W>,
     /// Number of visited configurations.
@@ -125,7 +124,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         };
         let mut live = ParetoFront::new();
         live.insert(start, &kinds);
-        let nobody = Pending {
+        let unused = Pending {
             op: 0,
             slot: 0,
             class: Class::Update,
@@ -138,7 +137,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             live,
             work: ParetoFront::new(),
             next: ParetoFront::new(),
-            pending: vec![nobody; width],
+            pending: vec![unused; width],
             first: vec![Slots::EMPTY; width],
             occupied: Slots::EMPTY,
             kinds,
@@ -185,7 +184,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         self.model.class(&operation.op, operation.outcome.as_ref())
     }
 
-    /// Counts examined slots: with hundreds of running operations, they take most of the time.
+    /// Charges examined slots to the budget. With hundreds of in-flight operations they dominate
+    /// the running time.
     fn look(&mut self, times: usize) {
         self.words += times * W;
         self.visited += (self.words / WORDS_A_VISIT) as u64;
@@ -195,8 +195,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
     fn call(&mut self, op: u32) {
         let class = self.class(op);
         let slot = (0..self.pending.len()).find(|slot| !self.occupied.has(*slot));
-        let slot = slot.expect("as many as are ever in flight");
-        self.first[slot] = self.line_up(op, slot, class);
+        let slot = slot.expect("there is a slot for every in-flight operation");
+        self.first[slot] = self.order_among_equals(op, slot, class);
         self.pending[slot] = Pending { op, slot, class };
         self.occupied = self.occupied.with(slot);
         if class == Class::Overwrite {
@@ -225,14 +225,19 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         }
     }
 
-    /// Rule 6: orders `op` among the equal running operations, and returns those before it.
+    /// Rule 6: orders `op` among the equal in-flight operations, and returns those before it.
     /// Overwrites are equal if they leave the same state.
-    fn line_up(&mut self, op: u32, slot: usize, class: Class) -> Slots<W> {
+    fn order_among_equals(&mut self, op: u32, slot: usize, class: Class) -> Slots<W> {
         let mut first = Slots::EMPTY;
         if class == Class::ReadOnly {
             return first;
         }
-        let some = self.live.iter().next().expect("one is left").state;
+        let some = self
+            .live
+            .iter()
+            .next()
+            .expect("a configuration remains")
+            .state;
         let history = self.history;
         let called = &history[op as usize];
         // Operations that never return come last, in the order of their calls.
@@ -259,11 +264,11 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         first
     }
 
-    /// Handles the return of `op`: keeps the configurations that explain it. False if there are
-    /// none; an error if the budget ran out.
+    /// Handles the return of `op` by keeping the configurations that explain it. Returns `false` if
+    /// there are none, and an error if the budget is exhausted.
     fn ret(&mut self, op: u32, budget: &Budget) -> Result<bool, String> {
         let slot = self.occupied.iter().find(|at| self.pending[*at].op == op);
-        let slot = slot.expect("it was called");
+        let slot = slot.expect("the operation is in flight");
         if self.live.iter().all(|entry| entry.applied.has(slot)) {
             for entry in self.live.iter_mut() {
                 entry.applied = entry.applied.without(slot);
@@ -340,19 +345,21 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
 
     fn check_bytes(&self, budget: &Budget) -> Result<(), String> {
         let fronts = self.live.bytes() + self.work.bytes() + self.next.bytes();
-        match self.states.bytes() + self.chains.bytes() + fronts > budget.bytes {
-            true => Err(format!("{} MiB of configurations", budget.bytes >> 20)),
-            false => Ok(()),
+        if self.states.bytes() + self.chains.bytes() + fronts > budget.bytes {
+            Err(format!("{} MiB of configurations", budget.bytes >> 20))
+        } else {
+            Ok(())
         }
     }
 
     /// The operations that may be applied to `entry` before a return.
     fn helpers(&self, entry: &Configuration<W>) -> Slots<W> {
         let open = self.occupied.minus(entry.applied).minus(self.kinds.reads);
-        match entry.unseen {
+        if entry.unseen {
             // Rule 4.
-            true => open.minus(self.all_overwrites),
-            false => open,
+            open.minus(self.all_overwrites)
+        } else {
+            open
         }
     }
 
@@ -365,8 +372,9 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         if overwrites && entry.unseen {
             return;
         }
-        // Rule 6. What overwrites can take the place of an equal one that may have been hidden, as
-        // this can then be hidden here; what does not may not have been in flight where that was.
+        // Rule 6. An overwrite can take the place of an equal one that may have been hidden,
+        // because it can then be hidden at this point itself. Any other operation cannot: it may
+        // not have been in flight at the point where the equal one was hidden.
         let first = self.first[one.slot].minus(entry.applied);
         if !first.is_empty() && (overwrites || !first.minus(entry.either).is_empty()) {
             return;
@@ -375,7 +383,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         if state == NOWHERE {
             return;
         }
-        // To apply what changes nothing is of use to what returns, and to overwrites that it hides.
+        // A step that leaves the state unchanged is useful only for the returning operation, or if
+        // it hides other overwrites.
         if state == entry.state && !is_goal {
             let others = self.overwrites.without(one.slot);
             let hidden = others.minus(entry.applied).minus(entry.either);
@@ -405,7 +414,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             && goal.class != Class::Update
             && self.helpers(&after).without(goal.slot).is_empty()
         {
-            // Only what neither reads nor overwrites could still make it of use.
+            // Only an `Update` could still make use of this configuration.
             return;
         }
         let front = if done { &mut self.next } else { &mut self.work };
@@ -424,7 +433,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         front.chain_last(chain);
     }
 
-    /// Rule 1: takes what the state answers without being changed.
+    /// Rule 1: takes every in-flight operation whose outcome the state yields without being
+    /// changed.
     fn take_fitting(&mut self, entry: &mut Configuration<W>) {
         let open = (self.occupied.minus(entry.applied))
             .minus(entry.either)

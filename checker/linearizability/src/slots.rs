@@ -1,7 +1,7 @@
-//! Sets of slots: which running operations a configuration has applied.
+//! Bit sets of slots, which record the in-flight operations that a configuration has applied.
 //!
-//! A call takes a slot, and the return frees it. So a set needs as many bits as operations run at
-//! the same time.
+//! A call takes a slot and its return frees the slot, so a set needs one bit per concurrent
+//! operation.
 
 /// A set of up to 64 * W slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,7 +36,7 @@ impl<const W: usize> Slots<W> {
         self.zip(other, |a, b| a & !b)
     }
 
-    /// What is in exactly one of the two.
+    /// Returns the symmetric difference.
     pub(super) fn differ(self, other: Self) -> Self {
         self.zip(other, |a, b| a ^ b)
     }

@@ -1,25 +1,25 @@
-//! Numbers the states of an object, so that the search compares numbers instead of states.
+//! Interns the states of an object, so that the search compares indices instead of states.
 //!
-//! The result of an operation is remembered if asking the model again would be slower.
+//! The result of a step is cached if calling the model again would be slower.
 
 use super::{Class, Model, OperationOf};
 use hashbrown::HashTable;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
 
-/// No state.
+/// The result of an illegal step.
 pub(super) const NOWHERE: u32 = u32::MAX;
 
 /// Not computed yet.
-const UNASKED: u32 = u32::MAX - 1;
+const NOT_COMPUTED: u32 = u32::MAX - 1;
 
 /// Approximate size of a table entry, in bytes.
 const ENTRY_BYTES: usize = 24;
 
-/// Unused states are removed only if all states need more than this.
+/// Unused states are garbage-collected only once all states together exceed this size.
 const COLLECTED_BYTES_MIN: usize = 16 << 20;
 
-/// The states of one object so far, and the operations on it.
+/// The interned states of one object, and the operations on it.
 pub(super) struct States<'a, M: Model> {
     model: &'a M,
     history: &'a [&'a OperationOf<M>],
@@ -27,9 +27,9 @@ pub(super) struct States<'a, M: Model> {
     numbers: HashTable<u32>,
     /// For each overwrite, the state after it.
     overwrites: Vec<u32>,
-    /// Results of the model, for states that own memory.
-    answers: Option<FxHashMap<(u32, u32), u32>>,
-    /// Bytes of the states and results.
+    /// Cached step results, used only for states that own heap memory.
+    step_cache: Option<FxHashMap<(u32, u32), u32>>,
+    /// The size of the states and cached results, in bytes.
     held: usize,
     collect_at: usize,
 }
@@ -42,8 +42,8 @@ impl<'a, M: Model> States<'a, M> {
             history,
             states: Vec::new(),
             numbers: HashTable::new(),
-            overwrites: vec![UNASKED; history.len()],
-            answers: std::mem::needs_drop::<M::State>().then(FxHashMap::default),
+            overwrites: vec![NOT_COMPUTED; history.len()],
+            step_cache: std::mem::needs_drop::<M::State>().then(FxHashMap::default),
             held: 0,
             collect_at: COLLECTED_BYTES_MIN,
         };
@@ -63,8 +63,8 @@ impl<'a, M: Model> States<'a, M> {
     pub(super) fn collect<'k>(&mut self, kept: impl Iterator<Item = &'k mut u32>) {
         let old = std::mem::take(&mut self.states);
         self.numbers.clear();
-        self.overwrites.fill(UNASKED);
-        self.answers.iter_mut().for_each(FxHashMap::clear);
+        self.overwrites.fill(NOT_COMPUTED);
+        self.step_cache.iter_mut().for_each(FxHashMap::clear);
         self.held = 0;
         for number in kept {
             *number = self.number(old[*number as usize].clone());
@@ -84,19 +84,19 @@ impl<'a, M: Model> States<'a, M> {
                 None => NOWHERE,
             },
             Class::Overwrite => {
-                if self.overwrites[op as usize] == UNASKED {
+                if self.overwrites[op as usize] == NOT_COMPUTED {
                     self.overwrites[op as usize] = self.after(state, op);
                 }
                 self.overwrites[op as usize]
             }
             Class::Update => {
-                let known = self.answers.as_ref();
-                if let Some(known) = known.and_then(|answers| answers.get(&(state, op))) {
+                let known = self.step_cache.as_ref();
+                if let Some(known) = known.and_then(|step_cache| step_cache.get(&(state, op))) {
                     return *known;
                 }
                 let after = self.after(state, op);
-                if let Some(answers) = &mut self.answers {
-                    answers.insert((state, op), after);
+                if let Some(step_cache) = &mut self.step_cache {
+                    step_cache.insert((state, op), after);
                     self.held += ENTRY_BYTES;
                 }
                 after
@@ -129,7 +129,7 @@ impl<'a, M: Model> States<'a, M> {
             return *number;
         }
         let number = states.len() as u32;
-        assert!(number < UNASKED, "states are numbered with 32 bits");
+        assert!(number < NOT_COMPUTED, "states are numbered with 32 bits");
         let rehash = |number: &u32| FxBuildHasher.hash_one(&states[*number as usize]);
         self.numbers.insert_unique(hash, number, rehash);
         self.held += self.model.bytes(&state) + ENTRY_BYTES;

@@ -8,7 +8,7 @@ macro_rules! properties {
         pub enum Property { $(#[doc = $promise] $variant,)* }
 
         impl Property {
-            /// Its number; empty for linearizability.
+            /// Returns the property's number, which is empty for linearizability.
             pub fn code(self) -> &'static str {
                 match self { $(Property::$variant => $code,)* }
             }
@@ -26,25 +26,25 @@ macro_rules! properties {
 
 properties! {
     Linearizability = "" "linearizability"
-        "All operations have one order that respects time and gives every answer."
+        "All operations have a total order that respects real time and explains every response."
     LinearizableWrites = "P1" "linearizable-writes"
-        "All writes have one order that respects time, and replaying it gives every answer."
+        "All writes have a total order that respects real time, and replaying it yields every response."
     ConditionalWrites = "P2" "conditional-writes"
-        "A compare-and-set succeeds exactly if the register has the expected value then."
+        "A compare-and-set succeeds if and only if the register has the expected value."
     SessionFifo = "P3" "session-fifo"
-        "What one client sends takes effect in the order sent."
+        "A client's requests take effect in the order in which it sent them."
     ReadYourWrites = "P4" "read-your-writes"
         "A client's read sees every write that it sent before."
     MonotonicReads = "P5" "monotonic-reads"
-        "A client never goes back in time."
+        "A client never sees an older state than one that it has already seen."
     OneOrder = "P6" "one-order"
         "All clients see prefixes of the same order of writes, over all keys together."
     NoFutureReads = "P7" "no-future-reads"
-        "Nothing is read before anybody asked for it to be written."
+        "No value is read before its write is invoked."
     ReplicasAgree = "P18" "replicas-agree"
-        "Whoever reads at one zxid reads the same."
+        "All reads at the same zxid see the same state."
     ZxidSanity = "P19" "zxid-sanity"
-        "Every transaction has a zxid of its own."
+        "Every transaction has a unique zxid."
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub enum Verdict {
     /// An order that explains the history. For linearizability it has been replayed.
     Valid(Linearization),
     Invalid(Box<Violation>),
-    /// Not decided; the reason.
+    /// The check was inconclusive, for this reason.
     Unknown(String),
     /// An operation contradicts itself.
     Malformed {
@@ -74,8 +74,8 @@ impl Verdict {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Linearization {
-    /// Indices into the history, one object after the other. Unanswered operations that are not
-    /// needed are left out.
+    /// Indices into the history, grouped by object. Indeterminate operations that are not needed
+    /// are omitted.
     pub operations: Vec<u32>,
     /// Number of visited configurations; 0 without a search.
     pub visited: u64,
@@ -87,32 +87,34 @@ pub struct Violation {
     /// The operation that no order explains. After a search: the earliest return at which every
     /// order fails.
     pub operation: usize,
-    /// Other operations in the contradiction, and their part in it.
+    /// The other operations in the contradiction, each with its role.
     pub with: Vec<(usize, String)>,
-    /// The operation, its answer, and what the model allows.
+    /// A description of the operation, its outcome, and what the model allows.
     pub reason: String,
-    /// The possible states just before, at most 256.
+    /// The possible states just before the operation, at most 256.
     pub states: Vec<String>,
-    /// How many more there are.
+    /// The number of further states that `states` omits.
     pub states_left: usize,
-    /// How many operations on the object had returned by then, after a search.
+    /// After a search: the number of operations on the object that had returned by then.
     pub returned: Option<usize>,
 }
 
-/// The part of the operation that left the state before a violation.
-pub(super) const LEFT_STATE: &str = "left the state before";
+/// The role of the operation that produced the state preceding a violation.
+pub(super) const LEFT_STATE: &str = "produced the preceding state";
 
 impl Violation {
-    /// The operation that left the state before, if a search found it.
+    /// Returns the operation that produced the preceding state, if a search found one.
     pub fn left_by(&self) -> Option<usize> {
         let mut with = self.with.iter();
         let left = with.find(|(_, part)| part == LEFT_STATE);
         left.map(|(operation, _)| *operation)
     }
 
-    /// A violation by operations that contradict each other, the first of which is wrong.
+    /// Creates a violation from conflicting operations. The first one is reported as the culprit.
     pub(super) fn new(property: Property, operations: &[u32], reason: impl Into<String>) -> Self {
-        let (first, others) = operations.split_first().expect("one is wrong");
+        let (first, others) = operations
+            .split_first()
+            .expect("a violation has an operation");
         let others = others
             .iter()
             .map(|at| (*at as usize, "contradicts it".to_owned()));

@@ -1,18 +1,18 @@
 //! Registers with zxids, checked against ZooKeeper's guarantees: writes are linearizable, and reads
 //! may lag but never go back. A client counts as a session.
 //!
-//! `gamekeeper-checker` cannot check these histories: it needs a Stat and a zxid in every answer, and
-//! ZooKeeper has no compare-and-set by value.
+//! `gamekeeper-checker` cannot check these histories, because it needs a Stat and a zxid in every
+//! response, and ZooKeeper has no compare-and-set by value.
 //!
-//! The order of the zxids is tried first: against time, against the order of each client's calls,
-//! and by replaying it. Operations without a zxid (because there was no answer, or the zxid was not
-//! recorded) are placed between the others by a search, key by key. Then the whole order is checked
-//! again.
+//! The zxid order is checked first: against real time, against each client's call order, and by
+//! replaying it. Operations without a zxid (because there was no response, or the zxid was not
+//! recorded) are then placed between the others by a search, key by key. Finally, the complete
+//! order is checked again.
 //!
-//! | verdict | means |
+//! | verdict | meaning |
 //! |---|---|
 //! | `Valid` | there is an order that passed all checks, even if the zxids were wrong |
-//! | `Invalid` | the order of the zxids is wrong, or the operations of one key without a zxid do not fit into it. Without zxids another order may explain the answers |
+//! | `Invalid` | the order of the zxids is wrong, or the operations of one key without a zxid do not fit into it. Without zxids another order may explain the responses |
 //! | `Unknown` | the budget ran out, or each key has an order, but these contradict each other |
 
 use super::models::{Keyed, Register, RegisterOp, RegisterOutcome, Symbol};
@@ -29,8 +29,8 @@ type Op = OperationOf<Keyed<Register>>;
 /// An invalid or an unknown verdict.
 type Failed = Box<Verdict>;
 
-/// A position in the order of zxids: twice the zxid for an operation that changes the state, one
-/// more for an operation that only sees it.
+/// A position in the zxid order: `2 * zxid` for an operation that changes the state, and `2 * zxid
+/// + 1` for one that only observes it.
 type Place = i128;
 
 /// Checks `history`. `zxids` has one entry per operation, `None` if it is unknown. Also returns the
@@ -44,7 +44,11 @@ pub fn check_zookeeper(
     zxids: &[Option<i64>],
     budget: &Budget,
 ) -> (Verdict, u64) {
-    assert_eq!(history.len(), zxids.len(), "one zxid an operation");
+    assert_eq!(
+        history.len(),
+        zxids.len(),
+        "expected one zxid per operation"
+    );
     if let Some(malformed) = malformed(history) {
         return (malformed, 0);
     }
@@ -75,9 +79,9 @@ fn is_transaction(operation: &Op) -> bool {
     operation.op.1 != RegisterOp::Read
 }
 
-/// True for a write that may have taken effect. A refused compare-and-set has its own zxid in
-/// ZooKeeper, but some recorders report the zxid of the state that it saw, which need not be
-/// unique.
+/// Returns true for a write that may have taken effect. A failed compare-and-set has its own zxid
+/// in ZooKeeper, but some recorders report the zxid of the state that it observed, which need not
+/// be unique.
 fn is_effective(operation: &Op) -> bool {
     is_transaction(operation) && operation.outcome != Some(RegisterOutcome::Swapped(false))
 }
@@ -97,12 +101,12 @@ impl ZxidOrder<'_> {
         let one_place = |pair: &&[u32]| self.place(pair[0]) == self.place(pair[1]);
         let mut same = order.windows(2).filter(one_place);
         if let Some(pair) = same.find(|pair| is_effective(self.op(pair[0]))) {
-            let reason = "two transactions have one zxid";
+            let reason = "two transactions have the same zxid";
             return Err(broken(Property::ZxidSanity, &[pair[1], pair[0]], reason));
         }
         self.real_time(&order)?;
         let clients = self.sessions(&order)?;
-        // A read without an answer proves nothing.
+        // A read without a response constrains nothing.
         unplaced.retain(|index| is_transaction(self.op(*index)) || self.op(*index).ret.is_some());
         if unplaced.is_empty() {
             self.replay(&order)?;
@@ -116,14 +120,15 @@ impl ZxidOrder<'_> {
         &self.history[index as usize]
     }
 
-    /// The place of an answered operation with a zxid.
+    /// Returns the place of a completed operation that has a zxid.
     fn place(&self, index: u32) -> Option<Place> {
         let (operation, zxid) = (self.op(index), self.zxids[index as usize]?);
         let place = 2 * Place::from(zxid) + Place::from(!is_effective(operation));
         operation.ret.map(|_| place)
     }
 
-    /// A write has no smaller place than an operation that returned before it was called.
+    /// Checks real-time order: a write is never placed before an operation that returned before the
+    /// write was called.
     fn real_time(&self, order: &[u32]) -> Result<(), Failed> {
         let mut latest = (i64::MIN, 0);
         for index in order {
@@ -132,19 +137,21 @@ impl ZxidOrder<'_> {
                 latest = latest.max((operation.call, *index));
             }
             if operation.ret.is_some_and(|ret| ret < latest.0) {
-                let property = match is_transaction(operation) {
-                    true => Property::LinearizableWrites,
-                    false => Property::NoFutureReads,
+                let property = if is_transaction(operation) {
+                    Property::LinearizableWrites
+                } else {
+                    Property::NoFutureReads
                 };
-                let reason = "it had returned when a transaction was called that the zxids order ahead of it";
+                let reason =
+                    "it returned before the call of a transaction that precedes it in zxid order";
                 return Err(broken(property, &[*index, latest.1], reason));
             }
         }
         Ok(())
     }
 
-    /// For each client, zxids never decrease, and increase at its writes. The order of calls at the
-    /// same time is unknown. Returns the calls of each client.
+    /// Checks that each client's zxids never decrease, and that they increase at its writes. Calls
+    /// with the same timestamp are unordered. Returns the calls of each client.
     fn sessions(&self, order: &[u32]) -> Result<Clients, Failed> {
         let mut clients = Clients::new();
         for index in order {
@@ -166,14 +173,14 @@ impl ZxidOrder<'_> {
                     _ => Property::SessionFifo,
                 };
                 let reason =
-                    format!("its zxid is {now}, after {before} in the client's call before");
+                    format!("its zxid is {now}, but the client's previous call had zxid {before}");
                 return Err(broken(property, &[index, last], reason));
             }
         }
         Ok(clients)
     }
 
-    /// Replays the order and compares every answer.
+    /// Replays the order and checks every outcome.
     fn replay(&self, order: &[u32]) -> Result<(), Failed> {
         // By key: the value, and the operation that wrote it.
         let mut states: FxHashMap<Symbol, (Symbol, Option<u32>)> = FxHashMap::default();
@@ -194,8 +201,8 @@ impl ZxidOrder<'_> {
         Ok(())
     }
 
-    /// The violation for operation `index`, whose answer does not fit `state`. `last` wrote or saw
-    /// that state.
+    /// Builds the violation for operation `index`, whose outcome is illegal in `state`. `last`
+    /// wrote or observed that state.
     fn illegal(&self, index: u32, state: Symbol, last: Option<u32>) -> Failed {
         let operation = self.op(index);
         let zxid = |index: u32| self.zxids[index as usize];
@@ -209,9 +216,11 @@ impl ZxidOrder<'_> {
             .model
             .describe_operation(&operation.op, operation.outcome.as_ref());
         let state = self.model.describe_state(&state);
-        let place = zxid(index).map_or("there".to_owned(), |zxid| format!("at zxid {zxid}"));
+        let place =
+            zxid(index).map_or("at that point".to_owned(), |zxid| format!("at zxid {zxid}"));
         let client = operation.client;
-        let reason = format!("{place} stands {state}, but client {client} was told {words}");
+        let reason =
+            format!("{place} the register holds {state}, but client {client} observed {words}");
         let operations: Vec<u32> = [index].into_iter().chain(last).collect();
         let mut violation = Violation::new(property, &operations, reason);
         violation.states = vec![state];
@@ -271,25 +280,26 @@ impl ZxidOrder<'_> {
         }));
         placed.sort_by_key(|(position, _)| *position);
         let order: Vec<u32> = placed.into_iter().map(|(_, index)| index).collect();
-        match self.real_time(&order).is_ok()
+        if self.real_time(&order).is_ok()
             && self.in_session_order(&order)
             && self.replay(&order).is_ok()
         {
-            true => Ok(order),
-            false => Err(Box::new(Verdict::Unknown(format!(
-                "{count} operations have no zxid: each key has an order, but these do not fit together"
-            )))),
+            Ok(order)
+        } else {
+            Err(Box::new(Verdict::Unknown(format!(
+                "{count} operations have no zxid: each key has an order, but these are mutually inconsistent"
+            ))))
         }
     }
 
-    /// True if no client's operation comes after one that it called later.
+    /// Returns true if the order respects each client's call order.
     fn in_session_order(&self, order: &[u32]) -> bool {
         // For each client, the latest calls so far: of reads and of writes.
         let mut latest: FxHashMap<u32, [i64; 2]> = FxHashMap::default();
         order.iter().all(|index| {
             let operation = self.op(*index);
             let [read, wrote] = latest.entry(operation.client).or_insert([i64::MIN; 2]);
-            // An unanswered operation does not prove what its client has seen.
+            // An indeterminate operation gives no evidence of what its client has seen.
             let holds =
                 *wrote <= operation.call && (operation.ret.is_none() || *read <= operation.call);
             let own = if is_transaction(operation) {
@@ -332,14 +342,13 @@ impl ZxidOrder<'_> {
         }
         for index in unplaced {
             let (low, high) = bounds.of(self, *index);
-            let answered = self.op(*index).ret.is_some();
+            let completed = self.op(*index).ret.is_some();
             if low < high {
                 let after = zxids.partition_point(|zxid| *zxid <= low) as i64;
                 let before = zxids.partition_point(|zxid| *zxid < high) as i64;
-                add(*index, 4 * after - 3, answered.then_some(4 * before - 1));
-            } else if answered {
-                let reason =
-                    "what it must follow and what must follow it leave no place among the zxids";
+                add(*index, 4 * after - 3, completed.then_some(4 * before - 1));
+            } else if completed {
+                let reason = "no position in the zxid order lies between the operations that must precede it and those that must follow it";
                 return Err(broken(Property::LinearizableWrites, &[*index], reason));
             }
         }
@@ -378,8 +387,8 @@ impl ZxidOrder<'_> {
         Ok(placed)
     }
 
-    /// Operations at the same zxid must agree on the value of a key. Returns enough of them to
-    /// represent all.
+    /// Checks that operations at the same zxid agree on the value of a key. Returns a subset that
+    /// represents all of them.
     fn agree(&self, moment: &[u32]) -> Result<Vec<u32>, Failed> {
         let value = |index: &u32| match (self.op(*index).op.1, self.op(*index).outcome) {
             (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => Some(value),
@@ -387,10 +396,10 @@ impl ZxidOrder<'_> {
             (RegisterOp::Cas(_, value), Some(RegisterOutcome::Swapped(true))) => Some(value),
             (RegisterOp::Read | RegisterOp::Cas(..), _) => None,
         };
-        let telling = moment
+        let witness = moment
             .iter()
             .find_map(|index| Some((*index, value(index)?)));
-        let Some((first, state)) = telling else {
+        let Some((first, state)) = witness else {
             return Ok(moment.to_vec());
         };
         for index in moment.iter().filter(|index| **index != first) {
@@ -404,7 +413,7 @@ impl ZxidOrder<'_> {
     }
 }
 
-/// The property that is violated if the answer of the operation does not fit.
+/// Returns the property that is violated if the operation's outcome is illegal.
 fn property_of(operation: &Op) -> Property {
     match operation.op.1 {
         RegisterOp::Cas(..) => Property::ConditionalWrites,
@@ -422,9 +431,9 @@ type Position = (Place, bool, i64);
 
 /// The bounds for the places of operations without a zxid.
 struct Bounds {
-    /// Times of return of answered operations, sorted, each with the greatest place up to there.
+    /// The return times of completed operations, sorted, each with the greatest place so far.
     returned: Vec<(i64, Place)>,
-    /// Times of call of writes, sorted, each with the least place from there on.
+    /// The call times of writes, sorted, each with the least place from there on.
     called: Vec<(i64, Place)>,
     clients: Clients,
 }
@@ -458,7 +467,7 @@ impl Bounds {
         }
     }
 
-    /// Its place must lie between these two.
+    /// Returns the lower and upper bound for the place of operation `index`.
     fn of(&self, zxids: &ZxidOrder, index: u32) -> (Place, Place) {
         let operation = zxids.op(index);
         let (mut low, mut high) = (Place::MIN, Place::MAX - 1);
@@ -478,24 +487,24 @@ impl Bounds {
             .clients
             .get(&operation.client)
             .map_or(&[][..], Vec::as_slice);
-        // The order of calls at the same time is unknown.
+        // Calls with the same timestamp are unordered.
         let earlier = calls.partition_point(|(call, ..)| *call < operation.call);
         let later = calls.partition_point(|(call, ..)| *call <= operation.call);
         if let Some(last) = earlier.checked_sub(1) {
             low = low.max(calls[last].1);
         }
-        // An unanswered operation does not prove what its client has seen.
+        // An indeterminate operation gives no evidence of what its client has seen.
         let binds = |(.., next): &&(i64, Place, u32)| {
             operation.ret.is_some() || is_transaction(zxids.op(*next))
         };
         if let Some((_, place, _)) = calls[later..].iter().find(binds) {
             high = high.min(*place);
         }
-        match is_effective(operation) {
-            // No write fits between operations with the same zxid,
-            true => (low | 1, high & !1),
-            // but a read does.
-            false => (low & !1, high + (high & 1)),
+        // A read fits between operations with the same zxid, but a write does not.
+        if is_effective(operation) {
+            (low | 1, high & !1)
+        } else {
+            (low & !1, high + (high & 1))
         }
     }
 }

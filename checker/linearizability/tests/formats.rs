@@ -1,5 +1,5 @@
-//! Foreign histories: the examples of the documentation, what is refused and how, and that
-//! no bytes make the reader panic.
+//! Tests of third-party history formats: the documented examples, the errors for malformed input,
+//! and that no input makes the parser panic.
 
 mod generate;
 
@@ -17,8 +17,8 @@ fn verdict(text: &str) -> &'static str {
 }
 
 #[test]
-fn the_documents_examples_are_checked_as_it_says() {
-    let document = std::fs::read_to_string(FORMATS).expect("the document is there");
+fn documented_examples_get_their_stated_verdicts() {
+    let document = std::fs::read_to_string(FORMATS).expect("docs/FORMATS.md exists");
     let mut lines = document.lines();
     let mut found = 0;
     while let Some(line) = lines.next() {
@@ -47,15 +47,15 @@ fn the_documents_examples_are_checked_as_it_says() {
     assert!(found >= 9, "{found} examples");
 }
 
-/// Checks and gives the error.
-fn refused(text: &str) -> (usize, String, String) {
+/// Checks a malformed history and returns the line, field and reason of the error.
+fn parse_error(text: &str) -> (usize, String, String) {
     let error = check(text.as_bytes(), &Settings::default()).expect_err(text);
     assert!(!error.to_string().contains('\n'), "{error}");
     (error.line, error.field, error.reason)
 }
 
 #[test]
-fn a_wrong_line_is_named_by_number_and_field() {
+fn malformed_line_is_reported_with_number_and_field() {
     let good = "# x\n0\t1\t2\tr\tk\t-\t-\t-\t-1\n";
     assert_eq!(verdict(good), "valid");
     for (line, field) in [
@@ -76,13 +76,13 @@ fn a_wrong_line_is_named_by_number_and_field() {
             "field return",
         ),
     ] {
-        let (number, named, _) = refused(&format!("{good}{line}\n"));
+        let (number, named, _) = parse_error(&format!("{good}{line}\n"));
         assert_eq!((number, named.as_str()), (3, field), "{line}");
     }
 }
 
 #[test]
-fn wrong_events_are_named_by_line_and_field() {
+fn malformed_events_are_reported_with_line_and_field() {
     for (text, line, field) in [
         (
             "{:process 0 :type :ok :f :read :value 1}\n{:process 1 :type :invoke :f :read}",
@@ -118,13 +118,13 @@ fn wrong_events_are_named_by_line_and_field() {
         ("nothing known", 1, "beginning"),
         ("", 1, "beginning"),
     ] {
-        let (number, named, reason) = refused(text);
+        let (number, named, reason) = parse_error(text);
         assert_eq!((number, named.as_str()), (line, field), "{text}: {reason}");
     }
 }
 
 #[test]
-fn our_own_histories_are_left_to_their_reader() {
+fn native_histories_are_not_detected_as_third_party() {
     let own = r#"{"type":"header","version":1,"world":"closed"}"#;
     assert_eq!(Format::recognise(own.as_bytes()), None);
     let record =
@@ -133,7 +133,7 @@ fn our_own_histories_are_left_to_their_reader() {
 }
 
 #[test]
-fn a_model_that_cannot_check_the_requests_says_so() {
+fn model_that_does_not_support_the_operations_is_an_error() {
     let settings = |model| Settings {
         model: Some(model),
         ..Settings::default()
@@ -154,20 +154,20 @@ fn one_process_may_crash_and_come_back() {
 }
 
 #[test]
-fn independent_keys_are_told_apart() {
+fn independent_keys_are_checked_separately() {
     let text = "{:process 0 :type :invoke :f :write :value [7 1]}\n{:process 0 :type :ok :f :write :value [7 1]}\n\
                 {:process 0 :type :invoke :f :read :value [8 nil]}\n{:process 0 :type :ok :f :read :value [8 nil]}\n\
                 {:process 0 :type :invoke :f :cas :value [7 [1 2]]}\n{:process 0 :type :ok :f :cas :value [7 [1 2]]}";
     assert_eq!(verdict(text), "valid");
 }
 
-/// A drawn history as a file.
-fn drawn(settings: &generate::Settings) -> Vec<u8> {
+/// Generates a history as a tab-separated file.
+fn generated(settings: &generate::Settings) -> Vec<u8> {
     generate::tsv(&generate(settings)).into_bytes()
 }
 
 #[test]
-fn drawn_histories_are_what_they_claim() {
+fn generated_histories_get_the_expected_verdicts() {
     let base = generate::Settings {
         operations: 400,
         ..generate::Settings::default()
@@ -176,48 +176,56 @@ fn drawn_histories_are_what_they_claim() {
         ignore_zxid: true,
         ..Settings::default()
     };
-    let told = |bytes: &[u8], settings: &Settings| {
-        let report = check(bytes, settings).expect("it was written by us");
+    let verdict_of = |bytes: &[u8], settings: &Settings| {
+        let report = check(bytes, settings).expect("a generated history is well-formed");
         report.verdict.word()
     };
     for seed in 0..8 {
         for values in [Values::Few, Values::Distinct] {
-            for unanswered in [0, 10] {
+            for indeterminate in [0, 10] {
                 let settings = generate::Settings {
                     seed,
                     values,
-                    unanswered,
+                    indeterminate,
                     clients: 6,
                     ..base
                 };
-                let whole = drawn(&settings);
-                assert_eq!(told(&whole, &register), "valid", "{settings:?}");
-                assert_eq!(told(&whole, &Settings::default()), "valid", "{settings:?}");
-                let broken = drawn(&generate::Settings {
+                let whole = generated(&settings);
+                assert_eq!(verdict_of(&whole, &register), "valid", "{settings:?}");
+                assert_eq!(
+                    verdict_of(&whole, &Settings::default()),
+                    "valid",
+                    "{settings:?}"
+                );
+                let broken = generated(&generate::Settings {
                     broken: true,
                     ..settings
                 });
-                assert_eq!(told(&broken, &register), "invalid", "{settings:?}");
+                assert_eq!(verdict_of(&broken, &register), "invalid", "{settings:?}");
                 assert_eq!(
-                    told(&broken, &Settings::default()),
+                    verdict_of(&broken, &Settings::default()),
                     "invalid",
                     "{settings:?}"
                 );
-                let stale = drawn(&generate::Settings {
+                let stale = generated(&generate::Settings {
                     stale: true,
                     ..settings
                 });
-                assert_eq!(told(&stale, &Settings::default()), "valid", "{settings:?}");
-                assert_eq!(told(&stale, &register), "invalid", "{settings:?}");
+                assert_eq!(
+                    verdict_of(&stale, &Settings::default()),
+                    "valid",
+                    "{settings:?}"
+                );
+                assert_eq!(verdict_of(&stale, &register), "invalid", "{settings:?}");
             }
         }
     }
 }
 
-/// Files that are nearly right: what is cut, doubled or bent in the middle is found by
-/// code, not by luck.
+/// Generates almost valid files by mutating the documented examples. These reach parser code that
+/// purely random bytes would rarely reach.
 fn nearly() -> impl Strategy<Value = Vec<u8>> {
-    let document = std::fs::read_to_string(FORMATS).expect("the document is there");
+    let document = std::fs::read_to_string(FORMATS).expect("docs/FORMATS.md exists");
     let mut examples: Vec<Vec<u8>> = Vec::new();
     for block in document.split("```").skip(1).step_by(2) {
         if let Some((_, example)) = block.split_once('\n') {

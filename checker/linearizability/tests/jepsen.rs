@@ -1,11 +1,11 @@
-//! Logs as Jepsen and Knossos print them: every form is read.
+//! Tests that every form of log that Jepsen and Knossos print can be read.
 //!
 //! Spec: the workloads of Jepsen and Knossos.
 
 use gamekeeper_linearizability::Verdict;
 use gamekeeper_linearizability::formats::{Format, FormatError, Report, Settings, check};
 
-/// Objects begin empty here.
+/// Checks a history whose objects start empty.
 fn checked(text: &str) -> Result<Report, FormatError> {
     checked_from(text, Some("nil"))
 }
@@ -39,12 +39,12 @@ fn every_printed_form_of_an_event_is_read() {
          #jepsen.history.Op{:index 1, :time 5, :type :ok, :process 0, :f :write, :value 1}\n\
          #jepsen.history.Op{:index 2, :time 6, :type :invoke, :process 1, :f :read, :value nil}\n\
          #jepsen.history.Op{:index 3, :time 7, :type :ok, :process 1, :f :read, :value 1}\n",
-        // A list with comments, commas, metadata and what EDN leaves out.
+        // A list with comments, commas, metadata and discarded forms.
         "; a history\n({:type :invoke, :f :write, :value 1, :process 0, :time 9}\n #_ {:nothing 1}\n \
          ^{:line 4} {:type :ok, :f :write, :value 1N, :process 0, :time 10N} ; done\n,,,\n \
          {:type :invoke, :f :read, :value nil, :process 1, :error nil}\n\
          {:type :ok, :f :read, :value 1, :process 1, :node \"n1\", :at #inst \"2020-01-01\", :e #error {:a 1/2}})",
-        // A nemesis in between, and what is printed of objects.
+        // Interleaved nemesis events and printed Java objects.
         "[{:process :nemesis, :type :info, :f :start, :value nil}\n\
          {:process 0, :type :invoke, :f :write, :value 1}\n\
          {:process :nemesis, :type :info, :f :start, :value [:isolated {\"n1\" #{\"n2\" \"n3\"}}]}\n\
@@ -71,7 +71,7 @@ fn every_printed_form_of_an_event_is_read() {
 }
 
 #[test]
-fn values_are_what_they_are_written_as() {
+fn values_of_every_type_are_compared() {
     for value in [
         "nil", "1", "-7", "1/2", "1.5", "\"a b\"", ":k", ":n/k", "x", "\\c", "[1 2]", "{:a 1}",
     ] {
@@ -82,12 +82,12 @@ fn values_are_what_they_are_written_as() {
     }
 }
 
-/// Requests with their answers, one after the other.
+/// Formats sequential requests with their results as EDN events.
 fn requests(lines: &[(&str, &str, &str)]) -> String {
-    let pair = |&(f, asked, told): &(&str, &str, &str)| {
+    let pair = |&(f, asked, result): &(&str, &str, &str)| {
         format!(
             "{{:process 0, :type :invoke, :f :{f}, :value {asked}}}\n\
-             {{:process 0, :type :ok, :f :{f}, :value {told}}}\n"
+             {{:process 0, :type :ok, :f :{f}, :value {result}}}\n"
         )
     };
     lines.iter().map(pair).collect()
@@ -191,8 +191,8 @@ fn the_workloads_of_jepsen_are_checked_with_keys_and_without() {
     }
 }
 
-/// The error of a file: line, field, and the rest.
-fn refused(text: &str) -> (usize, String, String) {
+/// Returns the line, field and reason of the error for a malformed file.
+fn parse_error(text: &str) -> (usize, String, String) {
     let error = checked(text).expect_err(text);
     assert!(!error.to_string().contains('\n'), "{error}");
     (error.line, error.field, error.reason)
@@ -208,14 +208,14 @@ fn a_completion_without_its_invocation_is_an_error() {
         ([invoke, stray, ok], 2),
         ([stray, invoke, ok], 1),
     ] {
-        let (number, field, reason) = refused(&lines.join("\n"));
+        let (number, field, reason) = parse_error(&lines.join("\n"));
         assert_eq!((number, field.as_str()), (line, ":type"), "{reason}");
         assert!(
-            reason.contains("process 7 has nothing in flight"),
+            reason.contains("process 7 has no pending invocation"),
             "{reason}"
         );
     }
-    // That it does not know a process may say at any time.
+    // A process may report `:info` at any time.
     let info = "{:process 7 :type :info :f :read :value 1}";
     for lines in [[info, invoke, ok], [invoke, info, ok], [invoke, ok, info]] {
         assert_eq!(verdict(&lines.join("\n")), "valid");
@@ -223,14 +223,18 @@ fn a_completion_without_its_invocation_is_an_error() {
 }
 
 #[test]
-fn what_no_model_knows_is_refused_with_the_models_that_are() {
-    let (_, field, reason) = refused("{:process 0 :type :invoke :f :transfer :value {:from 1}}");
+fn unknown_operation_is_rejected_with_a_list_of_models() {
+    let (_, field, reason) =
+        parse_error("{:process 0 :type :invoke :f :transfer :value {:from 1}}");
     assert_eq!(field, ":f");
     for name in ["register", "kv", "set", "queue", "mutex", "lock", "counter"] {
         assert!(reason.contains(name), "{reason}");
     }
-    assert_eq!(refused("INFO  jepsen.util - 0\t:ok\t:read\t1").1, ":type");
-    let (_, _, reason) = refused("{:process 0 :type :invoke :f :txn :value [[:r 1 nil]]}");
+    assert_eq!(
+        parse_error("INFO  jepsen.util - 0\t:ok\t:read\t1").1,
+        ":type"
+    );
+    let (_, _, reason) = parse_error("{:process 0 :type :invoke :f :txn :value [[:r 1 nil]]}");
     assert!(reason.contains("Elle"), "{reason}");
 }
 
@@ -238,7 +242,7 @@ fn what_no_model_knows_is_refused_with_the_models_that_are() {
 #[test]
 fn a_counter_that_lost_an_increment_is_found() {
     let (one, two) = (("increment", "nil", "1"), ("increment", "nil", "2"));
-    for (asked, told) in [
+    for (asked, result) in [
         (vec![one, two, ("read", "nil", "2")], "valid"),
         (vec![one, one], "invalid"),
         (
@@ -251,10 +255,10 @@ fn a_counter_that_lost_an_increment_is_found() {
         ),
     ] {
         let said = verdict(&requests(&asked));
-        assert!(said.starts_with(told), "{asked:?}: {said}");
+        assert!(said.starts_with(result), "{asked:?}: {said}");
     }
     assert_eq!(
-        refused(&requests(&[("increment", "nil", ":x")])).1,
+        parse_error(&requests(&[("increment", "nil", ":x")])).1,
         ":value"
     );
 }
@@ -263,7 +267,7 @@ fn a_counter_that_lost_an_increment_is_found() {
 #[test]
 fn a_lock_ends_with_its_holders_session() {
     let (first, second) = (("acquire", ":a", ":a"), ("acquire", ":b", ":b"));
-    for (asked, told) in [
+    for (asked, result) in [
         (vec![first, ("expire", ":a", ":a"), second], "valid"),
         (
             vec![
@@ -286,20 +290,20 @@ fn a_lock_ends_with_its_holders_session() {
         ),
     ] {
         let said = verdict(&requests(&asked));
-        assert!(said.starts_with(told), "{asked:?}: {said}");
+        assert!(said.starts_with(result), "{asked:?}: {said}");
     }
 }
 
-/// Whoever took it without a value is known by the process or by the answer.
+/// A holder that acquired without a value is identified by its process or by the acquire's result.
 #[test]
 fn a_lock_taken_without_a_value_ends_with_its_session() {
-    let lock = |process: u32, f: &str, asked: &str, told: &str| {
+    let lock = |process: u32, f: &str, asked: &str, result: &str| {
         format!(
             "{{:process {process}, :type :invoke, :f :{f}, :value {asked}}}\n\
-             {{:process {process}, :type :ok, :f :{f}, :value {told}}}\n"
+             {{:process {process}, :type :ok, :f :{f}, :value {result}}}\n"
         )
     };
-    for (taken, expired, told) in [
+    for (taken, expired, result) in [
         (
             lock(0, "acquire", "nil", "nil"),
             lock(0, "expire", "nil", "nil"),
@@ -328,13 +332,13 @@ fn a_lock_taken_without_a_value_ends_with_its_session() {
     ] {
         let text = format!("{taken}{expired}{}", lock(1, "acquire", "nil", "nil"));
         let said = verdict(&text);
-        assert!(said.starts_with(told), "{text}: {said}");
+        assert!(said.starts_with(result), "{text}: {said}");
     }
 }
 
-/// Nobody but the author knows whether what was there at the start is a violation.
+/// Only the author of a history knows whether a non-empty initial state is a violation.
 #[test]
-fn objects_that_did_not_begin_empty_are_not_called_invalid() {
+fn non_empty_initial_state_is_not_reported_as_invalid() {
     for (asked, start) in [
         (vec![("read", "nil", "0"), ("cas", "[0 3]", "[0 3]")], "0"),
         (
@@ -376,13 +380,13 @@ fn events_are_put_in_the_order_of_their_times() {
     let event = |process: u32, time: &str, kind: &str, f: &str, value: &str| {
         format!("{{:process {process}, :time {time}, :type :{kind}, :f :{f}, :value {value}}}\n")
     };
-    // One client after the other, as if their logs had been joined.
+    // Events are grouped by client, as if per-client logs had been concatenated.
     let [begin, end] =
         [("10", "invoke"), ("20", "ok")].map(|(at, kind)| event(0, at, kind, "write", "1"));
     let read = |from: &str, until: &str, value: &str| {
         event(1, from, "invoke", "read", "nil") + &event(1, until, "ok", "read", value)
     };
-    for (read, told) in [
+    for (read, result) in [
         (read("1", "2", "nil"), "valid"),
         (read("1", "2", "1"), "invalid"),
         (read("1.5", "20", "1"), "valid"),
@@ -390,16 +394,16 @@ fn events_are_put_in_the_order_of_their_times() {
     ] {
         for text in [format!("{begin}{end}{read}"), format!("{read}{end}{begin}")] {
             let said = verdict(&text);
-            assert!(said.starts_with(told), "{text}: {said}");
+            assert!(said.starts_with(result), "{text}: {said}");
         }
     }
     let early = read("1", "2", "nil");
     let untimed = format!("{begin}{early}{}", end.replace(":time 20, ", ""));
     assert_eq!(
-        (refused(&untimed).0, refused(&untimed).1.as_str()),
+        (parse_error(&untimed).0, parse_error(&untimed).1.as_str()),
         (4, ":time")
     );
-    assert_eq!(refused(&begin.replace("10", "noon")).1, ":time");
+    assert_eq!(parse_error(&begin.replace("10", "noon")).1, ":time");
 }
 
 #[test]
@@ -419,11 +423,11 @@ fn clients_may_have_names() {
 }
 
 #[test]
-fn a_drain_that_was_never_answered_may_have_taken_anything_since() {
+fn indeterminate_drain_may_have_taken_any_element() {
     let drain = "{:process 9, :type :invoke, :f :drain, :value nil}\n\
                  {:process 9, :type :info, :f :drain, :value :timeout}\n";
     let before = requests(&[("enqueue", "1", "1"), ("enqueue", "2", "2")]);
-    for (after, told) in [
+    for (after, result) in [
         (("dequeue", "nil", "1"), "valid"),
         (("dequeue", "nil", "2"), "valid"),
         (("dequeue", "nil", "nil"), "valid"),
@@ -431,8 +435,8 @@ fn a_drain_that_was_never_answered_may_have_taken_anything_since() {
     ] {
         let after = requests(&[after]);
         let said = verdict(&format!("{before}{drain}{after}"));
-        assert!(said.starts_with(told), "{after}: {said}");
-        // Before it was asked it took nothing.
+        assert!(said.starts_with(result), "{after}: {said}");
+        // A drain cannot take effect before its invocation.
         if !after.contains(":value 1}") {
             let said = verdict(&format!("{before}{after}{drain}"));
             assert!(said.starts_with("invalid"), "{after}: {said}");
@@ -440,7 +444,7 @@ fn a_drain_that_was_never_answered_may_have_taken_anything_since() {
     }
 }
 
-/// What is read is what was written, if both are the same value.
+/// A read matches a write if the values are equal, regardless of notation.
 #[test]
 fn equal_values_are_equal_however_they_were_written() {
     let seen = |written: &str, read: &str| {

@@ -1,10 +1,10 @@
-//! The generic search against an enumerator that tries every order.
+//! Compares the generic search with an enumerator that tries every order.
 //!
-//! Thousands of small random histories of every model, half of them mutated: the verdicts
-//! must be equal, and what is called valid comes with an order that the enumerator's own
-//! rules accept.
+//! The tests generate thousands of small random histories for every model, and mutate half of them.
+//! The verdicts must be equal, and the order of every valid verdict must satisfy the enumerator's
+//! own rules.
 
-#[allow(dead_code)] // It uses the seeds alone.
+#[allow(dead_code)] // Only `seeds` is used.
 #[path = "../../tests/it/dice/mod.rs"]
 mod dice;
 mod generate;
@@ -22,13 +22,13 @@ use rand::{RngExt, SeedableRng};
 use std::cell::Cell;
 use std::collections::{BTreeSet, VecDeque};
 
-/// Names the seeds to try, as `A..B`.
+/// The environment variable that selects the seeds, as `A..B`.
 const SEEDS: &str = "LINEAR_SEEDS";
 
-/// Operations per random history: the enumerator tries up to this many factorial orders.
+/// Maximum number n of operations per random history. The enumerator tries up to n! orders.
 const OPERATIONS_MAX: usize = 6;
 
-/// Tries every order: the definition, and nothing else.
+/// Decides linearizability directly from the definition, by trying every order.
 fn naive<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>]) -> bool {
     let mut placed = vec![false; history.len()];
     naive_from(model, history, &mut placed, &model.start(&()))
@@ -70,14 +70,14 @@ fn naive_from<M: Model<Key = ()>>(
     false
 }
 
-/// Simulates a random history of an object: `ask` draws a request, `answer` tells what
-/// the object says to it.
+/// Simulates a random history of an object. `ask` generates a request, and `respond` computes the
+/// object's response to it.
 fn simulate<M: Model<Key = ()>>(
     model: &M,
     dice: &mut SmallRng,
     operations_max: usize,
     ask: impl Fn(&mut SmallRng) -> M::Op,
-    answer: impl Fn(&M::State, &M::Op) -> M::Outcome,
+    respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
 ) -> Vec<OperationOf<M>> {
     let count = dice.random_range(1..=operations_max);
     let span = dice.random_range(2..30);
@@ -106,10 +106,10 @@ fn simulate<M: Model<Key = ()>>(
         if lost && dice.random() {
             continue;
         }
-        let outcome = answer(&state, &operation.op);
+        let outcome = respond(&state, &operation.op);
         state = model
             .step(&state, &operation.op, Some(&outcome))
-            .expect("the object answers for itself");
+            .expect("the model accepts its own outcome");
         operation.outcome = (!lost).then_some(outcome);
     }
     let mut history: Vec<_> = points.into_iter().map(|(_, operation)| operation).collect();
@@ -117,7 +117,7 @@ fn simulate<M: Model<Key = ()>>(
     history
 }
 
-/// Breaks a history, perhaps: other times, or another's outcome.
+/// Mutates the times or the outcome of one operation, which may invalidate the history.
 fn mutate<M: Model>(history: &mut [OperationOf<M>], dice: &mut SmallRng) {
     let at = dice.random_range(0..history.len());
     let other = dice.random_range(0..history.len());
@@ -146,7 +146,7 @@ fn mutate<M: Model>(history: &mut [OperationOf<M>], dice: &mut SmallRng) {
     }
 }
 
-/// That many of both kinds were tried.
+/// Asserts that enough valid and invalid histories were tested.
 fn assert_trial(valid: u64, invalid: u64) {
     assert!(
         valid > 200 && invalid > 30 || std::env::var_os(SEEDS).is_some(),
@@ -154,16 +154,16 @@ fn assert_trial(valid: u64, invalid: u64) {
     );
 }
 
-/// Checks a history of each seed both ways.
+/// Checks one history per seed with both the search and the enumerator.
 fn agree<M: Model<Key = ()>>(
     model: &M,
     ask: impl Fn(&mut SmallRng) -> M::Op,
-    answer: impl Fn(&M::State, &M::Op) -> M::Outcome,
+    respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
 ) {
     let (mut valid, mut invalid) = (0, 0);
     for seed in dice::seeds(SEEDS, 0..2500) {
         let mut dice = SmallRng::seed_from_u64(seed);
-        let mut history = simulate(model, &mut dice, OPERATIONS_MAX, &ask, &answer);
+        let mut history = simulate(model, &mut dice, OPERATIONS_MAX, &ask, &respond);
         if seed % 2 == 1 {
             mutate::<M>(&mut history, &mut dice);
         }
@@ -188,7 +188,7 @@ fn agree<M: Model<Key = ()>>(
     assert_trial(valid, invalid);
 }
 
-/// The enumerator's rules, along one order.
+/// Asserts that one order satisfies the enumerator's rules.
 fn replay<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>], order: &[u32]) {
     let mut state = model.start(&());
     for (place, at) in order.iter().enumerate() {
@@ -203,17 +203,18 @@ fn replay<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>], order: &[u3
         let after = model.step(&state, &operation.op, operation.outcome.as_ref());
         state = after.expect("a legal order");
     }
-    let answered = history
+    let completed = history
         .iter()
         .filter(|operation| operation.ret.is_some())
         .count();
-    assert!(order.len() >= answered);
+    assert!(order.len() >= completed);
 }
 
-/// A model whose histories sorting does not decide; if `told`, the search is told all else.
+/// Wraps a model to disable sorting. If `classified` is set, the search still gets operation
+/// classes.
 struct Searched<M> {
     model: M,
-    told: bool,
+    classified: bool,
 }
 
 impl<M: Model> Model for Searched<M> {
@@ -235,9 +236,10 @@ impl<M: Model> Model for Searched<M> {
     }
 
     fn class(&self, op: &M::Op, outcome: Option<&M::Outcome>) -> Class {
-        match self.told {
-            true => self.model.class(op, outcome),
-            false => Class::Update,
+        if self.classified {
+            self.model.class(op, outcome)
+        } else {
+            Class::Update
         }
     }
 }
@@ -260,7 +262,7 @@ fn zones_and_searches_agree_on_busy_registers() {
                 Values::Few
             },
             cas_percent: if dice.random() { 0 } else { 10 },
-            unanswered: dice.random_range(0..4),
+            indeterminate: dice.random_range(0..4),
             ..base
         };
         let rows = generate(&settings);
@@ -269,10 +271,14 @@ fn zones_and_searches_agree_on_busy_registers() {
             mutate::<Register>(&mut history, &mut dice);
         }
         let all = check(&Register::default(), &history).word();
-        for told in [false, true] {
+        for classified in [false, true] {
             let model = Register::default();
-            let searched = check(&Searched { model, told }, &history);
-            assert_eq!(all, searched.word(), "seed {seed}, told: {told}");
+            let searched = check(&Searched { model, classified }, &history);
+            assert_eq!(
+                all,
+                searched.word(),
+                "seed {seed}, classified: {classified}"
+            );
         }
         match all {
             "valid" => valid += 1,
@@ -293,12 +299,12 @@ fn registers_agree_with_the_enumerator() {
         4..8 => RegisterOp::Write(symbol(dice)),
         _ => RegisterOp::Cas(symbol(dice), symbol(dice)),
     };
-    let answer = |state: &Symbol, op: &RegisterOp| match op {
+    let respond = |state: &Symbol, op: &RegisterOp| match op {
         RegisterOp::Read => RegisterOutcome::Value(*state),
         RegisterOp::Write(_) => RegisterOutcome::Done,
         RegisterOp::Cas(from, _) => RegisterOutcome::Swapped(from == state),
     };
-    agree(&Register::default(), ask, answer);
+    agree(&Register::default(), ask, respond);
 }
 
 #[test]
@@ -307,11 +313,11 @@ fn registers_without_cas_agree_with_the_enumerator() {
         0 => RegisterOp::Read,
         _ => RegisterOp::Write(Symbol(dice.random_range(1..1000))),
     };
-    let answer = |state: &Symbol, op: &RegisterOp| match op {
+    let respond = |state: &Symbol, op: &RegisterOp| match op {
         RegisterOp::Read => RegisterOutcome::Value(*state),
         RegisterOp::Write(_) | RegisterOp::Cas(..) => RegisterOutcome::Done,
     };
-    agree(&Register::default(), ask, answer);
+    agree(&Register::default(), ask, respond);
 }
 
 #[test]
@@ -322,11 +328,11 @@ fn texts_agree_with_the_enumerator() {
         4..6 => TextOp::Put(word(dice)),
         _ => TextOp::Append(word(dice)),
     };
-    let answer = |state: &std::sync::Arc<str>, op: &TextOp| match op {
+    let respond = |state: &std::sync::Arc<str>, op: &TextOp| match op {
         TextOp::Get => TextOutcome::Text(state.clone()),
         TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
     };
-    agree(&Text, ask, answer);
+    agree(&Text, ask, respond);
 }
 
 #[test]
@@ -337,37 +343,40 @@ fn sets_agree_with_the_enumerator() {
         5 => SetOp::Contains(symbol(dice)),
         _ => SetOp::Read,
     };
-    let answer = |state: &BTreeSet<Symbol>, op: &SetOp| match op {
+    let respond = |state: &BTreeSet<Symbol>, op: &SetOp| match op {
         SetOp::Add(element) if element.0 == 1 => SetOutcome::Done,
-        SetOp::Add(element) => SetOutcome::Told(!state.contains(element)),
+        SetOp::Add(element) => SetOutcome::Returned(!state.contains(element)),
         SetOp::Remove(element) if element.0 == 1 => SetOutcome::Done,
         SetOp::Remove(element) | SetOp::Contains(element) => {
-            SetOutcome::Told(state.contains(element))
+            SetOutcome::Returned(state.contains(element))
         }
         SetOp::Read => SetOutcome::Elements(state.clone()),
     };
-    agree(&Set::default(), ask, answer);
+    agree(&Set::default(), ask, respond);
 }
 
 #[test]
 fn queues_agree_with_the_enumerator() {
-    let ask = |dice: &mut SmallRng| match dice.random() {
-        true => QueueOp::Dequeue,
-        false => QueueOp::Enqueue(symbol(dice)),
+    let ask = |dice: &mut SmallRng| {
+        if dice.random() {
+            QueueOp::Dequeue
+        } else {
+            QueueOp::Enqueue(symbol(dice))
+        }
     };
-    let answer = |state: &VecDeque<Symbol>, op: &QueueOp| match (op, state.front()) {
+    let respond = |state: &VecDeque<Symbol>, op: &QueueOp| match (op, state.front()) {
         (QueueOp::Enqueue(_), _) => QueueOutcome::Done,
         (QueueOp::Dequeue, Some(first)) => QueueOutcome::Element(*first),
         (QueueOp::Dequeue, None) => QueueOutcome::Empty,
     };
-    agree(&Queue::default(), ask, answer);
+    agree(&Queue::default(), ask, respond);
 }
 
-/// Histories of distinct values, which sorting decides, half of them with other answers and times.
-/// They are compared with the enumerator, and longer ones with the search.
+/// Checks histories of distinct values, which sorting decides. Half of them have mutated outcomes
+/// and times. Short histories are compared with the enumerator, and longer ones with the search.
 fn sorting_agrees<M: Model<Key = ()> + Default>(
     ask: impl Fn(&mut SmallRng) -> M::Op,
-    answer: impl Fn(&M::State, &M::Op) -> M::Outcome,
+    respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
     other: impl Fn(&mut SmallRng, &M::Op, &[OperationOf<M>]) -> M::Outcome,
 ) {
     let (mut valid, mut invalid) = (0, 0);
@@ -375,7 +384,7 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
         let mut dice = SmallRng::seed_from_u64(seed);
         let few = seed % 4 < 2;
         let operations_max = if few { OPERATIONS_MAX } else { 9 };
-        let mut history = simulate(&M::default(), &mut dice, operations_max, &ask, &answer);
+        let mut history = simulate(&M::default(), &mut dice, operations_max, &ask, &respond);
         if seed % 2 == 1 {
             mutate::<M>(&mut history, &mut dice);
             for at in 0..history.len() {
@@ -384,12 +393,11 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
                 }
             }
         }
-        let truth = match few {
-            true => naive(&M::default(), &history),
-            false => {
-                let (model, told) = (M::default(), true);
-                check(&Searched { model, told }, &history).word() == "valid"
-            }
+        let truth = if few {
+            naive(&M::default(), &history)
+        } else {
+            let (model, classified) = (M::default(), true);
+            check(&Searched { model, classified }, &history).word() == "valid"
         };
         match check(&M::default(), &history) {
             Verdict::Valid(order) => {
@@ -413,14 +421,15 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
 #[test]
 fn sorting_agrees_with_the_search_on_queues() {
     let next = Cell::new(0u32);
-    let ask = |dice: &mut SmallRng| match dice.random() {
-        true => QueueOp::Dequeue,
-        false => {
+    let ask = |dice: &mut SmallRng| {
+        if dice.random() {
+            QueueOp::Dequeue
+        } else {
             next.set(next.get() + 1);
             QueueOp::Enqueue(Symbol(next.get()))
         }
     };
-    let answer = |state: &VecDeque<Symbol>, op: &QueueOp| match (op, state.front()) {
+    let respond = |state: &VecDeque<Symbol>, op: &QueueOp| match (op, state.front()) {
         (QueueOp::Enqueue(_), _) => QueueOutcome::Done,
         (QueueOp::Dequeue, Some(first)) => QueueOutcome::Element(*first),
         (QueueOp::Dequeue, None) => QueueOutcome::Empty,
@@ -433,7 +442,7 @@ fn sorting_agrees_with_the_search_on_queues() {
         (QueueOp::Dequeue, QueueOp::Enqueue(element)) => QueueOutcome::Element(*element),
         (QueueOp::Dequeue, QueueOp::Dequeue) => QueueOutcome::Empty,
     };
-    sorting_agrees::<Queue>(ask, answer, other);
+    sorting_agrees::<Queue>(ask, respond, other);
 }
 
 #[test]
@@ -446,9 +455,9 @@ fn sorting_agrees_with_the_search_on_sets() {
             SetOp::Add(Symbol(next.get()))
         }
     };
-    let answer = |state: &BTreeSet<Symbol>, op: &SetOp| match op {
+    let respond = |state: &BTreeSet<Symbol>, op: &SetOp| match op {
         SetOp::Read => SetOutcome::Elements(state.clone()),
-        SetOp::Contains(element) => SetOutcome::Told(state.contains(element)),
+        SetOp::Contains(element) => SetOutcome::Returned(state.contains(element)),
         SetOp::Add(_) | SetOp::Remove(_) => SetOutcome::Done,
     };
     let other = |dice: &mut SmallRng, op: &SetOp, history: &[OperationOf<Set>]| match op {
@@ -459,19 +468,19 @@ fn sorting_agrees_with_the_search_on_sets() {
             });
             SetOutcome::Elements(added.filter(|_| dice.random_ratio(2, 3)).collect())
         }
-        SetOp::Contains(_) => SetOutcome::Told(dice.random()),
+        SetOp::Contains(_) => SetOutcome::Returned(dice.random()),
         SetOp::Add(_) | SetOp::Remove(_) => SetOutcome::Done,
     };
-    sorting_agrees::<Set>(ask, answer, other);
+    sorting_agrees::<Set>(ask, respond, other);
 }
 
 /// Ten thousand operations, ten at a time: more orders than a search could hold.
 #[test]
-fn busy_queues_of_distinct_values_are_decided_at_once() {
-    const AT_ONCE: u32 = 10;
+fn busy_queues_of_distinct_values_are_decided_without_a_search() {
+    const CONCURRENCY: u32 = 10;
     let mut history = Vec::new();
     for number in 0..5_000 {
-        let (client, round) = (number % AT_ONCE, i64::from(number / AT_ONCE) * 100);
+        let (client, round) = (number % CONCURRENCY, i64::from(number / CONCURRENCY) * 100);
         let element = Symbol(number);
         history.push(Operation {
             client,
@@ -482,8 +491,8 @@ fn busy_queues_of_distinct_values_are_decided_at_once() {
         });
         history.push(Operation {
             client,
-            call: round + 20 + 2 * i64::from(AT_ONCE - client),
-            ret: Some(round + 21 + 2 * i64::from(AT_ONCE - client)),
+            call: round + 20 + 2 * i64::from(CONCURRENCY - client),
+            ret: Some(round + 21 + 2 * i64::from(CONCURRENCY - client)),
             op: QueueOp::Dequeue,
             outcome: Some(QueueOutcome::Element(element)),
         });
@@ -510,12 +519,15 @@ fn busy_queues_of_distinct_values_are_decided_at_once() {
 
 #[test]
 fn locks_agree_with_the_enumerator() {
-    let ask = |dice: &mut SmallRng| match dice.random() {
-        true => MutexOp::Acquire,
-        false => MutexOp::Release,
+    let ask = |dice: &mut SmallRng| {
+        if dice.random() {
+            MutexOp::Acquire
+        } else {
+            MutexOp::Release
+        }
     };
-    let answer = |held: &bool, op: &MutexOp| *held != (*op == MutexOp::Acquire);
-    agree(&Mutex, ask, answer);
+    let respond = |held: &bool, op: &MutexOp| *held != (*op == MutexOp::Acquire);
+    agree(&Mutex, ask, respond);
 }
 
 #[test]
@@ -540,13 +552,13 @@ fn intervals_are_closed() {
 }
 
 #[test]
-fn a_budget_that_ends_is_told_and_no_verdict_is_guessed() {
+fn exhausted_budget_gives_an_unknown_verdict() {
     let history: Vec<_> = (0..40)
         .map(|client| Operation {
             client,
             call: 0,
             ret: Some(10),
-            // One is enqueued twice, so that sorting does not decide.
+            // One element is enqueued twice, so that sorting cannot decide the history.
             op: QueueOp::Enqueue(Symbol(client.max(1))),
             outcome: Some(QueueOutcome::Done),
         })
@@ -577,7 +589,7 @@ fn hundreds_in_flight_are_no_reason_to_panic() {
         outcome: ret.map(|_| RegisterOutcome::Done),
     };
     for crowd in [60, 100, 200, 1000, 4000, 5000] {
-        // They never return, and the last write is surely overwritten by one of them.
+        // These writes never return, and one of them must have overwritten the last write.
         let mut history: Vec<_> = (0..crowd).map(|client| write(client, 0, None, 1)).collect();
         history.push(write(crowd, 1, Some(2), 2));
         history.push(Operation {
@@ -592,13 +604,13 @@ fn hundreds_in_flight_are_no_reason_to_panic() {
             0..4096 => assert_eq!(verdict.word(), "valid", "{crowd}"),
             _ => assert_eq!(
                 verdict,
-                Verdict::Unknown("5001 operations in flight at once".into())
+                Verdict::Unknown("5001 concurrent operations".into())
             ),
         }
     }
 }
 
-/// An operation on a register, answered if it returned.
+/// Builds a register operation, which has an outcome only if it returned.
 fn operation(
     client: u32,
     call: i64,
@@ -618,7 +630,7 @@ fn operation(
 #[test]
 fn equal_writes_in_flight_are_not_tried_in_every_combination() {
     const WRITERS: u32 = 20;
-    // Every round hides the last one's value and sees another writer's, so there are as many.
+    // Each round overwrites the value and then reads it again, which consumes one writer.
     let rounds_of = |rounds: u32| {
         let (written, read) = (RegisterOutcome::Done, RegisterOutcome::Value(Symbol(1)));
         let mut history = Vec::new();
@@ -651,8 +663,8 @@ fn equal_writes_in_flight_are_not_tried_in_every_combination() {
 }
 
 #[test]
-fn it_costs_the_same_in_whatever_order_a_file_names_operations() {
-    let refused = RegisterOutcome::Swapped(false);
+fn search_cost_is_independent_of_file_order() {
+    let cas_failed = RegisterOutcome::Swapped(false);
     let mut history = Vec::new();
     for round in 0..12 {
         let (client, from) = (2 * round + 1, 100 * i64::from(round));
@@ -660,7 +672,7 @@ fn it_costs_the_same_in_whatever_order_a_file_names_operations() {
             let write = RegisterOp::Write(Symbol(value));
             history.push(operation(client, from, None, write, RegisterOutcome::Done));
         }
-        // What was refused needs one of them, or what was lost before.
+        // The failed compare-and-set needs one of these writes, or an earlier indeterminate one.
         let hide = RegisterOp::Write(Symbol(2));
         history.push(operation(
             0,
@@ -670,7 +682,7 @@ fn it_costs_the_same_in_whatever_order_a_file_names_operations() {
             RegisterOutcome::Done,
         ));
         let cas = RegisterOp::Cas(Symbol(2), Symbol(5));
-        history.push(operation(0, from + 20, Some(from + 21), cas, refused));
+        history.push(operation(0, from + 20, Some(from + 21), cas, cas_failed));
     }
     let visited = |history: &[_]| match check(&Register::default(), history) {
         Verdict::Valid(order) => order.visited,
@@ -681,11 +693,11 @@ fn it_costs_the_same_in_whatever_order_a_file_names_operations() {
     assert_eq!(visited(&history), in_time);
 }
 
-/// What may still be taken; no number: as much as anybody likes.
+/// A model of a remaining quota, where `None` is unlimited.
 struct Quota;
 
 impl Model for Quota {
-    /// Sets it, or takes one.
+    /// `Some` sets the quota, and `None` consumes one unit.
     type Op = Option<Option<u32>>;
     type Outcome = ();
     type State = Option<u32>;
@@ -714,7 +726,7 @@ impl Model for Quota {
 }
 
 #[test]
-fn what_changed_nothing_is_not_hidden_where_it_would_change_something() {
+fn no_op_update_is_not_hidden_where_it_would_change_the_state() {
     let operation = |client, call, ret, op| Operation {
         client,
         call,

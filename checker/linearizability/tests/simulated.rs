@@ -1,9 +1,8 @@
 //! Long simulated histories are always valid.
 //!
-//! Long histories of one object, each operation with a point within its interval at which it
-//! took effect: whatever their clients, haste, values and lost answers, they are valid.
-//! Short random histories, which `tests/linear.rs` compares with an enumerator, seldom hold
-//! the tangles that a long one runs into by itself.
+//! Each operation in these single-object histories takes effect at a point within its interval, so
+//! they are valid for any number of clients, latency, values and lost responses. Long histories
+//! reach complex interleavings that the short random histories of `tests/linear.rs` rarely contain.
 //!
 //! ```sh
 //! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test simulated    # more of them
@@ -18,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Operations of a history.
+/// The number of operations per history.
 const OPERATIONS: usize = 1000;
 
 /// Seeds for each object in an ordinary run.
@@ -34,26 +33,26 @@ fn seeds() -> Range<u64> {
     ends.expect("SIMULATED is a range, such as 0..5000")
 }
 
-/// A way of living.
-struct Manner {
+/// The parameters of a simulated workload.
+struct Workload {
     clients: usize,
-    /// Longest interval of an ordinary operation.
-    haste: i64,
-    /// Every so many operations one answer is lost.
+    /// Maximum latency of an ordinary operation.
+    latency_max: i64,
+    /// One in this many responses is lost.
     lost_one_in: u32,
-    /// Different values.
+    /// The number of distinct values.
     values: u32,
-    /// Of a hundred operations so many read, and so many more depend on the state.
+    /// The percentages of reads and of other operations that depend on the state.
     reads: u32,
     depend: u32,
 }
 
-impl Manner {
-    fn drawn(dice: &mut SmallRng) -> Self {
+impl Workload {
+    fn generated(dice: &mut SmallRng) -> Self {
         let mut one_of = |from: &[u32]| from[dice.random_range(0..from.len())];
-        Manner {
+        Workload {
             clients: one_of(&[2, 3, 5, 5, 8]) as usize,
-            haste: i64::from(one_of(&[3, 20, 300])),
+            latency_max: i64::from(one_of(&[3, 20, 300])),
             lost_one_in: one_of(&[500, u32::MAX]),
             values: one_of(&[2, 3, 5, 100]),
             reads: one_of(&[10, 30, 50]),
@@ -61,41 +60,41 @@ impl Manner {
         }
     }
 
-    /// Calls, returns, and the moments between at which each takes effect; in their order.
+    /// Returns the linearization point, client, call and return of each operation, in point order.
     fn intervals(&self, dice: &mut SmallRng) -> Vec<(i64, u32, i64, i64)> {
         let mut free = vec![0; self.clients];
-        let mut drawn = Vec::with_capacity(OPERATIONS);
+        let mut generated = Vec::with_capacity(OPERATIONS);
         for _ in 0..OPERATIONS {
             let (client, _) = free.iter().enumerate().min_by_key(|(_, at)| **at).unwrap();
             let slow = if dice.random_ratio(1, 8) { 10 } else { 1 };
             let call: i64 = free[client] + 1;
-            let ret = call + dice.random_range(0..=self.haste * slow);
+            let ret = call + dice.random_range(0..=self.latency_max * slow);
             free[client] = ret;
-            drawn.push((dice.random_range(call..=ret), client as u32, call, ret));
+            generated.push((dice.random_range(call..=ret), client as u32, call, ret));
         }
-        drawn.sort();
-        drawn
+        generated.sort();
+        generated
     }
 }
 
-/// Simulates `ask`ed operations of the model's object.
+/// Simulates the model's object with the operations that `ask` generates.
 fn simulate<M: Model<Key = ()>>(
     model: &M,
-    manner: &Manner,
+    workload: &Workload,
     dice: &mut SmallRng,
     ask: impl Fn(&M::State, &mut SmallRng) -> M::Op,
-    answer: impl Fn(&M::State, &M::Op) -> M::Outcome,
+    respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
 ) -> Vec<OperationOf<M>> {
     let mut state = model.start(&());
     let mut history = Vec::with_capacity(OPERATIONS);
-    for (_, client, call, ret) in manner.intervals(dice) {
+    for (_, client, call, ret) in workload.intervals(dice) {
         let op = ask(&state, dice);
-        let outcome = answer(&state, &op);
-        let lost = dice.random_ratio(1, manner.lost_one_in);
+        let outcome = respond(&state, &op);
+        let lost = dice.random_ratio(1, workload.lost_one_in);
         if !lost || dice.random() {
             state = model
                 .step(&state, &op, Some(&outcome))
-                .expect("the object answers for itself");
+                .expect("the model accepts its own outcome");
         }
         history.push(Operation {
             client,
@@ -108,32 +107,33 @@ fn simulate<M: Model<Key = ()>>(
     history
 }
 
-fn symbol(manner: &Manner, dice: &mut SmallRng) -> Symbol {
-    Symbol(dice.random_range(1..=manner.values))
+fn symbol(workload: &Workload, dice: &mut SmallRng) -> Symbol {
+    Symbol(dice.random_range(1..=workload.values))
 }
 
 #[test]
 fn registers_are_valid() {
     for seed in seeds() {
         let mut dice = SmallRng::seed_from_u64(seed);
-        let manner = Manner::drawn(&mut dice);
+        let workload = Workload::generated(&mut dice);
         let ask = |state: &Symbol, dice: &mut SmallRng| match dice.random_range(0..100) {
-            drawn if drawn < manner.reads => RegisterOp::Read,
-            drawn if drawn < manner.reads + manner.depend => {
-                let from = match dice.random() {
-                    true => *state,
-                    false => symbol(&manner, dice),
+            percent if percent < workload.reads => RegisterOp::Read,
+            percent if percent < workload.reads + workload.depend => {
+                let from = if dice.random() {
+                    *state
+                } else {
+                    symbol(&workload, dice)
                 };
-                RegisterOp::Cas(from, symbol(&manner, dice))
+                RegisterOp::Cas(from, symbol(&workload, dice))
             }
-            _ => RegisterOp::Write(symbol(&manner, dice)),
+            _ => RegisterOp::Write(symbol(&workload, dice)),
         };
-        let answer = |state: &Symbol, op: &RegisterOp| match op {
+        let respond = |state: &Symbol, op: &RegisterOp| match op {
             RegisterOp::Read => RegisterOutcome::Value(*state),
             RegisterOp::Write(_) => RegisterOutcome::Done,
             RegisterOp::Cas(from, _) => RegisterOutcome::Swapped(from == state),
         };
-        let history = simulate(&Register::default(), &manner, &mut dice, ask, answer);
+        let history = simulate(&Register::default(), &workload, &mut dice, ask, respond);
         let verdict = check(&Register::default(), &history);
         assert!(
             matches!(verdict, Verdict::Valid(_)),
@@ -146,21 +146,21 @@ fn registers_are_valid() {
 fn texts_are_valid() {
     for seed in seeds() {
         let mut dice = SmallRng::seed_from_u64(seed);
-        let manner = Manner::drawn(&mut dice);
-        let word = |dice: &mut SmallRng| symbol(&manner, dice).0.to_string().into();
+        let workload = Workload::generated(&mut dice);
+        let word = |dice: &mut SmallRng| symbol(&workload, dice).0.to_string().into();
         let ask = |state: &Arc<str>, dice: &mut SmallRng| match dice.random_range(0..100) {
-            drawn if drawn < manner.reads => TextOp::Get,
-            // A text that only grows would soon be all there is to see.
-            drawn if drawn < manner.reads + manner.depend && state.len() < 6 => {
+            percent if percent < workload.reads => TextOp::Get,
+            // Limit appends, so that the string does not grow without bound.
+            percent if percent < workload.reads + workload.depend && state.len() < 6 => {
                 TextOp::Append(word(dice))
             }
             _ => TextOp::Put(word(dice)),
         };
-        let answer = |state: &Arc<str>, op: &TextOp| match op {
+        let respond = |state: &Arc<str>, op: &TextOp| match op {
             TextOp::Get => TextOutcome::Text(state.clone()),
             TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
         };
-        let history = simulate(&Text, &manner, &mut dice, ask, answer);
+        let history = simulate(&Text, &workload, &mut dice, ask, respond);
         let verdict = check(&Text, &history);
         assert!(
             matches!(verdict, Verdict::Valid(_)),
@@ -169,9 +169,9 @@ fn texts_are_valid() {
     }
 }
 
-/// Client 0 overwrites what is there with the same value. To whom it may look idle, but it
-/// hides client 3's write, without which the second swap has nothing to swap: 3, 2, 0, 2
-/// again, 3. Found by a long run with five clients and five values.
+/// Client 0 overwrites the register with its current value. That looks like a no-op, but it hides
+/// client 3's write, which would otherwise make the second compare-and-set fail. Found by a long
+/// run with five clients and five values.
 #[test]
 fn an_overwrite_that_changes_nothing_hides_others() {
     let did = |client, call, ret, op, outcome| Operation {

@@ -1,6 +1,6 @@
-//! ZooKeeper's promises over registers with zxids, against an enumerator of its own.
+//! Compares the check of ZooKeeper's guarantees for registers with a dedicated enumerator.
 
-#[allow(dead_code)] // It uses the seeds alone.
+#[allow(dead_code)] // Only `seeds` is used.
 #[path = "../../tests/it/dice/mod.rs"]
 mod dice;
 mod generate;
@@ -15,7 +15,7 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::sync::Arc;
 
-/// Names the seeds to try, as `A..B`.
+/// The environment variable that selects the seeds, as `A..B`.
 const SEEDS: &str = "ZOOKEEPER_SEEDS";
 
 type Op = OperationOf<Keyed<Register>>;
@@ -46,7 +46,7 @@ fn checked(case: &Case) -> Verdict {
     check_zookeeper(&model(), &case.history, &case.zxids, &Budget::default()).0
 }
 
-fn is_refused(operation: &Op) -> bool {
+fn is_failed_cas(operation: &Op) -> bool {
     operation.outcome == Some(RegisterOutcome::Swapped(false))
 }
 
@@ -68,16 +68,16 @@ fn show(case: &Case) -> String {
     case.history.iter().zip(&case.zxids).map(row).collect()
 }
 
-/// Tries every way to put what has no zxid between what has one.
+/// Tries every placement of the operations without a zxid among those with a zxid.
 fn naive(case: &Case) -> bool {
-    let refused = |at: &usize| is_refused(&case.history[*at]);
+    let cas_failed = |at: &usize| is_failed_cas(&case.history[*at]);
     let fixed = |at: &usize| case.zxids[*at].is_some() && case.history[*at].ret.is_some();
     let mut order: Vec<usize> = (0..case.history.len()).filter(fixed).collect();
-    // (What was refused may carry the zxid of what it saw: then it is like a read, and of looks
-    // at one zxid the calls' order is as good as any.)
-    let looks = |at: &usize| !writes(&case.history[*at]) || refused(at);
+    // A failed compare-and-set may carry the zxid of the state that it observed, and then acts as a
+    // read. Reads at the same zxid can be in any order, so call order is used.
+    let looks = |at: &usize| !writes(&case.history[*at]) || cas_failed(at);
     order.sort_by_key(|at| (case.zxids[*at], looks(at), case.history[*at].call));
-    let took_effect = |at: &&usize| writes(&case.history[**at]) && !refused(at);
+    let took_effect = |at: &&usize| writes(&case.history[**at]) && !cas_failed(at);
     let zxids: Vec<_> = order
         .iter()
         .filter(took_effect)
@@ -106,10 +106,10 @@ fn insert(case: &Case, order: Vec<usize>, loose: &[usize]) -> bool {
     })
 }
 
-/// The definition, along one order of everything.
+/// Checks one complete order against the definition.
 fn holds(case: &Case, order: &[usize]) -> bool {
     let model = model();
-    let refused = |at: &usize| is_refused(&case.history[*at]);
+    let cas_failed = |at: &usize| is_failed_cas(&case.history[*at]);
     let mut states = std::collections::BTreeMap::new();
     for (place, at) in order.iter().enumerate() {
         let now = &case.history[*at];
@@ -124,27 +124,29 @@ fn holds(case: &Case, order: &[usize]) -> bool {
             if writes(earlier) && now.ret.is_some_and(|ret| ret < earlier.call) {
                 return false;
             }
-            // W2 and R2. Reads at one place commute, and what was never answered binds writes.
-            // (What was refused may share the zxid of what it saw; then it is like a read.)
+            // W2 and R2. Reads at the same place commute, and an indeterminate operation constrains
+            // only writes. A failed compare-and-set that shares the zxid of the state that it
+            // observed acts as a read.
             let shares = |other: &usize| {
                 case.zxids[*other].is_some() && case.zxids[*other] == case.zxids[*at]
             };
-            let changes =
-                |other: &usize| writes(&case.history[*other]) && !(refused(other) && shares(other));
+            let changes = |other: &usize| {
+                writes(&case.history[*other]) && !(cas_failed(other) && shares(other))
+            };
             let commute = !order[ahead..=place].iter().any(changes);
             let unbound = !writes(earlier) && now.ret.is_none();
             if earlier.client == now.client && earlier.call > now.call && !commute && !unbound {
                 return false;
             }
-            // A client's zxids do not fall, even where nothing lies between them.
+            // A client's zxids never decrease, even if no operation lies between them.
             let fell = case.zxids[*before] < case.zxids[*at] && earlier.call > now.call;
             if fell && case.zxids[*before].is_some() && earlier.client == now.client {
                 return false;
             }
-            // What shares a zxid has no change between.
-            let loose = order[ahead..place]
-                .iter()
-                .any(|at| case.zxids[*at].is_none() && writes(&case.history[*at]) && !refused(at));
+            // No update lies between operations that share a zxid.
+            let loose = order[ahead..place].iter().any(|at| {
+                case.zxids[*at].is_none() && writes(&case.history[*at]) && !cas_failed(at)
+            });
             if loose && case.zxids[*at].is_some() && case.zxids[*at] == case.zxids[*before] {
                 return false;
             }
@@ -155,15 +157,16 @@ fn holds(case: &Case, order: &[usize]) -> bool {
                 && case.zxids[*before] == case.zxids[*at]
                 && case.history[*before].call < now.call
         };
-        if writes(now) && !is_refused(now) && case.zxids[*at].is_some() && order.iter().any(seen) {
+        if writes(now) && !is_failed_cas(now) && case.zxids[*at].is_some() && order.iter().any(seen)
+        {
             return false;
         }
     }
     true
 }
 
-/// A small history of one or two registers with some zxids hidden, some outcomes lost.
-fn draw(seed: u64) -> Case {
+/// Generates a small history of one register, with some zxids hidden and some outcomes lost.
+fn generate_case(seed: u64) -> Case {
     let mut dice = SmallRng::seed_from_u64(seed);
     let settings = Settings {
         clients: dice.random_range(1..4),
@@ -171,18 +174,18 @@ fn draw(seed: u64) -> Case {
         seed,
         stale: dice.random(),
         cas_percent: 25,
-        unanswered: dice.random_range(0..2),
+        indeterminate: dice.random_range(0..2),
         ..Settings::default()
     };
     let mut rows = generate(&settings);
-    // Some recorders give what was refused the zxid of the state that it saw.
+    // Some recorders give a failed compare-and-set the zxid of the state that it observed.
     if dice.random() {
-        let refused = |outcome| outcome == Some(RegisterOutcome::Swapped(false));
+        let cas_failed = |outcome| outcome == Some(RegisterOutcome::Swapped(false));
         let changed = rows.iter().filter(|(operation, _)| {
-            operation.op != RegisterOp::Read && !refused(operation.outcome)
+            operation.op != RegisterOp::Read && !cas_failed(operation.outcome)
         });
         let changed: Vec<i64> = changed.filter_map(|(_, zxid)| *zxid).collect();
-        for (_, zxid) in rows.iter_mut().filter(|(at, _)| refused(at.outcome)) {
+        for (_, zxid) in rows.iter_mut().filter(|(at, _)| cas_failed(at.outcome)) {
             *zxid = changed.iter().copied().filter(|at| Some(*at) < *zxid).max();
         }
     }
@@ -197,7 +200,7 @@ fn draw(seed: u64) -> Case {
     case
 }
 
-/// What happened to a register, as the only one of many.
+/// Converts a single-register history into a keyed history with one key.
 fn on_one_key(rows: Vec<Row>) -> Case {
     let on_key = |one: Operation<RegisterOp, RegisterOutcome>| Op {
         client: one.client,
@@ -211,7 +214,7 @@ fn on_one_key(rows: Vec<Row>) -> Case {
     Case { history, zxids }
 }
 
-/// What was never answered has told no zxid.
+/// Removes the zxids of indeterminate operations.
 fn forget(case: &mut Case) {
     for at in 0..case.history.len() {
         if case.history[at].ret.is_none() {
@@ -220,7 +223,7 @@ fn forget(case: &mut Case) {
     }
 }
 
-/// Changes something, so that the history may be wrong.
+/// Mutates the history, which may invalidate it.
 fn spoil(case: &mut Case, dice: &mut SmallRng) {
     let at = dice.random_range(0..case.history.len());
     let other = dice.random_range(0..case.history.len());
@@ -241,16 +244,16 @@ fn spoil(case: &mut Case, dice: &mut SmallRng) {
     }
 }
 
-/// A history of one to three registers of which many zxids were never learned: reads lag, answers
-/// are lost, and some recorders give what was refused the zxid of the state that it saw.
-fn draw_keys(seed: u64) -> Case {
+/// Generates a history of one to three registers with many unknown zxids. Reads lag, responses are
+/// lost, and a failed compare-and-set may have the zxid of the state that it observed.
+fn generate_keyed_case(seed: u64) -> Case {
     let mut dice = SmallRng::seed_from_u64(seed);
     let (clients, keys) = (dice.random_range(1..4), dice.random_range(1..4u32));
     let (hidden, lost) = (dice.random_range(1..8u32), dice.random_range(0..3u32));
     let long = dice.random_range(3..20);
     let (shares, lags): (bool, bool) = (dice.random(), dice.random());
     let mut free = vec![0; clients as usize];
-    // When each operation happens, who asks, and between which times.
+    // The linearization point, client, call and return of each operation.
     let mut plan: Vec<(f64, u32, i64, i64)> = Vec::new();
     for _ in 0..dice.random_range(2..7) {
         let client = dice.random_range(0..clients);
@@ -290,22 +293,22 @@ fn draw_keys(seed: u64) -> Case {
                 )
             }
         };
-        let answered = !dice.random_ratio(lost, 6);
+        let completed = !dice.random_ratio(lost, 6);
         if op != RegisterOp::Read {
             zxid += 1;
             at = last;
-            let happened = answered || dice.random();
+            let happened = completed || dice.random();
             if let (Some(after), true) = (after, happened) {
                 states.push((zxid, states[last].1.clone()));
                 at = last + 1;
                 states[at].1[key] = after;
             } else if !shares {
-                // Its zxid is its own.
+                // The operation gets its own zxid.
                 states.push((zxid, states[last].1.clone()));
                 at = last + 1;
             }
         }
-        if answered {
+        if completed {
             seen[client as usize] = at;
         }
         case.zxids
@@ -313,9 +316,9 @@ fn draw_keys(seed: u64) -> Case {
         case.history.push(Op {
             client,
             call,
-            ret: answered.then_some(ret),
+            ret: completed.then_some(ret),
             op: (Symbol(key as u32 + 1), op),
-            outcome: answered.then_some(outcome),
+            outcome: completed.then_some(outcome),
         });
     }
     for _ in 0..4 * (seed % 2) {
@@ -325,12 +328,12 @@ fn draw_keys(seed: u64) -> Case {
     case
 }
 
-/// How many of the drawn histories are valid, how many are not (enumerator and checker agreeing),
-/// and how many are undecided.
-fn agree(seeds: std::ops::Range<u64>, draw: fn(u64) -> Case) -> (u32, u32, u32) {
+/// Asserts that the checker and the enumerator agree. Returns the numbers of valid, invalid and
+/// undecided histories.
+fn agree(seeds: std::ops::Range<u64>, generate_case: fn(u64) -> Case) -> (u32, u32, u32) {
     let (mut valid, mut invalid, mut undecided) = (0, 0, 0);
     for seed in seeds {
-        let case = draw(seed);
+        let case = generate_case(seed);
         let truth = naive(&case);
         match checked(&case) {
             Verdict::Valid(_) => {
@@ -353,8 +356,8 @@ fn agree(seeds: std::ops::Range<u64>, draw: fn(u64) -> Case) -> (u32, u32, u32) 
 }
 
 #[test]
-fn zookeepers_promises_agree_with_the_enumerator() {
-    let (valid, invalid, undecided) = agree(dice::seeds(SEEDS, 0..6000), draw);
+fn zookeeper_guarantees_agree_with_the_enumerator() {
+    let (valid, invalid, undecided) = agree(dice::seeds(SEEDS, 0..6000), generate_case);
     let trial = valid > 1500 && invalid > 300 && undecided < 60;
     assert!(
         trial || std::env::var_os(SEEDS).is_some(),
@@ -363,8 +366,8 @@ fn zookeepers_promises_agree_with_the_enumerator() {
 }
 
 #[test]
-fn what_has_no_zxid_is_placed_on_all_keys_as_the_enumerator_places_it() {
-    let (valid, invalid, undecided) = agree(dice::seeds(SEEDS, 0..8000), draw_keys);
+fn placement_without_zxids_agrees_with_the_enumerator() {
+    let (valid, invalid, undecided) = agree(dice::seeds(SEEDS, 0..8000), generate_keyed_case);
     let trial = valid > 3000 && invalid > 800 && undecided < 1500;
     assert!(
         trial || std::env::var_os(SEEDS).is_some(),
@@ -372,8 +375,8 @@ fn what_has_no_zxid_is_placed_on_all_keys_as_the_enumerator_places_it() {
     );
 }
 
-/// A history in few words: client, call, return, request, outcome, zxid. A negative return or
-/// zxid was never learned.
+/// Builds a history from rows of client, call, return, request, outcome and zxid. A negative return
+/// or zxid is unknown.
 fn case(rows: &[(u32, i64, i64, RegisterOp, RegisterOutcome, i64)]) -> Case {
     let mut case = Case {
         history: Vec::new(),
@@ -400,29 +403,29 @@ fn property(case: &Case) -> Property {
 }
 
 #[test]
-fn each_promise_is_named_when_it_is_broken() {
+fn each_violated_guarantee_is_named() {
     use RegisterOp::{Cas, Read, Write};
     use RegisterOutcome::{Done, Swapped, Value};
     let [a, b, nil] = [Symbol(2), Symbol(3), Symbol(0)];
-    let told = |rows: &[_]| property(&case(rows));
+    let violated = |rows: &[_]| property(&case(rows));
     // The later write has the smaller zxid.
     assert_eq!(
-        told(&[
+        violated(&[
             (0, 0, 10, Write(a), Done, 6),
             (1, 20, 30, Write(b), Done, 5)
         ]),
         Property::LinearizableWrites
     );
     assert_eq!(
-        told(&[(0, 0, 10, Write(a), Done, 5), (0, 0, 12, Write(b), Done, 5)]),
+        violated(&[(0, 0, 10, Write(a), Done, 5), (0, 0, 12, Write(b), Done, 5)]),
         Property::ZxidSanity
     );
     assert_eq!(
-        told(&[(0, 0, 10, Write(a), Done, 6), (0, 5, 30, Write(b), Done, 5)]),
+        violated(&[(0, 0, 10, Write(a), Done, 6), (0, 5, 30, Write(b), Done, 5)]),
         Property::SessionFifo
     );
     assert_eq!(
-        told(&[
+        violated(&[
             (0, 0, 10, Write(a), Done, 5),
             (0, 11, 12, Read, Value(nil), 4)
         ]),
@@ -430,19 +433,22 @@ fn each_promise_is_named_when_it_is_broken() {
     );
     let written = [(0, 0, 1, Write(a), Done, 5), (0, 2, 3, Write(b), Done, 6)];
     let back = [(1, 4, 5, Read, Value(b), 6), (1, 9, 12, Read, Value(a), 5)];
-    assert_eq!(told(&[written, back].concat()), Property::MonotonicReads);
     assert_eq!(
-        told(&[(1, 0, 5, Read, Value(a), 5), (0, 10, 15, Write(a), Done, 5)]),
+        violated(&[written, back].concat()),
+        Property::MonotonicReads
+    );
+    assert_eq!(
+        violated(&[(1, 0, 5, Read, Value(a), 5), (0, 10, 15, Write(a), Done, 5)]),
         Property::NoFutureReads
     );
     let lost = [
         (0, 0, 10, Cas(nil, a), Swapped(true), 5),
         (1, 1, 11, Cas(nil, b), Swapped(true), 6),
     ];
-    assert_eq!(told(&lost), Property::ConditionalWrites);
+    assert_eq!(violated(&lost), Property::ConditionalWrites);
     let replica = [(0, 0, 1, Write(a), Done, 5), (1, 2, 3, Read, Value(b), 5)];
-    assert_eq!(told(&replica), Property::ReplicasAgree);
-    // Two reads by two clients may lag; the same history is no register's.
+    assert_eq!(violated(&replica), Property::ReplicasAgree);
+    // Reads by two different clients may lag, although the history is not linearizable.
     let lagging = case(
         &[
             written,
@@ -454,10 +460,10 @@ fn each_promise_is_named_when_it_is_broken() {
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
 }
 
-/// An indeterminate write lies before zxid 2 or behind it, so it cannot turn the value round
-/// between two that looked at zxid 2.
+/// An indeterminate write is either before or after zxid 2, so it cannot change the value between
+/// two operations that observed zxid 2.
 #[test]
-fn nothing_comes_between_what_shares_a_zxid() {
+fn no_write_comes_between_operations_that_share_a_zxid() {
     use RegisterOp::{Cas, Read, Write};
     use RegisterOutcome::{Done, Swapped, Value};
     let [a, b, c] = [Symbol(1), Symbol(2), Symbol(3)];
@@ -470,10 +476,10 @@ fn nothing_comes_between_what_shares_a_zxid() {
     assert_eq!(property(&case(&rows)), Property::ReplicasAgree);
 }
 
-/// Client 1's first read learned no zxid. It returned before the swap was called that was
-/// refused at zxid 1, and still saw what was written there.
+/// Client 1's read has no zxid. It returned before the call of the compare-and-set that failed at
+/// zxid 1, and still observed the write at zxid 1.
 #[test]
-fn what_was_refused_hides_nothing_from_reads_before_it() {
+fn failed_cas_hides_nothing_from_earlier_reads() {
     use RegisterOp::{Cas, Read, Write};
     use RegisterOutcome::{Done, Swapped, Value};
     let [a, b] = [Symbol(1), Symbol(2)];
@@ -487,10 +493,10 @@ fn what_was_refused_hides_nothing_from_reads_before_it() {
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
 }
 
-/// Client 2 called its first read before the swap and its second after; both looked at zxid 1, so
-/// the refused swap did, too, long before the first of them returned.
+/// Client 2 called one read before the compare-and-set and one after it. Both observed zxid 1, so
+/// the failed compare-and-set did too, long before the first read returned.
 #[test]
-fn what_was_refused_stands_between_reads_of_one_zxid() {
+fn failed_cas_is_placed_between_reads_of_one_zxid() {
     use RegisterOp::{Cas, Read, Write};
     use RegisterOutcome::{Done, Swapped, Value};
     let [a, b] = [Symbol(1), Symbol(2)];
@@ -506,10 +512,10 @@ fn what_was_refused_stands_between_reads_of_one_zxid() {
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
 }
 
-/// Client 2 was refused behind a read of another key that shares its zxid with a swap that nobody
-/// has called yet.
+/// Client 2's compare-and-set fails after a read of another key. That read shares its zxid with a
+/// compare-and-set that has not been called yet.
 #[test]
-fn what_was_refused_stands_behind_a_read_of_another_key() {
+fn failed_cas_is_placed_after_a_read_of_another_key() {
     use RegisterOp::{Cas, Read, Write};
     use RegisterOutcome::{Done, Swapped, Value};
     let [a, b] = [Symbol(1), Symbol(2)];
@@ -528,9 +534,10 @@ fn what_was_refused_stands_behind_a_read_of_another_key() {
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
 }
 
-/// The read follows zxid 2, which follows zxid 1, and that swap was called after the read returned.
+/// The read follows zxid 2 and therefore zxid 1, but the compare-and-set at zxid 1 was called after
+/// the read returned.
 #[test]
-fn zxids_order_what_was_refused() {
+fn zxids_order_failed_cas_operations() {
     use RegisterOp::{Cas, Read};
     use RegisterOutcome::{Swapped, Value};
     let [a, b] = [Symbol(1), Symbol(2)];
@@ -548,7 +555,7 @@ fn zxids_order_what_was_refused() {
 }
 
 #[test]
-fn no_change_of_another_key_comes_between_what_shares_a_zxid() {
+fn no_write_to_another_key_comes_between_operations_that_share_a_zxid() {
     use RegisterOp::{Cas, Write};
     use RegisterOutcome::{Done, Swapped};
     let [a, b] = [Symbol(1), Symbol(2)];
@@ -562,7 +569,7 @@ fn no_change_of_another_key_comes_between_what_shares_a_zxid() {
 }
 
 #[test]
-fn what_only_several_keys_together_contradict_is_undecided() {
+fn contradiction_across_keys_is_undecided() {
     use RegisterOp::{Cas, Read, Write};
     use RegisterOutcome::{Done, Swapped, Value};
     let [a, b] = [Symbol(1), Symbol(2)];
@@ -578,10 +585,10 @@ fn what_only_several_keys_together_contradict_is_undecided() {
     assert!(matches!(verdict, Verdict::Unknown(_)), "{verdict:?}");
 }
 
-/// Whoever reports of what was refused the zxid of the state that it saw reports one that others
-/// have seen before.
+/// If a recorder gives a failed compare-and-set the zxid of the state that it observed, earlier
+/// reads may have the same zxid.
 #[test]
-fn what_was_refused_may_share_its_zxid_with_earlier_reads() {
+fn failed_cas_may_share_its_zxid_with_earlier_reads() {
     use RegisterOp::{Cas, Read, Write};
     use RegisterOutcome::{Done, Swapped, Value};
     let [a, b] = [Symbol(1), Symbol(2)];

@@ -1,18 +1,19 @@
-//! Describes records in words.
+//! Formats records as human-readable text.
 //!
-//! Each description is one line without control characters, whatever a history contains. One of a
-//! whole record begins with `process P at T s: `; reports use that to find the record.
+//! Each description is one line without control characters, regardless of what the history
+//! contains. The description of a whole record begins with `process P at T s: `, which reports use
+//! to find the record.
 
 use crate::history::{
     Acl, Answer, Body, ErrorCode, Op, Record, ServerDeletion, SessionEvent, StartNode, Stat,
 };
 
-/// Most characters of a path that are shown.
+/// Maximum number of characters shown of a path.
 const PATH_CHARS_MAX: usize = 120;
-/// Most parts of a multi, names of a list and entries of an ACL that are shown.
+/// Maximum number of multi parts, child names or ACL entries shown.
 const PARTS_SHOWN_MAX: usize = 6;
 
-/// A record in words, for reports: `process 4 at 2.500000 s: session 0x11 asks get /a (xid 7)`.
+/// Describes a record: `process 4 at 2.500000 s: session 0x11 sends get /a (xid 7)`.
 pub fn record(record: &Record) -> String {
     format!(
         "process {} at {}: {}",
@@ -22,30 +23,33 @@ pub fn record(record: &Record) -> String {
     )
 }
 
-/// What a record says, without who and when.
+/// Describes a record without its process and time.
 pub fn body(body: &Body) -> String {
     match body {
         Body::Invoke { session, xid, op } => {
-            format!("session {session:#x} asks {} (xid {xid})", self::op(op))
+            format!("session {session:#x} sends {} (xid {xid})", self::op(op))
         }
         Body::Return { xid, zxid, result } => {
-            format!("answer to xid {xid} at zxid {zxid:#x}: {}", outcome(result))
+            format!(
+                "response to xid {xid} at zxid {zxid:#x}: {}",
+                outcome(result)
+            )
         }
-        Body::Lost { xid } => format!("xid {xid} is given up, its outcome unknown"),
+        Body::Lost { xid } => format!("xid {xid} is abandoned, outcome unknown"),
         Body::Notify { zxid, event, path } => {
             let place = match zxid {
-                -1 => "at a zxid that was not told".to_string(),
+                -1 => "at an unknown zxid".to_string(),
                 zxid => format!("at zxid {zxid:#x}"),
             };
             format!("notified of {} {} {place}", event.name(), self::path(path))
         }
         Body::Session(event) => session(event),
-        Body::Ping { sent } => format!("ping sent at {} is answered", time(*sent)),
+        Body::Ping { sent } => format!("ping sent at {} completes", time(*sent)),
         Body::Final => "final reads begin".into(),
     }
 }
 
-/// Nanoseconds as seconds with six places: `2.500000 s`.
+/// Formats nanoseconds as seconds with six decimal places: `2.500000 s`.
 pub fn time(time: u64) -> String {
     format!(
         "{}.{:06} s",
@@ -54,12 +58,12 @@ pub fn time(time: u64) -> String {
     )
 }
 
-/// A request in words: `set /a to "x", expecting version 3`.
+/// Describes a request: `set /a to "x", expecting version 3`.
 pub fn op(op: &Op) -> String {
     let path = op
         .path()
         .map_or(String::new(), |path| format!(" {}", self::path(path)));
-    let watching = |watch: bool| if watch { ", leaving a watch" } else { "" }.to_string();
+    let watching = |watch: bool| if watch { ", setting a watch" } else { "" }.to_string();
     let expecting = |version: i32| match version {
         -1 => String::new(),
         version => format!(", expecting version {version}"),
@@ -76,13 +80,14 @@ pub fn op(op: &Op) -> String {
             let server_deletion = match server_deletion {
                 None => String::new(),
                 Some(ServerDeletion::Container) => ", container".into(),
-                Some(ServerDeletion::Ttl(ms)) => format!(", time to live {ms} ms"),
+                Some(ServerDeletion::Ttl(ms)) => format!(", TTL {ms} ms"),
             };
             let ephemeral = if *ephemeral { ", ephemeral" } else { "" };
             let sequential = if *sequential { ", sequential" } else { "" };
-            let acl = match Acl::is_open(acl) {
-                true => String::new(),
-                false => format!(", {}", self::acl(acl)),
+            let acl = if Acl::is_open(acl) {
+                String::new()
+            } else {
+                format!(", {}", self::acl(acl))
             };
             format!(
                 " with {}{server_deletion}{ephemeral}{sequential}{acl}",
@@ -105,7 +110,7 @@ pub fn op(op: &Op) -> String {
     format!("{}{path}{rest}", op.name())
 }
 
-/// The outcome of a request in words.
+/// Describes the outcome of a request.
 pub fn outcome(result: &Result<Answer, ErrorCode>) -> String {
     match result {
         Ok(answer) => self::answer(answer),
@@ -113,13 +118,13 @@ pub fn outcome(result: &Result<Answer, ErrorCode>) -> String {
     }
 }
 
-/// An answer in words: `"x", version 3, mzxid 0x5, …`.
+/// Describes a response: `"x", version 3, mzxid 0x5, …`.
 pub fn answer(answer: &Answer) -> String {
     match answer {
         Answer::Done => "done".into(),
-        Answer::Path(path) => format!("made {}", self::path(path)),
+        Answer::Path(path) => format!("created {}", self::path(path)),
         Answer::Created { path, stat } => {
-            format!("made {}: {}", self::path(path), self::stat(stat))
+            format!("created {}: {}", self::path(path), self::stat(stat))
         }
         Answer::Stat(stat) => self::stat(stat),
         Answer::Data { data, stat } => format!("{}, {}", value(data), self::stat(stat)),
@@ -132,7 +137,7 @@ pub fn answer(answer: &Answer) -> String {
     }
 }
 
-/// A Stat in words, what is zero left out where zero is the rule.
+/// Describes a Stat, omitting fields that have their usual value of zero.
 pub fn stat(stat: &Stat) -> String {
     let Stat {
         version,
@@ -156,25 +161,30 @@ pub fn stat(stat: &Stat) -> String {
     words + ", " + &count(stat.data_length, "byte", "bytes")
 }
 
-/// A path as it may be printed: quoted and escaped if it holds anything odd, cut if endless.
+/// Formats a path for printing. It is quoted and escaped if it is empty or contains control
+/// characters or whitespace, and truncated if it is too long.
 pub fn path(path: &str) -> String {
     let plain = !path.is_empty() && !path.contains(|c: char| c.is_control() || c.is_whitespace());
-    let cut: String = path.chars().take(PATH_CHARS_MAX).collect();
-    let dots = if cut.len() < path.len() { "…" } else { "" };
-    match plain {
-        true => format!("{cut}{dots}"),
-        false => format!("{cut:?}{dots}"),
+    let truncated: String = path.chars().take(PATH_CHARS_MAX).collect();
+    let dots = if truncated.len() < path.len() {
+        "…"
+    } else {
+        ""
+    };
+    if plain {
+        format!("{truncated}{dots}")
+    } else {
+        format!("{truncated:?}{dots}")
     }
 }
 
-/// A node of a start state in words: `/a = "x", version 3, …`.
+/// Describes a node of a start state: `/a = "x", version 3, …`.
 pub fn node(node: &StartNode) -> String {
     let (path, stat) = (path(&node.path), stat(&node.stat));
     format!("{path} = {}, {stat}", value(&node.data))
 }
 
-/// Text as it may be printed anywhere: what controls a terminal becomes a sign for what cannot
-/// be shown.
+/// Makes text safe to print by replacing control characters with U+FFFD.
 pub fn plain(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }
@@ -194,7 +204,7 @@ fn names(names: &[crate::history::Path]) -> String {
     format!("{count}: {}", list(names, ", ", |name| path(name)))
 }
 
-/// An ACL, permissions as letters.
+/// Describes an ACL, with permissions as letters.
 pub fn acl(acl: &[Acl]) -> String {
     let entry = |entry: &Acl| {
         let perms = (0..5).filter(|bit| entry.perms >> bit & 1 == 1);
@@ -224,7 +234,7 @@ fn session(event: &SessionEvent) -> String {
         SessionEvent::Connecting {
             session: 0,
             last_zxid_seen,
-        } => format!("asks for a session, last zxid seen {last_zxid_seen:#x}"),
+        } => format!("requests a new session, last zxid seen {last_zxid_seen:#x}"),
         SessionEvent::Connecting {
             session,
             last_zxid_seen,
@@ -242,10 +252,10 @@ fn session(event: &SessionEvent) -> String {
         }
         SessionEvent::Disconnected => "is disconnected".into(),
         SessionEvent::Expired { session } => {
-            format!("is told that session {session:#x} has expired")
+            format!("learns that session {session:#x} has expired")
         }
         SessionEvent::Abandoned { session } => {
-            format!("leaves session {session:#x} without closing it")
+            format!("abandons session {session:#x} without closing it")
         }
         SessionEvent::SetWatches {
             relative_zxid,
@@ -263,12 +273,12 @@ fn session(event: &SessionEvent) -> String {
                 lists.push(format!("{} persistent", persistent.len()));
             }
             let lists = lists.join("; ");
-            format!("registers watches again relative to {relative_zxid:#x}: {lists}")
+            format!("re-registers watches relative to {relative_zxid:#x}: {lists}")
         }
         SessionEvent::SetWatchesDone { zxid } => {
-            format!("has its watches registered again at {zxid:#x}")
+            format!("has re-registered its watches at {zxid:#x}")
         }
-        SessionEvent::WatchesLeftOut => "has its watches left out of the history".into(),
+        SessionEvent::WatchesLeftOut => "has its watches omitted from the history".into(),
         SessionEvent::Auth { identity } => {
             let (scheme, id) = (path(&identity.scheme), path(&identity.id));
             format!("authenticates as {scheme}:{id}")
@@ -299,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_reads_like_a_sentence() {
+    fn request_is_described_as_a_sentence() {
         let set = Op::Set {
             path: "/a".into(),
             data: Some(Value::from("x")),
@@ -307,20 +317,20 @@ mod tests {
         };
         assert_eq!(
             asked(set),
-            "process 4 at 2.500000 s: session 0x11 asks set /a to \"x\", expecting version 3 (xid 7)"
+            "process 4 at 2.500000 s: session 0x11 sends set /a to \"x\", expecting version 3 (xid 7)"
         );
     }
 
     #[test]
-    fn hostile_paths_and_values_stay_on_one_harmless_line() {
+    fn hostile_paths_and_values_are_escaped_and_truncated() {
         for hostile in ["/\u{1b}[31m", "/a\nb", "", "/\u{0}", &"/x".repeat(10_000)] {
-            let told = asked(Op::Set {
+            let reported = asked(Op::Set {
                 path: hostile.into(),
                 data: Some(Value::from(hostile)),
                 version: -1,
             });
-            assert!(!told.chars().any(char::is_control), "{told}");
-            assert!(told.len() < 1000, "{} bytes", told.len());
+            assert!(!reported.chars().any(char::is_control), "{reported}");
+            assert!(reported.len() < 1000, "{} bytes", reported.len());
         }
     }
 }

@@ -1,27 +1,27 @@
-//! Requests with their answers, notifications and session events, in words.
+//! Human-readable descriptions of requests with their responses, notifications and session events.
 
 use super::describe;
 use crate::history::{Body, History, SessionEvent};
 use rustc_hash::FxHashMap;
 use serde::{Serialize, Serializer};
 
-/// The kind of an effect; it decides how it is drawn.
+/// The kind of an effect, which determines how it is rendered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// A request answered without an error.
+    /// A request that succeeded.
     Ok,
-    /// A request answered with an error.
+    /// A request that failed with an error.
     Failed,
     /// A request without a reply.
     Unanswered,
     /// A notification.
     Notified,
-    /// An event of the session or connection, or an answered ping.
+    /// A session or connection event, or a completed ping.
     Session,
 }
 
-/// A request with its answer, a notification, a session event, or an operation of a foreign
+/// A request with its response, a notification, a session event, or an operation of a third-party
 /// history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Effect {
@@ -32,9 +32,9 @@ pub struct Effect {
     pub session: i64,
     /// The server of the connection, if known.
     pub server: Option<u32>,
-    /// Nanoseconds; in foreign histories the number in the file.
+    /// Start time in nanoseconds; for a third-party history, the number given in the file.
     pub from: u64,
-    /// When it was answered or given up.
+    /// When the request completed or was abandoned.
     pub until: Option<u64>,
     pub zxid: Option<i64>,
     /// `set /a to "x", expecting version 3`
@@ -44,12 +44,15 @@ pub struct Effect {
     /// Its records, counted from 1.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub records: Vec<usize>,
-    /// Its line in a foreign history, counted from 1.
+    /// Its line in a third-party history, counted from 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line: Option<u32>,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde hands it so")]
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
 fn session_text<S: Serializer>(session: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     match session {
         0 => serializer.serialize_none(),
@@ -61,7 +64,7 @@ impl Effect {
     pub(super) fn of(history: &History, unit: &Unit) -> Effect {
         let record = &history.records[unit.first as usize];
         let answer = unit.second.map(|second| &history.records[second as usize]);
-        let (kind, what, told) = match (&record.body, answer.map(|answer| &answer.body)) {
+        let (kind, what, reported) = match (&record.body, answer.map(|answer| &answer.body)) {
             (Body::Invoke { op, .. }, Some(Body::Return { result, .. })) => {
                 let kind = if result.is_ok() {
                     Kind::Ok
@@ -71,8 +74,8 @@ impl Effect {
                 (kind, describe::op(op), describe::outcome(result))
             }
             (Body::Invoke { op, .. }, answer) => {
-                let told = answer.map_or("never answered", |_| "given up, its outcome unknown");
-                (Kind::Unanswered, describe::op(op), told.into())
+                let reported = answer.map_or("no response", |_| "abandoned, outcome unknown");
+                (Kind::Unanswered, describe::op(op), reported.into())
             }
             (body @ Body::Notify { .. }, _) => {
                 (Kind::Notified, describe::body(body), String::new())
@@ -88,7 +91,7 @@ impl Effect {
             until: answer.map(|answer| answer.time),
             zxid: unit.zxid,
             what,
-            answer: told,
+            answer: reported,
             records: unit.records().map(|record| record as usize + 1).collect(),
             line: None,
         }
@@ -138,7 +141,7 @@ impl Effect {
         }
     }
 
-    /// Everything in one line, without its records.
+    /// Formats the effect as one line, without its record numbers.
     pub fn line(&self) -> String {
         format!("{}: {}: {}", self.when(), self.who(), self.summary())
     }
@@ -157,7 +160,7 @@ impl Effect {
 #[derive(Debug, Clone, Copy)]
 pub struct Unit {
     pub first: u32,
-    /// The reply, or the record of giving up, if `first` is a request.
+    /// If `first` is a request, the record of its reply or abandonment.
     pub second: Option<u32>,
     /// The zxid of the reply.
     pub zxid: Option<i64>,
@@ -170,8 +173,8 @@ impl Unit {
         std::iter::once(self.first).chain(self.second)
     }
 
-    /// The history with only these records and without the servers' log, and the index of each
-    /// record in the whole one.
+    /// Returns a history with only these units and without the servers' log, together with the
+    /// original index of each record.
     pub fn alone<'u>(
         history: &History,
         units: impl Iterator<Item = &'u Unit>,

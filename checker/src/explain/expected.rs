@@ -1,4 +1,4 @@
-//! Finds the answer that a read should have had.
+//! Computes the response that a read should have received.
 
 use super::describe;
 use super::effect::Unit;
@@ -9,10 +9,11 @@ use crate::verdict::{Property, Violation};
 /// Longer histories are not replayed for an explanation.
 const RECORDS_MAX: usize = 5_000_000;
 
-/// Limit for the search of the replay: zxids tried, and steps per request.
+/// Search limit for the replay: the number of zxids tried, and of steps per request.
 const EFFORT: u64 = 200;
 
-/// The right answer to the request in `unit`, in words; empty if it was given or is not known.
+/// Describes the correct response to the request in `unit`. Returns an empty string if the actual
+/// response was correct or the correct one is unknown.
 pub fn expected(
     history: &History,
     options: &Options,
@@ -43,13 +44,14 @@ pub fn expected(
     }
     let right = tree_at(history, options, units, *zxid).and_then(|nodes| answer_of(op, &nodes));
     let right = right.map_or(String::new(), |right| describe::outcome(&right));
-    match right == describe::outcome(result) {
-        true => String::new(),
-        false => right,
+    if right == describe::outcome(result) {
+        String::new()
+    } else {
+        right
     }
 }
 
-/// All nodes after the writes up to `zxid`. Reads are left out, because they may be wrong.
+/// Returns all nodes after the writes up to `zxid`. Reads are omitted because they may be wrong.
 fn tree_at(
     history: &History,
     options: &Options,
@@ -75,7 +77,7 @@ fn tree_at(
     state.ok().map(|state| state.nodes)
 }
 
-/// The answer to a read of these nodes, which are sorted by path.
+/// Computes the response to a read of `nodes`, which are sorted by path.
 fn answer_of(op: &Op, nodes: &[StartNode]) -> Option<Result<Answer, ErrorCode>> {
     let path = op.path()?;
     let Ok(at) = nodes.binary_search_by(|node| node.path.cmp(path)) else {

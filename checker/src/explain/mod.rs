@@ -1,10 +1,10 @@
-//! Explains a violation: the contradicting requests, the right answer, the state before, a small
-//! history that fails in the same way, and a picture.
+//! Explains a violation: the conflicting requests, the expected response, the prior state, a
+//! reduced history that fails in the same way, and a timeline.
 //!
 //! | module | contains |
 //! |---|---|
-//! | `effect`, `describe` | requests with their answers, and records, in words |
-//! | `expected` | the right answer to a read |
+//! | `effect`, `describe` | descriptions of requests, responses and records |
+//! | `expected` | the expected response to a read |
 //! | `reduce` | delta debugging |
 //! | `reduce_records` | delta debugging of ZooKeeper histories |
 //! | `timeline` | the HTML page |
@@ -29,7 +29,7 @@ use std::fmt;
 use timeline::Picture;
 
 /// How many effects of the reduced history are printed.
-const STORY_MAX: usize = 40;
+const EFFECTS_MAX: usize = 40;
 /// How many writes before the violation are shown.
 const WRITES_MAX: usize = 5;
 /// How many nodes of the start state are printed.
@@ -48,9 +48,9 @@ pub struct Explanation {
     pub reason: String,
     /// The requests that contradict each other.
     pub evidence: Vec<Evidence>,
-    /// The state before; several if it is uncertain.
+    /// The prior state; several states if it is uncertain.
     pub before: Vec<String>,
-    /// The last writes before the violation, refused ones too, and those that were running.
+    /// The last writes before the violation, including rejected writes and writes in flight.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub writes: Vec<Effect>,
     /// None if no smaller history was found within the budget.
@@ -63,10 +63,11 @@ pub struct Explanation {
 pub struct Evidence {
     #[serde(flatten)]
     pub effect: Effect,
-    /// Its part in the violation; empty if that is obvious.
+    /// The effect's role in the violation; empty if it is obvious.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub role: String,
-    /// The right answer; empty if that was given or is not known.
+    /// The correct response; empty if the actual response was correct or the correct one is
+    /// unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub expected: String,
 }
@@ -74,14 +75,14 @@ pub struct Evidence {
 /// A smaller history that fails in the same way.
 #[derive(Debug, Clone, Serialize)]
 pub struct Reduced {
-    /// How much is left, and why not less.
+    /// How much of the history remains, and why the reduction stopped.
     pub summary: String,
-    /// True if nothing more can be left out.
+    /// True if nothing more can be removed.
     pub minimal: bool,
-    /// The zxid and nodes that it begins with; None if it begins with a new ensemble.
+    /// The zxid and nodes of the start state; None for a new ensemble.
     pub start: Option<(i64, Vec<String>)>,
     pub story: Vec<Effect>,
-    /// In the format of the original history.
+    /// The reduced history, in the format of the original.
     #[serde(skip)]
     pub file: Vec<u8>,
 }
@@ -165,7 +166,7 @@ fn writes_before(history: &History, units: &[Unit], evidence: &[usize]) -> Vec<E
 fn reduced(reduction: &Reduction, all: usize) -> Reduced {
     let history = &reduction.history;
     let mut file = Vec::new();
-    history::write(&mut file, history).expect("a vector takes everything");
+    history::write(&mut file, history).expect("writing to a Vec cannot fail");
     let units = Unit::all(history);
     Reduced {
         summary: summary(
@@ -187,11 +188,11 @@ fn reduced(reduction: &Reduction, all: usize) -> Reduced {
     }
 }
 
-/// How much is left of a history, and why not less.
+/// Describes how much of a history remains and why the reduction stopped.
 pub fn summary(left: usize, all: usize, noun: &str, checks: u32, spent: Option<&str>) -> String {
     let why = match spent {
-        None => "nothing more can be left out".into(),
-        Some(spent) => format!("{spent} ran out, more might go"),
+        None => "nothing more can be removed".into(),
+        Some(spent) => format!("{spent} ran out, so it may not be minimal"),
     };
     format!("{left} of {all} {noun} fail in the same way ({checks} checks; {why})")
 }
@@ -248,10 +249,10 @@ impl fmt::Display for Explanation {
                 write!(f, "\n      {node}")?;
             }
         }
-        for effect in reduced.story.iter().take(STORY_MAX) {
+        for effect in reduced.story.iter().take(EFFECTS_MAX) {
             write!(f, "\n    {}", effect.line())?;
         }
-        match reduced.story.len().saturating_sub(STORY_MAX) {
+        match reduced.story.len().saturating_sub(EFFECTS_MAX) {
             0 => Ok(()),
             more => write!(f, "\n    and {more} more"),
         }

@@ -1,14 +1,14 @@
-//! Reduces a failing history by delta debugging: leave a part out, check the rest, and keep it out
-//! if the rest fails in the same way.
+//! Reduces a failing history by delta debugging: remove a part, check the rest, and keep the
+//! removal if the rest fails in the same way.
 //!
-//! The caller decides what "in the same way" means. It must be more than "still invalid": without a
-//! write every later read of it is wrong, whatever was wrong before.
+//! The caller defines "in the same way". It must be stricter than "still invalid", because removing
+//! a write makes every later read of it wrong, regardless of the original violation.
 //!
 //! Spec: Zeller and Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*.
 
 use std::collections::BTreeMap;
 
-/// Limits of a reduction. Not in seconds, so that the result is always the same.
+/// Limits of a reduction. They count work rather than time, so that the result is deterministic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Budget {
     /// How many histories are checked.
@@ -26,8 +26,8 @@ impl Default for Budget {
     }
 }
 
-/// A check may take this many times the steps of the first one. Histories that are harder to check
-/// are not worth it.
+/// A check may take this many times the steps of the first check. Histories that are harder to
+/// check are not worth the cost.
 const STEPS_OF_WHOLE: u64 = 2;
 /// Steps that a check may always take.
 const STEPS_MIN: u64 = 10_000;
@@ -35,9 +35,9 @@ const STEPS_MIN: u64 = 10_000;
 /// A part of a history.
 #[derive(Debug, Clone)]
 pub struct Part<R> {
-    /// The numbers of what is kept, sorted.
+    /// The sorted indices of the items that are kept.
     pub kept: Vec<u32>,
-    /// Whatever else can be reduced.
+    /// Any other state that can be reduced.
     pub rest: R,
 }
 
@@ -52,8 +52,9 @@ pub struct Reducer<R, F> {
 }
 
 impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
-    /// `fails` says whether a part fails in the same way as the whole, and how many steps that
-    /// took; its second argument is the limit. None if the whole does not fail within the limit.
+    /// Creates a reducer. `fails` takes a part and a step limit, and returns whether the part fails
+    /// in the same way as the whole and how many steps it used. Returns None if the whole does not
+    /// fail within the limit.
     pub fn new(whole: Part<R>, required: Vec<u32>, budget: Budget, fails: F) -> Option<Self> {
         let mut reducer = Reducer {
             part: whole.clone(),
@@ -72,9 +73,9 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
     /// The part of the budget that ran out.
     pub fn spent(&self) -> Option<&'static str> {
         if self.checks >= self.budget.checks {
-            Some("the checks")
+            Some("the check budget")
         } else if self.steps >= self.budget.steps {
-            Some("the steps of the search")
+            Some("the step budget")
         } else {
             None
         }
@@ -100,7 +101,8 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
         fails
     }
 
-    /// Leaves out as many groups as possible: all at once, halves, quarters, one by one.
+    /// Removes as many groups as possible, trying all of them first, then halves, quarters and so
+    /// on down to single groups.
     pub fn leave_out<T: Clone>(
         &mut self,
         mut groups: Vec<Vec<T>>,
@@ -113,16 +115,17 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
                 let end = (at + size).min(groups.len());
                 let mut part = self.part.clone();
                 without(&mut part, &groups[at..end].concat());
-                match self.try_part(part) {
-                    true => drop(groups.drain(at..end)),
-                    false => at = end,
+                if self.try_part(part) {
+                    drop(groups.drain(at..end))
+                } else {
+                    at = end
                 }
             }
             size = if size == 1 { 0 } else { size.div_ceil(2) };
         }
     }
 
-    /// Leaves out whole groups; numbers without a group are kept.
+    /// Removes whole groups. Items without a group are kept.
     pub fn leave_out_by<K: Ord>(&mut self, group: impl Fn(u32) -> Option<K>) {
         let mut groups: BTreeMap<K, Vec<u32>> = BTreeMap::new();
         for number in self.loose() {
@@ -133,7 +136,7 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
         self.leave_out_kept(groups.into_values().collect());
     }
 
-    /// Leaves out single numbers, and pairs of neighbours that can only go together, such as the
+    /// Removes single items, and adjacent pairs that can only be removed together, such as the
     /// create and the delete of a node.
     pub fn leave_out_singles(&mut self) {
         self.leave_out_by(Some);
@@ -151,7 +154,7 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
         });
     }
 
-    /// What may be left out.
+    /// Returns the items that may be removed.
     fn loose(&self) -> Vec<u32> {
         let mut loose = self.part.kept.clone();
         loose.retain(|number| !self.required.contains(number));
@@ -163,7 +166,7 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
 mod tests {
     use super::*;
 
-    /// What is left of 0 to 19.
+    /// Reduces the items 0 to 19 and returns those that remain.
     fn left(fails: impl Fn(&[u32]) -> bool) -> Vec<u32> {
         let whole = Part {
             kept: (0..20).collect(),
@@ -176,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_stays_and_nothing_else() {
+    fn keeps_exactly_the_necessary_items() {
         assert_eq!(
             left(|kept| [3, 11, 12].iter().all(|one| kept.contains(one))),
             [3, 11, 12]
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_that_can_go_only_together_go() {
+    fn removes_adjacent_pairs() {
         let balanced = |kept: &[u32]| kept.len().is_multiple_of(2) && kept.contains(&7);
         assert_eq!(left(balanced).len(), 2);
     }

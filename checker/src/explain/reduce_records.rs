@@ -1,5 +1,5 @@
-//! Reduces a ZooKeeper history to a small one that violates the same property, by the same records,
-//! with the same reason and the same state before.
+//! Reduces a ZooKeeper history to a small one that violates the same property with the same
+//! records, reason and prior state.
 //!
 //! Records long before the violation are replaced by a start state: the tree at that time.
 
@@ -42,8 +42,8 @@ struct Original<'a> {
     records: BTreeSet<usize>,
 }
 
-/// None if the whole history does not show the violation with these options, or only after too many
-/// steps.
+/// Reduces `history`. Returns None if the whole history does not reproduce the violation with these
+/// options within the step limits.
 pub fn reduce(
     history: &History,
     options: &Options,
@@ -118,7 +118,8 @@ fn is_at_or_below(path: &str, other: &str) -> bool {
     below.is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || other == "/")
 }
 
-/// The state of the node, without its parent's: the parent may lose unrelated children.
+/// Returns the state of the node without that of its parent, which may lose unrelated children
+/// during the reduction.
 fn own_state(violation: &Violation) -> &str {
     let state = &violation.state_before;
     state.split_once("; /").map_or(state, |(own, _)| own)
@@ -129,7 +130,8 @@ impl Original<'_> {
         &self.history.records[unit.first as usize]
     }
 
-    /// Groups of records that are left out together, those without consequences first.
+    /// Returns the group of a unit. A group is removed as a whole, starting with the groups that
+    /// have no effect on the tree.
     fn kind(&self, unit: &Unit) -> u32 {
         match &self.first(unit).body {
             Body::Notify { .. } => 0,
@@ -166,13 +168,13 @@ impl Original<'_> {
             Start::Nodes { zxid, .. } => zxid,
         };
         let is_kept = |txn: &&Txn| {
-            let of_client = matches!(txn.kind, TxnKind::Write | TxnKind::Refused);
+            let of_client = matches!(txn.kind, TxnKind::Write | TxnKind::Rejected);
             txn.zxid > begun && (!of_client || asked.contains(&(txn.session, txn.xid)))
         };
         self.history.txns.iter().filter(is_kept).cloned().collect()
     }
 
-    /// Whether a part fails in the same way, and after how many steps.
+    /// Returns whether a part fails in the same way, and the number of steps used.
     fn fails(&self, part: &Part<World>, options: &Options) -> (bool, u64) {
         let (history, origin) = self.build(part);
         let mut steps = 0;
@@ -188,7 +190,7 @@ impl Original<'_> {
         (same, steps)
     }
 
-    /// Replaces the beginning by a start state, as late as possible.
+    /// Replaces the longest possible prefix with a start state.
     fn begin_late(
         &self,
         reducer: &mut Reducer<World, impl FnMut(&Part<World>, u64) -> (bool, u64)>,

@@ -1,4 +1,4 @@
-//! The HTML page of an explanation, with a picture of the time around the violation.
+//! The HTML page of an explanation, with a timeline of the events around the violation.
 //!
 //! It is one file without scripts or external resources. All text from a history is escaped by the
 //! template engine. The time axis shows order, not duration: each moment at which something begins
@@ -8,11 +8,11 @@ use super::{Effect, Explanation, Kind, describe};
 use askama::Template;
 use std::collections::BTreeSet;
 
-/// How many effects are drawn before and after each piece of evidence.
+/// Number of effects rendered before and after each piece of evidence.
 const NEIGHBOURS: usize = 8;
-/// How many effects of the reduced history are drawn.
+/// Maximum number of effects rendered from the reduced history.
 const NEEDED_MAX: usize = 100;
-/// How many moments have a label.
+/// Number of labels on the time axis.
 const TICKS: usize = 6;
 
 /// An extra row that does not come from the history: the state of a server, an injected fault.
@@ -26,10 +26,10 @@ pub struct Lane {
 pub struct Span {
     /// Nanoseconds.
     pub from: u64,
-    /// Nanoseconds; equal to `from` for a moment.
+    /// Nanoseconds; equal to `from` for an instantaneous event.
     pub until: u64,
     pub label: String,
-    /// Shown when pointing at it.
+    /// Tooltip text.
     pub words: String,
     pub tone: Tone,
 }
@@ -48,15 +48,15 @@ pub enum Tone {
     Bad,
 }
 
-/// What is drawn.
+/// The effects shown in the timeline.
 #[derive(Debug, Clone)]
 pub struct Picture {
-    drawn: Vec<Drawn>,
+    rendered: Vec<Rendered>,
     left_out: usize,
 }
 
 #[derive(Debug, Clone)]
-struct Drawn {
+struct Rendered {
     effect: Effect,
     /// Its number among the evidence, from 1.
     number: Option<usize>,
@@ -96,8 +96,8 @@ struct Bar {
 }
 
 impl Picture {
-    /// Chooses the evidence, the effects that are `needed`, and their neighbours. `count` is the
-    /// number of effects in the history; `span` returns begin and end of one.
+    /// Selects the evidence, the effects in `needed`, and the neighbours of the evidence. `count`
+    /// is the number of effects in the history, and `span` returns the start and end of an effect.
     pub fn around(
         count: usize,
         evidence: &[usize],
@@ -117,23 +117,23 @@ impl Picture {
                 chosen.extend(&order[place.saturating_sub(NEIGHBOURS)..last]);
             }
         }
-        let drawn = chosen.iter().map(|&at| Drawn {
+        let rendered = chosen.iter().map(|&at| Rendered {
             effect: effect(at),
             number: evidence.iter().position(|&one| one == at).map(|at| at + 1),
             needed: needed.contains(&at),
         });
         Picture {
-            drawn: drawn.collect(),
+            rendered: rendered.collect(),
             left_out: count - chosen.len(),
         }
     }
 }
 
 impl Explanation {
-    /// The whole page. `name` is the name of the history.
+    /// Renders the whole page. `name` is the name of the history.
     ///
     /// # Errors
-    /// The template failed.
+    /// Rendering the template failed.
     pub fn page(&self, name: &str) -> Result<String, askama::Error> {
         let page = Page {
             name: describe::plain(name),
@@ -143,13 +143,17 @@ impl Explanation {
         page.render()
     }
 
-    /// The part of the page for one violation, with its own style sheet. `lanes` are drawn above
-    /// the sessions.
+    /// Renders the section for one violation, with its own style sheet. `lanes` appear above the
+    /// sessions.
     ///
     /// # Errors
-    /// The template could not be filled in.
+    /// Rendering the template failed.
     pub fn section(&self, lanes: &[Lane]) -> Result<String, askama::Error> {
-        let times = self.picture.drawn.iter().map(|drawn| &drawn.effect);
+        let times = self
+            .picture
+            .rendered
+            .iter()
+            .map(|rendered| &rendered.effect);
         let times = times.flat_map(|effect| [Some(effect.from), effect.until]);
         let times: BTreeSet<u64> = times.flatten().collect();
         let times: Vec<u64> = times.into_iter().collect();
@@ -170,14 +174,14 @@ impl Explanation {
                 .collect(),
         };
         let mut rows: Vec<Row> = lanes.iter().map(lane).collect();
-        // Evidence comes first, so that it is drawn on top.
-        let mut drawn: Vec<&Drawn> = self.picture.drawn.iter().collect();
-        drawn.sort_by_key(|drawn| drawn.number.unwrap_or(usize::MAX));
-        for Drawn {
+        // Evidence comes first, so that it is rendered on top.
+        let mut rendered: Vec<&Rendered> = self.picture.rendered.iter().collect();
+        rendered.sort_by_key(|rendered| rendered.number.unwrap_or(usize::MAX));
+        for Rendered {
             effect,
             number,
             needed,
-        } in &drawn
+        } in &rendered
         {
             let name = match effect.session {
                 0 => format!("client {}", effect.process),
@@ -214,7 +218,7 @@ impl Explanation {
             explanation: self,
             columns: times.len(),
             ticks: ticks
-                .map(|(at, &time)| (at, drawn[0].effect.time(time)))
+                .map(|(at, &time)| (at, rendered[0].effect.time(time)))
                 .collect(),
             rows,
             left_out: self.picture.left_out,

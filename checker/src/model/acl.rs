@@ -1,9 +1,9 @@
 //! ACLs, and the identities of clients.
 //!
-//! A server authenticates a connection when the packet arrives, independently of the queue of
-//! requests. So the client only knows bounds: identities that were certainly added before a request
-//! was sent, and those that may have been added before it was answered. If a permission depends on
-//! the difference, either answer is valid.
+//! A server authenticates a connection when the auth packet arrives, independently of the request
+//! queue. The client therefore knows only bounds: the identities that were certainly added before a
+//! request was sent, and those that may have been added before it completed. If a permission
+//! depends on the difference, either response is valid.
 
 use crate::history::{Acl, Identity};
 use std::collections::{BTreeMap, VecDeque};
@@ -31,17 +31,17 @@ pub enum Access {
     Unclear,
 }
 
-/// Number of a set of identities.
+/// Identifies an interned set of identities.
 pub type IdentitiesId = u32;
 
-/// The identities behind a request.
+/// The identities with which a request was executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ClientIdentities {
-    /// Certain ones.
+    /// The identities that the client certainly had.
     pub surely: IdentitiesId,
-    /// Possible ones, including the certain ones.
+    /// The identities that the client may have had, including the certain ones.
     pub perhaps: IdentitiesId,
-    /// If it is unknown, ACL entries with scheme `ip` decide nothing.
+    /// If the address is unknown, ACL entries with scheme `ip` are inconclusive.
     address: Address,
 }
 
@@ -56,7 +56,8 @@ enum Address {
 }
 
 impl ClientIdentities {
-    /// The identities of a request that was sent with `self` and answered with `answered`.
+    /// Combines the identities when a request was sent (`self`) with those when it completed
+    /// (`answered`).
     pub fn until(self, answered: ClientIdentities) -> ClientIdentities {
         ClientIdentities {
             surely: self.surely,
@@ -69,7 +70,7 @@ impl ClientIdentities {
     }
 }
 
-/// The identities of one client, along its connections.
+/// Tracks the identities of one client across its connections.
 #[derive(Clone, Default)]
 pub struct Credentials {
     surely: Vec<Identity>,
@@ -85,7 +86,7 @@ impl Credentials {
         self.who
     }
 
-    /// A connection begins; the client's address, if known.
+    /// Starts a connection. `address` is the client's address, if known.
     pub fn connected(&mut self, address: Option<&str>, new_session: bool, table: &mut AclTable) {
         if new_session {
             self.perhaps.clear();
@@ -110,15 +111,15 @@ impl Credentials {
         self.renew(table);
     }
 
-    /// An auth packet is sent.
+    /// Records that an auth packet was sent.
     pub fn authenticate(&mut self, identity: &Identity, table: &mut AclTable) {
         self.sent.push_back(identity.clone());
         self.perhaps.push(identity.clone());
         self.renew(table);
     }
 
-    /// The oldest running auth packet is answered. Returns its identity if it was refused and no
-    /// limit of a server explains that.
+    /// Completes the oldest pending auth packet. Returns its identity if it was rejected and no
+    /// server limit explains the rejection.
     pub fn authenticated(&mut self, ok: bool, table: &mut AclTable) -> Option<Identity> {
         let identity = self.sent.pop_front()?;
         if !ok {
@@ -146,11 +147,11 @@ impl Credentials {
 #[derive(Clone)]
 struct AclEntry {
     list: Vec<Acl>,
-    /// An entry of scheme `auth` was replaced by identities that are not surely known.
+    /// An entry of scheme `auth` was expanded to identities that are not known with certainty.
     unclear: bool,
 }
 
-/// All ACLs and sets of identities of a history, by number.
+/// Interns all ACLs and identity sets of a history.
 #[derive(Clone)]
 pub struct AclTable {
     acls: Vec<AclEntry>,
@@ -160,7 +161,7 @@ pub struct AclTable {
 }
 
 impl AclTable {
-    /// Knows the open ACL and the empty set of identities.
+    /// Creates a table with the open ACL, the read-only ACL and the empty identity set.
     pub fn new() -> Self {
         let mut table = AclTable {
             acls: Vec::new(),
@@ -174,7 +175,7 @@ impl AclTable {
         table
     }
 
-    /// The number of a set of identities.
+    /// Interns a set of identities.
     pub fn identities_id(&mut self, identities: &[Identity]) -> IdentitiesId {
         if let Some(&id) = self.identities_ids.get(identities) {
             return id;
@@ -185,13 +186,13 @@ impl AclTable {
         id
     }
 
-    /// The identities of a number.
+    /// Returns the identities of an interned set.
     pub fn identities(&self, id: IdentitiesId) -> &[Identity] {
         &self.identities[id as usize]
     }
 
-    /// The number of an ACL as the server keeps it when `who` sends it: without
-    /// duplicates, `auth` replaced by the sender's identities.
+    /// Interns an ACL in the form in which the server stores it when `who` sends it: without
+    /// duplicates, and with `auth` expanded to the sender's identities.
     pub fn normalised(&mut self, acl: &[Acl], who: ClientIdentities) -> AclId {
         if Acl::is_open(acl) {
             return OPEN;
@@ -227,12 +228,12 @@ impl AclTable {
         self.intern(list, unclear)
     }
 
-    /// The entries behind a number, as far as they are known.
+    /// Returns the known entries of an interned ACL.
     pub fn entries(&self, acl: AclId) -> &[Acl] {
         &self.acls[acl as usize].list
     }
 
-    /// What `who` may do under an ACL; `wanted` may hold several permissions, of which one is enough.
+    /// Returns whether an ACL grants `who` at least one of the permissions in `wanted`.
     #[inline]
     pub fn access(&self, acl: AclId, wanted: i32, who: ClientIdentities) -> Access {
         match acl {
@@ -260,19 +261,20 @@ impl AclTable {
         }
         let hidden_address = who.address == Address::Unknown
             && list.iter().any(|entry| &*entry.identity.scheme == "ip");
-        match *unclear || hidden_address || allows(who.perhaps) {
-            true => Access::Unclear,
-            false => Access::No,
+        if *unclear || hidden_address || allows(who.perhaps) {
+            Access::Unclear
+        } else {
+            Access::No
         }
     }
 
-    /// True if anybody may read under this ACL.
+    /// True if every client may read under this ACL.
     pub fn world_readable(&self, acl: AclId) -> bool {
         self.access(acl, READ, ClientIdentities::default()) == Access::Yes
     }
 
-    /// True if a client may have been shown `shown` for this ACL: the same entries,
-    /// the hash of a digest perhaps hidden.
+    /// True if getACL may return `shown` for this ACL: the same entries, possibly with digest
+    /// hashes masked.
     pub fn shows_as(&self, acl: AclId, shown: &[Acl]) -> bool {
         let AclEntry { list, unclear } = &self.acls[acl as usize];
         let hidden = |identity: &Identity| {
@@ -285,7 +287,7 @@ impl AclTable {
                     || &*mine.identity.scheme == "digest"
                         && hidden(&mine.identity) == other.identity)
         };
-        // In any order: that of the identities behind `auth` is nowhere promised.
+        // Compare as sets, because the order in which `auth` is expanded is unspecified.
         *unclear
             || list.len() == shown.len()
                 && list

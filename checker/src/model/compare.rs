@@ -1,8 +1,8 @@
-//! Compares Stats and lists of names with the nodes, and describes nodes in words.
+//! Compares Stats and child lists with the nodes of the model, and describes nodes.
 //!
-//! All fields of a Stat follow from the writes, except wall clock times, which are taken from the
-//! first answer that shows them. The tree keeps no lists of children, so the nodes in a list of
-//! names are marked and counted.
+//! All fields of a Stat follow from the writes, except wall-clock times, which are taken from the
+//! first response that shows them. The tree keeps no lists of children, so the nodes in a child
+//! list are marked and counted.
 //!
 //! See P17 in `docs/CHECKER.md`.
 
@@ -22,10 +22,10 @@ impl Node {
         (self.data.as_ref()).map_or(0, |data| data.bytes().len() as i32)
     }
 
-    /// True if a Stat agrees with this node, except for times. A quick test for ordinary nodes;
-    /// ephemeral ones, containers and TTL nodes need more.
+    /// True if a Stat agrees with this node, ignoring times. This is the fast path for ordinary
+    /// nodes; it returns false for ephemeral nodes, containers and TTL nodes.
     #[inline]
-    fn is_told_by(&self, seen: &Stat) -> bool {
+    fn matches_stat(&self, seen: &Stat) -> bool {
         let zxids = (self.czxid ^ seen.czxid)
             | (self.mzxid ^ seen.mzxid)
             | (self.pzxid ^ seen.pzxid)
@@ -41,10 +41,10 @@ impl Node {
 }
 
 impl Tree<'_> {
-    /// The first field in which a Stat differs: name, expected and reported value. Takes over times
-    /// that are not known yet.
+    /// Returns the first field in which a Stat differs, as name, expected value and reported value.
+    /// Adopts times that are not known yet.
     pub fn stat_differs(&mut self, id: PathId, seen: &Stat) -> Option<(&'static str, i64, i64)> {
-        if !self.nodes[id as usize].is_told_by(seen) {
+        if !self.nodes[id as usize].matches_stat(seen) {
             let node = &mut self.nodes[id as usize];
             if node.opaque {
                 return None;
@@ -76,7 +76,7 @@ impl Tree<'_> {
         None
     }
 
-    /// As [`Tree::stat_differs`], without the times.
+    /// Like [`Tree::stat_differs`], but ignores times.
     #[inline(never)]
     fn field_differs(&self, id: PathId, seen: &Stat) -> Option<(&'static str, i64, i64)> {
         let node = self.node(id);
@@ -96,7 +96,7 @@ impl Tree<'_> {
             ("version", node.version.into(), seen.version.into()),
             ("ephemeralOwner", owner, seen.ephemeral_owner),
             ("aversion", node.aversion.into(), seen.aversion.into()),
-            ("children made", node.creates.into(), made.into()),
+            ("children created", node.creates.into(), made.into()),
             (
                 "numChildren",
                 node.children.into(),
@@ -114,7 +114,7 @@ impl Tree<'_> {
         fields.find(|(_, expected, got)| expected != got)
     }
 
-    /// Begins a new list of names: no node is marked.
+    /// Clears all marks, before a new child list is compared.
     pub fn next_generation(&mut self) {
         self.generation += 1;
         if self.nodes.len() < self.paths.len() {
@@ -141,7 +141,7 @@ impl Tree<'_> {
         })
     }
 
-    /// All nodes, sorted by path, for a history that begins here.
+    /// Returns all nodes, sorted by path, as the start state of a history that begins here.
     pub fn start_nodes(&self) -> Vec<StartNode> {
         let existing = (0..self.nodes.len() as PathId)
             .filter(|&id| self.node(id).exists && self.paths.name(id) != CONFIG);
@@ -195,7 +195,7 @@ impl Tree<'_> {
             (Some(owner), _) => format!(", ephemeral of session {owner:#x}"),
             (None, Some(ServerDeletion::Container)) => ", container".to_string(),
             (None, Some(ServerDeletion::Ttl(0))) => ", perhaps a container or TTL node".to_string(),
-            (None, Some(ServerDeletion::Ttl(ttl_ms))) => format!(", time to live {ttl_ms} ms"),
+            (None, Some(ServerDeletion::Ttl(ttl_ms))) => format!(", TTL {ttl_ms} ms"),
             (None, None) => String::new(),
         };
         let acl = match node.acl {

@@ -1,4 +1,4 @@
-//! Compares the answer of one request with the tree, and returns the first difference as a
+//! Compares the response to one request with the tree, and returns the first difference as a
 //! [`Diff`].
 
 use super::acl::{ADMIN, Access, ClientIdentities, READ};
@@ -6,7 +6,7 @@ use super::paths::{NO_PATH, PathId};
 use super::tree::{Node, SessionIndex, Tree};
 use crate::history::{Acl, Answer, ErrorCode, Op, Path, Stat, Value};
 
-/// An answered request.
+/// A completed request.
 #[derive(Clone, Copy)]
 pub struct AnsweredRequest<'h> {
     pub op: &'h Op,
@@ -17,37 +17,37 @@ pub struct AnsweredRequest<'h> {
     pub answer: &'h Result<Answer, ErrorCode>,
 }
 
-/// How an answer differs from the tree.
+/// How a response differs from the tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Diff {
-    /// The node exists, but the client was told that it does not.
+    /// The node exists, but the response says that it does not.
     Missing(PathId),
-    /// The node does not exist, but the client was told that it does.
+    /// The node does not exist, but the response says that it does.
     Extra(PathId),
     /// Different data.
     Data(PathId),
     Stat {
-        /// Whose.
+        /// The node that the Stat describes.
         path: PathId,
-        /// Field.
+        /// The name of the field.
         field: &'static str,
-        /// By the model.
+        /// The value in the model.
         expected: i64,
-        /// In the answer.
+        /// The value in the response.
         got: i64,
     },
-    /// A child is missing in the list of names.
+    /// A child is missing in the child list.
     NameMissing {
         /// Parent.
         path: PathId,
-        /// [`NO_PATH`] if it is not known which.
+        /// The missing child; [`NO_PATH`] if it is unknown.
         child: PathId,
     },
     /// A name in the list is not a child.
     NameExtra {
         /// Parent.
         path: PathId,
-        /// No child of it.
+        /// The listed path that is not a child.
         child: PathId,
     },
     NameTwice {
@@ -60,16 +60,16 @@ pub enum Diff {
     Acl(PathId),
     /// Something was allowed that the ACL forbids, or the reverse.
     Access {
-        /// Whose ACL.
+        /// The node whose ACL applies.
         path: PathId,
         /// True if the client was allowed.
         was_allowed: bool,
     },
-    /// A write succeeded or failed, but must not have.
+    /// The outcome of a write differs from the model's.
     Outcome {
-        /// By the model; None is success.
+        /// The outcome in the model; None is success.
         expected: Option<ErrorCode>,
-        /// In the answer; None is success.
+        /// The outcome in the response; None is success.
         got: Option<ErrorCode>,
         /// Path of the write.
         path: PathId,
@@ -80,14 +80,14 @@ pub enum Diff {
     },
     /// A create returned a path that it cannot have created.
     Name {
-        /// By the model.
+        /// The path in the model.
         expected: PathId,
-        /// In the answer.
+        /// The path in the response.
         got: String,
     },
     /// The results of a multi contradict each other.
     MultiForm,
-    /// The answer does not belong to this kind of request.
+    /// The response does not belong to this kind of request.
     Kind,
 }
 
@@ -106,12 +106,12 @@ pub fn is_decided_by_state(code: ErrorCode) -> bool {
 }
 
 impl Tree<'_> {
-    /// Applies an answered write in the current transaction and compares its answer.
+    /// Applies a completed write in the current transaction and compares its response.
     ///
     /// # Errors
     /// The first difference. The write may then be applied in part and must be undone.
     pub fn write(&mut self, request: &AnsweredRequest<'_>) -> Result<(), Diff> {
-        self.is_refused_as_not_empty = self.applied != i64::MAX
+        self.is_rejected_as_not_empty = self.applied != i64::MAX
             && match request.answer {
                 Ok(Answer::Multi(results)) => results.contains(&Err(ErrorCode::NOT_EMPTY)),
                 answer => *answer == Err(ErrorCode::NOT_EMPTY),
@@ -122,7 +122,7 @@ impl Tree<'_> {
         if let Err(code) = request.answer
             && !is_decided_by_state(*code)
         {
-            // Refused for a reason outside the tree, without an effect.
+            // Rejected for a reason outside the tree, without an effect.
             return Ok(());
         }
         let lenient = !matches!(request.answer, Err(code) if *code == ErrorCode::NO_AUTH);
@@ -145,7 +145,7 @@ impl Tree<'_> {
         }
     }
 
-    /// Compares the answer of a successful write with the node after it.
+    /// Compares the response to a successful write with the node after it.
     fn written(&mut self, op: &Op, path: PathId, answer: &Answer) -> Result<(), Diff> {
         match (op, answer) {
             (Op::Create { .. }, Answer::Path(made)) => self.same_path(path, made),
@@ -164,7 +164,7 @@ impl Tree<'_> {
             Ok(Answer::Multi(results)) => results,
             Ok(_) => return Err(Diff::Kind),
             Err(code) if is_decided_by_state(*code) => {
-                return self.refused_multi(ops, request, *code);
+                return self.rejected_multi(ops, request, *code);
             }
             Err(_) => return Ok(()),
         };
@@ -193,7 +193,7 @@ impl Tree<'_> {
         }
     }
 
-    /// The parts before one that failed for a reason outside the tree.
+    /// Checks the parts that precede one that failed for a reason unrelated to the tree.
     fn parts_succeed(&mut self, ops: &[Op], request: &AnsweredRequest<'_>) -> Result<(), Diff> {
         let mark = self.undo.len();
         let outcome = self.multi(ops, request.session, request.who, |_| true, |_, _| {});
@@ -201,7 +201,7 @@ impl Tree<'_> {
         outcome.map_err(|(part, code)| self.part_diff(ops, request, part, Some(code), None))
     }
 
-    /// A multi that succeeded.
+    /// Checks a multi that succeeded.
     fn granted_multi(
         &mut self,
         ops: &[Op],
@@ -231,7 +231,7 @@ impl Tree<'_> {
         }
     }
 
-    /// A multi that failed at part `failed`.
+    /// Checks a multi that failed at part `failed`.
     fn failed_multi(
         &mut self,
         ops: &[Op],
@@ -255,8 +255,8 @@ impl Tree<'_> {
         }
     }
 
-    /// A failed multi for which the client library reported only the first error.
-    fn refused_multi(
+    /// Checks a failed multi for which the client library reported only the first error.
+    fn rejected_multi(
         &mut self,
         ops: &[Op],
         request: &AnsweredRequest<'_>,
@@ -302,7 +302,7 @@ impl Tree<'_> {
         )
     }
 
-    /// Compares the answer of a read with the current tree.
+    /// Compares the response to a read with the current tree.
     ///
     /// # Errors
     /// The first difference.
@@ -320,11 +320,11 @@ impl Tree<'_> {
         self.next_generation();
         let node = self.node(request.path);
         match request.answer {
-            Err(code) => read_refused(self, request, node, *code),
+            Err(code) => check_read_error(self, request, node, *code),
             Ok(_) if !node.exists => Err(Diff::Extra(request.path)),
             Ok(answer) => {
                 self.read_allowed(request, node, exists_needs_read)?;
-                // Older servers than those that check `exists` show the hashes to everybody.
+                // Servers too old to check ACLs on `exists` also show the hashes to every client.
                 if let Answer::Acl { acl, .. } = answer
                     && exists_needs_read
                     && acl.iter().any(shows_hash)
@@ -382,9 +382,10 @@ impl Tree<'_> {
             (Op::GetAcl { .. }, Answer::Acl { acl, stat }) => {
                 self.same_stat(request.path, stat)?;
                 let node = self.node(request.path);
-                match node.opaque || self.acls.shows_as(node.acl, acl) {
-                    true => Ok(()),
-                    false => Err(Diff::Acl(request.path)),
+                if node.opaque || self.acls.shows_as(node.acl, acl) {
+                    Ok(())
+                } else {
+                    Err(Diff::Acl(request.path))
                 }
             }
             (_, _) => Err(Diff::Kind),
@@ -411,12 +412,13 @@ impl Tree<'_> {
     }
 
     fn same_path(&self, expected: PathId, got: &Path) -> Result<(), Diff> {
-        match self.paths.name(expected) == &**got {
-            true => Ok(()),
-            false => Err(Diff::Name {
+        if self.paths.name(expected) == &**got {
+            Ok(())
+        } else {
+            Err(Diff::Name {
                 expected,
                 got: got.to_string(),
-            }),
+            })
         }
     }
 
@@ -442,7 +444,7 @@ fn shows_hash(entry: &Acl) -> bool {
     &*entry.identity.scheme == "digest" && !entry.identity.id.ends_with(":x")
 }
 
-fn read_refused(
+fn check_read_error(
     tree: &Tree<'_>,
     request: &AnsweredRequest<'_>,
     node: &Node,
@@ -457,12 +459,13 @@ fn read_refused(
             } else {
                 READ
             };
-            match tree.acls.access(node.acl, wanted, request.who) == Access::Yes {
-                true => Err(Diff::Access {
+            if tree.acls.access(node.acl, wanted, request.who) == Access::Yes {
+                Err(Diff::Access {
                     path: request.path,
                     was_allowed: false,
-                }),
-                false => Ok(()),
+                })
+            } else {
+                Ok(())
             }
         }
         ErrorCode::NO_NODE => Ok(()),

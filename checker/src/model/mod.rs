@@ -1,17 +1,17 @@
 //! The checker's own model of a znode tree, written from the documentation. It shares no code with
 //! the service that is checked.
 //!
-//! It applies writes in one order and tells how an answer differs from the tree. Writes can be
-//! undone, because the search tries several zxids for unanswered ones.
+//! The model applies writes in a total order and reports how a response differs from the tree.
+//! Writes can be undone, because the search tries several zxids for indeterminate writes.
 //!
 //! | module | contains |
 //! |---|---|
-//! | `paths` | paths as numbers |
+//! | `paths` | interned paths |
 //! | `acl` | permissions, and the identities of clients |
 //! | `tree` | nodes, sessions, the undo log |
 //! | `writes` | what each write does, and the events that it causes |
-//! | `compare` | comparing Stats and lists of names, describing nodes |
-//! | `eval` | comparing the answer of a request with the tree |
+//! | `compare` | comparing Stats and child lists, describing nodes |
+//! | `eval` | comparing the response to a request with the tree |
 
 mod acl;
 mod compare;
@@ -24,5 +24,5 @@ pub use acl::{Access, AclId, AclTable, ClientIdentities, Credentials, READ};
 pub use eval::{AnsweredRequest, Diff, is_decided_by_state};
 pub use paths::{NO_PATH, PathId, Paths};
 pub use tree::{
-    CONFIG, Event, Flaw, FlawKind, NO_SESSION, SessionIndex, Tree, is_written_by_servers,
+    BugKind, BugOccurrence, CONFIG, Event, NO_SESSION, SessionIndex, Tree, is_written_by_servers,
 };

@@ -1,4 +1,4 @@
-//! Gives every path a number for the time of one check; a path knows its parent. Numbers are never
+//! Interns paths for the duration of one check, and records the parent of each. Ids are never
 //! reused.
 
 use rustc_hash::FxHashMap;
@@ -6,7 +6,7 @@ use std::borrow::Cow;
 
 pub type PathId = u32;
 
-/// The parent of the root, and of texts that are not absolute paths.
+/// The parent of the root, and of strings that are not absolute paths.
 pub const NO_PATH: PathId = u32::MAX;
 
 #[derive(Clone)]
@@ -19,7 +19,7 @@ pub struct Paths<'h> {
 }
 
 impl<'h> Paths<'h> {
-    /// Contains only the root, as number 0.
+    /// Creates a table that contains only the root, with id 0.
     pub fn new() -> Self {
         let mut paths = Paths {
             ids: FxHashMap::default(),
@@ -31,7 +31,7 @@ impl<'h> Paths<'h> {
         paths
     }
 
-    /// The number of a path; a new one for a new path.
+    /// Returns the id of a path, interning it if necessary.
     pub fn id(&mut self, path: &'h str) -> PathId {
         match self.ids.get(path) {
             Some(&id) => id,
@@ -39,12 +39,12 @@ impl<'h> Paths<'h> {
         }
     }
 
-    /// None for a new path.
+    /// Returns the id of a path, or None if it has not been interned.
     pub fn find(&self, path: &str) -> Option<PathId> {
         self.ids.get(path).copied()
     }
 
-    /// As [`Paths::id`], for a path that is not part of the history.
+    /// Like [`Paths::id`], for a path that is not borrowed from the history.
     pub fn id_of(&mut self, path: &str) -> PathId {
         match self.ids.get(path) {
             Some(&id) => id,
@@ -52,7 +52,7 @@ impl<'h> Paths<'h> {
         }
     }
 
-    /// As [`Paths::id_of`], for an owned path.
+    /// Like [`Paths::id_of`], for an owned path.
     pub fn id_of_made(&mut self, path: String) -> PathId {
         match self.ids.get(path.as_str()) {
             Some(&id) => id,
@@ -60,7 +60,7 @@ impl<'h> Paths<'h> {
         }
     }
 
-    /// The number of `parent`'s child `name`.
+    /// Returns the id of the child `name` of `parent`.
     pub fn child(&mut self, parent: PathId, name: &str) -> PathId {
         let mut path = std::mem::take(&mut self.scratch);
         path.clear();
@@ -76,18 +76,18 @@ impl<'h> Paths<'h> {
         self.names.get(id as usize).map_or("(no path)", |name| name)
     }
 
-    /// The parent's number, [`NO_PATH`] for the root and for no path.
+    /// Returns the parent's id; [`NO_PATH`] for the root and for an invalid id.
     pub fn parent(&self, id: PathId) -> PathId {
         self.parents.get(id as usize).copied().unwrap_or(NO_PATH)
     }
 
-    /// A path and every path above it.
+    /// Iterates over a path and all its ancestors.
     pub fn upwards(&self, id: PathId) -> impl Iterator<Item = PathId> + '_ {
         let next = |&id: &PathId| Some(self.parent(id)).filter(|&above| above != NO_PATH);
         std::iter::successors(Some(id).filter(|&id| id != NO_PATH), next)
     }
 
-    /// How many there are; numbers run from 0.
+    /// Returns the number of interned paths. Ids start at 0.
     pub fn len(&self) -> usize {
         self.names.len()
     }
@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_has_one_number_and_knows_its_parent() {
+    fn path_has_one_id_and_a_parent() {
         let mut paths = Paths::new();
         let leaf = paths.id("/a/b/c");
         assert_eq!(paths.id("/a/b/c"), leaf);

@@ -10,13 +10,13 @@ use crate::history::{EventType, ServerDeletion, Start, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::sync::LazyLock;
 
-/// Sessions are numbered for the time of one check.
+/// Index of a session, valid for the duration of one check.
 pub type SessionIndex = u32;
 
 /// The owner of nodes that are not ephemeral.
 pub const NO_SESSION: SessionIndex = u32::MAX;
 
-/// A wall clock time that no answer has shown yet.
+/// A wall-clock time that no response has shown yet.
 pub(super) const TIME_UNKNOWN: i64 = i64::MIN;
 
 /// A znode, or a path without one.
@@ -42,7 +42,7 @@ pub struct Node {
     pub children: i32,
     /// The session of an ephemeral node, else [`NO_SESSION`].
     pub owner: SessionIndex,
-    /// When the servers remove it by themselves, if they do.
+    /// Set if this is a container or TTL node.
     pub server_deletion: Option<ServerDeletion>,
     pub acl: AclId,
 }
@@ -66,13 +66,13 @@ pub(super) const NOWHERE: Node = Node {
     acl: OPEN,
 };
 
-/// The data of the nodes that are always there: empty, which is not null.
+/// The data of the built-in nodes, which is empty rather than null.
 static EMPTY: LazyLock<Value> = LazyLock::new(|| Value::from(&b""[..]));
 
 pub const CONFIG: &str = "/zookeeper/config";
 
-/// True for the nodes whose data is what the servers make of it: the configuration, which may be
-/// another on each server, and the usage of quotas.
+/// True for the nodes whose data the servers generate: the configuration, which may differ between
+/// servers, and quota usage.
 pub fn is_written_by_servers(path: &str) -> bool {
     path == CONFIG || path.starts_with("/zookeeper/quota/") && path.ends_with("/zookeeper_stats")
 }
@@ -94,23 +94,24 @@ pub(super) enum Undo {
     End { session: SessionIndex, old: i64 },
 }
 
-/// An answer that only a known flaw of Apache's leader explains. It checks a write against changes
-/// that it has proposed but not applied, and those records are incomplete.
+/// A response that only a known bug in Apache ZooKeeper's leader explains. The leader validates a
+/// write against its records of changes that are proposed but not yet applied, and those records
+/// are incomplete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Flaw {
-    /// The write with the answer.
+pub struct BugOccurrence {
+    /// The zxid of the write that received the response.
     pub zxid: i64,
     pub path: PathId,
     /// The change that the leader did not take into account.
     pub missed: i64,
-    pub kind: FlawKind,
+    pub kind: BugKind,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FlawKind {
-    /// The record of a setACL has the old ACL.
+pub enum BugKind {
+    /// The change record of a setACL still has the old ACL.
     OldAcl,
-    /// The end of a session does not change the number of children.
+    /// Closing a session does not update the parent's number of children.
     EndedChild,
 }
 
@@ -127,11 +128,11 @@ pub struct Tree<'h> {
     pub(super) ephemeral_known: FxHashSet<(SessionIndex, PathId)>,
     pub(super) nodes: Vec<Node>,
     pub(super) undo: Vec<(i64, Undo)>,
-    /// Whether writes may have to be undone. Parts of a multi always may.
+    /// Whether writes may have to be undone. The parts of a multi are always undoable.
     pub(super) keep_undo: bool,
     pub(super) in_multi: bool,
-    /// After version -2 comes 0, because -1 means any version in a request. Newer servers do this;
-    /// it is learnt from the first Stat that shows it.
+    /// Whether version -2 is followed by 0, because -1 means "any version" in a request. Newer
+    /// servers do this; the model infers it from the first Stat that shows it.
     pub(super) skips_minus_one: bool,
     pub(super) zxid: i64,
     /// Events of watched paths, sorted by zxid.
@@ -142,15 +143,17 @@ pub struct Tree<'h> {
     pub(super) fired: Vec<(EventType, PathId)>,
     pub(super) closed: FxHashSet<PathId>,
     /// The leader had certainly applied everything up to this zxid when it checked the next write;
-    /// `i64::MAX` for a service without [`Flaw`]s.
+    /// `i64::MAX` for a service without [`BugOccurrence`]s.
     pub applied: i64,
-    /// The ACLs that were replaced, with the zxid at which; only for a service with flaws.
+    /// Replaced ACLs, each with the zxid of its replacement. Kept only for a service with known
+    /// bugs.
     pub(super) replaced_acls: FxHashMap<PathId, Vec<(i64, AclId)>>,
-    /// By zxid.
-    pub flaws: Vec<Flaw>,
-    /// The current write, or a part of it, was refused as NotEmpty by a service with flaws.
-    pub(super) is_refused_as_not_empty: bool,
-    /// For comparing lists of names: a node is marked if it has the current generation.
+    /// Occurrences of known bugs, sorted by zxid.
+    pub bugs: Vec<BugOccurrence>,
+    /// Whether a service with known bugs rejected the current write, or a part of it, with
+    /// NotEmpty.
+    pub(super) is_rejected_as_not_empty: bool,
+    /// For comparing child lists: a node is marked if it has the current generation.
     pub(super) marks: Vec<u32>,
     pub(super) generation: u32,
 }
@@ -210,9 +213,10 @@ impl<'h> Tree<'h> {
                         session_of(stat.ephemeral_owner)
                     },
                     server_deletion: given.server_deletion,
-                    acl: match given.acl.is_empty() {
-                        true => OPEN,
-                        false => acls.normalised(&given.acl, ClientIdentities::default()),
+                    acl: if given.acl.is_empty() {
+                        OPEN
+                    } else {
+                        acls.normalised(&given.acl, ClientIdentities::default())
                     },
                 };
             }
@@ -243,13 +247,13 @@ impl<'h> Tree<'h> {
             closed: FxHashSet::default(),
             applied: i64::MAX,
             replaced_acls: FxHashMap::default(),
-            flaws: Vec::new(),
-            is_refused_as_not_empty: false,
+            bugs: Vec::new(),
+            is_rejected_as_not_empty: false,
             generation: 0,
         }
     }
 
-    /// Begins the undo log, which [`Tree::rewind`] needs.
+    /// Enables the undo log, which [`Tree::rewind`] needs.
     pub fn keep_undo(&mut self) {
         self.keep_undo = true;
     }
@@ -278,8 +282,8 @@ impl<'h> Tree<'h> {
         self.events.get(&id).map_or(&[], Vec::as_slice)
     }
 
-    /// True if a path ever had an ACL that does not let everybody read, in this attempt or an
-    /// earlier one.
+    /// True if a path ever had an ACL that is not world-readable, in this attempt or an earlier
+    /// one.
     pub fn was_ever_closed(&self, id: PathId) -> bool {
         self.closed.contains(&id)
     }
@@ -323,7 +327,7 @@ impl<'h> Tree<'h> {
             .copied()
     }
 
-    /// The next writes have this zxid.
+    /// Begins the transaction with this zxid.
     pub fn begin(&mut self, zxid: i64) {
         self.zxid = zxid;
         self.fired.clear();
@@ -337,7 +341,7 @@ impl<'h> Tree<'h> {
 
     /// Undoes all writes with a zxid of at least `zxid`.
     pub fn rewind(&mut self, zxid: i64) {
-        while self.flaws.pop_if(|flaw| flaw.zxid >= zxid).is_some() {}
+        while self.bugs.pop_if(|bug| bug.zxid >= zxid).is_some() {}
         while let Some((at, _)) = self.undo.last()
             && *at >= zxid
         {

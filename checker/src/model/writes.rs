@@ -8,15 +8,15 @@ use super::acl::{ADMIN, Access, AclId, CREATE, ClientIdentities, DELETE, OPEN, R
 use super::eval::Diff;
 use super::paths::{NO_PATH, PathId};
 use super::tree::{
-    Event, Flaw, FlawKind, NO_SESSION, NOWHERE, Node, SessionIndex, TIME_UNKNOWN, Tree, Undo,
-    is_written_by_servers,
+    BugKind, BugOccurrence, Event, NO_SESSION, NOWHERE, Node, SessionIndex, TIME_UNKNOWN, Tree,
+    Undo, is_written_by_servers,
 };
 use crate::history::{ErrorCode, EventType, Op, ServerDeletion, Value};
 
 impl Tree<'_> {
-    /// Applies one write of `session` in the current transaction. `lenient`: a permission that is
-    /// not certain is granted. Returns the path created or changed. After an error nothing has
-    /// changed.
+    /// Applies one write of `session` in the current transaction, and returns the path that was
+    /// created or changed. If `lenient` is set, uncertain permissions are granted. A failed write
+    /// changes nothing.
     ///
     /// # Errors
     /// The error that the server must return.
@@ -79,8 +79,8 @@ impl Tree<'_> {
         }
     }
 
-    /// Applies all parts of a multi or none, and calls `look` after each with its path. `lenient`,
-    /// by part: a permission that is not certain is granted.
+    /// Applies a multi atomically, and calls `look` with the path of each part after applying it.
+    /// `lenient` returns, for each part, whether uncertain permissions are granted.
     ///
     /// # Errors
     /// The part that fails, and the error.
@@ -113,7 +113,7 @@ impl Tree<'_> {
         Ok(())
     }
 
-    /// Takes back the changes of the current transaction since the undo log had this length.
+    /// Rolls back the current transaction to the point where the undo log had length `mark`.
     pub(super) fn undo_to(&mut self, mark: usize) {
         while self.undo.len() > mark {
             self.undo_last();
@@ -138,14 +138,15 @@ impl Tree<'_> {
         }
     }
 
-    /// The servers remove a container or TTL node in the current transaction. The caller checks the
-    /// time. `unused`: a container that never had a child may be removed, too.
+    /// Deletes a container or TTL node on behalf of the servers, in the current transaction. The
+    /// caller checks the time. If `unused` is set, a container that never had a child may be
+    /// deleted too.
     ///
     /// # Errors
     /// Why the node cannot be removed; nothing has changed then.
     pub fn delete_by_server(&mut self, id: PathId, unused: bool) -> Result<(), Diff> {
         let node = self.node(id);
-        let refused = |expected| Diff::Outcome {
+        let rejected = |expected| Diff::Outcome {
             expected: Some(expected),
             got: None,
             path: id,
@@ -153,11 +154,11 @@ impl Tree<'_> {
             conditional: false,
         };
         match node.server_deletion.filter(|_| node.exists) {
-            None => Err(refused(ErrorCode::NO_NODE)),
-            Some(_) if node.children > 0 => Err(refused(ErrorCode::NOT_EMPTY)),
+            None => Err(rejected(ErrorCode::NO_NODE)),
+            Some(_) if node.children > 0 => Err(rejected(ErrorCode::NOT_EMPTY)),
             Some(ServerDeletion::Container) if node.creates == 0 && !unused => Err(Diff::Stat {
                 path: id,
-                field: "children made",
+                field: "children created",
                 expected: 0,
                 got: 1,
             }),
@@ -182,9 +183,10 @@ impl Tree<'_> {
         }
         self.existing(parent)?;
         self.permit(parent, CREATE, who, lenient)?;
-        let id = match sequential {
-            true => self.numbered(id, parent),
-            false => id,
+        let id = if sequential {
+            self.numbered(id, parent)
+        } else {
+            id
         };
         if self.node(id).exists {
             return Err(ErrorCode::NODE_EXISTS);
@@ -234,7 +236,7 @@ impl Tree<'_> {
         self.existing(id)?;
         let node = self.node(id);
         self.expect_version(version, node.version)?;
-        if node.children > 0 || self.is_refused_as_not_empty && self.lost_child_just_now(id) {
+        if node.children > 0 || self.is_rejected_as_not_empty && self.lost_child_just_now(id) {
             return Err(ErrorCode::NOT_EMPTY);
         }
         self.remove(id);
@@ -309,9 +311,10 @@ impl Tree<'_> {
     }
 
     fn existing(&self, id: PathId) -> Result<(), ErrorCode> {
-        match self.node(id).exists {
-            true => Ok(()),
-            false => Err(ErrorCode::NO_NODE),
+        if self.node(id).exists {
+            Ok(())
+        } else {
+            Err(ErrorCode::NO_NODE)
         }
     }
 
@@ -335,12 +338,12 @@ impl Tree<'_> {
                 .find(|(_, acl)| permits(*acl) == lenient)
         {
             permitted = lenient;
-            self.note_flaw(id, missed, FlawKind::OldAcl);
+            self.record_bug(id, missed, BugKind::OldAcl);
         }
         permitted.then_some(()).ok_or(ErrorCode::NO_AUTH)
     }
 
-    /// True if a child went with its session so late that the leader may still count it.
+    /// True if a child was deleted with its session so recently that the leader may still count it.
     fn lost_child_just_now(&mut self, id: PathId) -> bool {
         let is_late = |end: i64| end != i64::MAX && end > self.applied;
         let mut ends = self.ended.iter().zip(&self.ephemerals);
@@ -349,14 +352,14 @@ impl Tree<'_> {
         });
         let missed = end.map(|(end, _)| *end);
         if let Some(missed) = missed {
-            self.note_flaw(id, missed, FlawKind::EndedChild);
+            self.record_bug(id, missed, BugKind::EndedChild);
         }
         missed.is_some()
     }
 
-    fn note_flaw(&mut self, path: PathId, missed: i64, kind: FlawKind) {
+    fn record_bug(&mut self, path: PathId, missed: i64, kind: BugKind) {
         let zxid = self.zxid;
-        self.flaws.push(Flaw {
+        self.bugs.push(BugOccurrence {
             zxid,
             path,
             missed,
@@ -365,9 +368,10 @@ impl Tree<'_> {
     }
 
     fn expect_version(&self, wanted: i32, actual: i32) -> Result<(), ErrorCode> {
-        match wanted == -1 || wanted == actual {
-            true => Ok(()),
-            false => Err(ErrorCode::BAD_VERSION),
+        if wanted == -1 || wanted == actual {
+            Ok(())
+        } else {
+            Err(ErrorCode::BAD_VERSION)
         }
     }
 

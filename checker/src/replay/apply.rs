@@ -1,8 +1,8 @@
-//! Applies all writes to a tree in the order of their zxids and compares every answer with it.
+//! Applies all writes to a tree in the order of their zxids and compares every response with it.
 //!
-//! An unanswered write or a session end is applied at the zxid that is assigned to it.
-//! An answer that differs from the tree is a [`Mismatch`]. A valid verdict does not depend on how the
-//! zxids were found: the last replay has compared every answer in one order.
+//! An indeterminate write (one without a response) or a session end is applied at the zxid assigned
+//! to it. A response that differs from the tree is a [`Mismatch`]. A valid verdict does not depend
+//! on how the zxids were found, because the final replay compares every response against one order.
 
 use super::candidates::{self, Candidate, CandidateIndex, Candidates, Placements};
 use super::changes::makes_ephemeral;
@@ -19,10 +19,10 @@ use std::collections::BTreeSet;
 /// What is compared with the tree at a zxid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ItemKind {
-    /// A change that clients saw, but that no answered request made: index into
+    /// A change that clients saw, but that no completed request made: index into
     /// `Replay::unclaimed`.
     Unclaimed(u32),
-    /// An answered write.
+    /// A completed write.
     Transaction(RequestIndex),
     /// A read.
     Read(RequestIndex),
@@ -34,9 +34,9 @@ pub type Item = (i64, ItemKind);
 /// How an item contradicts the tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Mismatch {
-    /// The answer differs from the model.
+    /// The response differs from the model.
     Differs(Diff),
-    /// An answered write of a session that had already ended.
+    /// A completed write of a session that had already ended.
     AfterEnd,
     /// Clients saw a change at this zxid, and no write is assigned to it; index of the observation.
     NothingPlaced(usize),
@@ -51,15 +51,15 @@ pub struct Replay<'c, 'h> {
     pub prepared: &'c PreparedHistory<'h>,
     /// The tree after the writes so far.
     pub tree: Tree<'h>,
-    /// Zxids at which clients saw a change that no answered request made, sorted, with what they
+    /// Zxids at which clients saw a change that no completed request made, sorted, with what they
     /// saw.
     pub unclaimed: Vec<(i64, Vec<Observation<'h>>)>,
-    /// Writes without an answer, and other changes that may have happened.
+    /// Writes without a response, and other changes that may have happened.
     pub candidates: Candidates,
     /// Whether there are candidates. If not, the tree keeps no undo log.
     pub uncertain: bool,
-    /// For each request, what the leader had certainly applied when it checked it. Empty for
-    /// Gamekeeper, which has none of the flaws that depend on it.
+    /// For each request, the zxid that the leader had certainly applied when it validated the
+    /// request. Empty for Gamekeeper, which has none of the known bugs that depend on it.
     applied: Vec<i64>,
     pub options: &'c Options,
     pub items: Vec<Item>,
@@ -121,7 +121,7 @@ impl<'c, 'h> Replay<'c, 'h> {
         self.assigned.len()
     }
 
-    /// All writes in order: answered ones, and candidates with a zxid.
+    /// All writes in order: completed ones, and candidates with a zxid.
     pub fn order(&self) -> Vec<Step> {
         let mut order: Vec<Step> = Vec::new();
         for &(zxid, item) in &self.items {
@@ -149,7 +149,7 @@ impl<'c, 'h> Replay<'c, 'h> {
     /// P19: no two requests have the same zxid.
     ///
     /// # Errors
-    /// The first pair that does.
+    /// The first pair of requests that share a zxid.
     pub fn check_unique(&self) -> Result<(), Box<Violation>> {
         let twins =
             self.items
@@ -169,13 +169,13 @@ impl<'c, 'h> Replay<'c, 'h> {
             &self.prepared.requests[second as usize],
         );
         let indices = [first.invoke, first.done, second.invoke, second.done];
-        let reason = format!("two requests were answered as transaction {zxid:#x}");
+        let reason = format!("two requests completed with the same zxid {zxid:#x}");
         Err(self
             .prepared
             .violation(Property::ZxidSanity, &indices, reason))
     }
 
-    /// Assigns exactly these zxids. Those after the last zxid that a client saw are left out.
+    /// Assigns exactly these zxids, ignoring those after the last zxid that a client saw.
     pub fn assign_all(&mut self, placed: &Placements) {
         let last = self.items.last().map_or(i64::MIN, |(zxid, _)| *zxid);
         for (&place, &number) in placed.range(..=last) {
@@ -189,8 +189,8 @@ impl<'c, 'h> Replay<'c, 'h> {
         self.assigned.insert(place, number);
     }
 
-    /// Goes back to the start; candidates lose their zxids, except those that the servers' log
-    /// decides.
+    /// Rewinds to the start and clears the zxids of all candidates, except those fixed by the
+    /// servers' log.
     pub fn reset(&mut self) {
         let list = &mut self.candidates.list;
         self.assigned
@@ -208,14 +208,14 @@ impl<'c, 'h> Replay<'c, 'h> {
         self.items.partition_point(|&(at, _)| at < zxid)
     }
 
-    /// Takes the zxids of candidates from the servers' log; only those in `open` are left to be
-    /// found.
+    /// Fixes the zxids of candidates according to the servers' log. Only the candidates in `open`
+    /// remain for the search.
     pub fn fix_logged(&mut self, placed: &Placements, open: &BTreeSet<CandidateIndex>) {
         self.assign_all(placed);
         for (number, candidate) in (0..).zip(&mut self.candidates.list) {
             if !open.contains(&number) {
                 candidate.fixed = true;
-                // One that the log does not have cannot have taken effect.
+                // A candidate that is not in the log cannot have taken effect.
                 candidate.low = candidate.assigned.map_or(candidate.low, |place| place - 1);
                 let places = 1 + i64::from(candidate.assigned.is_some());
                 candidate.high = candidate.low.saturating_add(places);
@@ -344,7 +344,7 @@ impl<'c, 'h> Replay<'c, 'h> {
             if let Some(left) = observation.left {
                 let made = left.cversion.wrapping_add(left.num_children) / 2;
                 for (field, expected, got) in [
-                    ("children made", node.creates, made),
+                    ("children created", node.creates, made),
                     ("numChildren", node.children, left.num_children),
                 ] {
                     if expected != got {
@@ -372,7 +372,7 @@ impl<'c, 'h> Replay<'c, 'h> {
         Ok(())
     }
 
-    /// True if `event` on a path certainly happened at `zxid`: an answered write did it, or a
+    /// True if `event` on a path certainly happened at `zxid`: a completed write did it, or a
     /// client saw it.
     pub fn surely_fired(&self, zxid: i64, event: EventType, path: PathId) -> bool {
         if self.transaction_at(zxid).is_some() {
@@ -388,7 +388,7 @@ impl<'c, 'h> Replay<'c, 'h> {
             .any(|observation| (observation.path, observation.events[0]) == (path, event))
     }
 
-    /// The answered transaction at a zxid.
+    /// The completed transaction at a zxid.
     pub fn transaction_at(&self, zxid: i64) -> Option<RequestIndex> {
         let start = self.items.partition_point(|&(at, _)| at < zxid);
         self.items[start..]
@@ -412,7 +412,7 @@ impl<'c, 'h> Replay<'c, 'h> {
             })
     }
 
-    /// True if the answer of a read agrees with the current tree.
+    /// True if the response to a read agrees with the current tree.
     pub fn agrees(&mut self, request: RequestIndex) -> bool {
         let ask = self.prepared.requests[request as usize].answered();
         self.tree.read(&ask, self.prepared.is_gamekeeper()).is_ok()

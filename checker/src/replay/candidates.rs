@@ -1,11 +1,11 @@
-//! Changes that may have happened although no client got an answer: writes without an answer, ends
-//! of sessions, and removals of containers and TTL nodes by the servers. If there is a log of the
-//! servers, it names these removals; else each such node may have been removed.
+//! Changes that may have happened although no client received a response: indeterminate writes,
+//! session ends, and deletions of containers and TTL nodes by the servers. If the servers' log is
+//! available, it lists these deletions; otherwise any such node may have been deleted.
 //!
-//! Each has a range of possible zxids. The lower bound is the greatest zxid that any client had
-//! seen before the request was sent (W1, R3), or that its own session had (W2). The upper bound is
-//! the next answered write of the session: requests that an old connection left behind fail after
-//! that.
+//! Each candidate has a range of possible zxids. The lower bound is the greatest zxid that any
+//! client had seen before the request was sent (W1, R3), or that its own session had seen (W2). The
+//! upper bound is the session's next completed write, after which requests left over from an old
+//! connection fail.
 
 use super::changes::{Change, each_change};
 use super::observations::{each_part, made};
@@ -23,19 +23,19 @@ pub type Placements = BTreeMap<i64, CandidateIndex>;
 
 #[derive(Debug, Clone)]
 pub struct Candidate {
-    /// The unanswered write; None for the end of a session or a removal by the servers.
+    /// The indeterminate write; None for the end of a session or a removal by the servers.
     pub request: Option<RequestIndex>,
     /// The container or TTL node that the servers removed.
     pub removed: Option<PathId>,
     /// [`NO_SESSION`] for a removal by the servers.
     pub session: SessionIndex,
-    /// Its zxid is greater than this.
+    /// Exclusive lower bound of the zxid.
     pub low: i64,
-    /// Its zxid is less than this.
+    /// Exclusive upper bound of the zxid.
     pub high: i64,
     /// The zxid at which it takes effect.
     pub assigned: Option<i64>,
-    /// The servers' log decides that, not the search.
+    /// Whether the servers' log, rather than the search, determines `assigned`.
     pub fixed: bool,
 }
 
@@ -122,8 +122,8 @@ pub fn collect<'h>(
     }
     for (session, known) in prepared.sessions.iter().enumerate() {
         let expiry = prepared.earliest_expiry(known);
-        // An answered close is in the order already; before it only expiry can end the session. An
-        // unanswered one may have ended it at any time since it was sent.
+        // A completed close is already in the order, so only expiry can end the session before it.
+        // An indeterminate close may have ended the session at any time after it was sent.
         let unanswered_close = known.close_sent.filter(|_| close[session] == i64::MAX);
         let begin = unanswered_close.map_or(expiry, |sent| sent.min(expiry));
         let number = candidates.list.len() as CandidateIndex;
@@ -176,9 +176,9 @@ pub fn collect<'h>(
     candidates
 }
 
-/// The containers and TTL nodes that there were or may have been, each with the earliest time at which
-/// the servers may have removed it. Sequential ones without an answer are missing: their names are
-/// not known.
+/// Returns the containers and TTL nodes that existed or may have existed, each with the earliest
+/// time at which the servers may have deleted it. Sequential nodes from indeterminate creates are
+/// omitted, because their names are unknown.
 fn removable<'h>(prepared: &PreparedHistory<'h>) -> Vec<(&'h Path, u64)> {
     let mut found = Vec::new();
     if let Start::Nodes { nodes, .. } = &prepared.history.header.start {
@@ -212,14 +212,14 @@ fn removable<'h>(prepared: &PreparedHistory<'h>) -> Vec<(&'h Path, u64)> {
     found
 }
 
-/// The least time that a time to live takes by the recorder's clock.
+/// Returns the minimum duration of a TTL on the recorder's clock.
 fn ttl_ns(prepared: &PreparedHistory<'_>, ttl_ms: u64) -> u64 {
     let ns_each = 1_000_000 - prepared.history.header.clock_drift_ppm.min(1_000_000);
     ttl_ms.saturating_mul(ns_each)
 }
 
-/// The earliest time at which the servers may have removed the TTL node at `path`: its time to live
-/// after the last answered write to it before `zxid`. 0 if it is not a TTL node.
+/// Returns the earliest time at which the servers may have deleted the TTL node at `path`: one TTL
+/// after the last completed write to it before `zxid`. For other nodes the TTL counts as 0.
 fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
     let (mut ttl_ms, mut changed) = (0, 0);
     let before = prepared
@@ -243,7 +243,7 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
             changed = request.call.max(changed);
         }
     }
-    // The node may also be a later one, whose creation was never answered.
+    // The node may also be a later one at the same path, from an indeterminate create.
     let lost = prepared.requests.iter();
     let lost = lost.filter(|request| request.role == Role::Unanswered);
     for op in lost.flat_map(|request| request.op.parts()) {

@@ -1,4 +1,4 @@
-//! Which candidates could have caused a change or an event.
+//! Finds the candidates that could have caused a change or an event.
 
 use super::apply::Replay;
 use super::candidates::CandidateIndex;
@@ -46,7 +46,7 @@ impl Replay<'_, '_> {
         }
     }
 
-    /// Ends of sessions that own an ephemeral node at such a path, or ever did.
+    /// Adds the ends of the sessions that own an ephemeral node at a matching path, within `reach`.
     fn ends(&self, found: &mut Vec<CandidateIndex>, reach: Reach, at: impl Fn(PathId) -> bool) {
         for (session, &end) in self.candidates.end_of.iter().enumerate() {
             let session = session as SessionIndex;
@@ -60,7 +60,7 @@ impl Replay<'_, '_> {
         }
     }
 
-    /// True if an unanswered write or a session end could have caused `event` on a path.
+    /// True if an indeterminate write or a session end could have caused `event` on a path.
     pub fn could_have_fired(&self, event: EventType, path: PathId) -> bool {
         let mut found = Vec::new();
         let causes = causes(event, path).into_iter();
@@ -68,7 +68,7 @@ impl Replay<'_, '_> {
         !found.is_empty()
     }
 
-    /// True if an unanswered write could have changed the ACL of a path.
+    /// True if an indeterminate write could have changed the ACL of a path.
     pub fn could_have_acl(&self, path: PathId) -> bool {
         let mut found = Vec::new();
         self.providers(Change::AclChanged(path), Reach::Ever, &mut found);

@@ -17,8 +17,8 @@ pub enum Change {
     ChildDeleted(PathId),
 }
 
-/// A part of the state that a decision of the search can change and a mismatch can depend on, as
-/// one number: a part of a node, or whether a session has ended.
+/// A part of the state that a search decision can change and a mismatch can depend on, encoded as
+/// one integer: either a part of a node, or whether a session has ended.
 pub type Aspect = u64;
 
 /// Existence, data, version, ACL, owner.
@@ -125,7 +125,7 @@ fn is_numbered(prefix: &str, name: &str) -> bool {
     number.is_some_and(|number| number.parse::<i32>().is_ok())
 }
 
-/// True if a create, or a part of a multi, makes an ephemeral.
+/// True if a create, or a part of a multi, creates an ephemeral node.
 pub fn makes_ephemeral(op: &Op) -> bool {
     match op {
         Op::Create { ephemeral, .. } => *ephemeral,

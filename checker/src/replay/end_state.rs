@@ -1,4 +1,4 @@
-//! The tree after a part of a history, so that a reduced history can begin there.
+//! Computes the tree after a prefix of a history, so that a reduced history can start there.
 
 use super::apply::Replay;
 use super::prepared_history;
@@ -10,7 +10,7 @@ use crate::history::{History, StartNode};
 pub struct EndState {
     /// Sorted by path.
     pub nodes: Vec<StartNode>,
-    /// Records of the unanswered writes that took effect.
+    /// Records of the indeterminate writes that took effect.
     pub placed: Vec<u32>,
 }
 
@@ -24,7 +24,9 @@ pub fn end_state_of(
     steps: &mut u64,
 ) -> Result<EndState, Verdict> {
     if options.is_partial(history) {
-        return Err(Verdict::Unknown("others wrote, too".into()));
+        return Err(Verdict::Unknown(
+            "unrecorded clients may also have written".into(),
+        ));
     }
     let mut prepared = prepared_history::prepare(history)?;
     let times = Times::of(&prepared);

@@ -1,5 +1,6 @@
-//! Sessions that were told that they had expired: not before their timeout, and never served again.
-//! A request refused with SessionExpired says so, too, but the session may live on under a new leader.
+//! Checks sessions that were reported as expired: they must not expire before their timeout, and
+//! must never be served again. A request rejected with SessionExpired also reports expiry, but that
+//! session may survive under a new leader.
 //!
 //! See P14 in `docs/CHECKER.md`.
 
@@ -10,32 +11,36 @@ use crate::verdict::{Property, Violation};
 /// # Errors
 /// The first violation.
 pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    for session in prepared.sessions.iter().chain(&prepared.refused_as_expired) {
-        let Some((told, record)) = session.expired else {
+    for session in prepared
+        .sessions
+        .iter()
+        .chain(&prepared.rejected_as_expired)
+    {
+        let Some((reported, record)) = session.expired else {
             continue;
         };
         let earliest = prepared.earliest_expiry(session);
-        let closed_itself = session.close_sent.is_some_and(|sent| sent <= told);
-        if !closed_itself && told < earliest {
-            let heard = if session.heard.is_some() {
-                session.heard_record
+        let closed_itself = session.close_sent.is_some_and(|sent| sent <= reported);
+        if !closed_itself && reported < earliest {
+            let renewed = if session.renewed.is_some() {
+                session.renewed_record
             } else {
                 session.answered_record
             };
             let reason = format!(
-                "session {:#x} (timeout {} ms) was told that it had expired at least {} ms before it could have",
+                "session {:#x} (timeout {} ms) was reported as expired at least {} ms too early",
                 session.id,
                 session.timeout_ns_min / 1_000_000,
-                (earliest - told) / 1_000_000
+                (earliest - reported) / 1_000_000
             );
-            let indices = [heard, session.answered_record, record];
+            let indices = [renewed, session.answered_record, record];
             return Err(prepared.violation(Property::NoEarlyExpiry, &indices, reason));
         }
     }
     check_resurrected(prepared)
 }
 
-/// After Expired the same session is never served again.
+/// Checks that a session is never served again after an Expired event.
 fn check_resurrected(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
     if prepared
         .sessions
@@ -66,15 +71,15 @@ fn check_resurrected(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation
         let Some(session) = prepared.sessions.get(session as usize) else {
             continue;
         };
-        if let Some((told, told_record)) = session.expired
-            && (told_record as usize) < index
-            && told <= record.time
+        if let Some((reported, reported_record)) = session.expired
+            && (reported_record as usize) < index
+            && reported <= record.time
         {
             let reason = format!(
-                "session {:#x} was told that it had expired, and was served afterwards",
+                "session {:#x} was served after it had been reported as expired",
                 session.id
             );
-            let indices = [told_record, index as u32];
+            let indices = [reported_record, index as u32];
             return Err(prepared.violation(Property::NoEarlyExpiry, &indices, reason));
         }
     }

@@ -1,5 +1,5 @@
 //! Checks a ZooKeeper history: is there one order of all writes, and a prefix of it for every read,
-//! that explains every answer?
+//! that explains every response?
 //!
 //! The cheap checks come first:
 //!
@@ -7,13 +7,13 @@
 //! |---|---|
 //! | `prepared_history` | pairs requests with replies; numbers requests, sessions and paths |
 //! | `times`, `expiry` | compare zxids and times alone: P1 P3 P4 P5 P7 P8 P14 P19 |
-//! | `refusals` | judges errors without a tree: P1 P2 P20 |
-//! | `apply` | applies the writes to a tree in the order of zxids and compares every answer: P1 P2 P6 P7 P9 P13–P18 P20 |
-//! | `candidates`, `observations` | writes without an answer and session ends, which may have taken effect; what clients saw of them |
+//! | `rejections` | validates errors without a tree: P1 P2 P20 |
+//! | `apply` | applies the writes to a tree in the order of zxids and compares every response: P1 P2 P6 P7 P9 P13–P18 P20 |
+//! | `candidates`, `observations` | indeterminate writes and session ends, which may have taken effect; what clients saw of them |
 //! | `server_log` | takes their zxids from the servers' transaction logs |
-//! | `search` | finds zxids for those of them that the answers need, if the logs do not tell |
+//! | `search` | finds zxids for those of them that the responses require, if the logs do not have them |
 //! | `changes`, `causes` | what a write changes; which of them could have caused a change |
-//! | `known_flaws` | answers that only a known flaw of Apache ZooKeeper explains |
+//! | `known_bugs` | responses that only a known bug of Apache ZooKeeper explains |
 //! | `watches` | notifications: P10 P11 P12 P20 |
 //! | `violated_property` | names the property that a mismatch violates |
 //! | `end_state` | the tree after a part of a history, for explanations |
@@ -24,11 +24,11 @@ mod causes;
 mod changes;
 mod end_state;
 mod expiry;
-mod known_flaws;
+mod known_bugs;
 mod observations;
 mod options;
 pub(crate) mod prepared_history;
-mod refusals;
+mod rejections;
 mod search;
 mod server_log;
 mod times;
@@ -39,7 +39,7 @@ use crate::certificate::Step;
 use crate::certify::certify;
 use crate::history::{History, World};
 use crate::partial_history;
-use crate::verdict::{KnownFlaw, Property, Summary, Verdict, Violation};
+use crate::verdict::{KnownBug, Property, Summary, Verdict, Violation};
 use apply::Replay;
 pub(crate) use end_state::{EndState, end_state_of};
 pub use options::Options;
@@ -47,47 +47,49 @@ use prepared_history::{PreparedHistory, Role};
 use server_log::LogReading;
 use times::Times;
 
-/// Where the servers' log already gives a verdict, the search gets only this fraction of its steps:
-/// a violation that it finds is explained by what clients saw, which is easier to follow.
+/// If the servers' log already yields a verdict, the search's step budget is divided by this
+/// number. The search still runs because a violation that it finds is explained by what clients
+/// saw, which is easier to follow.
 const DECIDED_SHARE: u64 = 16;
 
-/// Checks a history. Deterministic and without side effects: the same history and options
-/// give the same verdict, always.
+/// Checks a history. The check has no side effects, and the same history and options always give
+/// the same verdict.
 pub fn check(history: &History, options: &Options) -> Verdict {
     check_with_certificate(history, options, &mut 0).0
 }
 
-/// As [`check`], but a valid verdict in a closed world is checked a second time, by
+/// Like [`check`], but verifies a valid verdict in a closed world independently, with
 /// [`crate::certify`].
 pub fn check_verified(history: &History, options: &Options) -> Verdict {
     let (verdict, certificate) = check_with_certificate(history, options, &mut 0);
     match certificate.map(|certificate| certify(history, &certificate)) {
         None | Some(Ok(())) => verdict,
-        Some(Err(refusal)) => Verdict::Unknown(format!(
-            "the checker contradicts itself, which is a bug: it finds nothing wrong, but its own check does: {refusal}"
+        Some(Err(rejection)) => Verdict::Unknown(format!(
+            "bug in the checker: it found the history valid, but the verifier rejected its certificate: {rejection}"
         )),
     }
 }
 
-/// As [`check`]; a valid verdict in a closed world comes with its proof. Adds to `steps` how many
-/// requests were replayed and, weighted by their cost, how many zxids were tried.
+/// Like [`check`], but also returns the certificate of a valid verdict in a closed world. Adds to
+/// `steps` the number of requests replayed and, weighted by their cost, the number of zxids tried.
 pub fn check_with_certificate(
     history: &History,
     options: &Options,
     steps: &mut u64,
 ) -> (Verdict, Option<Vec<Step>>) {
-    let checked = match options.is_partial(history) {
-        true => check_partial(history).map(|summary| (summary, None)),
-        false => check_closed_world(history, options, steps)
-            .map(|(summary, certificate)| (summary, Some(certificate))),
+    let checked = if options.is_partial(history) {
+        check_partial(history).map(|summary| (summary, None))
+    } else {
+        check_closed_world(history, options, steps)
+            .map(|(summary, certificate)| (summary, Some(certificate)))
     };
     match checked {
-        Ok((mut summary, _)) if options.strict && !summary.known_flaws.is_empty() => {
-            let violation = summary.known_flaws.swap_remove(0).first;
+        Ok((mut summary, _)) if options.strict && !summary.known_bugs.is_empty() => {
+            let violation = summary.known_bugs.swap_remove(0).first;
             (Verdict::Invalid(Box::new(violation)), None)
         }
         Ok((summary, certificate)) => (Verdict::Valid(summary), certificate),
-        // What contradicts all that unrecorded clients could have done needs no search.
+        // A history that even unrecorded clients could not explain is invalid without a search.
         Err(Verdict::Unknown(reason)) => match check_partial(history) {
             Err(wrong @ Verdict::Invalid(_)) => (wrong, None),
             Ok(_) | Err(_) => (Verdict::Unknown(reason), None),
@@ -97,13 +99,13 @@ pub fn check_with_certificate(
 }
 
 /// Reason for an unknown verdict on a history with containers or TTL nodes.
-const REMOVED_UNSEEN: &str = "servers remove containers and TTL nodes without telling a client, and that may explain what was seen; pass the transaction logs of all servers with `--log`";
+const REMOVED_UNSEEN: &str = "servers remove containers and TTL nodes without a client request, which may explain the history; pass the transaction logs of all servers with `--log`";
 
 /// Reason for an unknown verdict on a history that was recorded above a client library.
-const NO_ZXIDS: &str = "no answer names its zxid, so the order of writes is not known; record the replies' headers, as `zkcli record` and `zkcli proxy` do";
+const NO_ZXIDS: &str = "no response has a zxid, so the order of writes is unknown; record the reply headers, as `zkcli record` and `zkcli proxy` do";
 
 /// The checks that compare zxids and times alone.
-fn check_without_tree(prepared: &PreparedHistory<'_>) -> Result<(Times, Vec<KnownFlaw>), Verdict> {
+fn check_without_tree(prepared: &PreparedHistory<'_>) -> Result<(Times, Vec<KnownBug>), Verdict> {
     let mut requests = prepared.requests.iter();
     if requests.all(|request| request.zxid <= 0)
         && (prepared.requests.iter()).any(|request| request.role == Role::Transaction)
@@ -111,44 +113,46 @@ fn check_without_tree(prepared: &PreparedHistory<'_>) -> Result<(Times, Vec<Know
         return Err(Verdict::Unknown(NO_ZXIDS.into()));
     }
     let times = Times::of(prepared);
-    let flaws = times::check(prepared, &times).map_err(Verdict::Invalid)?;
+    let bugs = times::check(prepared, &times).map_err(Verdict::Invalid)?;
     expiry::check(prepared).map_err(Verdict::Invalid)?;
-    Ok((times, flaws))
+    Ok((times, bugs))
 }
 
-/// Finds an order of all writes; an error is the verdict without one.
+/// Finds a total order of all writes. If there is none, the error is the verdict.
 fn check_closed_world(
     history: &History,
     options: &Options,
     steps: &mut u64,
 ) -> Result<(Summary, Vec<Step>), Verdict> {
     let mut prepared = prepared_history::prepare(history)?;
-    let (times, mut known_flaws) = check_without_tree(&prepared)?;
-    let refused = refusals::check(&prepared).map_err(Verdict::Invalid);
+    let (times, mut known_bugs) = check_without_tree(&prepared)?;
+    let rejected = rejections::check(&prepared).map_err(Verdict::Invalid);
     let summary = summary_of(&prepared);
     let mut replay = Replay::new(&mut prepared, &times, options);
     watches::watch_paths(&mut replay);
     replay.check_unique().map_err(Verdict::Invalid)?;
     check_seen(&replay).map_err(Verdict::Invalid)?;
     let found = find_order(&mut replay, history, steps);
-    // A removal that may explain a mismatch can be missing in a part of the servers' log and, without
-    // a log, if nobody learned the name of the node.
+    // A server-side deletion that would explain a mismatch can be missing from an incomplete log.
+    // Without a log it can be missing if no client learned the name of the node.
     let is_explained = !history.log_is_whole()
-        && match history.txns.is_empty() {
-            true => replay.prepared.has_unnamed_removable_nodes(),
-            false => replay.prepared.has_removable_nodes(),
+        && if history.txns.is_empty() {
+            replay.prepared.has_unnamed_removable_nodes()
+        } else {
+            replay.prepared.has_removable_nodes()
         };
     if !matches!(found, Err(Verdict::Invalid(_))) || is_explained {
-        // A server that has lost writes may refuse strangely later; what it lost says more.
-        refused?;
+        // A server that has lost writes may return unjustified errors later. The lost writes are
+        // the more informative violation, so they take precedence.
+        rejected?;
     }
     match found {
         Ok(notifications) => {
-            known_flaws::collect(&replay, &mut known_flaws);
+            known_bugs::collect(&replay, &mut known_bugs);
             let summary = Summary {
                 resolved: replay.resolved(),
                 notifications,
-                known_flaws,
+                known_bugs,
                 ..summary
             };
             Ok((summary, replay.order()))
@@ -186,8 +190,9 @@ fn find_order(
     }
 }
 
-/// Replays the history in the order of the servers' log. Err(Some) is a violation however the log
-/// is read; Err(None) proves nothing. After an error the replay is as it was before.
+/// Replays the history in the order of the servers' log. Err(Some) is a violation under every
+/// interpretation of the log; Err(None) proves nothing. After an error the replay is back in its
+/// previous state.
 fn order_from_log(
     replay: &mut Replay<'_, '_>,
     log: LogReading,
@@ -222,16 +227,16 @@ fn search(replay: &mut Replay<'_, '_>, steps_max: u64, steps: &mut u64) -> Resul
     watches::check(replay).map_err(Verdict::Invalid)
 }
 
-/// As [`check_closed_world`], for histories in which unrecorded clients wrote too: there is no
-/// complete order.
+/// Like [`check_closed_world`], for histories in which unrecorded clients also wrote, so that there
+/// is no complete order.
 fn check_partial(history: &History) -> Result<Summary, Verdict> {
     let prepared = prepared_history::prepare(history)?;
-    let (_, known_flaws) = check_without_tree(&prepared)?;
+    let (_, known_bugs) = check_without_tree(&prepared)?;
     partial_history::check(&prepared).map_err(Verdict::Invalid)?;
-    refusals::check(&prepared).map_err(Verdict::Invalid)?;
+    rejections::check(&prepared).map_err(Verdict::Invalid)?;
     Ok(Summary {
         notifications: watches::check_partial(&prepared).map_err(Verdict::Invalid)?,
-        known_flaws,
+        known_bugs,
         world: World::Open,
         ..summary_of(&prepared)
     })
@@ -249,7 +254,7 @@ fn check_seen(replay: &Replay<'_, '_>) -> Result<(), Box<Violation>> {
     };
     let seen: Vec<u32> = observation.iter().map(|seen| seen.record).take(1).collect();
     let reason = format!(
-        "a change is said to be of {zxid:#x}, but the start of an epoch belongs to no transaction"
+        "a client saw a change at {zxid:#x}, but the start of an epoch is not a transaction"
     );
     let property = Property::ZxidSanity;
     Err(replay.prepared.violation(property, &seen, reason))
@@ -271,7 +276,7 @@ fn summary_of(prepared: &PreparedHistory<'_>) -> Summary {
         resolved: 0,
         notifications: 0,
         sessions: prepared.sessions.len(),
-        known_flaws: Vec::new(),
+        known_bugs: Vec::new(),
         world: World::Closed,
     }
 }

@@ -1,8 +1,8 @@
-//! Changes that clients saw, but that no answered request made.
+//! Changes that clients saw, but that no completed request made.
 //!
-//! A Stat or a notification names the zxid of a change. If no answered write has that zxid, an
-//! unanswered one or the end of a session must have it. What the client saw limits which: the path,
-//! the kind of change, the data and the version.
+//! A Stat or a notification carries the zxid of a change. If no completed write has that zxid, it
+//! must belong to an indeterminate write or a session end. What the client saw narrows the choice:
+//! the path, the kind of change, the data and the version.
 
 use super::prepared_history::{PreparedHistory, Request, Role};
 use crate::history::{Answer, Body, EventType, Op, Path, Stat, Value};
@@ -16,7 +16,7 @@ const OBSERVATIONS_PER_ZXID_MAX: usize = 32;
 /// What one client saw of such a change.
 #[derive(Debug, Clone, Copy)]
 pub struct Observation<'h> {
-    /// The event that it caused. If there are several, one of them.
+    /// The possible events; the change caused one of them.
     pub events: &'static [EventType],
     pub path: PathId,
     /// The record that shows it.
@@ -41,7 +41,7 @@ fn only(event: EventType) -> &'static [EventType] {
 /// The observations by zxid.
 pub type UnclaimedZxids<'h> = BTreeMap<i64, Vec<Observation<'h>>>;
 
-/// Collects the changes that no answered request made.
+/// Collects the changes that no completed request made.
 pub fn collect<'h>(prepared: &PreparedHistory<'h>, paths: &mut Paths<'h>) -> UnclaimedZxids<'h> {
     let claimed: FxHashSet<i64> = prepared
         .requests
@@ -88,7 +88,7 @@ struct Collector<'h> {
 /// The data that came with a Stat, if the request read it.
 type Bytes<'h> = Option<Option<&'h Value>>;
 
-/// Visits every Stat in the answer to a request.
+/// Visits every Stat in the response to a request.
 fn each_stat<'h>(
     request: &Request<'h>,
     paths: &mut Paths<'h>,
@@ -97,7 +97,7 @@ fn each_stat<'h>(
     for (op, answer) in each_part(request) {
         if let (Some(path), Some((stat, data))) = (op.path(), stat_of(answer)) {
             let path = made(answer).unwrap_or(path);
-            // Its changes are the servers' own.
+            // The servers change this node themselves.
             if **path == *CONFIG {
                 continue;
             }
@@ -107,7 +107,7 @@ fn each_stat<'h>(
     }
 }
 
-/// The operations that an answered request has carried out, with their answers.
+/// The operations that a completed request has carried out, with their responses.
 pub fn each_part<'h>(request: &Request<'h>) -> Vec<(&'h Op, &'h Answer)> {
     match (request.op, request.answer) {
         (Op::Multi { ops }, Some(Ok(Answer::Multi(results)))) => {
@@ -185,7 +185,7 @@ impl<'h> Collector<'h> {
     }
 }
 
-/// The path that an answered create returned.
+/// The path that a completed create returned.
 pub fn made(answer: &Answer) -> Option<&Path> {
     match answer {
         Answer::Path(path) | Answer::Created { path, .. } => Some(path),

@@ -1,16 +1,16 @@
-//! Whom a history covers, and the limits of the search.
+//! Options of a check: which clients the history covers, and the limits of the search.
 
 use crate::history::{History, World};
 
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Whether all clients were recorded; None: as the header says.
+    /// Whether all clients were recorded. None uses the value in the header.
     pub world: Option<World>,
-    /// Whether known flaws of Apache ZooKeeper are violations.
+    /// Whether known bugs of Apache ZooKeeper are violations.
     pub strict: bool,
-    /// How many zxids are tried for unanswered writes and session ends before giving up.
+    /// Maximum number of zxids tried for indeterminate writes and session ends.
     pub tries_max: u64,
-    /// How many requests are replayed before giving up, for each request in the history.
+    /// Maximum number of requests replayed, per request in the history.
     pub steps_per_item_max: u64,
     /// How many requests may be replayed even if the history is short.
     pub steps_min: u64,

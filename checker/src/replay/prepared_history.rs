@@ -21,12 +21,12 @@ pub type RequestIndex = u32;
 pub struct Request<'h> {
     /// Record of the request.
     pub invoke: u32,
-    /// Record of the reply, or of giving up; equal to `invoke` if there is neither.
+    /// Record of the reply or of the abandonment; equal to `invoke` if there is neither.
     pub done: u32,
     pub session: SessionIndex,
     /// When it was sent, ns.
     pub call: u64,
-    /// When it was answered, ns; `u64::MAX` if it never was.
+    /// When the reply arrived, ns; `u64::MAX` if it never did.
     pub ret: u64,
     /// Zxid of the reply's header.
     pub zxid: i64,
@@ -47,11 +47,11 @@ pub enum Role {
     Transaction,
     /// A read with a reply.
     Read,
-    /// An answered sync.
+    /// A completed sync.
     Sync,
     /// A write without a reply.
     Unanswered,
-    /// Nothing: a read without a reply, or an error that does not depend on the tree.
+    /// No information: a read without a reply, or an error that does not depend on the tree.
     Irrelevant,
 }
 
@@ -62,32 +62,33 @@ pub struct Session {
     pub process: u32,
     /// Negotiated timeout, ns; 0 if not known.
     pub timeout_ns: u64,
-    /// The smallest of all that it had: a new leader starts from that of its creation.
+    /// The smallest timeout that the session ever had. A new leader starts from the timeout
+    /// negotiated when the session was created.
     pub timeout_ns_min: u64,
     /// When the client first sent a close.
     pub close_sent: Option<u64>,
-    /// When the client was told that it had expired, and the record.
+    /// When the client learned that the session had expired, and the record.
     pub expired: Option<(u64, u32)>,
-    /// When a client first asked to attach it again.
+    /// When a client first tried to reattach to the session.
     pub attached_again: Option<u64>,
     /// Latest time at which the client sent a request that certainly reached the leader.
-    pub heard: Option<u64>,
+    pub renewed: Option<u64>,
     /// The record that proves it.
-    pub heard_record: u32,
-    /// Latest time at which the client sent a request that a server answered and must have reported
-    /// to the leader: the server went on answering for longer than it does without a leader.
+    pub renewed_record: u32,
+    /// Latest time at which the client sent a request that a server served and must have reported
+    /// to the leader, because the server kept responding for longer than it can without a leader.
     pub answered: Option<u64>,
     /// The record that proves it.
     pub answered_record: u32,
-    /// Answered requests that the server may not have reported yet: sent, answered, record.
+    /// Completed requests that the server may not have reported yet: send time, reply time, record.
     unconfirmed: VecDeque<(u64, u64, u32)>,
 }
 
 impl Session {
-    /// A request sent at `sent` was answered at `time`.
+    /// Records that a request sent at `sent` completed at `time`.
     fn answer(&mut self, sent: u64, time: u64, record: u32, lag: u64) {
-        while let Some((first, told, proof)) = self.unconfirmed.front().copied()
-            && told.saturating_add(lag) <= sent
+        while let Some((first, reported, proof)) = self.unconfirmed.front().copied()
+            && reported.saturating_add(lag) <= sent
         {
             self.unconfirmed.pop_front();
             if self.answered.is_none_or(|known| first >= known) {
@@ -98,10 +99,10 @@ impl Session {
     }
 }
 
-/// How long a server goes on answering after it has lost its leader. If only the way to the leader
-/// is cut, the leader keeps sending for syncLimit ticks before it drops the silent follower, and
-/// the follower waits as long again. Both check once per tick. Gamekeeper's clients then wait a second for
-/// the next leader.
+/// Returns how long a server keeps responding after it has lost its leader. If only the direction
+/// to the leader is partitioned, the leader keeps sending for syncLimit ticks before it drops the
+/// unresponsive follower, and the follower then waits equally long. Both check once per tick.
+/// Gamekeeper's clients then wait one more second for the next leader.
 pub fn lag_ns(header: &Header) -> u64 {
     let tick = header.tick_ms.saturating_mul(1_000_000);
     let wait = tick.saturating_mul(header.sync_limit.saturating_add(1));
@@ -121,10 +122,10 @@ pub struct PreparedHistory<'h> {
     /// The request of each record that is a request or a reply, else `u32::MAX`.
     pub request_of: Vec<RequestIndex>,
     pub sessions: Vec<Session>,
-    /// For each request refused with SessionExpired: the session as it was known then.
-    pub refused_as_expired: Vec<Session>,
-    /// The first refusal of an identity that consists of a name and a password.
-    pub refused_identity: Option<u32>,
+    /// For each request rejected with SessionExpired: the session as it was known then.
+    pub rejected_as_expired: Vec<Session>,
+    /// The record of the first rejected `digest` identity.
+    pub rejected_identity: Option<u32>,
     pub session_index: FxHashMap<i64, SessionIndex>,
     /// The session of each notification, ping and session event, by record.
     pub session_of: FxHashMap<u32, SessionIndex>,
@@ -142,7 +143,7 @@ struct Client {
     connected: bool,
     connection: u32,
     last_time: u64,
-    /// When it asked for its last connection, and the record.
+    /// When the client last requested a connection, and the record.
     connecting: Option<(u64, u32)>,
     /// Requests without a reply so far: xid, request, connection.
     open: VecDeque<(i32, RequestIndex, u32)>,
@@ -175,8 +176,8 @@ pub fn prepare(history: &History) -> Result<PreparedHistory<'_>, Verdict> {
         requests: Vec::with_capacity(count / 2 + 1),
         request_of: vec![u32::MAX; count],
         sessions: Vec::new(),
-        refused_as_expired: Vec::new(),
-        refused_identity: None,
+        rejected_as_expired: Vec::new(),
+        rejected_identity: None,
         session_index: FxHashMap::default(),
         session_of: FxHashMap::default(),
         paths: Paths::new(),
@@ -229,7 +230,8 @@ impl<'h> Builder<'h> {
             Body::Invoke { session, xid, op } => {
                 self.invoke(index, record.process, record.time, *session, *xid, op)
             }
-            // ClickHouse Keeper answers so when it does not know what became of a request.
+            // ClickHouse Keeper returns these errors when it does not know the outcome of a
+            // request.
             Body::Return {
                 xid,
                 result: Err(ErrorCode::CONNECTION_LOSS | ErrorCode::OPERATION_TIMEOUT),
@@ -252,7 +254,7 @@ impl<'h> Builder<'h> {
             }
             Body::Ping { sent } => {
                 if *sent > record.time {
-                    return Err("the ping was answered before it was sent".into());
+                    return Err("the ping completed before it was sent".into());
                 }
                 self.note_session(index, record.process);
                 if let Some(session) = self
@@ -299,12 +301,13 @@ impl<'h> Builder<'h> {
         let client = self.clients.entry(process).or_default();
         if client.open.iter().any(|(open, _, _)| *open == xid) {
             return Err(format!(
-                "xid {xid} is asked a second time before the first is answered"
+                "xid {xid} is reused while its first request is pending"
             ));
         }
-        let connection = match client.connected {
-            true => client.connection,
-            false => u32::MAX,
+        let connection = if client.connected {
+            client.connection
+        } else {
+            u32::MAX
         };
         client.open.push_back((xid, request, connection));
         if known.is_none() {
@@ -350,7 +353,9 @@ impl<'h> Builder<'h> {
         let place = client.open.iter().position(|(open, _, _)| *open == xid);
         let (_, number, connection) = place
             .and_then(|place| client.open.remove(place))
-            .ok_or_else(|| format!("xid {xid} of process {process} is answered, but not asked"))?;
+            .ok_or_else(|| {
+                format!("xid {xid} of process {process} has a response but no request")
+            })?;
         let request = &mut self.prepared.requests[number as usize];
         self.prepared.request_of[index as usize] = number;
         request.done = index;
@@ -370,11 +375,12 @@ impl<'h> Builder<'h> {
         }
         client.last_returned = client.last_returned.max(Some(number));
         let (call, role, invoke) = (request.call, request.role, request.invoke);
-        let refusal = request.refusal().map(|(_, code)| code);
+        let rejection = request.rejection().map(|(_, code)| code);
         if let Some(session) = self.prepared.sessions.get_mut(request.session as usize) {
-            if refusal == Some(ErrorCode::SESSION_EXPIRED) {
-                // It may be served again: a new leader need not know that the old one ended it.
-                self.prepared.refused_as_expired.push(Session {
+            if rejection == Some(ErrorCode::SESSION_EXPIRED) {
+                // The session may be served again, because a new leader need not know that the old
+                // leader ended it.
+                self.prepared.rejected_as_expired.push(Session {
                     expired: Some((time, index)),
                     ..session.clone()
                 });
@@ -387,8 +393,8 @@ impl<'h> Builder<'h> {
                 }
                 Role::Read | Role::Irrelevant | Role::Unanswered => false,
             };
-            if reached_leader && session.heard.is_none_or(|known| call >= known) {
-                (session.heard, session.heard_record) = (Some(call), invoke);
+            if reached_leader && session.renewed.is_none_or(|known| call >= known) {
+                (session.renewed, session.renewed_record) = (Some(call), invoke);
             }
             if role != Role::Irrelevant {
                 let lag = lag_ns(&self.prepared.history.header);
@@ -428,7 +434,8 @@ impl<'h> Builder<'h> {
                     _ => known.timeout_ns_min.min(timeout_ns),
                 };
                 known.timeout_ns = timeout_ns;
-                // The next server does not know what this one had not reported.
+                // The new server does not know about requests that the previous one had not
+                // reported.
                 known.unconfirmed.clear();
                 for request in std::mem::take(&mut client.before_session) {
                     self.prepared.requests[request as usize].session = session;
@@ -474,11 +481,11 @@ impl<'h> Builder<'h> {
             }
             SessionEvent::AuthDone { ok } => {
                 let client = self.clients.entry(process).or_default();
-                let refused = client
+                let rejected = client
                     .credentials
                     .authenticated(*ok, &mut self.prepared.acls);
-                if refused.is_some_and(|identity| &*identity.scheme == "digest") {
-                    self.prepared.refused_identity.get_or_insert(index);
+                if rejected.is_some_and(|identity| &*identity.scheme == "digest") {
+                    self.prepared.rejected_identity.get_or_insert(index);
                 }
             }
         }
@@ -486,10 +493,10 @@ impl<'h> Builder<'h> {
     }
 }
 
-/// The role of an answered request.
+/// The role of a completed request.
 pub fn role(op: &Op, zxid: i64, result: &Result<Answer, ErrorCode>) -> Role {
-    let silent = matches!(result, Err(code) if !is_decided_by_state(*code));
-    match (op.is_transaction(), silent, op) {
+    let is_state_independent = matches!(result, Err(code) if !is_decided_by_state(*code));
+    match (op.is_transaction(), is_state_independent, op) {
         (_, true, _) => Role::Irrelevant,
         (true, false, _) => Role::Transaction,
         (false, false, Op::Sync { .. }) => Role::Sync,
@@ -499,8 +506,8 @@ pub fn role(op: &Op, zxid: i64, result: &Result<Answer, ErrorCode>) -> Role {
 }
 
 impl<'h> Request<'h> {
-    /// The error in the answer, and the operations of which one was refused with it.
-    pub fn refusal(&self) -> Option<(&'h [Op], ErrorCode)> {
+    /// Returns the error in the response, and the operations that may have caused it.
+    pub fn rejection(&self) -> Option<(&'h [Op], ErrorCode)> {
         match (self.op, self.answer?) {
             (op, Err(code)) => Some((op.parts(), *code)),
             (Op::Multi { ops }, Ok(Answer::Multi(results))) => {
@@ -514,17 +521,17 @@ impl<'h> Request<'h> {
         }
     }
 
-    /// The request as the tree takes it.
+    /// Converts the request to the form that the tree takes.
     ///
     /// # Panics
-    /// If it was not answered.
+    /// If the request has no response.
     pub fn answered(&self) -> AnsweredRequest<'h> {
         AnsweredRequest {
             op: self.op,
             path: self.path,
             session: self.session,
             who: self.who,
-            answer: (self.answer).expect("only answered requests stand in the order"),
+            answer: (self.answer).expect("only completed requests are in the order"),
         }
     }
 }
@@ -543,7 +550,8 @@ fn makes_removable(op: &Op) -> bool {
 }
 
 impl PreparedHistory<'_> {
-    /// True if servers may have removed containers or TTL nodes, which they tell no client.
+    /// True if the servers may have deleted containers or TTL nodes, for which no client receives a
+    /// response.
     pub fn has_removable_nodes(&self) -> bool {
         let mut requests = self.requests.iter();
         let given = match &self.history.header.start {
@@ -553,7 +561,7 @@ impl PreparedHistory<'_> {
         given || requests.any(|request| makes_removable(request.op))
     }
 
-    /// True if one of them may have been created with a number that no client was told.
+    /// True if such a node may have been created with a sequence number that no client learned.
     pub fn has_unnamed_removable_nodes(&self) -> bool {
         let unanswered = (self.requests.iter()).filter(|request| request.role == Role::Unanswered);
         let is_sequential = |op: &Op| {
@@ -571,7 +579,7 @@ impl PreparedHistory<'_> {
             .any(is_sequential)
     }
 
-    /// A violation shown by these records, without a state of the tree.
+    /// Builds a violation from these records, without a tree state.
     pub fn violation(&self, property: Property, records: &[u32], reason: String) -> Box<Violation> {
         let mut records = records.to_vec();
         records.sort_unstable();
@@ -588,7 +596,8 @@ impl PreparedHistory<'_> {
         })
     }
 
-    /// True if the service promises what Gamekeeper does, and not only what ZooKeeper does.
+    /// True if the service gives Gamekeeper's guarantees, which are stronger than Apache
+    /// ZooKeeper's.
     pub fn is_gamekeeper(&self) -> bool {
         self.history.header.sync == SyncPromise::Quorum
     }
@@ -613,9 +622,9 @@ impl PreparedHistory<'_> {
 
     /// The earliest time at which a session can have expired; 0 if nothing is known.
     ///
-    /// An answered write proves that Gamekeeper's leader heard from the session. ZooKeeper's leader
-    /// hears of a session from the followers' pings only (`LearnerHandler`: a forwarded request does
-    /// not renew it).
+    /// A completed write proves that Gamekeeper's leader renewed the session. Apache ZooKeeper's
+    /// leader renews a session only through its followers' pings; a forwarded request does not
+    /// renew it (`LearnerHandler`).
     pub fn earliest_expiry(&self, known: &Session) -> u64 {
         let timeout = known.timeout_ns_min;
         if timeout == 0 {
@@ -624,9 +633,9 @@ impl PreparedHistory<'_> {
         let header = &self.history.header;
         let drift = timeout / 1_000_000 * header.clock_drift_ppm.min(1_000_000);
         let timeout = timeout - drift.min(timeout);
-        let heard = known.heard.filter(|_| self.is_gamekeeper());
+        let renewed = known.renewed.filter(|_| self.is_gamekeeper());
         let tolerance = header.clock_error_ns.saturating_mul(2);
-        heard.max(known.answered).map_or(0, |base| {
+        renewed.max(known.answered).map_or(0, |base| {
             (base.saturating_add(timeout)).saturating_sub(tolerance)
         })
     }

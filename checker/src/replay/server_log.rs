@@ -1,10 +1,10 @@
-//! Takes the zxids of unanswered writes and session ends from the servers' transaction logs.
+//! Takes the zxids of indeterminate writes and session ends from the servers' transaction logs.
 //!
-//! The log tells which request each transaction was. The replay assigns exactly these zxids to the
-//! candidates and compares every answer. If all agree, the history is valid, wherever the log came
-//! from. If not, nothing is proved, and the search runs as if there were no log. Only if the search
-//! does not decide and the log is complete, a contradiction with the log is reported as a violation
-//! (see [`decided_by_log`]).
+//! The log maps each transaction to a request. The replay assigns exactly these zxids to the
+//! candidates and compares every response. If all agree, the history is valid regardless of where
+//! the log came from. Otherwise nothing is proved, and the search runs as if there were no log. A
+//! contradiction with the log is reported as a violation only if the search is inconclusive and the
+//! log is complete (see [`decided_by_log`]).
 
 use super::candidates::{Candidate, CandidateIndex, Candidates, Placements};
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role};
@@ -18,12 +18,12 @@ use std::collections::BTreeSet;
 pub struct LogReading {
     /// Their zxids; or the violation, if this cannot be the log of a correct service.
     pub placed: Result<Placements, Box<Violation>>,
-    /// Candidates that may be confused: some clients number their requests from the start on each
-    /// connection, so that two unanswered ones of a session can have the same xid.
+    /// Candidates that the log cannot distinguish. Some clients restart their xids on each
+    /// connection, so two indeterminate requests of a session can have the same xid.
     pub ambiguous: BTreeSet<CandidateIndex>,
 }
 
-/// None if there is no log.
+/// Matches the servers' log with the candidates. Returns None if there is no log.
 pub fn read_log(prepared: &PreparedHistory<'_>, candidates: &Candidates) -> Option<LogReading> {
     if prepared.history.txns.is_empty() {
         return None;
@@ -43,7 +43,7 @@ pub fn read_log(prepared: &PreparedHistory<'_>, candidates: &Candidates) -> Opti
 struct Reading<'r, 'h> {
     prepared: &'r PreparedHistory<'h>,
     candidates: &'r Candidates,
-    /// Unanswered writes by session and xid, in the order sent, without those already found.
+    /// Indeterminate writes by session and xid, in the order sent, without those already found.
     sent: FxHashMap<(SessionIndex, i32), Vec<CandidateIndex>>,
     ambiguous: BTreeSet<CandidateIndex>,
 }
@@ -103,13 +103,13 @@ impl Reading<'_, '_> {
             return Ok(());
         }
         let reason =
-            format!("the servers' log has an unanswered request at {zxid:#x}, where it cannot be");
+            format!("the servers' log has an indeterminate write at the impossible zxid {zxid:#x}");
         let property = Property::ZxidSanity;
         Err(misplaced(self.prepared, candidate, property, reason))
     }
 
-    /// The unanswered write with this session and xid that can have this zxid; if there is none,
-    /// one that cannot.
+    /// Returns the indeterminate write with this session and xid whose range contains `zxid`. If
+    /// there is none, returns one whose range does not.
     fn request(&mut self, name: (SessionIndex, i32), zxid: i64) -> Option<CandidateIndex> {
         let sent = self.sent.get_mut(&name)?;
         let fits = |number: &CandidateIndex| self.candidates.list[*number as usize].fits(zxid);
@@ -131,7 +131,7 @@ impl Reading<'_, '_> {
         })
     }
 
-    /// The writes of a session take effect in the order sent.
+    /// Checks that the writes of a session take effect in the order sent.
     fn check_sent(&self, placed: &Placements) -> Result<(), Box<Violation>> {
         let mut last_sent: FxHashMap<SessionIndex, RequestIndex> = FxHashMap::default();
         let sure = placed
@@ -149,7 +149,7 @@ impl Reading<'_, '_> {
             let invokes =
                 [request, before].map(|number| self.prepared.requests[number as usize].invoke);
             let reason =
-                format!("an unanswered request took effect at {zxid:#x}, after one sent later");
+                format!("an indeterminate write took effect at {zxid:#x}, after one sent later");
             return Err(self
                 .prepared
                 .violation(Property::SessionFifo, &invokes, reason));
@@ -158,7 +158,7 @@ impl Reading<'_, '_> {
     }
 }
 
-/// Unanswered writes by session and xid, in the order sent.
+/// Indeterminate writes by session and xid, in the order sent.
 fn by_name(
     prepared: &PreparedHistory<'_>,
     candidates: &Candidates,
@@ -175,7 +175,7 @@ fn by_name(
     sent
 }
 
-/// Answered writes by zxid.
+/// Completed writes by zxid.
 fn answered<'c, 'h>(prepared: &'c PreparedHistory<'h>) -> FxHashMap<i64, &'c Request<'h>> {
     let requests = prepared.requests.iter();
     let transactions = requests.filter(|request| request.role == Role::Transaction);
@@ -203,12 +203,12 @@ fn check_answered(
         let session = prepared.sessions.get(request.session as usize);
         let why = match found.map(|index| txns[index]) {
             Ok(txn) if session.is_none_or(|session| session.id == txn.session) => continue,
-            Ok(txn) => format!("has one of session {:#x} there", txn.session),
+            Ok(txn) => format!("has a transaction of session {:#x} there", txn.session),
             Err(_) if whole => "has nothing there".to_string(),
             Err(_) => continue,
         };
         let reason = format!(
-            "a request was answered as transaction {:#x}, but the servers' log {why}",
+            "a write completed with zxid {:#x}, but the servers' log {why}",
             request.zxid
         );
         let indices = [request.invoke, request.done];
@@ -217,7 +217,7 @@ fn check_answered(
     Ok(())
 }
 
-/// A candidate cannot have a zxid that times and replies rule out.
+/// Checks that times and replies do not rule out the candidate's zxid.
 fn check_window(
     prepared: &PreparedHistory<'_>,
     candidate: &Candidate,
@@ -231,23 +231,23 @@ fn check_window(
         (None, true) => (
             Property::NoEarlyExpiry,
             format!(
-                "the session's end took effect at {zxid:#x}, but when it could first end {low:#x} was known"
+                "the session ended at {zxid:#x}, but clients had seen {low:#x} before it could end"
             ),
         ),
         (None, false) => (
             Property::EphemeralsEnd,
-            format!("the session ended at {zxid:#x}, after its close was answered at {high:#x}"),
+            format!("the session ended at {zxid:#x}, after its close completed at {high:#x}"),
         ),
         (Some(_), true) => (
             Property::LinearizableWrites,
             format!(
-                "an unanswered request took effect at {zxid:#x}, but {low:#x} was known when it was sent"
+                "an indeterminate write took effect at {zxid:#x}, but {low:#x} was known when it was sent"
             ),
         ),
         (Some(_), false) => (
             Property::SessionFifo,
             format!(
-                "an unanswered request took effect at {zxid:#x}, after a later one of its session at {high:#x}"
+                "an indeterminate write took effect at {zxid:#x}, after a later one of its session at {high:#x}"
             ),
         ),
     };
@@ -266,9 +266,9 @@ fn misplaced(
     ) {
         (Some(request), _) => vec![prepared.requests[request as usize].invoke],
         (None, Some(session)) => {
-            let told = session.expired.map(|(_, record)| record);
-            let proof = session.heard.map(|_| session.heard_record);
-            proof.into_iter().chain(told).collect()
+            let reported = session.expired.map(|(_, record)| record);
+            let proof = session.renewed.map(|_| session.renewed_record);
+            proof.into_iter().chain(reported).collect()
         }
         (None, None) => Vec::new(),
     };

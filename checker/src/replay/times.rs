@@ -6,7 +6,7 @@
 
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role, lag_ns};
 use crate::history::{Answer, Body, SessionEvent, SyncPromise};
-use crate::verdict::{KnownFlaw, Property, Violation};
+use crate::verdict::{KnownBug, Property, Violation};
 
 /// From `time` on, clients know this zxid; `record` shows it.
 #[derive(Debug, Clone, Copy)]
@@ -20,7 +20,7 @@ struct Step {
 pub struct Times {
     /// In replies to writes.
     transactions: Vec<Step>,
-    /// In any reply, notification or answered setWatches.
+    /// In any reply, notification or completed setWatches.
     anything: Vec<Step>,
     /// Twice the clock error: a time is certainly earlier than another only if the difference is
     /// greater.
@@ -45,7 +45,7 @@ impl Times {
                     }
                 }
                 Body::Notify { zxid, .. } => (*zxid, false),
-                // A setWatches names the zxid of the state it saw, as a read does.
+                // Like a read, the reply to a setWatches carries the zxid of the state it saw.
                 Body::Session(SessionEvent::SetWatchesDone { zxid }) if *zxid > 0 => (*zxid, false),
                 Body::Invoke { .. }
                 | Body::Lost { .. }
@@ -79,12 +79,12 @@ impl Times {
         self.find(&self.anything, time).map_or(0, |step| step.zxid)
     }
 
-    /// The latest time at which a client of this session can have sent a request that the leader of
-    /// `epoch` still answered:
+    /// Returns the latest time at which a client of this session can have sent a request that the
+    /// leader of `epoch` still served:
     ///
     /// 1. A newer leader had its quorum before any client saw a zxid of a newer epoch.
     /// 2. From then on the old leader and its followers wait for each other until their timeouts.
-    /// 3. A stopped server may wake up and answer what was sent meanwhile, by a client that waits
+    /// 3. A stopped server may wake up and serve what was sent meanwhile, by a client that waits
     ///    no longer than its session timeout.
     fn old_leader_until(
         &self,
@@ -117,20 +117,20 @@ impl Times {
     }
 }
 
-/// Returns the violations that are known flaws.
+/// Returns the violations that are known bugs.
 ///
 /// # Errors
 /// The first other violation.
 pub fn check(
     prepared: &PreparedHistory<'_>,
     times: &Times,
-) -> Result<Vec<KnownFlaw>, Box<Violation>> {
+) -> Result<Vec<KnownBug>, Box<Violation>> {
     check_without_zxids(prepared)?;
     check_numbers(prepared)?;
-    let mut flaws = Vec::new();
-    check_sessions(prepared, times, &mut flaws)?;
+    let mut bugs = Vec::new();
+    check_sessions(prepared, times, &mut bugs)?;
     check_real_time(prepared, times)?;
-    Ok(flaws)
+    Ok(bugs)
 }
 
 /// The checks that need no zxids either.
@@ -151,7 +151,8 @@ fn check_reply_order(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation
         &prepared.requests[earlier as usize],
     );
     let reason =
-        "answers of one connection came in another order than the requests were sent".to_string();
+        "the responses on one connection arrived in a different order than the requests were sent"
+            .to_string();
     Err(prepared.violation(
         Property::SessionFifo,
         &[earlier.invoke, later.invoke, later.done, earlier.done],
@@ -170,7 +171,7 @@ fn check_syncs(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
         Some(sync) => Err(prepared.violation(
             Property::LinearizableWrites,
             &[sync.invoke, sync.done],
-            "the answer is of another kind than the request".into(),
+            "the response type does not match the request".into(),
         )),
     }
 }
@@ -183,7 +184,7 @@ fn check_numbers(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
         .filter(|request| request.role == Role::Transaction)
     {
         if request.zxid <= prepared.start_zxid || request.zxid & 0xffff_ffff == 0 {
-            let reason = format!("{:#x} can be no transaction's zxid", request.zxid);
+            let reason = format!("{:#x} is not a valid zxid for a transaction", request.zxid);
             return Err(prepared.violation(
                 Property::ZxidSanity,
                 &[request.invoke, request.done],
@@ -209,7 +210,7 @@ struct Seen {
 fn check_sessions(
     prepared: &PreparedHistory<'_>,
     times: &Times,
-    flaws: &mut Vec<KnownFlaw>,
+    bugs: &mut Vec<KnownBug>,
 ) -> Result<(), Box<Violation>> {
     let mut seen = vec![Seen::default(); prepared.sessions.len()];
     for (index, request) in prepared.requests.iter().enumerate() {
@@ -224,7 +225,7 @@ fn check_sessions(
                 }
             }
             Role::Read | Role::Sync => {
-                check_read(prepared, times, seen, request, flaws)?;
+                check_read(prepared, times, seen, request, bugs)?;
                 if request.role == Role::Sync {
                     let floor = times.find(&times.transactions, request.call);
                     // Of two syncs with the same floor, the later one leaves fewer explanations.
@@ -267,7 +268,7 @@ fn check_read(
     times: &Times,
     seen: &Seen,
     request: &Request<'_>,
-    flaws: &mut Vec<KnownFlaw>,
+    bugs: &mut Vec<KnownBug>,
 ) -> Result<(), Box<Violation>> {
     let (property, earlier) = match (seen.write, seen.read) {
         (Some(write), _) if request.zxid < seen.write_zxid => {
@@ -276,12 +277,13 @@ fn check_read(
         (_, Some(read)) if request.zxid < seen.read_zxid => {
             (Property::MonotonicReads, (read, "a read"))
         }
-        (_, _) => return check_synced(prepared, times, seen, request, flaws),
+        (_, _) => return check_synced(prepared, times, seen, request, bugs),
     };
     Err(went_back(prepared, property, earlier, request))
 }
 
-/// The violation if a session was answered at an older zxid than before, or a write at the same.
+/// Builds the violation for a session that received an older zxid than before, or the same zxid for
+/// a write.
 fn went_back(
     prepared: &PreparedHistory<'_>,
     property: Property,
@@ -290,24 +292,25 @@ fn went_back(
 ) -> Box<Violation> {
     let earlier = &prepared.requests[earlier as usize];
     let session = prepared.sessions[request.session as usize].id;
-    let went = match request.zxid < earlier.zxid {
-        true => format!("went back from {:#x} to {:#x}", earlier.zxid, request.zxid),
-        false => format!("stayed at {:#x}", request.zxid),
+    let went = if request.zxid < earlier.zxid {
+        format!("went back from {:#x} to {:#x}", earlier.zxid, request.zxid)
+    } else {
+        format!("stayed at {:#x}", request.zxid)
     };
     let indices = [earlier.invoke, earlier.done, request.invoke, request.done];
     let reason = format!("the zxid {went} after {what} of session {session:#x}");
     prepared.violation(property, &indices, reason)
 }
 
-/// P8. With `sync = leader`, a leader of an older epoch that does not know yet that it was deposed
-/// may still answer the sync. The only leader may do so before it has applied what a follower has
-/// already answered, which is a known flaw.
+/// Checks P8. With `sync = leader`, the leader of an older epoch may still serve the sync if it
+/// does not know yet that it was deposed. Even the sole leader may respond before it has applied a
+/// write that a follower has already acknowledged, which is a known bug.
 fn check_synced(
     prepared: &PreparedHistory<'_>,
     times: &Times,
     seen: &Seen,
     request: &Request<'_>,
-    flaws: &mut Vec<KnownFlaw>,
+    bugs: &mut Vec<KnownBug>,
 ) -> Result<(), Box<Violation>> {
     let (Some(sync), Some(floor)) = (seen.sync, seen.sync_floor) else {
         return Ok(());
@@ -322,16 +325,20 @@ fn check_synced(
         SyncPromise::None => return Ok(()),
         SyncPromise::Leader if two_leaders => return Ok(()),
         SyncPromise::Leader if old < new => {
-            format!("; the leader of epoch {old} must have given up long before the sync was sent")
+            format!(
+                "; the leader of epoch {old} must have stepped down long before the sync was sent"
+            )
         }
-        SyncPromise::Leader => format!("; there was one leader only, that of epoch {new}"),
+        SyncPromise::Leader => format!("; the only leader was that of epoch {new}"),
         SyncPromise::Quorum if two_leaders => {
-            format!("; the leader of epoch {old} may still have been alive beside that of {new}")
+            format!(
+                "; the leader of epoch {old} may still have been alive alongside that of epoch {new}"
+            )
         }
         SyncPromise::Quorum => String::new(),
     };
     let reason = format!(
-        "a read after sync saw zxid {:#x}, but the transaction at {:#x} had been answered before the sync was sent{leaders}",
+        "a read after sync saw zxid {:#x}, but the transaction at {:#x} had completed before the sync was sent{leaders}",
         request.zxid, floor.zxid
     );
     let violation = prepared.violation(
@@ -344,19 +351,21 @@ fn check_synced(
     if prepared.is_gamekeeper() || old < new || !is_late {
         return Err(violation);
     }
-    let cause = "the leader answers a sync before it has applied what a follower has answered";
-    KnownFlaw::add(flaws, cause, *violation);
+    let cause =
+        "the leader responds to a sync before applying a write that a follower has acknowledged";
+    KnownBug::add(bugs, cause, *violation);
     Ok(())
 }
 
-/// Until when Apache's leader has certainly applied what clients had seen, if it answers or checks a
-/// request that was sent at `call`. It may be slower than a follower, but not by a tick.
+/// Returns the time up to which Apache's leader has certainly applied what clients had seen, when
+/// it serves or validates a request sent at `call`. The leader may lag behind a follower, but by
+/// less than a tick.
 pub fn applied_until(prepared: &PreparedHistory<'_>, call: u64) -> u64 {
     let tick = prepared.history.header.tick_ms.saturating_mul(1_000_000);
     call.saturating_sub(tick)
 }
 
-/// P5 across reconnects: a client must tell the new server the greatest zxid that it has seen.
+/// P5 across reconnects: a client must send the new server the greatest zxid that it has seen.
 fn check_connects(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
     let mut seen: Vec<(i64, u32)> = vec![(0, 0); prepared.sessions.len()];
     for (index, record) in prepared.history.records.iter().enumerate() {
@@ -379,7 +388,7 @@ fn check_connects(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> 
                     && zxid > *last_zxid_seen
                 {
                     let reason = format!(
-                        "the client of session {session:#x} has seen zxid {zxid:#x} but tells a server {last_zxid_seen:#x}"
+                        "the client of session {session:#x} has seen zxid {zxid:#x} but reports {last_zxid_seen:#x} to a server"
                     );
                     return Err(prepared.violation(
                         Property::MonotonicReads,
@@ -428,7 +437,7 @@ fn check_real_time(prepared: &PreparedHistory<'_>, times: &Times) -> Result<(), 
                 Property::LinearizableWrites
             };
             let reason = format!(
-                "a transaction at zxid {:#x} was answered before the one at {:#x} was even sent",
+                "the transaction at zxid {:#x} completed before the one at {:#x} was sent",
                 step.zxid, request.zxid
             );
             return Err(prepared.violation(property, &[step.record, index, request.done], reason));

@@ -1,6 +1,6 @@
-//! Names the property that a mismatch violates, and gives the reason in words.
+//! Determines which property a mismatch violates, and describes the reason.
 //!
-//! The history is invalid whatever the name; it only helps to find the cause.
+//! The history is invalid regardless of the property, which only helps to find the cause.
 
 use super::apply::{ItemKind, Mismatch, Replay};
 use super::candidates::Placements;
@@ -68,8 +68,9 @@ pub fn of_mismatch(
                     format!("left {name} in a state that contradicts all other writes")
                 }
             };
-            let reason =
-                format!("the transaction seen at {zxid:#x}, which no answered request made, {how}");
+            let reason = format!(
+                "the transaction seen at {zxid:#x}, which no completed request made, {how}"
+            );
             (
                 Property::StatArithmetic,
                 reason,
@@ -92,7 +93,7 @@ pub fn of_mismatch(
                 path => format!(" of {}", replay.tree.paths.name(path)),
             };
             let reason = format!(
-                "no order of the unanswered requests explains what was seen{of} up to {zxid:#x}"
+                "no order of the indeterminate writes explains what was seen{of} up to {zxid:#x}"
             );
             (Property::LinearizableWrites, reason, Vec::new(), path)
         }
@@ -137,7 +138,7 @@ fn of_unclaimed(
     let record = &replay.prepared.history.records[observation.record as usize];
     if early {
         let reason =
-            format!("an ephemeral is gone at {zxid:#x}, before its session can have expired");
+            format!("an ephemeral node is gone at {zxid:#x}, before its session can have expired");
         return (Property::NoEarlyExpiry, reason);
     }
     if let Body::Notify { event, .. } = record.body {
@@ -148,7 +149,7 @@ fn of_unclaimed(
         return (Property::WatchNotSpurious, reason);
     }
     if invented {
-        let reason = format!("{path} was read with data that nobody ever wrote to it");
+        let reason = format!("{path} was read with data that was never written to it");
         return (Property::NoFutureReads, reason);
     }
     let reason = format!(
@@ -166,7 +167,7 @@ fn after_end(replay: &Replay<'_, '_>, request: Option<RequestIndex>) -> Finding 
         .get(request.session as usize)
         .map_or(0, |session| session.id);
     let reason = format!(
-        "session {session:#x} ended at {end:#x}, but a transaction of it took effect at {:#x}",
+        "session {session:#x} ended at {end:#x}, but one of its transactions took effect at {:#x}",
         request.zxid
     );
     (
@@ -195,9 +196,10 @@ fn differs(
         }
         _ => false,
     };
-    match is_read && may_be_replicas {
-        true => with_twin(replay, zxid, request, finding),
-        false => finding,
+    if is_read && may_be_replicas {
+        with_twin(replay, zxid, request, finding)
+    } else {
+        finding
     }
 }
 
@@ -217,9 +219,10 @@ fn finding_of(
                 "{} did not exist at {zxid:#x}, but it must have existed",
                 name(path)
             );
-            let property = match node.owner == NO_SESSION {
-                true => stale(replay, request, path),
-                false => Property::NoEarlyExpiry,
+            let property = if node.owner == NO_SESSION {
+                stale(replay, request, path)
+            } else {
+                Property::NoEarlyExpiry
             };
             (property, reason, writer(replay, node.czxid), path)
         }
@@ -233,16 +236,17 @@ fn finding_of(
         }
         Diff::Data(path) => {
             let reason = format!(
-                "{} was read with other data than it had at {zxid:#x}",
+                "the data read from {} differs from its data at {zxid:#x}",
                 name(path)
             );
             let seen = match replay.prepared.requests[request as usize].answer {
                 Some(Ok(Answer::Data { data, .. })) => data.as_ref(),
                 _ => None,
             };
-            let property = match ever_written(replay, path, seen) {
-                true => stale(replay, request, path),
-                false => Property::NoFutureReads,
+            let property = if ever_written(replay, path, seen) {
+                stale(replay, request, path)
+            } else {
+                Property::NoFutureReads
             };
             let others = writer(replay, replay.tree.node(path).mzxid);
             (property, reason, others, path)
@@ -259,9 +263,10 @@ fn finding_of(
                 number(field, got),
                 number(field, expected)
             );
-            let property = match matches!(field, "czxid" | "mzxid") && got < expected && is_read {
-                true => stale(replay, request, path),
-                false => Property::StatArithmetic,
+            let property = if matches!(field, "czxid" | "mzxid") && got < expected && is_read {
+                stale(replay, request, path)
+            } else {
+                Property::StatArithmetic
             };
             let others = writer(replay, replay.tree.node(path).mzxid);
             (property, reason, others, path)
@@ -274,7 +279,7 @@ fn finding_of(
         ),
         Diff::Acl(path) => (
             Property::AccessControl,
-            format!("another ACL of {} was shown", name(path)),
+            format!("the wrong ACL was returned for {}", name(path)),
             Vec::new(),
             path,
         ),
@@ -293,7 +298,7 @@ fn finding_of(
         }
         Diff::Name { expected, ref got } => {
             let reason = format!(
-                "the sequential node made at {zxid:#x} must be {}, not {got}",
+                "the sequential node created at {zxid:#x} must be {}, not {got}",
                 name(expected)
             );
             (Property::SequentialNames, reason, Vec::new(), asked)
@@ -306,7 +311,7 @@ fn finding_of(
         ),
         Diff::Kind => (
             Property::LinearizableWrites,
-            "the answer is of another kind than the request".into(),
+            "the response type does not match the request".into(),
             Vec::new(),
             asked,
         ),
@@ -327,17 +332,18 @@ fn finding_of(
 
 /// A value of a Stat field; zxids and sessions are hexadecimal.
 fn number(field: &str, value: i64) -> String {
-    match field.ends_with("zxid") || field.contains("owner") {
-        true => format!("{value:#x}"),
-        false => value.to_string(),
+    if field.ends_with("zxid") || field.ends_with("Owner") {
+        format!("{value:#x}")
+    } else {
+        value.to_string()
     }
 }
 
-/// Why these cannot be the results of one multi.
+/// Describes why the results are not valid for a multi.
 fn form_of_multi(replay: &Replay<'_, '_>, request: RequestIndex) -> String {
     let request = &replay.prepared.requests[request as usize];
     let (Op::Multi { ops }, Some(Ok(Answer::Multi(results)))) = (request.op, request.answer) else {
-        return "the answer is not that of a multi".into();
+        return "the response is not a multi response".into();
     };
     if ops.len() != results.len() {
         return format!(
@@ -355,10 +361,10 @@ fn form_of_multi(replay: &Replay<'_, '_>, request: RequestIndex) -> String {
         });
     match failed {
         Some((part, code)) => format!(
-            "part {part} of the multi failed ({code}), so none can have been done: Ok belongs to each before it and RuntimeInconsistency to each after it"
+            "part {part} of the multi failed ({code}), so no part can have been applied: each earlier part must report Ok and each later part RuntimeInconsistency"
         ),
         None => {
-            "some parts of the multi were done and others only say Ok, as those of a failed one do"
+            "some parts of the multi were applied, but others report only Ok, as in a failed multi"
                 .into()
         }
     }
@@ -408,8 +414,8 @@ fn outcome(
     (property, reason, others, path)
 }
 
-/// A read that misses a write: part of a multi, a write that had been answered, or one that was
-/// still running.
+/// Classifies a read that misses a write, by whether the write was part of a multi, had completed,
+/// or was still in flight.
 fn stale(replay: &Replay<'_, '_>, request: RequestIndex, path: PathId) -> Property {
     let Some(writer) = replay.transaction_at(replay.tree.node(path).mzxid) else {
         return Property::OneOrder;
@@ -418,13 +424,15 @@ fn stale(replay: &Replay<'_, '_>, request: RequestIndex, path: PathId) -> Proper
     if matches!(writer.op, Op::Multi { .. }) {
         return Property::MultiAtomic;
     }
-    match writer.ret < replay.prepared.requests[request as usize].call {
-        true => Property::Durability,
-        false => Property::OneOrder,
+    if writer.ret < replay.prepared.requests[request as usize].call {
+        Property::Durability
+    } else {
+        Property::OneOrder
     }
 }
 
-/// A node that should not exist: its session has ended, it was deleted, or nobody created it.
+/// Classifies a node that should not exist: its session has ended, it was deleted, or it was never
+/// created.
 fn extra(replay: &Replay<'_, '_>, path: PathId) -> (Property, Vec<u32>) {
     if ended_owner(replay, path) {
         let ends = (0..replay.prepared.sessions.len() as u32)
@@ -483,7 +491,8 @@ fn creates(op: &Op, name: &str) -> bool {
     }
 }
 
-/// True if the data is the current one, or anybody ever tried to write it to the path.
+/// True if `data` is the current or initial data of the path, or any request tried to write it
+/// there.
 fn ever_written(replay: &Replay<'_, '_>, path: PathId, data: Option<&Value>) -> bool {
     let name = replay.tree.paths.name(path);
     let mut requests = replay.prepared.requests.iter();
@@ -528,7 +537,7 @@ fn early_end_below(replay: &Replay<'_, '_>, parent: PathId, zxid: i64) -> bool {
     })
 }
 
-/// The records of the answered write at a zxid.
+/// The records of the completed write at a zxid.
 fn writer(replay: &Replay<'_, '_>, zxid: i64) -> Vec<u32> {
     let request = replay
         .transaction_at(zxid)
@@ -536,7 +545,8 @@ fn writer(replay: &Replay<'_, '_>, zxid: i64) -> Vec<u32> {
     request.map_or(Vec::new(), |request| vec![request.invoke, request.done])
 }
 
-/// The violation is P18 if another session got the right answer at the same zxid.
+/// Reclassifies the violation as P18 if another session received the correct response at the same
+/// zxid.
 fn with_twin(
     replay: &mut Replay<'_, '_>,
     zxid: i64,
@@ -559,7 +569,8 @@ fn with_twin(
         Some(twin) => {
             let twin = &replay.prepared.requests[twin as usize];
             others.extend([twin.invoke, twin.done]);
-            let reason = format!("{reason}; another session got the right answer at the same zxid");
+            let reason =
+                format!("{reason}; another session got the correct response at the same zxid");
             (Property::ReplicasAgree, reason, others, path)
         }
         None => (property, reason, others, path),

@@ -6,8 +6,8 @@
 //! payload session 8  xid 4  zxid 8  wall clock ms 8  type 4  body by type
 //! ```
 //!
-//! Numbers are big-endian. Servers allocate space ahead, so zeros follow the last record; after a
-//! crash the last record may lack its "B". Both mark the end.
+//! Integers are big-endian. Servers preallocate the file, so zeros follow the last record, and
+//! after a crash the last record may lack its "B". Either marks the end of the log.
 //!
 //! In ZooKeeper: `FileTxnLog`.
 
@@ -17,7 +17,7 @@ use std::io::{self, Read};
 const MAGIC: &[u8; 4] = b"ZKLG";
 const VERSION: i32 = 2;
 
-/// Longest payload that is read. By default servers refuse requests above one mebibyte.
+/// Maximum payload length. By default servers reject requests larger than 1 MiB.
 const PAYLOAD_BYTES_MAX: i32 = 1 << 28;
 
 /// Bytes of a payload before the body.
@@ -34,10 +34,10 @@ const DELETE_CONTAINER: i32 = 20;
 pub enum LogError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("is no transaction log of ZooKeeper: it does not begin with \"ZKLG\" and version 2")]
-    Foreign,
+    #[error("is not a ZooKeeper transaction log: it does not begin with \"ZKLG\" and version 2")]
+    UnknownFormat,
     #[error("the record at byte {offset} {reason}")]
-    Damaged {
+    Corrupt {
         /// Position in the file.
         offset: u64,
         reason: &'static str,
@@ -47,7 +47,7 @@ pub enum LogError {
 /// Reads one file `log.*` from a server's `version-2` directory. A new one may be empty.
 ///
 /// # Errors
-/// The file is not a transaction log, or is damaged before its end.
+/// The file is not a transaction log, or is corrupt before its end.
 pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
     let mut header = Vec::new();
     (&mut input).take(16).read_to_end(&mut header)?;
@@ -56,11 +56,11 @@ pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
     }
     let mut fields = Fields(&header);
     if fields.bytes(4) != Some(MAGIC) || fields.int() != Some(VERSION) {
-        return Err(LogError::Foreign);
+        return Err(LogError::UnknownFormat);
     }
     let (mut txns, mut offset, mut payload) = (Vec::new(), header.len() as u64, Vec::new());
     loop {
-        let damaged = |reason| LogError::Damaged { offset, reason };
+        let corrupt = |reason| LogError::Corrupt { offset, reason };
         let mut head = Vec::new();
         (&mut input).take(12).read_to_end(&mut head)?;
         let mut fields = Fields(&head);
@@ -68,7 +68,7 @@ pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
             return Ok(txns);
         };
         if length > PAYLOAD_BYTES_MAX {
-            return Err(damaged("is longer than any transaction"));
+            return Err(corrupt("exceeds the maximum transaction size"));
         }
         payload.clear();
         (&mut input)
@@ -78,9 +78,9 @@ pub fn read_log(mut input: impl Read) -> Result<Vec<Txn>, LogError> {
             return Ok(txns);
         }
         if i64::from(adler2::adler32_slice(&payload)) != sum {
-            return Err(damaged("does not have its checksum"));
+            return Err(corrupt("has an invalid checksum"));
         }
-        txns.push(txn_of(&payload).ok_or_else(|| damaged("ends too early"))?);
+        txns.push(txn_of(&payload).ok_or_else(|| corrupt("is truncated"))?);
         offset += 12 + length as u64 + 1;
     }
 }
@@ -98,16 +98,16 @@ fn txn_of(payload: &[u8]) -> Option<Txn> {
         kind: match kind {
             CREATE_SESSION => TxnKind::Open,
             CLOSE_SESSION => TxnKind::Close,
-            ERROR => TxnKind::Refused,
-            MULTI if has_failed(&mut body)? => TxnKind::Refused,
+            ERROR => TxnKind::Rejected,
+            MULTI if has_failed(&mut body)? => TxnKind::Rejected,
             DELETE_CONTAINER => TxnKind::DeleteContainer(body.text()?),
             _ => TxnKind::Write,
         },
     })
 }
 
-/// True if a part of a multi is an error. Then no part was done, although followers log those
-/// before it like successful ones.
+/// True if a part of a multi is an error. In that case no part was applied, although followers log
+/// the preceding parts as if they had succeeded.
 fn has_failed(body: &mut Fields<'_>) -> Option<bool> {
     let mut failed = false;
     for _ in 0..body.int()? {

@@ -1,14 +1,13 @@
-//! Reads the transaction logs of ZooKeeper servers, which tell what became of unanswered requests.
+//! Reads the transaction logs of ZooKeeper servers, which give the outcome of indeterminate writes.
 //!
-//! A server rarely has all transactions: one that was away for long gets a snapshot and logs only
-//! what follows, and it may keep transactions that were never committed. So the order is followed
-//! backwards from the last transaction of a server. Within an epoch zxids are consecutive. What
-//! came before the first transaction of an epoch is taken from a server that has it, by its log or
-//! the snapshot that it started from. Transactions that a server does not have are taken from
-//! another.
+//! A server rarely has all transactions: one that was down for a long time receives a snapshot and
+//! logs only what follows, and it may keep transactions that were never committed. The order is
+//! therefore traced backwards from a server's last transaction. Within an epoch zxids are
+//! consecutive. The predecessor of an epoch's first transaction comes from the log or snapshots of
+//! a server that has that transaction. Transactions that one server lacks are taken from another.
 //!
-//! Servers that agree give one order. Several orders mean that the ensemble lost committed
-//! transactions. The checker uses an order only for requests without an answer ([`History::txns`]).
+//! Servers that agree yield one order. Several orders mean that the ensemble lost committed
+//! transactions. The checker uses an order only for indeterminate writes ([`History::txns`]).
 //!
 //! In ZooKeeper: `FileTxnLog`, `FileTxnSnapLog`, `Learner`.
 
@@ -87,26 +86,29 @@ impl Order {
     }
 }
 
-/// The different orders of the servers; the most frequent one comes last. Orders that another one
-/// continues are left out, and so are transactions that were logged but never committed.
+/// Returns the distinct orders of the servers, with the most frequent last. Omits orders that
+/// another order continues, and transactions that were logged but never committed.
 pub fn orders(servers: &[Server]) -> Vec<Order> {
-    let mut told: Vec<(usize, Order)> = Vec::new();
+    let mut reported: Vec<(usize, Order)> = Vec::new();
     for server in servers {
         let Some(order) = order_of(server, servers) else {
             continue;
         };
-        match told.iter_mut().find(|(_, known)| *known == order) {
+        match reported.iter_mut().find(|(_, known)| *known == order) {
             Some((times, _)) => *times += 1,
-            None => told.push((1, order)),
+            None => reported.push((1, order)),
         }
     }
-    told.sort_by_key(|(times, _)| *times);
+    reported.sort_by_key(|(times, _)| *times);
     let is_behind = |(_, order): &(usize, Order)| {
-        let mut others = told.iter().map(|(_, other)| other);
+        let mut others = reported.iter().map(|(_, other)| other);
         others.any(|other| order.is_behind(other))
     };
-    let behind: Vec<bool> = told.iter().map(is_behind).collect();
-    let latest = told.into_iter().zip(behind).filter(|(_, behind)| !behind);
+    let behind: Vec<bool> = reported.iter().map(is_behind).collect();
+    let latest = reported
+        .into_iter()
+        .zip(behind)
+        .filter(|(_, behind)| !behind);
     latest.map(|((_, order), _)| order).collect()
 }
 

@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const REQUESTS_MAX: usize = 12;
 
-/// Corrupts half of the histories; each has the servers' log.
+/// Generates a history with the servers' log. Half of the seeds yield a corrupted one.
 fn history(seed: u64) -> History {
     logged(small::valid(seed, REQUESTS_MAX), seed)
 }
 
-/// As [`half_corrupted`](small::half_corrupted), with a log that is marked as complete.
+/// Like [`half_corrupted`](small::half_corrupted), with a log that is marked as complete.
 fn logged(mut history: History, seed: u64) -> History {
     history.header.txns = Some(history.txns.len() as u64);
     small::half_corrupted(history, seed)
@@ -32,10 +32,10 @@ fn disagreement(history: &History) -> Option<String> {
             let options = Options::default();
             let (thorough, certificate) = check_with_certificate(history, &options, &mut 0);
             if let Some(certificate) = certificate
-                && let Err(refusal) = certify(history, &certificate)
+                && let Err(rejection) = certify(history, &certificate)
             {
                 return Some(format!(
-                    "consistent: {consistent}; verifier{how}: {refusal}"
+                    "consistent: {consistent}; verifier{how}: {rejection}"
                 ));
             }
             let agrees = |verdict: &Verdict| match verdict {
@@ -90,14 +90,14 @@ fn checker_and_enumerator_agree_on_small_histories() {
     compare(dice::seeds("AGREE_SEEDS", 0..600), 0, history);
 }
 
-/// Few nodes, often deleted and created again, and requests that count them.
+/// Uses a few nodes that are often deleted and recreated, and requests that observe their counters.
 #[test]
-fn checker_and_enumerator_agree_where_much_is_counted() {
+fn checker_and_enumerator_agree_on_dense_histories() {
     let history = |seed| small::half_corrupted(small::dense::dense(seed), seed);
     compare(dice::seeds("DENSE_SEEDS", 0..2000), 0, history);
 }
 
-/// From clients that reuse an xid as soon as its request is answered or lost.
+/// Renumbers a history as if clients reused an xid as soon as its request completed or was lost.
 fn renumbered(mut history: History) -> History {
     let mut busy: BTreeMap<u32, BTreeMap<i32, i32>> = BTreeMap::new();
     let mut names = BTreeMap::new();
@@ -132,7 +132,7 @@ fn has_write_after_end(history: &History) -> bool {
 
 /// If several requests have the same xid, the servers' log is used only where it is unambiguous.
 #[test]
-fn log_of_requests_of_one_number_never_misleads() {
+fn log_with_reused_xids_never_causes_a_wrong_verdict() {
     let (mut valid, mut invalid, mut unknown) = (0, 0, 0);
     for seed in dice::seeds("AGREE_SEEDS", 0..600) {
         let mut whole = renumbered(small::valid(seed, REQUESTS_MAX));
@@ -163,11 +163,11 @@ fn log_of_requests_of_one_number_never_misleads() {
     assert!(unknown * 100 < valid && invalid * 5 > valid);
 }
 
-/// Seeds that once showed a bug. 37254: a request was never tried at the zxid where its change was
-/// seen, because another one had that zxid. The others: a delete answered NoNode although the node
+/// Regression seeds. In 37254 a request was never tried at the zxid where its change was seen,
+/// because another request held that zxid. In the others a delete returned NoNode although the node
 /// existed.
 #[test]
-fn checker_and_enumerator_agree_where_they_once_did_not() {
+fn checker_and_enumerator_agree_on_regression_seeds() {
     for seed in [168, 634, 1233, 37_254] {
         assert_eq!(disagreement(&history(seed)), None, "seed {seed}");
     }

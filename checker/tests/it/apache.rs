@@ -109,7 +109,7 @@ fn names(from: u32, to: u32) -> Vec<String> {
 /// search needs few attempts, because each read that shows or misses an ephemeral node limits the
 /// end of its session.
 #[test]
-fn sessions_that_end_by_the_dozen_are_placed_by_what_was_last_seen_of_them() {
+fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
     const MANY: u32 = 60;
     let mut book = Book::new(Header::default());
     book.open(1000);
@@ -149,11 +149,11 @@ fn sessions_that_end_by_the_dozen_are_placed_by_what_was_last_seen_of_them() {
     book.invalid("/q/e1 existed");
 }
 
-/// A session sends two creates and a close, and then its connection breaks. Later its first node is
-/// gone, and the parent counts three. The end of the session must leave room for both creates, so that
-/// the first zxids tried are right.
+/// A session sends two creates and a close, and then loses its connection. Later its first node is
+/// gone, and the parent's counters include all three. The session end must leave free zxids for
+/// both creates, so that the first zxids tried are correct.
 #[test]
-fn a_close_behind_lost_creates_comes_after_them() {
+fn close_is_ordered_after_preceding_lost_creates() {
     let mut book = Book::new(Header::default());
     book.open(1);
     book.open(2);
@@ -253,10 +253,10 @@ fn a_start_node_without_an_acl_is_open_to_the_world() {
     book.invalid("ACL");
 }
 
-/// exists on a node without READ permission: with `sync = leader` either answer is valid
-/// (ZOOKEEPER-2590); our own servers must refuse.
+/// For exists on a node without READ permission, either response is valid with `sync = leader`
+/// (ZOOKEEPER-2590), but Gamekeeper must reject the request.
 #[test]
-fn exists_without_read_is_checked_for_our_own_servers_only() {
+fn exists_requires_read_permission_only_on_gamekeeper() {
     let book = |sync, answer: Result<Answer, ErrorCode>| {
         let mut book = Book::new(Header {
             sync,
@@ -283,7 +283,7 @@ fn exists_without_read_is_checked_for_our_own_servers_only() {
 /// A multi may delete a node and create it again; the node exists afterwards, also in an open
 /// world.
 #[test]
-fn a_node_that_one_multi_deletes_and_creates_is_there_afterwards() {
+fn node_deleted_and_recreated_by_one_multi_exists_afterwards() {
     let mut book = Book::new(Header {
         world: World::Open,
         sync: SyncPromise::Leader,
@@ -306,7 +306,7 @@ fn a_node_that_one_multi_deletes_and_creates_is_there_afterwards() {
     let ops = vec![delete, create];
     let results = vec![Ok(Answer::Done), Ok(Answer::Path("/run".into()))];
     book.ask(1, Op::Multi { ops }, 8, Ok(Answer::Multi(results)));
-    // And something of an unrecorded client's.
+    // Also read a node that an unrecorded client created.
     for (path, zxid) in [("/run", 8), ("/strange", 9)] {
         let stat = Stat {
             czxid: zxid,
@@ -323,7 +323,8 @@ fn a_node_that_one_multi_deletes_and_creates_is_there_afterwards() {
     book.valid(&Options::default());
 }
 
-/// closeSession is answered before the connection ends, and until then its watches still fire.
+/// The response to closeSession arrives before the connection ends, and until then the session's
+/// watches still fire.
 #[test]
 fn a_watch_may_still_fire_once_its_session_is_closed() {
     let book = |zxid, world, path: &str| {
@@ -352,8 +353,8 @@ fn a_watch_may_still_fire_once_its_session_is_closed() {
     book(-1, World::Closed, "/other").invalid("waiting");
 }
 
-/// Before 3.9 a notification's header says -1 (ZOOKEEPER-4655): it is matched by type and
-/// path, in the order of what happened.
+/// Before 3.9 the zxid in a notification's header is -1 (ZOOKEEPER-4655), so notifications are
+/// matched by type and path, in the order of the changes.
 #[test]
 fn notifications_without_a_zxid_are_matched_in_order() {
     let book = |event, places: usize| {
@@ -392,17 +393,17 @@ fn notifications_without_a_zxid_are_matched_in_order() {
     book(EventType::NodeDataChanged, 2).invalid("came before the transaction at 0x8 was sent");
 }
 
-/// Checks what only a known flaw of Apache explains: it is named beside the verdict, counts if that is
-/// asked for, and is a violation by servers that do not have it.
+/// Asserts that only a known bug of Apache ZooKeeper explains the history: the bug is reported with
+/// the valid verdict, is a violation in strict mode, and is a violation for Gamekeeper.
 fn known(book: &mut Book, property: Property) {
     book.history.header.sync = SyncPromise::Leader;
     let Verdict::Valid(summary) = check_verified(&book.history, &Options::default()) else {
         panic!("{}", check_verified(&book.history, &Options::default()));
     };
-    let [flaw] = &summary.known_flaws[..] else {
-        panic!("{:?}", summary.known_flaws);
+    let [bug] = &summary.known_bugs[..] else {
+        panic!("{:?}", summary.known_bugs);
     };
-    assert_eq!((flaw.first.property, flaw.count), (property, 1));
+    assert_eq!((bug.first.property, bug.count), (property, 1));
     let strict = Options {
         strict: true,
         ..Options::default()
@@ -416,12 +417,12 @@ fn known(book: &mut Book, property: Property) {
 
 /// The leader checks a write against the ACL from before a setACL that it has not applied yet.
 #[test]
-fn an_old_acl_that_was_just_replaced_is_a_known_flaw() {
+fn check_against_a_just_replaced_acl_is_a_known_bug() {
     let ann = || vec![Acl::new(31, "digest", "ann:x")];
     let book = |before: Vec<Acl>, after: Vec<Acl>, pause_ms: u64| {
         let mut book = Book::new(start(before));
         book.open(1);
-        // The flaw needs no lost write, but without one the checker never has to search.
+        // The bug needs no lost write, but without one the checker never has to search.
         book.create(1, "/e", EPHEMERAL, 8);
         let Start::Nodes { nodes, .. } = &book.history.header.start else {
             unreachable!("started with nodes")
@@ -460,9 +461,9 @@ fn an_old_acl_that_was_just_replaced_is_a_known_flaw() {
     late.invalid("was denied what its ACL allows");
 }
 
-/// The leader counts the ephemeral nodes of a session that it has ended but not applied.
+/// The leader still counts the ephemeral nodes of a session whose close it has not applied yet.
 #[test]
-fn a_child_that_went_with_its_session_is_a_known_flaw() {
+fn counting_a_child_deleted_with_its_session_is_a_known_bug() {
     let mut book = Book::new(start(Vec::new()));
     book.open(1);
     book.open(2);

@@ -1,8 +1,8 @@
-//! The certificate of every valid verdict is accepted, and a wrong certificate is refused.
+//! The certificate of every valid verdict is accepted, and a wrong certificate is rejected.
 
 use crate::{mutate, reference_service};
 use gamekeeper_checker::certificate::{Effect, Step};
-use gamekeeper_checker::certify::{Refusal, certify};
+use gamekeeper_checker::certify::{Rejection, certify};
 use gamekeeper_checker::history::{Acl, Answer, Body, ErrorCode, Header, Op};
 use gamekeeper_checker::{
     History, Options, Property, Verdict, check_verified, check_with_certificate,
@@ -30,7 +30,7 @@ fn confirms(seeds: std::ops::Range<u64>, shape: Shape) {
 }
 
 #[test]
-fn histories_with_lost_answers_watches_and_acls_are_confirmed() {
+fn certificates_of_histories_with_lost_responses_watches_and_acls_are_accepted() {
     let plain = Shape {
         watches: 0,
         acls: false,
@@ -40,14 +40,14 @@ fn histories_with_lost_answers_watches_and_acls_are_confirmed() {
     confirms(0..30, Shape { losses: 0, ..plain });
     confirms(0..30, Shape::default());
 }
-/// The rule that a forged certificate is refused by.
+/// Returns the rule that rejects a forged certificate.
 fn rule_against(history: &History, forged: &[Step]) -> Option<&'static str> {
     let opinion = certify(history, forged);
-    opinion.err().map(|refusal| refusal.rule)
+    opinion.err().map(|rejection| rejection.rule)
 }
 
 #[test]
-fn no_forgery_of_a_place_is_confirmed() {
+fn forged_certificates_are_rejected() {
     let history = valid_history(3, Shape::default());
     let honest = certified(&history, 3);
     assert_eq!(rule_against(&history, &honest), None);
@@ -60,7 +60,7 @@ fn no_forgery_of_a_place_is_confirmed() {
         };
         assert!(
             !needed || rule_against(&history, &forged).is_some(),
-            "{gone:?} left out"
+            "{gone:?} omitted"
         );
         forged.insert(place, gone.clone());
         forged.insert(place, gone.clone());
@@ -82,7 +82,7 @@ fn no_forgery_of_a_place_is_confirmed() {
     assert_eq!(rule_against(&history, &forged), Some("form"), "two ends");
 }
 
-/// True if the request that a record asked was answered.
+/// True if the request invoked at `record` received a response.
 fn answered(history: &History, record: usize) -> bool {
     let asked = &history.records[record];
     let Body::Invoke { xid: number, .. } = asked.body else {
@@ -98,8 +98,8 @@ fn answered(history: &History, record: usize) -> bool {
     .unwrap_or(false)
 }
 
-/// The verifier's opinion on the order that the zxids tell.
-fn by_zxids(history: &History) -> Result<(), Refusal> {
+/// Runs the verifier on the order given by the zxids of the replies.
+fn by_zxids(history: &History) -> Result<(), Rejection> {
     let mut order = Vec::new();
     let mut open = BTreeMap::new();
     for (index, record) in history.records.iter().enumerate() {
@@ -144,7 +144,7 @@ fn create(path: &str) -> Op {
     }
 }
 
-/// A history of one client, a record a second.
+/// Builds a history of one client, with one record per second.
 fn alone(bodies: impl IntoIterator<Item = Body>) -> History {
     let mut history = History::new(Header::default());
     for (second, body) in bodies.into_iter().enumerate() {
@@ -154,7 +154,7 @@ fn alone(bodies: impl IntoIterator<Item = Body>) -> History {
 }
 
 #[test]
-fn a_list_names_every_child_and_each_once() {
+fn child_list_contains_every_child_exactly_once() {
     let told = |names: &[&str]| {
         let list = Op::Children {
             path: "/zookeeper".into(),
@@ -168,7 +168,7 @@ fn a_list_names_every_child_and_each_once() {
             result: Ok(Answer::Names(names)),
         };
         let opinion = by_zxids(&alone([asked(1, 1, list), told]));
-        opinion.map_err(|refusal| refusal.rule)
+        opinion.map_err(|rejection| rejection.rule)
     };
     assert_eq!(told(&["config", "quota"]), Ok(()));
     assert_eq!(told(&["quota", "config"]), Ok(()));
@@ -179,7 +179,7 @@ fn a_list_names_every_child_and_each_once() {
 }
 
 #[test]
-fn a_numbered_node_may_have_no_other_name() {
+fn sequential_node_may_have_an_empty_prefix() {
     let history = alone([
         asked(1, 1, create("/zookeeper/quota/")),
         created(1, 7, "/zookeeper/quota/0000000000"),
@@ -191,10 +191,10 @@ fn a_numbered_node_may_have_no_other_name() {
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
 }
 
-/// Where nothing was lost the zxids are the certificate: whatever is broken then is refused by
-/// the verifier alone, and by a rule that has to do with it. Notifications it does not see.
+/// If no response was lost, the zxids are the certificate. The verifier alone then rejects every
+/// mutation, by a rule related to the violated property. It does not check notifications.
 #[test]
-fn what_is_broken_is_refused_by_the_zxids_alone() {
+fn verifier_alone_rejects_mutated_histories() {
     let mut rules: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for seed in 0..12 {
         let shape = Shape {
@@ -205,17 +205,18 @@ fn what_is_broken_is_refused_by_the_zxids_alone() {
         let history = valid_history(seed, shape);
         assert_eq!(by_zxids(&history), Ok(()), "seed {seed}");
         let run = Run::of(&history);
-        // Access rights are not checked a second time.
+        // ACLs are not checked a second time.
         let checked = MUTATORS.into_iter();
         let checked = checked.filter(|(property, ..)| *property != Property::AccessControl);
         for (property, name, mutator) in checked {
             if let Some(broken) = mutator(&run, &mut mutate::Dice(seed)) {
-                let refusal = by_zxids(&broken).err();
-                let refusal = refusal.unwrap_or_else(|| panic!("seed {seed}: {name} is proved"));
+                let rejection = by_zxids(&broken).err();
+                let rejection =
+                    rejection.unwrap_or_else(|| panic!("seed {seed}: {name} was accepted"));
                 rules
                     .entry(property.code())
                     .or_default()
-                    .insert(refusal.rule);
+                    .insert(rejection.rule);
             }
         }
     }
@@ -227,7 +228,7 @@ fn what_is_broken_is_refused_by_the_zxids_alone() {
         ("P18", &["R1"]),
         ("P19", &["form"]),
         ("P2", &["W3"]),
-        // A read that was sent between the two now sees what had not been asked for.
+        // A read sent between the two writes now sees a write that had not been invoked.
         ("P3", &["R3", "W2"]),
         ("P4", &["R2"]),
         ("P5", &["R2", "R4"]),
@@ -240,7 +241,7 @@ fn what_is_broken_is_refused_by_the_zxids_alone() {
 }
 
 #[test]
-fn a_read_that_was_sent_before_a_sync_may_miss_what_that_had_to_see() {
+fn read_sent_before_a_sync_may_be_stale() {
     let get = |number| Op::Exists {
         path: format!("/{number}").into(),
         watch: false,
@@ -248,7 +249,7 @@ fn a_read_that_was_sent_before_a_sync_may_miss_what_that_had_to_see() {
     let answer = |xid, zxid, result| Body::Return { xid, zxid, result };
     let sync = Op::Sync { path: "/".into() };
     let gone = Err(ErrorCode::NO_NODE);
-    // Two clients of session 2: one reads, the other syncs and is answered first.
+    // Two clients share session 2: one reads, and the other syncs and gets its response first.
     let told = |first: (u32, Body), second: (u32, Body)| {
         let mut history = History::new(Header::default());
         let lines = [

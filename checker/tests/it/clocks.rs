@@ -52,34 +52,34 @@ fn missed(zxid: i64, later: u64) -> Vec<Line> {
 }
 
 #[test]
-fn p8_a_quorum_that_confirmed_a_sync_has_seen_everything() {
+fn p8_quorum_sync_sees_every_completed_write() {
     let header = of(SyncPromise::Quorum);
     let reason = breaks(&header, &missed(5, 1), Property::SyncThenRead);
     assert!(!reason.contains("leader"), "{reason}");
-    // A deposed leader may be the cause, but with `sync = quorum` that is no excuse.
+    // A deposed leader may be the cause, but with `sync = quorum` it is still a violation.
     let reason = breaks(&header, &missed(SECOND_EPOCH, 1), Property::SyncThenRead);
     assert!(reason.contains("may still have been alive"), "{reason}");
-    // Answered at the time when the sync was sent, so not before it.
+    // The write completed at the instant the sync was sent, so not before it.
     is_valid(&header, &missed(5, 0));
 }
 
 #[test]
-fn p8_a_leaders_word_binds_while_it_is_the_only_one() {
+fn p8_leader_sync_holds_while_there_is_one_leader() {
     let header = of(SyncPromise::Leader);
     let reason = breaks(&header, &missed(5, 2001), Property::SyncThenRead);
-    assert!(reason.contains("one leader only"), "{reason}");
-    // Apache's leader may be slower than a follower, but not by a tick.
+    assert!(reason.contains("the only leader"), "{reason}");
+    // Apache's leader may lag behind a follower, but by less than a tick.
     let Verdict::Valid(summary) = verdict(header, &missed(5, 2000)) else {
-        panic!("a known flaw is no violation");
+        panic!("a known bug must not be a violation");
     };
-    let found = summary.known_flaws.iter().map(|flaw| flaw.first.property);
+    let found = summary.known_bugs.iter().map(|bug| bug.first.property);
     assert_eq!(found.collect::<Vec<_>>(), [Property::SyncThenRead]);
 }
 
-/// After twice (syncLimit + 1) ticks, 24 s, and a session timeout of 4 s, counted from the first
-/// reply of the new leader, the old one answers nobody.
+/// The old leader stops responding after twice (syncLimit + 1) ticks, here 24 s, plus the session
+/// timeout of 4 s, counted from the new leader's first reply.
 #[test]
-fn p8_two_leaders_are_not_alive_for_ever() {
+fn p8_deposed_leader_serves_for_a_bounded_time() {
     let header = of(SyncPromise::Leader);
     is_valid(&header, &missed(SECOND_EPOCH, 1));
     is_valid(&header, &missed(SECOND_EPOCH, 28_000));
@@ -88,7 +88,7 @@ fn p8_two_leaders_are_not_alive_for_ever() {
         &missed(SECOND_EPOCH, 28_001),
         Property::SyncThenRead,
     );
-    assert!(reason.contains("given up"), "{reason}");
+    assert!(reason.contains("stepped down"), "{reason}");
     // Clock drift and clock errors extend that time.
     let drifting = Header {
         clock_drift_ppm: 1000,
@@ -113,7 +113,7 @@ fn p8_two_leaders_are_not_alive_for_ever() {
 }
 
 #[test]
-fn p8_is_not_asked_of_whoever_promises_nothing() {
+fn p8_is_not_checked_without_a_sync_guarantee() {
     is_valid(&of(SyncPromise::None), &missed(5, 1));
     is_valid(&of(SyncPromise::None), &missed(SECOND_EPOCH, 90_000));
 }
@@ -137,7 +137,7 @@ fn erring(ms: u64) -> Header {
 /// Both recorders may have the clock error, so the order of two times is certain only if they
 /// differ by more than twice the error.
 #[test]
-fn w1_times_within_the_error_of_the_clocks_are_in_no_order() {
+fn w1_times_within_the_clock_error_are_unordered() {
     let apart = |ms: u64| {
         [
             create(1, (0, 10), "/m", 6),
@@ -151,7 +151,7 @@ fn w1_times_within_the_error_of_the_clocks_are_in_no_order() {
 }
 
 #[test]
-fn r3_a_read_may_seem_to_come_before_the_write_it_saw_by_the_error() {
+fn r3_read_may_precede_its_write_within_the_clock_error() {
     let one = after_set(1, 5, 1, "1");
     let apart = |ms: u64| {
         [
@@ -165,7 +165,7 @@ fn r3_a_read_may_seem_to_come_before_the_write_it_saw_by_the_error() {
 }
 
 #[test]
-fn r4_a_sync_promises_what_was_surely_answered_before_it() {
+fn r4_sync_covers_writes_that_certainly_completed_before_it() {
     let header = |ms| erring(ms);
     breaks(&header(10), &missed(5, 21), Property::SyncThenRead);
     is_valid(&header(10), &missed(5, 20));
@@ -185,9 +185,9 @@ fn expired(time: u64) -> Vec<Line> {
     ]
 }
 
-/// Heard at 1 ms with a timeout of 10 s.
+/// The session is renewed at 1 ms and has a timeout of 10 s.
 #[test]
-fn p14_expiry_is_checked_with_the_drift_and_the_error_of_the_clocks() {
+fn p14_expiry_allows_for_clock_drift_and_error() {
     let exact = start();
     is_valid(&exact, &expired(10_001));
     breaks(&exact, &expired(10_000), Property::NoEarlyExpiry);
@@ -203,7 +203,7 @@ fn p14_expiry_is_checked_with_the_drift_and_the_error_of_the_clocks() {
 
 /// The same for an ephemeral node that disappears.
 #[test]
-fn p14_an_ephemeral_is_gone_early_by_more_than_the_tolerance() {
+fn p14_ephemeral_deletion_allows_for_clock_drift() {
     let gone = |time: u64| {
         [
             connected(1, 0, 10_000),
@@ -221,9 +221,9 @@ fn p14_an_ephemeral_is_gone_early_by_more_than_the_tolerance() {
     breaks(&drifting, &gone(9_995), Property::NoEarlyExpiry);
 }
 
-/// `sync = leader` also means that a write does not prove that the leader heard from its session.
+/// With `sync = leader`, a write does not prove that the leader renewed its session.
 #[test]
-fn p14_a_write_is_no_touch_where_zookeeper_itself_is_checked() {
+fn p14_write_does_not_renew_a_session_on_apache_zookeeper() {
     let header = of(SyncPromise::Leader);
     let told = history(header, &expired(5_000));
     assert!(matches!(

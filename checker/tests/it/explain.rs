@@ -1,5 +1,5 @@
-//! Explanations are right: the reduced history is readable, fails in the same way by the same
-//! records, and nothing more can be left out.
+//! Tests of explanations: the reduced history can be read back, fails in the same way with the same
+//! records, and is minimal.
 
 use crate::handwritten::*;
 use crate::reference_service;
@@ -9,8 +9,8 @@ use gamekeeper_checker::history::{self, Answer, Body, ErrorCode, Header, History
 use gamekeeper_checker::{Options, Property, Verdict, Violation, check};
 use reference_service::{Shape, valid_history};
 
-/// A valid history, of every fourth seed with lost answers, in which `corrupt` has changed one
-/// record of the last third.
+/// Generates a valid history and lets `corrupt` change one record in its last third. Every fourth
+/// seed has lost responses.
 fn corrupted(seed: u64, corrupt: impl Fn(&mut Body) -> bool) -> Option<History> {
     let plain = Shape {
         losses: 0,
@@ -33,7 +33,7 @@ fn corrupted(seed: u64, corrupt: impl Fn(&mut Body) -> bool) -> Option<History> 
         .then_some(history)
 }
 
-/// A read that was answered is told that there is no such node.
+/// Changes a successful read to NoNode.
 fn deny(body: &mut Body) -> bool {
     match body {
         Body::Return { result, .. } if matches!(result, Ok(Answer::Data { .. })) => {
@@ -44,7 +44,7 @@ fn deny(body: &mut Body) -> bool {
     }
 }
 
-/// A read is told of one set more than there was.
+/// Increments the version that a read returned.
 fn count_wrong(body: &mut Body) -> bool {
     match body {
         Body::Return {
@@ -58,7 +58,7 @@ fn count_wrong(body: &mut Body) -> bool {
     }
 }
 
-/// A read is told bytes that nobody wrote.
+/// Makes a read return data that was never written.
 fn invent(body: &mut Body) -> bool {
     match body {
         Body::Return {
@@ -75,7 +75,7 @@ fn invent(body: &mut Body) -> bool {
 
 const SPOILERS: [fn(&mut Body) -> bool; 3] = [deny, count_wrong, invent];
 
-/// Every corrupted history of some seeds that is checked invalid.
+/// Returns the corrupted histories of these seeds that the checker finds invalid.
 fn invalid(seeds: std::ops::Range<u64>) -> impl Iterator<Item = (History, Box<Violation>)> {
     seeds
         .flat_map(|seed| SPOILERS.map(|corrupt| corrupted(seed, corrupt)))
@@ -87,22 +87,22 @@ fn invalid(seeds: std::ops::Range<u64>) -> impl Iterator<Item = (History, Box<Vi
 }
 
 fn reduced(history: &History, violation: &Violation) -> Reduction {
-    reduced_soon(history, violation).expect("the whole fails")
+    reduced_soon(history, violation).expect("the whole history fails")
 }
 
-/// None where it takes too long to see that the whole fails.
+/// Returns None if reproducing the violation in the whole history takes too many steps.
 fn reduced_soon(history: &History, violation: &Violation) -> Option<Reduction> {
     reduce(history, &Options::default(), violation, Budget::default())
 }
 
-/// The contradicting records by their place in the history that was reduced.
+/// Returns the indices of the conflicting records in the original history.
 fn places(violation: &Violation, origin: &[usize]) -> Vec<usize> {
     let records = violation.records.iter();
     records.map(|(index, _)| origin[*index]).collect()
 }
 
 #[test]
-fn a_reduced_history_fails_by_the_same_records_also_when_read_back() {
+fn reduced_history_fails_with_the_same_records_after_a_round_trip() {
     let mut seen = 0;
     for (history, violation) in invalid(0..24) {
         let reduction = reduced(&history, &violation);
@@ -138,12 +138,12 @@ fn reductions_are_small() {
     let (median, most) = (sizes[sizes.len() / 2], sizes[sizes.len() * 9 / 10]);
     assert!(
         median <= 6 && most <= 24,
-        "median {median}, nine of ten {most}: {sizes:?}"
+        "median {median}, p90 {most}: {sizes:?}"
     );
 }
 
 #[test]
-fn nothing_more_can_be_left_out_of_a_minimal_one() {
+fn minimal_history_cannot_be_reduced_further() {
     let mut seen = 0;
     for (history, violation) in invalid(80..90) {
         let Some(first) = reduced_soon(&history, &violation) else {
@@ -161,7 +161,7 @@ fn nothing_more_can_be_left_out_of_a_minimal_one() {
 }
 
 #[test]
-fn a_reduction_is_the_same_every_time_and_keeps_its_budget() {
+fn reduction_is_deterministic_and_respects_its_budget() {
     for (history, violation) in invalid(90..94) {
         let first = reduced(&history, &violation);
         assert_eq!(first.history, reduced(&history, &violation).history);
@@ -182,7 +182,7 @@ fn a_reduction_is_the_same_every_time_and_keeps_its_budget() {
 }
 
 #[test]
-fn steps_of_the_search_bound_a_reduction_and_it_says_so() {
+fn exhausted_step_budget_is_reported() {
     let mut seen = 0;
     for (history, violation) in invalid(0..12) {
         let budget = Budget {
@@ -195,7 +195,7 @@ fn steps_of_the_search_bound_a_reduction_and_it_says_so() {
         };
         if !reduced.minimal {
             let told = explanation.to_string();
-            assert!(told.contains("the steps of the search ran out"), "{told}");
+            assert!(told.contains("the step budget ran out"), "{told}");
             seen += 1;
         }
     }
@@ -203,7 +203,7 @@ fn steps_of_the_search_bound_a_reduction_and_it_says_so() {
 }
 
 #[test]
-fn another_failure_is_no_reduction_of_this_one() {
+fn different_violation_is_not_accepted_as_a_reduction() {
     let (history, violation) = invalid(0..5).next().unwrap();
     let other = Violation {
         property: Property::ZxidSanity,
@@ -213,7 +213,7 @@ fn another_failure_is_no_reduction_of_this_one() {
 }
 
 #[test]
-fn an_explanation_tells_what_would_have_been_right() {
+fn explanation_includes_the_expected_response() {
     let told = |history: &History, violation: &Violation| -> Explanation {
         explain(history, &Options::default(), violation, Budget::default())
     };
@@ -231,25 +231,26 @@ fn an_explanation_tells_what_would_have_been_right() {
     assert!(rights > 5, "{rights}");
 }
 
-/// The last writes are what a violation is mostly about, also those that failed or were running.
+/// A violation usually involves the most recent writes, including failed writes and writes in
+/// flight.
 #[test]
-fn an_explanation_shows_the_last_writes_also_refused_and_running_ones() {
+fn explanation_shows_recent_writes_including_rejected_and_in_flight_ones() {
     let lost = |data| Lost {
         session: 2,
         time: (50, 90),
         op: set_op("/x", data, -1),
     };
-    let refused = Request {
+    let rejected = Request {
         session: 1,
         time: (40, 41),
         zxid: 9,
-        op: set_op("/y", "refused", 7),
+        op: set_op("/y", "rejected", 7),
         result: Err(ErrorCode::BAD_VERSION),
     };
     let mut lines: Vec<Line> = (5..9)
         .map(|zxid| create(1, (zxid, zxid + 1), &format!("/n{zxid}"), zxid as i64))
         .collect();
-    lines.extend([refused, lost("running")]);
+    lines.extend([rejected, lost("running")]);
     lines.push(create(1, (70, 71), "/later", 10));
     lines.push(get(3, (60, 80), "/a", "wrong", A0, 9));
     let history = history(start(), &lines);
@@ -260,16 +261,16 @@ fn an_explanation_shows_the_last_writes_also_refused_and_running_ones() {
     let told = explain(&history, &options, &violation, Budget::default()).to_string();
     let (_, told) = told.split_once("\n  writes ").expect("there are writes");
     let (told, _) = told.split_once("\n\n").expect("then the reduced history");
-    let words = ["/n6", "/n7", "/n8", "refused", "running"];
+    let words = ["/n6", "/n7", "/n8", "rejected", "running"];
     let lines: Vec<&str> = told.lines().collect();
     assert_eq!(lines.len(), words.len(), "{told}");
     for (line, word) in lines.iter().zip(words) {
         assert!(line.contains(word), "{told}");
     }
-    assert!(told.contains("→ BadVersion") && told.contains("its outcome unknown"));
+    assert!(told.contains("→ BadVersion") && told.contains("outcome unknown"));
 }
 
-/// Whatever is asked of `path`: two reads of one session, the second of an older zxid.
+/// Builds a history in which one session reads `path` twice, the second time at an older zxid.
 fn back_in_time(path: &str) -> History {
     let mut history = History::new(Header::default());
     for (xid, time, zxid) in [(1, 10, 9), (2, 1_000_000_000, 8)] {
@@ -302,7 +303,7 @@ fn page_of(history: &History, lanes: &[Lane]) -> String {
 }
 
 #[test]
-fn a_hostile_path_cannot_write_into_the_page_or_to_the_terminal() {
+fn hostile_path_is_escaped_in_the_page_and_the_terminal() {
     let hostile = "/\"><script>alert('x')</script>\u{1b}[31m\u{0}&";
     let page = page_of(&back_in_time(hostile), &[]);
     assert!(
@@ -326,7 +327,7 @@ fn a_hostile_path_cannot_write_into_the_page_or_to_the_terminal() {
 }
 
 #[test]
-fn the_page_needs_no_other_file_and_runs_nothing() {
+fn page_is_self_contained_and_has_no_scripts() {
     for (history, _) in invalid(0..4) {
         let page = page_of(&history, &[]);
         for word in ["<script", "http:", "https:", "src=", "@import", "url("] {
@@ -336,7 +337,7 @@ fn the_page_needs_no_other_file_and_runs_nothing() {
 }
 
 #[test]
-fn a_page_shows_the_window_and_never_the_whole_history() {
+fn page_shows_only_the_window_around_the_violation() {
     let mut history = back_in_time("/a");
     let last = history.records.split_off(2);
     for xid in 10..20_010 {
@@ -362,11 +363,11 @@ fn a_page_shows_the_window_and_never_the_whole_history() {
     history.records.extend(last);
     let page = page_of(&history, &[]);
     assert!(page.len() < 200_000, "{} bytes", page.len());
-    assert!(page.contains("left out"));
+    assert!(page.contains("omitted"));
 }
 
 #[test]
-fn lanes_from_elsewhere_are_drawn_where_the_window_is() {
+fn extra_lanes_are_clipped_to_the_window() {
     let span = |label: &str, from, until| Span {
         from,
         until,

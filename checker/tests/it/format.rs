@@ -1,5 +1,5 @@
-//! The JSON-lines format: what is written is read back, and other input is refused in one line that
-//! names the place.
+//! Tests of the JSON Lines format: histories survive a round trip, and invalid input is rejected
+//! with a one-line error that gives the location.
 
 use gamekeeper_checker::history::*;
 use std::sync::Arc;
@@ -241,7 +241,7 @@ fn sample() -> History {
     let kinds = [
         TxnKind::Open,
         TxnKind::Write,
-        TxnKind::Refused,
+        TxnKind::Rejected,
         TxnKind::DeleteContainer("/s".into()),
         TxnKind::Close,
     ];
@@ -267,20 +267,20 @@ fn every_kind_of_record_survives_writing_and_reading() {
 }
 
 #[test]
-fn log_with_a_line_missing_is_not_whole() {
+fn log_with_a_missing_line_is_incomplete() {
     let history = sample();
     assert!(history.log_is_whole());
     let mut bytes = Vec::new();
     write(&mut bytes, &history).unwrap();
     let text = String::from_utf8(bytes).unwrap();
     let lines = text.lines().filter(|line| !line.contains("refused"));
-    let cut = lines.collect::<Vec<_>>().join("\n");
-    assert!(!read(cut.as_bytes()).unwrap().log_is_whole());
+    let truncated = lines.collect::<Vec<_>>().join("\n");
+    assert!(!read(truncated.as_bytes()).unwrap().log_is_whole());
     assert!(!History::default().log_is_whole(), "none was imported");
 }
 
 #[test]
-fn a_history_cut_at_any_byte_is_read_or_refused_in_one_line() {
+fn truncated_history_is_read_or_rejected_with_a_one_line_error() {
     let mut bytes = Vec::new();
     write(&mut bytes, &sample()).unwrap();
     for end in 0..bytes.len() {
@@ -290,9 +290,9 @@ fn a_history_cut_at_any_byte_is_read_or_refused_in_one_line() {
     }
 }
 
-/// A recorder that was killed, or its disk full, in the middle of a line.
+/// The recorder was killed, or its disk filled up, in the middle of a line.
 #[test]
-fn a_recording_that_was_cut_short_says_so_and_what_to_do() {
+fn truncated_recording_error_says_what_to_do() {
     let mut bytes = Vec::new();
     write(&mut bytes, &sample()).unwrap();
     let whole = bytes.iter().rposition(|byte| *byte == b'\n').unwrap();
@@ -301,12 +301,15 @@ fn a_recording_that_was_cut_short_says_so_and_what_to_do() {
         let error = read(&bytes[..end]).unwrap_err().to_string();
         assert!(error.contains("head -n -1"), "{error}");
     }
-    assert!(read(&bytes[..whole]).is_ok(), "only its end is missing");
+    assert!(
+        read(&bytes[..whole]).is_ok(),
+        "only the final newline is missing"
+    );
     assert!(read(&bytes[..last.unwrap()]).is_ok());
 }
 
 #[test]
-fn what_is_not_of_the_format_is_named_by_line_and_field() {
+fn format_errors_name_the_line_and_field() {
     let header = r#"{"type":"header","version":1}"#;
     let create = |fields| {
         let question = r#"{"type":"invoke","process":1,"time":1,"session":"0x1","xid":1,"f":"create2","path":"/a""#;
@@ -381,7 +384,7 @@ fn what_is_not_of_the_format_is_named_by_line_and_field() {
     assert!(error.starts_with("line 2: invalid UTF-8"), "{error}");
 }
 
-/// The examples of the section on our own histories in `docs/FORMATS.md`, block by block.
+/// Returns the example blocks of the section "Checker histories" in `docs/FORMATS.md`.
 fn documented() -> Vec<Vec<&'static str>> {
     let text = include_str!("../../../docs/FORMATS.md");
     let section = text.split("\n## Checker histories\n").nth(1);
@@ -400,9 +403,10 @@ fn the_documented_examples_are_read_and_written_as_documented() {
     let mut kinds = std::collections::BTreeSet::new();
     for block in documented() {
         let alone = block[0].contains("\"type\":\"header\"");
-        let header = match alone {
-            true => String::new(),
-            false => "{\"type\":\"header\",\"version\":1}\n".to_string(),
+        let header = if alone {
+            String::new()
+        } else {
+            "{\"type\":\"header\",\"version\":1}\n".to_string()
         };
         let text = header + &block.join("\n");
         let history = read(text.as_bytes()).unwrap_or_else(|error| panic!("{error}\n{text}"));

@@ -1,5 +1,5 @@
-//! Tests of the checker as one program: `cargo test -p gamekeeper-checker --test it agree` runs
-//! those of `agree.rs`.
+//! The checker's integration tests, built as one binary. For example,
+//! `cargo test -p gamekeeper-checker --test it agree` runs those in `agree.rs`.
 
 mod agree;
 mod apache;
@@ -21,8 +21,8 @@ mod properties;
 mod recorded_client;
 mod reduced_runs;
 mod reference_service;
-mod refusals;
 mod regressions;
+mod rejections;
 mod removed_nodes;
 mod small;
 mod sound;

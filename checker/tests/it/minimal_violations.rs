@@ -6,8 +6,8 @@ use gamekeeper_checker::history::*;
 use gamekeeper_checker::{Options, Property, check_verified};
 use handwritten::*;
 
-/// Checks `context` and `lines` together, then without each of the lines: `left[i]` is what
-/// the rest breaks without line i.
+/// Checks `context` and `lines` together, and then without each line in turn. `left[i]` is the
+/// property that is violated without line i.
 fn violates(property: Property, context: &[Line], lines: &[Line], left: &[Option<Property>]) {
     assert_eq!(lines.len(), left.len());
     let checked = |lines: &[Line]| {
@@ -159,7 +159,7 @@ fn p11_one_shot() {
         notify(1, 6, EventType::NodeDataChanged, "/a", 5),
         notify(1, 7, EventType::NodeDataChanged, "/a", 6),
     ];
-    // Of the second change alone nobody can be told: the watch was used up by the first.
+    // The second change alone cannot be notified, because the first change consumed the watch.
     let spurious = Some(Property::WatchNotSpurious);
     violates(
         Property::WatchOneShot,
@@ -199,7 +199,7 @@ fn p13_ephemerals_end_with_the_session() {
         closed(1, (11, 20), 7),
         exists(2, (50, 51), "/e", 8, Ok(left)),
     ];
-    // The Stat alone names a transaction that nobody sent.
+    // On its own, the Stat refers to a transaction that no client sent.
     let unexplained = Some(Property::StatArithmetic);
     violates(
         Property::EphemeralsEnd,
@@ -210,7 +210,7 @@ fn p13_ephemerals_end_with_the_session() {
 }
 
 #[test]
-fn p14_never_before() {
+fn p14_no_early_expiry() {
     let lines = [
         connected(1, 0, 100),
         ephemeral(1, (0, 1), 5),
@@ -247,7 +247,8 @@ fn p16_multi_is_atomic() {
         get(2, (20, 21), "/x", "1", x, 5),
         get(2, (22, 23), "/y", "0", stat(3, 3, 0, "0"), 5),
     ];
-    // At the multi's own zxid the second read misses its part without the first too.
+    // The second read is at the multi's own zxid, so it misses its part even without the first
+    // read.
     let parted = Some(Property::MultiAtomic);
     violates(Property::MultiAtomic, &context, &lines, &[parted, None]);
 }
@@ -268,7 +269,7 @@ fn p18_replicas_agree() {
         get(1, (0, 1), "/a", "0", A0, 4),
         exists(2, (0, 1), "/a", 4, Err(ErrorCode::NO_NODE)),
     ];
-    // Alone, the second is a node that is gone for no reason.
+    // On its own, the second read shows a node that disappeared without a delete.
     let gone = Some(Property::OneOrder);
     violates(Property::ReplicasAgree, &[], &lines, &[gone, None]);
 }

@@ -11,21 +11,22 @@ use std::path::PathBuf;
 /// How often each mutator is tried on each run.
 const TRIES: u64 = 3;
 
-/// What each mutator did to all runs: places found, and what was said instead of its name.
+/// The results of one mutator over all runs: how often the checker named its property, and the
+/// other verdicts.
 #[derive(Default)]
 struct Tally {
     named: usize,
     otherwise: Vec<String>,
 }
 
-/// `RUNS=DIR` tries other runs than the ones kept here: history files, or run directories.
+/// `RUNS=DIR` replaces the stored fixtures with other history files or run directories.
 #[test]
-fn every_property_broken_in_a_run_is_named() {
+fn every_violated_property_is_identified() {
     all_are_named(runs(), &MUTATORS);
 }
 
 #[test]
-fn whatever_is_broken_of_watches_that_stay_is_named() {
+fn persistent_watch_violations_are_identified() {
     let runs = (0..12).map(|seed| {
         let shape = Shape {
             losses: [0, 60][seed as usize % 2],
@@ -40,7 +41,7 @@ fn whatever_is_broken_of_watches_that_stay_is_named() {
 }
 
 #[test]
-fn watches_registered_again_in_a_state_to_come_are_named() {
+fn watches_reregistered_at_a_future_zxid_are_identified() {
     let runs = (0..12).map(|seed| {
         let run = valid_history_with_log(seed, Shape::default());
         (PathBuf::from(format!("reference service {seed}")), run)
@@ -48,13 +49,13 @@ fn watches_registered_again_in_a_state_to_come_are_named() {
     all_are_named(runs.collect(), &OF_RETURNING);
 }
 
-/// Each mutator breaks its property, and no other, wherever it finds a place.
+/// Asserts that each mutator violates its own property and no other, wherever it applies.
 fn all_are_named(runs: Vec<(PathBuf, History)>, mutators: &[(Property, &'static str, Mutator)]) {
     let mut tallies: BTreeMap<(Property, &str), Tally> = BTreeMap::new();
     for (file, history) in runs {
         let verdict = check(&history, &Options::default());
         if !matches!(verdict, Verdict::Valid(_)) {
-            println!("{}: left out, it is {verdict}", file.display());
+            println!("{}: skipped, it is {verdict}", file.display());
             continue;
         }
         let run = Run::of(&history);
@@ -65,11 +66,12 @@ fn all_are_named(runs: Vec<(PathBuf, History)>, mutators: &[(Property, &'static 
                     break;
                 };
                 let verdict = check(&broken, &Options::default());
-                match verdict.property() == Some(property) {
-                    true => tally.named += 1,
-                    false => tally
+                if verdict.property() == Some(property) {
+                    tally.named += 1
+                } else {
+                    tally
                         .otherwise
-                        .push(format!("{} try {seed}: {verdict}", file.display())),
+                        .push(format!("{} try {seed}: {verdict}", file.display()))
                 }
             }
         }
@@ -85,7 +87,7 @@ fn all_are_named(runs: Vec<(PathBuf, History)>, mutators: &[(Property, &'static 
             .iter()
             .take(2)
             .for_each(|words| println!("  {words}"));
-        // Other runs than the ones kept here need not offer a place for each.
+        // A mutator need not apply to runs other than the stored fixtures.
         let missing = *named == 0 && std::env::var_os("RUNS").is_none();
         failures += otherwise.len() + usize::from(missing);
     }

@@ -30,7 +30,7 @@ fn overheard(seed: u64) -> History {
 }
 
 #[test]
-fn what_some_of_the_clients_saw_is_valid_where_others_write_too() {
+fn subset_of_clients_is_valid_in_an_open_world() {
     let mut requests = 0;
     for seed in 0..600 {
         match check_verified(&overheard(seed), &Options::default()) {
@@ -38,11 +38,11 @@ fn what_some_of_the_clients_saw_is_valid_where_others_write_too() {
             other => panic!("seed {seed}: {other}"),
         }
     }
-    assert!(requests > 10_000, "{requests} requests are no test");
+    assert!(requests > 10_000, "too few requests: {requests}");
 }
 
 #[test]
-fn unrecorded_clients_may_do_whatever_a_client_could() {
+fn unrecorded_clients_may_make_any_valid_write() {
     let later = Stat {
         czxid: 40,
         pzxid: 40,
@@ -61,7 +61,7 @@ fn unrecorded_clients_may_do_whatever_a_client_could() {
 }
 
 #[test]
-fn p2_a_set_that_wanted_a_version_leaves_the_next() {
+fn p2_conditional_set_returns_the_next_version() {
     seen().set(2, "y", 25, stat(25, 3)).valid();
     seen()
         .set(2, "y", 25, stat(25, 4))
@@ -87,11 +87,11 @@ fn p7_one_mzxid_is_one_value() {
     create().get(27, "y", made).breaks(Property::NoFutureReads);
 }
 
-/// The first part of a multi returns the Stat of a node before the second part creates a child of
-/// it; the other fields are still checked. (From an Apache ensemble, where a client created a
-/// container and a child at once.)
+/// The first part of a multi returns the Stat of a node before the second part creates a child
+/// under it; the other fields are still checked. (Recorded on an Apache ensemble, where a client
+/// created a container and its child in one multi.)
 #[test]
-fn p17_what_a_multi_does_to_a_node_after_its_stat_shows_in_the_next() {
+fn p17_later_parts_of_a_multi_show_in_the_next_stat() {
     let child = |talk: RecordedClient, stat: Stat| {
         let made = RecordedClient::new()
             .create("/p/a/b", 0)
@@ -126,7 +126,7 @@ fn p17_what_a_multi_does_to_a_node_after_its_stat_shows_in_the_next() {
 }
 
 #[test]
-fn p9_what_is_there_before_and_after_is_there_in_between() {
+fn p9_node_that_exists_before_and_after_exists_in_between() {
     let after = |talk: RecordedClient| talk.get(30, "x", stat(12, 2));
     after(seen().gone(25)).breaks(Property::Durability);
     after(RecordedClient::new().gone(25)).breaks(Property::Durability);
@@ -150,7 +150,7 @@ fn p13_an_ephemeral_of_a_closed_session_is_gone() {
 }
 
 #[test]
-fn p17_stats_are_chains() {
+fn p17_consecutive_stats_are_consistent() {
     for wrong in [
         stat(12, 3),
         stat(11, 2),
@@ -211,7 +211,7 @@ fn p19_two_requests_are_not_one_transaction() {
 }
 
 #[test]
-fn p13_a_closed_session_writes_no_more() {
+fn p13_closed_session_cannot_write() {
     let closed = RecordedClient::new().ask(Op::Close, 15, Ok(Answer::Done));
     closed.create("/p/a", 16).breaks(Property::EphemeralsEnd);
 }
@@ -244,17 +244,17 @@ fn p16_a_multi_fails_as_a_whole() {
 }
 
 #[test]
-fn p19_the_start_of_an_epoch_is_nobodys() {
+fn p19_start_of_an_epoch_is_not_a_transaction() {
     seen()
         .get(1 << 33, "y", stat(1 << 32, 3))
         .breaks(Property::ZxidSanity);
 }
 
 #[test]
-fn where_others_write_the_verdict_claims_no_order() {
+fn open_world_verdict_claims_no_order() {
     let verdict = check(&seen().gone(30).0, &Options::default()).to_string();
     assert!(
-        verdict.starts_with("valid: others may have written too"),
+        verdict.starts_with("valid: unrecorded clients may also have written"),
         "{verdict}"
     );
     assert!(!verdict.contains("one order"), "{verdict}");
@@ -279,7 +279,7 @@ fn servers_write_below_zookeeper_without_a_transaction() {
 }
 
 #[test]
-fn where_nothing_was_lost_the_verdict_speaks_of_no_lost_requests() {
+fn verdict_mentions_indeterminate_writes_only_if_there_are_any() {
     let shape = Shape {
         losses: 0,
         watches: 0,
@@ -288,5 +288,5 @@ fn where_nothing_was_lost_the_verdict_speaks_of_no_lost_requests() {
     let verdict = check(&valid_history(1, shape), &Options::default()).to_string();
     assert!(verdict.ends_with("in one order"), "{verdict}");
     let lossy = check(&valid_history(1, Shape::default()), &Options::default()).to_string();
-    assert!(lossy.contains("writes without an answer"), "{lossy}");
+    assert!(lossy.contains("indeterminate writes"), "{lossy}");
 }

@@ -14,7 +14,7 @@ fn watching(talk: RecordedClient, zxid: i64, stat: Stat) -> RecordedClient {
     talk.ask(op, zxid, Ok(Answer::Data { data, stat }))
 }
 
-/// What the client is told of `/p/a`.
+/// Appends a notification for `/p/a`.
 fn told(mut talk: RecordedClient, zxid: i64, event: EventType) -> RecordedClient {
     let time = 10 * talk.0.records.len() as u64;
     let path = "/p/a".into();
@@ -36,14 +36,14 @@ fn p11_p12_notifications_need_a_registration_of_their_kind() {
 }
 
 #[test]
-fn p12_what_was_registered_before_the_recording_is_not_known() {
+fn p12_watches_may_predate_the_recording() {
     let mut talk = RecordedClient::new();
     talk.0.records.clear();
     told(talk, 22, EventType::NodeDataChanged).valid();
 }
 
 #[test]
-fn p12_setwatches_makes_up_for_what_was_asked_for_only() {
+fn p12_set_watches_reports_only_the_requested_watches() {
     let again = |asked: &str, between: Option<EventType>| {
         let mut talk = RecordedClient::new();
         let sent = SessionEvent::SetWatches {

@@ -24,7 +24,7 @@ const PERSISTENT: Shape = Shape {
 };
 
 #[test]
-fn what_is_right_is_valid() {
+fn correct_histories_are_valid() {
     for (losses, notify_zxid, acls) in [
         (0, true, false),
         (0, false, false),
@@ -48,9 +48,9 @@ fn what_is_right_is_valid() {
     }
 }
 
-/// Where others write too nothing that is right is a violation.
+/// In an open world, omitting a client from a correct history never causes a violation.
 #[test]
-fn no_client_that_was_left_out_makes_it_wrong() {
+fn omitting_a_client_keeps_the_history_valid() {
     for seed in 0..120 {
         let shape = Shape {
             losses: [0, 30][seed as usize % 2],
@@ -70,7 +70,7 @@ fn no_client_that_was_left_out_makes_it_wrong() {
     }
 }
 
-/// What a connection's server has registered, asked one event at a time.
+/// The watches that a server holds for one connection.
 #[derive(Default)]
 struct Server {
     data: BTreeSet<String>,
@@ -128,19 +128,19 @@ impl Server {
     }
 }
 
-/// One client's connection, followed by its records.
+/// The state of one client's connection, reconstructed from its records.
 #[derive(Default)]
 struct Followed {
     server: Server,
     position: i64,
-    /// What must still be told of the transactions that were passed.
+    /// Notifications still due for the transactions up to `position`.
     owed: Vec<(i64, EventType, String)>,
     told: Vec<(i64, EventType, String)>,
 }
 
 impl Followed {
-    /// The server goes on to a zxid: what fires until then is owed.
-    fn go_on(&mut self, events: &[(i64, EventType, String)], zxid: i64) {
+    /// Advances the server to `zxid`. The watches that fire on the way become due.
+    fn advance_to(&mut self, events: &[(i64, EventType, String)], zxid: i64) {
         let from = self.position;
         for (at, event, path) in events {
             if (from + 1..=zxid).contains(at) && self.server.fires(*event, path) {
@@ -150,7 +150,7 @@ impl Followed {
         self.position = zxid.max(from);
     }
 
-    /// Everything owed was told, and nothing else but what is newer.
+    /// True if exactly the due notifications up to `zxid` have arrived.
     fn is_settled(&mut self, zxid: i64) -> bool {
         let newer = self
             .told
@@ -162,10 +162,11 @@ impl Followed {
     }
 }
 
-/// True if every client of a history without losses, on servers that name zxids, was told what
-/// it asked for: in order, once, before anything newer. None if somebody was answered from
-/// before what it had been told, which no server does and no rule of notifications forbids.
-fn told_rightly(history: &History, events: &[(i64, EventType, String)]) -> Option<bool> {
+/// Returns whether every client received the notifications it registered for: in order, once, and
+/// before any newer state. The history must have no losses and must have zxids in notifications.
+/// Returns None if a client received a response older than a preceding notification, which no
+/// server sends but no notification rule forbids.
+fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)]) -> Option<bool> {
     let mut clients: BTreeMap<u32, Followed> = BTreeMap::new();
     let mut asked: BTreeMap<(u32, i32), Op> = BTreeMap::new();
     for record in &history.records {
@@ -173,7 +174,7 @@ fn told_rightly(history: &History, events: &[(i64, EventType, String)]) -> Optio
         match &record.body {
             Body::Invoke { xid, op, .. } => drop(asked.insert((record.process, *xid), op.clone())),
             Body::Return { xid, zxid, result } => {
-                client.go_on(events, *zxid);
+                client.advance_to(events, *zxid);
                 if !client.is_settled(*zxid) {
                     return Some(false);
                 }
@@ -211,17 +212,17 @@ fn told_rightly(history: &History, events: &[(i64, EventType, String)]) -> Optio
     Some(left.all(|client| ends_rightly(client, events)))
 }
 
-/// What was told after the last answer begins what would have been told.
+/// True if the notifications after the last response are a prefix of the expected ones.
 fn ends_rightly(mut client: Followed, events: &[(i64, EventType, String)]) -> bool {
     let Some(last) = client.told.last().map(|told| told.0) else {
         return true;
     };
-    client.go_on(events, last - 1);
+    client.advance_to(events, last - 1);
     let newest = client
         .told
         .split_off(client.told.partition_point(|told| told.0 < last));
     let settled = client.is_settled(last - 1);
-    client.go_on(events, last);
+    client.advance_to(events, last);
     settled
         && newest.iter().all(|told| {
             let at = client.owed.iter().position(|owed| owed == told);
@@ -229,7 +230,7 @@ fn ends_rightly(mut client: Followed, events: &[(i64, EventType, String)]) -> bo
         })
 }
 
-/// Changes one notification, and says how.
+/// Corrupts one notification and returns a description of the change.
 fn corrupt(history: &mut History, dice: &mut Dice) -> Option<&'static str> {
     let told = |record: &Record| matches!(record.body, Body::Notify { .. });
     let all: Vec<usize> = (0..history.records.len())
@@ -264,7 +265,7 @@ fn corrupt(history: &mut History, dice: &mut Dice) -> Option<&'static str> {
             }
             "of another path"
         }
-        // Before or behind another record of its client.
+        // Move it before or after another record of its client.
         _ => {
             let near = own
                 .iter()
@@ -296,11 +297,12 @@ fn checker_agrees_with_a_naive_server_when_half_is_corrupted() {
         service.finish();
         let (events, mut history) = (service.events(), service.history);
         let mut dice = Dice(!seed);
-        let how = match dice.one_in(2) {
-            true => corrupt(&mut history, &mut dice).unwrap_or("as it was"),
-            false => "as it was",
+        let how = if dice.one_in(2) {
+            corrupt(&mut history, &mut dice).unwrap_or("as it was")
+        } else {
+            "as it was"
         };
-        let Some(right) = told_rightly(&history, &events) else {
+        let Some(right) = is_notified_correctly(&history, &events) else {
             continue;
         };
         assert!(right || how != "as it was", "seed {seed}");

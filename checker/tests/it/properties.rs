@@ -13,7 +13,7 @@ fn p1_a_write_after_another_returned_is_ordered_after_it() {
 }
 
 #[test]
-fn p2_one_version_is_overwritten_once() {
+fn p2_only_one_conditional_write_succeeds_per_version() {
     let conditional = |session, time, data: &str, zxid, version| Request {
         session,
         time,
@@ -38,7 +38,7 @@ fn p3_transactions_of_a_session_take_effect_as_sent() {
 }
 
 #[test]
-fn p3_answers_come_as_sent() {
+fn p3_responses_arrive_in_request_order() {
     let lines = [
         get(1, (0, 12), "/a", "0", A0, 4),
         get(1, (1, 11), "/a", "0", A0, 4),
@@ -95,7 +95,7 @@ fn p6_all_paths_are_read_in_one_order() {
 }
 
 #[test]
-fn p7_nothing_is_read_before_it_was_asked_for() {
+fn p7_write_is_not_read_before_it_is_sent() {
     let one = after_set(1, 5, 1, "1");
     let lines = [
         get(2, (0, 5), "/a", "1", one, 5),
@@ -105,7 +105,7 @@ fn p7_nothing_is_read_before_it_was_asked_for() {
 }
 
 #[test]
-fn p7_nothing_is_read_that_nobody_wrote() {
+fn p7_unwritten_data_is_never_read() {
     assert_violates(
         Property::NoFutureReads,
         &[get(2, (0, 5), "/a", "invented", A0, 4)],
@@ -131,7 +131,7 @@ fn p8_a_read_after_sync_is_fresh() {
 }
 
 #[test]
-fn p8_a_deposed_leader_may_answer_sync_where_only_its_word_is_promised() {
+fn p8_deposed_leader_may_serve_sync_under_the_leader_guarantee() {
     let later = 1 << 32 | 1;
     let sync = Request {
         session: 2,
@@ -157,7 +157,7 @@ fn p8_a_deposed_leader_may_answer_sync_where_only_its_word_is_promised() {
 }
 
 #[test]
-fn p9_what_was_answered_stays() {
+fn p9_acknowledged_write_is_durable() {
     let lines = [
         create(1, (0, 10), "/m", 5),
         exists(2, (90, 99), "/m", 5, Err(ErrorCode::NO_NODE)),
@@ -238,7 +238,7 @@ fn p13_ephemerals_end_with_their_session() {
 }
 
 #[test]
-fn p13_a_closed_session_writes_no_more() {
+fn p13_closed_session_cannot_write() {
     let lines = [
         closed(1, (0, 10), 5),
         set(1, (1, 12), "/a", "1", after_set(1, 6, 1, "1")),
@@ -247,7 +247,7 @@ fn p13_a_closed_session_writes_no_more() {
 }
 
 #[test]
-fn p14_ephemerals_stay_as_long_as_their_session_may_not_expire() {
+fn p14_ephemerals_exist_until_their_session_can_expire() {
     let gone = |time| exists(2, time, "/e", 9, Err(ErrorCode::NO_NODE));
     let lines = [
         connected(1, 0, 100),
@@ -259,7 +259,7 @@ fn p14_ephemerals_stay_as_long_as_their_session_may_not_expire() {
 }
 
 #[test]
-fn p14_expiry_is_not_told_too_early() {
+fn p14_expiry_is_not_reported_early() {
     let told = |time| Note {
         session: 1,
         time,
@@ -273,10 +273,10 @@ fn p14_expiry_is_not_told_too_early() {
     assert_valid(&[lines[0].clone(), lines[1].clone(), longer, told(120)]);
 }
 
-/// A follower without a leader answers for at most twice (syncLimit + 1) ticks, 24 s here. If it
-/// answers for longer, it must have told the leader of the first ping.
+/// A follower without a leader responds for at most twice (syncLimit + 1) ticks, here 24 s. If it
+/// responds for longer, it must have reported the first ping to the leader.
 #[test]
-fn p14_a_follower_may_answer_for_long_without_being_heard() {
+fn p14_follower_may_respond_without_renewing_the_session() {
     let ping = |sent, time| Note {
         session: 1,
         time,
@@ -287,7 +287,7 @@ fn p14_a_follower_may_answer_for_long_without_being_heard() {
         time: 45_000,
         body: Body::Session(SessionEvent::Expired { session: 1 }),
     };
-    let story = |last| {
+    let scenario = |last| {
         [
             connected(1, 0, 40_000),
             ephemeral(1, (1, 2), 5),
@@ -296,8 +296,8 @@ fn p14_a_follower_may_answer_for_long_without_being_heard() {
             told.clone(),
         ]
     };
-    assert_violates(Property::NoEarlyExpiry, &story(35_001), &[2, 3, 4]);
-    assert_valid(&story(35_000));
+    assert_violates(Property::NoEarlyExpiry, &scenario(35_001), &[2, 3, 4]);
+    assert_valid(&scenario(35_000));
 }
 
 #[test]
@@ -338,7 +338,7 @@ fn p16_no_read_sees_part_of_a_multi() {
 }
 
 #[test]
-fn p16_a_failed_multi_says_so_of_every_part() {
+fn p16_failed_multi_reports_an_error_for_every_part() {
     let failed = vec![Err(ErrorCode::BAD_VERSION), Err(ErrorCode::OK)];
     assert_violates(Property::MultiAtomic, &[both(failed, (0, 10))], &[0]);
 }
@@ -373,7 +373,7 @@ fn p19_a_zxid_belongs_to_one_transaction() {
 }
 
 #[test]
-fn p20_nothing_is_shown_without_leave() {
+fn p20_reads_require_permission() {
     let lines = [get(1, (0, 1), "/secret", "s", stat(4, 4, 0, "s"), 4)];
     let known = Note {
         session: 1,
@@ -416,7 +416,7 @@ fn p20_nothing_is_shown_without_leave() {
 }
 
 #[test]
-fn parts_of_a_multi_are_each_checked_by_what_is_known_of_the_sender() {
+fn each_part_of_a_multi_is_checked_against_the_known_identities() {
     // The client is authenticating: the check may be allowed, the set is certainly not.
     let auth = Note {
         session: 1,
@@ -480,7 +480,7 @@ fn a_lost_write_is_fenced_by_its_sessions_next_transaction() {
 }
 
 #[test]
-fn answers_to_no_question_are_the_recorders_fault() {
+fn response_without_a_request_is_malformed() {
     let mut history = History::new(Header::default());
     history.push(1, 0, Body::Lost { xid: 1 });
     assert!(matches!(

@@ -9,28 +9,29 @@ use mutate::{Dice, MUTATORS, Run};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Most records that the middle one of all reductions may have.
+/// Maximum median size of a reduced history, in records.
 const MEDIAN_MAX: usize = 8;
 
-/// What must be among the words of a failure, for whoever is to act on it.
-const TOLD: [(&str, &[&str]); 3] = [
+/// Phrases that the explanation of a mutation must contain in order to be actionable.
+const REQUIRED_PHRASES: [(&str, &[&str]); 3] = [
     (
         "a notification comes twice",
-        &["leaving a watch", "a second notification"],
+        &["setting a watch", "a second notification"],
     ),
     (
         "one part of a multi fails alone",
         &["part 1 of the multi failed (NoNode)"],
     ),
     (
-        "a read is allowed what it may not",
+        "a forbidden read is allowed",
         &["expected: NoAuth", ", ACL "],
     ),
 ];
 
-/// `RUNS=FILE` tries another run than the one kept here, `TRIES=N` more of each kind.
+/// `RUNS=FILE` replaces the stored fixture with another run. `TRIES=N` applies each mutator N
+/// times.
 #[test]
-fn whatever_is_broken_in_a_run_is_told_in_a_few_records() {
+fn every_violation_reduces_to_a_few_records() {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/runs/seed-1.jsonl");
     let file = std::env::var_os("RUNS").map_or(kept, PathBuf::from);
     let tries = std::env::var("TRIES").map_or(1, |tries| tries.parse().unwrap());
@@ -57,7 +58,9 @@ fn whatever_is_broken_in_a_run_is_told_in_a_few_records() {
             assert!(told.contains(violation.property.name()), "{told}");
             assert!(!told.contains("(no path)"), "{told}");
             assert!(!told.contains("0xffff"), "{told}");
-            let must = TOLD.iter().filter(|(broken, _)| *broken == name);
+            let must = REQUIRED_PHRASES
+                .iter()
+                .filter(|(broken, _)| *broken == name);
             for word in must.flat_map(|(_, words)| *words) {
                 assert!(told.contains(word), "{word}: {told}");
             }

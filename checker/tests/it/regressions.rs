@@ -41,26 +41,26 @@ fn answered_at(time: (u64, u64), op: Op, zxid: i64, result: Result<Answer, Error
 
 /// Wrongly valid: the checker ignored errors that a read cannot have.
 #[test]
-fn reads_and_syncs_fail_with_no_error_of_a_write() {
+fn reads_and_syncs_cannot_fail_with_write_errors() {
     let path: Path = "/a".into();
     let get = Op::Get {
         path: path.clone(),
         watch: false,
     };
-    let refused = |op, code| [answered(op, 4, Err(code))];
+    let rejected = |op, code| [answered(op, 4, Err(code))];
     let kind = Property::LinearizableWrites;
-    assert_violates(kind, &refused(get, ErrorCode::BAD_VERSION));
-    assert_violates(kind, &refused(Op::Sync { path }, ErrorCode::NO_NODE));
+    assert_violates(kind, &rejected(get, ErrorCode::BAD_VERSION));
+    assert_violates(kind, &rejected(Op::Sync { path }, ErrorCode::NO_NODE));
 }
 
 /// A panic: the checker looked for the path of a close, which has none.
 #[test]
-fn a_close_fails_with_no_error_of_the_tree() {
+fn close_cannot_fail_with_a_tree_error() {
     let lines = [answered(Op::Close, 5, Err(ErrorCode::NO_NODE))];
     assert_violates(Property::LinearizableWrites, &lines);
 }
 
-/// Wrongly valid: an unanswered write got a zxid from before the history.
+/// Wrongly valid: an indeterminate write got a zxid from before the history.
 #[test]
 fn a_lost_delete_does_not_explain_the_state_before_it() {
     let lost = Lost {
@@ -84,7 +84,7 @@ fn a_lost_delete_does_not_explain_the_state_before_it() {
 /// Wrongly valid: the node once had an ACL that hides it, so the checker assumed that the
 /// notification might have been suppressed. But it came, and too late.
 #[test]
-fn a_notification_that_came_was_not_kept_back() {
+fn delivered_notification_is_not_treated_as_suppressed() {
     let acl = |acl: Vec<Acl>| Op::SetAcl {
         path: "/a".into(),
         acl: acl.into(),
@@ -156,7 +156,7 @@ fn a_notification_that_came_was_not_kept_back() {
     assert_violates(Property::WatchBeforeData, &lines);
 }
 
-/// Wrongly valid: an unanswered create got the first zxid of a new epoch.
+/// Wrongly valid: an indeterminate create got the first zxid of a new epoch.
 #[test]
 fn nothing_happens_at_the_start_of_an_epoch() {
     let lost = Lost {
@@ -175,7 +175,7 @@ fn nothing_happens_at_the_start_of_an_epoch() {
 }
 
 /// Wrongly invalid: the Stat of a multi's first part was taken for the state after the whole multi.
-/// So its second part seemed to explain the version, not the unanswered request before it.
+/// So its second part seemed to explain the version, not the indeterminate request before it.
 #[test]
 fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
     let shown = |version| Ok(Answer::Stat(after_set(1, 6, version, "1")));
@@ -199,10 +199,10 @@ fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
     assert_valid(&lines);
 }
 
-/// Wrongly invalid: a notification without a zxid was matched with the answered create, although an
-/// unanswered one can have caused it. So another notification seemed to be late.
+/// Wrongly invalid: a notification without a zxid was matched with the completed create, although
+/// an indeterminate one can have caused it. So another notification seemed to be late.
 #[test]
-fn what_was_lost_may_have_been_told_first() {
+fn lost_write_may_explain_an_earlier_notification() {
     let watching = |path: &str, time| Request {
         session: 1,
         time,
@@ -235,10 +235,10 @@ fn what_was_lost_may_have_been_told_first() {
     assert_valid(&lines);
 }
 
-/// Contradicting checks: one check assumed that a read had seen an earlier delete of its session,
-/// but the delete was answered only later.
+/// Contradicting checks: one check assumed that a read had seen a delete of its session, but the
+/// delete was sent after the read.
 #[test]
-fn what_was_lost_lies_after_what_its_session_had_asked_before() {
+fn lost_write_is_ordered_after_earlier_requests_of_its_session() {
     let delete = |session, time| Lost {
         session,
         time,
@@ -255,7 +255,7 @@ fn what_was_lost_lies_after_what_its_session_had_asked_before() {
     let verdict = check_verified(&history(start(), &lines), &Options::default());
     assert_eq!(verdict.word(), "valid", "{verdict}");
     assert_violates(Property::OneOrder, &lines[..2]);
-    // The same, if the delete was never answered.
+    // The same holds if the deletes are abandoned before the read completes.
     let mut lines = lines;
     lines[0] = exists(1, (10, 50), "/a", 6, Err(ErrorCode::NO_NODE));
     let verdict = check_verified(&history(start(), &lines), &Options::default());
@@ -263,10 +263,10 @@ fn what_was_lost_lies_after_what_its_session_had_asked_before() {
     assert_violates(Property::OneOrder, &lines[..2]);
 }
 
-/// Wrongly unknown: all zxids were tried for unanswered writes, although no state gives such an
-/// answer.
+/// Wrongly unknown: all zxids were tried for indeterminate writes, although no state gives such a
+/// response.
 #[test]
-fn nothing_that_was_lost_explains_an_answer_that_no_state_gives() {
+fn lost_writes_cannot_explain_an_impossible_response() {
     let lost = |session, op| Lost {
         session,
         time: (0, 10),
@@ -287,9 +287,9 @@ fn nothing_that_was_lost_explains_an_answer_that_no_state_gives() {
     assert_violates(Property::LinearizableWrites, &lines);
 }
 
-/// Wrongly unknown: the search gave up at a depth of six, although there were few candidates.
+/// Wrongly unknown: the search stopped at a depth of six, although there were few candidates.
 #[test]
-fn what_was_lost_and_never_deletes_does_not_explain_that_a_node_is_gone() {
+fn lost_writes_without_a_delete_cannot_explain_a_missing_node() {
     let lost = |session, op| Lost {
         session,
         time: (0, 10),
@@ -324,7 +324,7 @@ fn what_was_lost_and_never_deletes_does_not_explain_that_a_node_is_gone() {
 /// Wrongly invalid: one multi creates a node, sets it, deletes it and creates it again. The version
 /// of the first node says nothing about the second, although both have the same zxid.
 #[test]
-fn version_of_a_run_that_its_own_multi_ended_is_not_counted_from() {
+fn version_restarts_when_a_multi_recreates_a_node() {
     let op = |parts: &[Op]| Op::Multi {
         ops: parts.to_vec(),
     };
@@ -377,14 +377,15 @@ fn version_of_a_run_that_its_own_multi_ended_is_not_counted_from() {
     }
 }
 
-/// Wrongly valid: an unanswered multi that deletes a node got a zxid at which the node had a child.
+/// Wrongly valid: an indeterminate multi that deletes a node got a zxid at which the node had a
+/// child.
 #[test]
-fn multi_that_deletes_a_node_lies_nowhere_where_it_had_a_child() {
+fn lost_multi_cannot_delete_a_node_while_it_has_a_child() {
     let delete = |path: &str, version| Op::Delete {
         path: path.into(),
         version,
     };
-    let anew = vec![
+    let recreate = vec![
         delete("/x", -1),
         create_with("/x", false, false),
         set_op("/x", "1", -1),
@@ -400,7 +401,7 @@ fn multi_that_deletes_a_node_lies_nowhere_where_it_had_a_child() {
         Lost {
             session: 3,
             time: (0, 30),
-            op: Op::Multi { ops: anew },
+            op: Op::Multi { ops: recreate },
         },
         create(1, (1, 2), "/x/k", 5),
         answered((3, 4), 7, delete("/x/k", -1)),
@@ -410,9 +411,9 @@ fn multi_that_deletes_a_node_lies_nowhere_where_it_had_a_child() {
 }
 
 /// A client whose removeWatches was lost, so that its persistent watch may still be registered. It
-/// is notified that `/a` was deleted and created, by unanswered requests; much later an answered
+/// is notified that `/a` was deleted and created, by indeterminate requests; much later a completed
 /// request deletes `/a`.
-fn told_of_what_was_lost(lines: Vec<Line>) {
+fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
     let asked = |op| Request {
         session: 9,
         time: (1, 2),
@@ -435,7 +436,7 @@ fn told_of_what_was_lost(lines: Vec<Line>) {
         op: delete.clone(),
         result: Ok(Answer::Done),
     };
-    let mut story = vec![
+    let mut scenario = vec![
         asked(Op::AddWatch {
             path: path.clone(),
             mode,
@@ -456,18 +457,18 @@ fn told_of_what_was_lost(lines: Vec<Line>) {
         deleted,
         set(5, (90, 91), "/y", "2", after_set(3, 90, 2, "2")),
     ];
-    story.extend(lines);
-    let history = history(start(), &story);
+    scenario.extend(lines);
+    let history = history(start(), &scenario);
     for check in [check, check_verified] {
         let verdict = check(&history, &Options::default());
         assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
     }
 }
 
-/// Wrongly P7: with too many cursors the last one was kept, so that the next notification could
-/// only be of a change that was sent later.
+/// Wrongly P7: with too many cursors the last one was kept, so the next notification could only
+/// belong to a change that was sent later.
 #[test]
-fn a_client_that_was_told_much_at_once_may_have_been_told_less() {
+fn cursor_overflow_keeps_earlier_matches_possible() {
     let event = EventType::NodeDataChanged;
     let x = |at: u64, version: i32| {
         set(
@@ -486,12 +487,12 @@ fn a_client_that_was_told_much_at_once_may_have_been_told_less() {
     lines.push(set(5, (30, 31), "/y", "1", after_set(3, 30, 1, "1")));
     lines.push(notify(9, 31, event, "/y", -1));
     lines.extend((70..82).zip(13..).map(|(at, version)| x(at, version)));
-    told_of_what_was_lost(lines);
+    assert_valid_with_uncertain_watch(lines);
 }
 
-/// Wrongly P7: an uncertain watch was assumed to have fired for all answered writes.
+/// Wrongly P7: an uncertain watch was assumed to have fired for all completed writes.
 #[test]
-fn a_client_whose_watch_may_be_gone_was_perhaps_told_of_nothing() {
+fn uncertain_watch_may_not_have_fired() {
     let was = after_set(2, 10, 1, "1");
     let again = Lost {
         session: 9,
@@ -501,7 +502,7 @@ fn a_client_whose_watch_may_be_gone_was_perhaps_told_of_nothing() {
             mode: WatchMode::Recursive,
         },
     };
-    told_of_what_was_lost(vec![
+    assert_valid_with_uncertain_watch(vec![
         set(1, (10, 11), "/x", "1", was),
         get(9, (12, 13), "/x", "1", was, 10),
         again,
@@ -518,7 +519,7 @@ fn add_watch(path: &str, mode: WatchMode, time: (u64, u64), zxid: i64) -> Line {
 /// Wrongly invalid: for a persistent watch that may have been removed, only the last cursor was
 /// kept. So the next notification seemed to be a repetition.
 #[test]
-fn a_watch_told_of_what_was_lost_can_still_be_where_it_was() {
+fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     let lost = |op| Lost {
         session: 2,
         time: (2, 99),
@@ -559,7 +560,7 @@ fn a_watch_told_of_what_was_lost_can_still_be_where_it_was() {
 /// Wrongly invalid: the notification of a watch with an uncertain time of registration was matched
 /// with the first possible event, and so seemed to be late.
 #[test]
-fn a_watch_registered_somewhere_may_be_told_of_a_later_change() {
+fn watch_with_an_unknown_zxid_may_match_a_later_change() {
     let lines = [
         set(3, (0, 1), "/a", "1", after_set(1, 5, 1, "1")),
         add_watch("/a", WatchMode::Persistent, (2, 3), 0),

@@ -27,7 +27,7 @@ fn made(server_deletion: Option<ServerDeletion>) -> Line {
     }
 }
 
-/// A node is made at zxid 5, and missed at zxid 8.
+/// Builds a history in which a node is created at zxid 5 and missing at zxid 8.
 fn made_and_missed(server_deletion: Option<ServerDeletion>) -> History {
     let missed = exists(2, (400, 500), "/c", 8, Err(ErrorCode::NO_NODE));
     history(start(), &[made(server_deletion), missed])
@@ -44,15 +44,15 @@ fn with_log(mut history: History) -> History {
 }
 
 #[test]
-fn a_node_that_the_log_says_was_removed_may_be_missed() {
+fn node_whose_deletion_is_logged_may_be_missing() {
     let history = with_log(made_and_missed(Some(ServerDeletion::Ttl(100))));
     let verdict = check_verified(&history, &Options::default());
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// Wrongly invalid: the time to live of the first node was expected of the second.
+/// Wrongly invalid: the TTL of the first node was applied to the second.
 #[test]
-fn a_node_whose_creation_was_not_answered_has_its_own_time_to_live() {
+fn node_from_an_indeterminate_create_has_its_own_ttl() {
     let delete = Op::Delete {
         path: "/c".into(),
         version: -1,
@@ -89,10 +89,10 @@ fn a_node_whose_creation_was_not_answered_has_its_own_time_to_live() {
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// Without a log the servers may have removed it as soon as they may; a container must have had a
-/// child.
+/// Without a log, the servers may have deleted the node as soon as it was eligible. A container
+/// must have had a child.
 #[test]
-fn without_a_log_a_node_may_be_gone_once_its_time_is_over() {
+fn without_a_log_a_node_may_be_missing_after_its_ttl() {
     for (server_deletion, word) in [
         (ServerDeletion::Ttl(100), "valid"),
         (ServerDeletion::Ttl(10_000), "invalid"),
@@ -105,7 +105,7 @@ fn without_a_log_a_node_may_be_gone_once_its_time_is_over() {
 
 /// Wrongly unknown: every violation in a tree that may have had a container before.
 #[test]
-fn what_no_removal_explains_is_found_beside_nodes_of_unknown_kind() {
+fn violations_are_found_despite_nodes_of_unknown_kind() {
     let mut header = start();
     let Start::Nodes { nodes, .. } = &mut header.start else {
         unreachable!("it starts with nodes")

@@ -31,7 +31,7 @@ fn histories_without_losses_are_valid() {
 }
 
 #[test]
-fn histories_with_lost_answers_and_expired_sessions_are_valid() {
+fn histories_with_lost_responses_and_expired_sessions_are_valid() {
     assert_valid(
         0..600,
         Shape {
@@ -67,7 +67,7 @@ fn histories_with_acls_are_valid() {
 }
 
 #[test]
-fn histories_with_watches_that_stay_are_valid() {
+fn histories_with_persistent_watches_are_valid() {
     for (persistent_one_in, notify_zxid, losses) in
         [(3, true, 0), (3, false, 0), (2, true, 40), (2, false, 40)]
     {
@@ -92,7 +92,7 @@ fn histories_with_watches_that_stay_are_valid() {
     );
 }
 
-/// Under servers that name no transaction in a notification.
+/// Removes the zxids from notifications, as older servers do.
 fn nameless(mut history: History) -> History {
     for record in &mut history.records {
         if let Body::Notify { zxid, .. } = &mut record.body {
@@ -102,7 +102,7 @@ fn nameless(mut history: History) -> History {
     history
 }
 
-/// Two records in a hundred written down the wrong way round.
+/// Swaps about 2% of the adjacent records of different processes.
 fn shuffled(mut history: History) -> History {
     let mut dice = Dice(1);
     for at in 1..history.records.len() {
@@ -115,12 +115,12 @@ fn shuffled(mut history: History) -> History {
 }
 
 #[test]
-fn simulator_runs_are_valid_whatever_the_recorder_leaves_out() {
+fn simulator_runs_are_valid_with_degraded_recordings() {
     for (file, run) in mutate::runs() {
         let mut logless = run.clone();
         (logless.txns, logless.header.txns) = (Vec::new(), None);
         for (which, history) in [
-            ("nameless", nameless(run.clone())),
+            ("without notification zxids", nameless(run.clone())),
             ("shuffled", shuffled(run)),
             ("without the servers' log", logless),
         ] {

@@ -1,5 +1,5 @@
 //! Transaction logs of ZooKeeper servers: reading them, putting them into one order, and using them
-//! for unanswered writes.
+//! for indeterminate writes.
 
 use crate::handwritten;
 use crate::log_file::file;
@@ -44,7 +44,7 @@ fn every_kind_of_transaction_is_read() {
     assert_eq!(
         kinds,
         [
-            Open, Write, Refused, Write, Refused, Refused, removal, Close
+            Open, Write, Rejected, Write, Rejected, Rejected, removal, Close
         ]
     );
     assert_eq!(
@@ -59,7 +59,7 @@ fn every_kind_of_transaction_is_read() {
 }
 
 #[test]
-fn a_log_ends_where_its_server_died() {
+fn torn_log_tail_is_ignored_and_corruption_is_reported() {
     let records: Vec<_> = (1..4)
         .map(|at| (1, at, EPOCH + i64::from(at), 2, text("/a")))
         .collect();
@@ -67,26 +67,26 @@ fn a_log_ends_where_its_server_died() {
     assert_eq!(read_log(&whole[..]).unwrap().len(), 3);
     assert_eq!(read_log(&[][..]).unwrap().len(), 0);
     let last = whole.len() - 64 - 10;
-    assert_eq!(read_log(&whole[..last]).unwrap().len(), 2, "cut short");
+    assert_eq!(read_log(&whole[..last]).unwrap().len(), 2, "truncated");
     let mut torn = whole.clone();
     torn[last..].fill(0);
     assert_eq!(read_log(&torn[..]).unwrap().len(), 2, "never written");
 
-    let mut damaged = whole;
-    damaged[16 + 12 + 3] ^= 1;
-    let error = read_log(&damaged[..]).unwrap_err();
+    let mut corrupt = whole;
+    corrupt[16 + 12 + 3] ^= 1;
+    let error = read_log(&corrupt[..]).unwrap_err();
     assert!(
-        matches!(error, LogError::Damaged { offset: 16, .. }),
+        matches!(error, LogError::Corrupt { offset: 16, .. }),
         "{error}"
     );
-    assert!(matches!(read_log(&b"{}"[..]), Err(LogError::Foreign)));
+    assert!(matches!(read_log(&b"{}"[..]), Err(LogError::UnknownFormat)));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn whatever_a_log_holds_it_is_read_or_refused(
+    fn arbitrary_bytes_are_read_or_rejected(
         bytes in proptest::collection::vec(any::<u8>(), 0..80),
         kind in -12..22,
     ) {
@@ -129,7 +129,7 @@ fn ends(order: &[Txn]) -> Vec<i64> {
 /// came back in the third epoch and got a snapshot. The second server missed the end of the second
 /// epoch.
 #[test]
-fn servers_that_were_away_tell_the_same_order() {
+fn servers_that_were_down_yield_the_same_order() {
     let (second, third) = (2 * EPOCH, 3 * EPOCH);
     let servers = [
         server(
@@ -163,20 +163,20 @@ fn servers_that_were_away_tell_the_same_order() {
 /// The result of ZOOKEEPER-4643: the second server leads the second epoch without the end of the
 /// first.
 #[test]
-fn servers_that_lost_transactions_tell_two_orders() {
+fn servers_that_lost_transactions_yield_two_orders() {
     let second = 2 * EPOCH;
     let whole = server(&[(EPOCH + 1, EPOCH + 50), (second + 1, second + 9)], &[]);
     let short = server(&[(EPOCH + 1, EPOCH + 40), (second + 1, second + 9)], &[]);
     let told = orders(&[whole, short.clone(), short]);
     let lengths: Vec<usize> = told.iter().map(|order| order.txns.len()).collect();
-    assert_eq!(lengths, [59, 49], "what most tell comes last");
+    assert_eq!(lengths, [59, 49], "the most frequent order comes last");
     assert_eq!(parting(&told), Some(EPOCH + 41));
 }
 
 /// Of three servers one stopped early, and one has transactions from its time as leader that were
 /// never committed.
 #[test]
-fn servers_that_did_not_come_back_tell_nothing_of_their_own() {
+fn servers_that_never_rejoined_add_no_order() {
     let second = 2 * EPOCH;
     let servers = [
         server(&[(EPOCH + 1, EPOCH + 50), (second + 1, second + 9)], &[]),
@@ -218,7 +218,7 @@ fn lost_children() -> Vec<Line> {
     ]
 }
 
-/// A history where the search gives up at once.
+/// Builds a history and options for which the search immediately reaches its limit.
 fn hard(lines: &[Line]) -> (History, Options) {
     let options = Options {
         tries_max: 0,
@@ -250,7 +250,7 @@ fn with_logs(history: &History, options: &Options, servers: &[Server]) -> Histor
 }
 
 #[test]
-fn what_nobody_was_told_lies_where_the_servers_have_it() {
+fn log_resolves_indeterminate_writes() {
     let (bare, options) = hard(&lost_children());
     let told = with_logs(&bare, &options, &[logged(&LOG)]);
     assert_eq!(told.header.txns, Some(5));
@@ -259,7 +259,7 @@ fn what_nobody_was_told_lies_where_the_servers_have_it() {
 }
 
 #[test]
-fn answered_write_that_no_server_has_is_a_violation_where_the_search_gives_up() {
+fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_inconclusive() {
     let (bare, options) = hard(&lost_children());
     let log = [(5, 2, 2), (6, 1, 1), (7, 4, 4), (8, 3, 3), (9, 77, 5)];
     let told = with_logs(&bare, &options, &[logged(&log)]);
@@ -269,11 +269,13 @@ fn answered_write_that_no_server_has_is_a_violation_where_the_search_gives_up() 
     };
     assert_eq!(violation.property, Property::Durability, "{verdict}");
     assert!(
-        violation.reason.contains("has one of session 0x4d there"),
+        violation
+            .reason
+            .contains("has a transaction of session 0x4d there"),
         "{verdict}"
     );
 
-    // A verdict without the log counts.
+    // A verdict of the search takes precedence over the log.
     assert_eq!(check(&told, &Options::default()).word(), "valid");
     // A log that ends before what clients saw proves nothing.
     let told = with_logs(&bare, &options, &[logged(&log[..4])]);
@@ -281,7 +283,7 @@ fn answered_write_that_no_server_has_is_a_violation_where_the_search_gives_up() 
     assert_eq!(check(&told, &options).word(), "unknown");
 }
 
-/// One of two orders explains the answers; their order does not matter.
+/// One of two orders explains the responses; their order does not matter.
 #[test]
 fn one_order_that_explains_all_is_enough() {
     let (bare, options) = hard(&lost_children());
@@ -297,8 +299,8 @@ fn one_order_that_explains_all_is_enough() {
     assert_eq!(check(&told, &options).word(), "invalid");
 }
 
-/// Continues [`lost_children`]: session 6 sends two unanswered writes of `/x`, xids 7 and 9, and a
-/// client reads "x" from `/x`, written at zxid 12 with version `version`. Session 8 sends one at
+/// Continues [`lost_children`]: session 6 sends two indeterminate writes of `/x`, xids 7 and 9, and
+/// a client reads "x" from `/x`, written at zxid 12 with version `version`. Session 8 sends one at
 /// the end, xid 12.
 fn lost_writes(data: [&str; 2], version: i32) -> Vec<Line> {
     let lost = |session: i64, time: u64, data: &str| Lost {
@@ -333,7 +335,7 @@ fn log_of_writes(ours: &[(i64, i64, i32)]) -> Server {
 }
 
 #[test]
-fn log_that_has_a_request_where_it_cannot_be_is_a_violation() {
+fn logged_write_at_an_impossible_zxid_is_a_violation() {
     let (bare, options) = hard(&lost_writes(["-", "x"], 1));
     let verdict = |ours: &[(i64, i64, i32)]| {
         check(
@@ -362,8 +364,8 @@ fn log_that_has_a_request_where_it_cannot_be_is_a_violation() {
     }
 }
 
-/// As [`lost_writes`], from a client that numbers its requests from the start on each connection:
-/// both have xid 7.
+/// Like [`lost_writes`], from a client that restarts its xids on each connection, so that both
+/// writes have xid 7.
 fn verdict_with_one_number(data: [&str; 2], version: i32, ours: &[(i64, i64, i32)]) -> Verdict {
     let (mut bare, options) = hard(&lost_writes(data, version));
     for record in &mut bare.records {
@@ -385,7 +387,7 @@ fn verdict_with_one_number(data: [&str; 2], version: i32, ours: &[(i64, i64, i32
 }
 
 #[test]
-fn requests_of_one_number_are_told_apart() {
+fn requests_with_the_same_xid_are_distinguished() {
     let cases = [
         (["-", "x"], 1, &[(12, 6, 7)][..]),
         (["x", "-"], 1, &[(12, 6, 7)]),
@@ -398,7 +400,7 @@ fn requests_of_one_number_are_told_apart() {
 }
 
 #[test]
-fn what_is_surely_wrong_is_a_violation_beside_requests_of_one_number() {
+fn violation_is_found_despite_requests_with_the_same_xid() {
     // Sent after a client had seen 13.
     let verdict = verdict_with_one_number(["x", "x"], 1, &[(10, 8, 12), (12, 6, 7)]);
     let property = Some(Property::LinearizableWrites);

@@ -1,4 +1,4 @@
-//! Unanswered writes without a servers' log: what clients saw later decides.
+//! Indeterminate writes without the servers' log, which are resolved from what clients saw later.
 //!
 //! Each history is a reduced run of the simulator or of a real ensemble on which the checker was
 //! once undecided or wrong.
@@ -17,7 +17,8 @@ fn lost(session: i64, op: Op) -> Line {
     Lost { session, time, op }
 }
 
-/// A read of `/q` at `zxid`, which ever had `creates` children and has `children` now.
+/// A read of `/q` at `zxid`, when it has had `creates` children in total and currently has
+/// `children`.
 fn parent(zxid: i64, creates: i32, children: i32, pzxid: i64) -> Line {
     let stat = Stat {
         cversion: 2 * creates - children,
@@ -57,7 +58,7 @@ fn numbered(session: i64, time: (u64, u64), number: i32, zxid: i64) -> Line {
 
 /// No client saw the ephemeral node, but the counters of its parent show that it existed.
 #[test]
-fn a_lost_ephemeral_and_the_end_of_its_session_are_told_by_the_parent_alone() {
+fn parent_stat_reveals_a_lost_ephemeral_and_its_session_end() {
     let lost = lost(1, create_with("/q/e", true, false));
     let last = create(2, (4000, 4001), "/q/z", 9);
     assert_eq!(verdict(&[lost.clone(), parent(8, 4, 0, 6)]), "valid");
@@ -79,7 +80,7 @@ fn a_lost_ephemeral_and_the_end_of_its_session_are_told_by_the_parent_alone() {
 
 /// The servers write the usage of a quota into the node, whatever it was created with.
 #[test]
-fn the_usage_of_a_quota_is_not_what_its_lost_create_had() {
+fn quota_usage_may_differ_from_the_data_of_its_lost_create() {
     let stats = "/zookeeper/quota/q/zookeeper_stats";
     let usage = "count=1,bytes=0";
     let lines = [
@@ -92,7 +93,7 @@ fn the_usage_of_a_quota_is_not_what_its_lost_create_had() {
 
 /// Sequential ephemeral nodes of expired sessions: the number in a later name counts all of them.
 #[test]
-fn lost_places_in_a_queue_are_told_by_the_next_number() {
+fn next_sequence_number_reveals_lost_sequential_creates() {
     let queue = |number: i32| {
         let mut lines: Vec<Line> = (1..=3)
             .map(|session| lost(session, create_with("/q/n-", true, true)))
@@ -105,10 +106,11 @@ fn lost_places_in_a_queue_are_told_by_the_next_number() {
     assert_eq!(queue(7), "invalid");
 }
 
-/// The number in the name of an unanswered sequential create shows that earlier children existed.
+/// The number in the name of an indeterminate sequential create shows that earlier children
+/// existed.
 #[test]
-fn a_number_that_is_too_low_asks_for_earlier_children() {
-    let story = |name: &str| {
+fn sequence_number_requires_earlier_lost_creates() {
+    let scenario = |name: &str| {
         verdict(&[
             lost(1, create_with("/q/e", true, false)),
             lost(1, create_with("/q/f", true, false)),
@@ -117,16 +119,16 @@ fn a_number_that_is_too_low_asks_for_earlier_children() {
             listed(20, &[name, "z"]),
         ])
     };
-    assert_eq!(story("n-0000000003"), "valid");
-    assert_eq!(story("n-0000000005"), "valid");
-    assert_eq!(story("n-0000000006"), "invalid");
+    assert_eq!(scenario("n-0000000003"), "valid");
+    assert_eq!(scenario("n-0000000005"), "valid");
+    assert_eq!(scenario("n-0000000006"), "invalid");
 }
 
 /// A Stat has no zxid for the last change of the ACL, but its aversion counts the changes.
 #[test]
-fn lost_changes_of_an_acl_are_told_by_their_number_and_the_last() {
+fn aversion_and_final_acl_reveal_lost_acl_changes() {
     let acl = |perms: i32| Acl::new(perms, "world", "anyone");
-    let story = |perms: i32, aversion: i32| {
+    let scenario = |perms: i32, aversion: i32| {
         let mut lines: Vec<Line> = [17, 19, 21]
             .map(|perms| Op::SetAcl {
                 path: "/a".into(),
@@ -148,18 +150,18 @@ fn lost_changes_of_an_acl_are_told_by_their_number_and_the_last() {
         });
         verdict(&lines)
     };
-    assert_eq!(story(17, 1), "valid");
-    assert_eq!(story(21, 2), "valid");
-    assert_eq!(story(21, 3), "valid");
+    assert_eq!(scenario(17, 1), "valid");
+    assert_eq!(scenario(21, 2), "valid");
+    assert_eq!(scenario(21, 3), "valid");
     // The first of two changes cannot be the last.
-    assert_eq!(story(17, 2), "invalid");
-    assert_eq!(story(21, 4), "invalid");
+    assert_eq!(scenario(17, 2), "invalid");
+    assert_eq!(scenario(21, 4), "invalid");
 }
 
-/// Two requests of a session need the only two free zxids. An unanswered request of another session
-/// could have one of them, but need not.
+/// Two requests of a session need the only two free zxids. An indeterminate request of another
+/// session could have one of them, but need not.
 #[test]
-fn what_holds_a_number_makes_room_for_two_in_a_row() {
+fn candidate_yields_its_zxid_to_two_consecutive_writes() {
     let lines = [
         lost(1, create_with("/q/e", false, false)),
         lost(1, create_with("/q/f", false, false)),
@@ -171,7 +173,7 @@ fn what_holds_a_number_makes_room_for_two_in_a_row() {
     assert_eq!(verdict(&lines), "valid");
 }
 
-/// The children of `/q` at `zxid` that a client created and nobody deleted.
+/// A completed create of an ephemeral node at `zxid`.
 fn made(session: i64, time: u64, path: &str, zxid: i64) -> Line {
     Request {
         session,
@@ -196,8 +198,9 @@ fn deleted(session: i64, time: u64, path: &str, zxid: i64) -> Line {
 }
 
 /// Two reads of the parent, between which five children were created and six deleted: the
-/// unanswered creates of two sessions, and the end of one of them, which also deletes an answered
-/// one. None of these explains the difference alone, and many other sessions could have ended.
+/// indeterminate creates of two sessions, and the end of one of them, which also deletes a
+/// completed one. None of these explains the difference alone, and many other sessions could have
+/// ended.
 #[test]
 fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
     let mut lines = Vec::new();
@@ -210,7 +213,7 @@ fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
     for (path, zxid) in [("/q/a", 301), ("/q/b", 303), ("/q/c", 305)] {
         lines.push(made(1, 700 + zxid as u64, path, zxid));
     }
-    // The unanswered creates were sent later than the session may have ended.
+    // The indeterminate creates were sent later than the session may have ended.
     lines.push(set(3, (1050, 1051), "/y", "1", after_set(3, 311, 1, "1")));
     for (session, path) in [
         (1, "/q/d"),
@@ -233,11 +236,11 @@ fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
     assert_eq!(seen(before + 4, 1), "valid");
 }
 
-/// A refused delete shows that the session had ended. The search finds this at once, although many
-/// unanswered creates touch the same node. (From a recorded ensemble, in which there were too many
-/// to try them all.)
+/// A rejected delete shows that the session had ended. The search finds this quickly, although many
+/// indeterminate creates touch the same node. (From a recorded ensemble, in which there were too
+/// many to try them all.)
 #[test]
-fn refused_delete_asks_for_the_end_of_the_session_that_owned_the_node() {
+fn rejected_delete_implies_the_end_of_the_owning_session() {
     let mut lines = vec![
         made(1, 100, "/q/e", 6),
         set(4, (4000, 4001), "/x", "1", after_set(2, 10, 1, "1")),
@@ -264,12 +267,13 @@ fn refused_delete_asks_for_the_end_of_the_session_that_owned_the_node() {
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// Nine pipelined sets of one session were not answered, but later versions show that all took
-/// effect. So the session cannot have ended where a child disappeared, because that leaves only
-/// seven free zxids; an unanswered delete of another session explains it. (From a recorded
-/// ensemble. Without a good order of attempts this takes more than 10,000.)
+/// Nine pipelined sets of one session got no response, but later versions show that all took
+/// effect. The session therefore cannot have ended where a child disappeared, because that leaves
+/// only seven free zxids; an indeterminate delete of another session explains the disappearance.
+/// (From a recorded ensemble. Without a good ordering of alternatives this takes more than 10,000
+/// tries.)
 #[test]
-fn pipelined_sets_are_placed_where_there_is_room_for_all_of_them() {
+fn pipelined_sets_are_placed_where_all_of_them_fit() {
     let sets = |paths: &[&str]| -> Vec<Op> {
         let each = paths.iter().map(|path| set_op(path, "lost", -1));
         each.collect()
@@ -307,10 +311,10 @@ fn pipelined_sets_are_placed_where_there_is_room_for_all_of_them() {
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// Pipelined sets without an answer: they have the free zxids, one after the other, and the last
-/// state shows how many there were.
+/// Pipelined sets without a response take the free zxids in order, and the final state shows how
+/// many there were.
 #[test]
-fn pipelined_sets_lie_at_the_numbers_that_others_left() {
+fn pipelined_sets_fill_the_gaps_between_other_writes() {
     let mut lines = Vec::new();
     for turn in 0..16 {
         let op = set_op(["/x", "/y"][turn % 2], &format!("lost {turn}"), -1);

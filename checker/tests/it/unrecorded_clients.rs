@@ -7,10 +7,10 @@ use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 use mutate::{Dice, MUTATORS, Run, runs};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How often some of each run's clients are left out.
-const DRAWS: u64 = 12;
+/// Number of random client subsets per run.
+const SAMPLES: u64 = 12;
 
-/// A run without the records of at least one client, but not of all.
+/// Removes the records of at least one client from a run, but not of all clients.
 fn overheard(whole: &History, dice: &mut Dice) -> History {
     let everybody: BTreeSet<u32> = whole.records.iter().map(|record| record.process).collect();
     let mut kept: Vec<u32> = everybody.into_iter().collect();
@@ -27,28 +27,28 @@ fn overheard(whole: &History, dice: &mut Dice) -> History {
     history
 }
 
-/// `RUNS=DIR` tries other runs than the ones kept here: history files, or run directories.
+/// `RUNS=DIR` replaces the stored fixtures with other history files or run directories.
 #[test]
-fn no_client_that_was_left_out_makes_a_run_wrong() {
+fn omitting_clients_keeps_a_run_valid() {
     let mut requests = 0;
     for (file, whole) in runs() {
         if !matches!(check(&whole, &Options::default()), Verdict::Valid(_)) {
-            println!("{}: left out", file.display());
+            println!("{}: skipped", file.display());
             continue;
         }
-        for seed in 0..DRAWS {
+        for seed in 0..SAMPLES {
             let history = overheard(&whole, &mut Dice(seed));
             match check_verified(&history, &Options::default()) {
                 Verdict::Valid(summary) => requests += summary.requests,
-                other => panic!("{} draw {seed}: {other}", file.display()),
+                other => panic!("{} sample {seed}: {other}", file.display()),
             }
         }
     }
-    assert!(requests > 1000, "{requests} requests are no test");
+    assert!(requests > 1000, "too few requests: {requests}");
 }
 
 /// P10: a notification never comes.
-fn never_told(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
+fn never_notified(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let notifications = run.history.records.iter().enumerate();
     let places: Vec<usize> = notifications
         .filter(|(_, record)| matches!(record.body, Body::Notify { .. }))
@@ -91,17 +91,17 @@ struct Tally {
     otherwise: usize,
 }
 
-/// Mutators whose change an unrecorded client can sometimes explain, or which violate the chain of
-/// Stats first. Those of properties that are not checked in a partial history are left out (see the
+/// An unrecorded client can sometimes explain a mutation, and some mutations violate the chain of
+/// Stats first. Properties that are not checked in a partial history are never reported (see the
 /// table in `partial_history`).
 #[test]
-fn what_no_unrecorded_client_excuses_is_named() {
+fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
     let (mut tallies, mut runs_seen) = (BTreeMap::<(Property, &str), Tally>::new(), 0);
     let more: [(Property, &str, mutate::Mutator); 2] = [
         (
             Property::WatchBeforeData,
             "a notification never comes",
-            never_told,
+            never_notified,
         ),
         (
             Property::WatchNotSpurious,
@@ -114,7 +114,7 @@ fn what_no_unrecorded_client_excuses_is_named() {
             continue;
         }
         runs_seen += 1;
-        for seed in 0..DRAWS {
+        for seed in 0..SAMPLES {
             let history = overheard(&whole, &mut Dice(seed));
             let run = Run::of(&history);
             for (property, name, mutator) in MUTATORS.into_iter().chain(more) {
@@ -130,7 +130,7 @@ fn what_no_unrecorded_client_excuses_is_named() {
             }
         }
     }
-    assert!(runs_seen > 0, "no valid run to break");
+    assert!(runs_seen > 0, "no valid run to mutate");
     for (
         (property, name),
         Tally {

@@ -1,5 +1,4 @@
-//! Clients whose notifications the recorder left out: their watches are not checked, everything
-//! else is.
+//! Clients whose notifications the recorder omitted: everything except their watches is checked.
 
 use crate::{dice, reference_service};
 use dice::Dice;
@@ -10,8 +9,8 @@ use std::collections::BTreeSet;
 
 const LEFT_OUT: Body = Body::Session(SessionEvent::WatchesLeftOut);
 
-/// The history as a recorder tells it that loses sight of most clients' watches at some place,
-/// and says so or not.
+/// Returns the history as a recorder would write it that stops recording most clients' watches at a
+/// random point. If `says_so` is set, the recorder marks that point.
 fn unwatched(history: &History, seed: u64, says_so: bool) -> History {
     let mut dice = Dice(seed);
     let mut told = History::new(history.header.clone());
@@ -55,7 +54,7 @@ fn valid(history: &History) -> bool {
 }
 
 #[test]
-fn nothing_is_asked_of_watches_that_were_left_out() {
+fn omitted_watches_are_not_checked() {
     let mut invalid = 0;
     for seed in 0..60 {
         let shape = Shape {
@@ -70,5 +69,8 @@ fn nothing_is_asked_of_watches_that_were_left_out() {
         assert!(valid(&told), "seed {seed}, with unrecorded clients");
         invalid += usize::from(!valid(&unwatched(&history, seed, false)));
     }
-    assert!(invalid > 20, "silence alone is a violation: {invalid}");
+    assert!(
+        invalid > 20,
+        "unmarked omissions must be violations: {invalid}"
+    );
 }

@@ -1,8 +1,8 @@
 //! The command line of zkcheck.
 
 use crate::explain::ExplainArguments;
-use crate::foreign::ForeignArguments;
 use crate::logs::LogArguments;
+use crate::third_party::ThirdPartyArguments;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Parser, Subcommand};
 use gamekeeper_checker::Options;
@@ -14,27 +14,27 @@ Examples:
   zkcheck history.jsonl                     check one history
   zkcheck runs/*/history.jsonl              check many; the exit code is the worst verdict
   zstdcat soak.jsonl.zst | zkcheck -        check standard input
-  zkcheck --json a.jsonl b.jsonl            one JSON object a file, for scripts
+  zkcheck --json a.jsonl b.jsonl            print one JSON object per file, for scripts
   zkcheck --log data1 --log data2 --log data3 history.jsonl
-                                            with the transaction logs of ZooKeeper's servers
-  zkcheck --open history.jsonl              other clients wrote too and were not recorded
-  zkcheck --ignore-zxid history.jsonl       check by the answers alone, as if without zxids
-  zkcheck --explain history.jsonl           a violation at length, reduced to what matters
+                                            use the transaction logs of the ZooKeeper servers
+  zkcheck --open history.jsonl              allow for writes by unrecorded clients
+  zkcheck --ignore-zxid history.jsonl       check the responses alone, ignoring zxids
+  zkcheck --explain history.jsonl           explain a violation with a reduced history
   zkcheck --reduce small.jsonl --html why.html history.jsonl
-                                            the reduced history and a page with a picture
-  zkcheck --reduce small.tsv registers.tsv  the same of a history that others wrote
-  zkcheck properties                        what is checked, P1 to P20
+                                            write the reduced history and an HTML timeline
+  zkcheck --reduce small.tsv registers.tsv  reduce a third-party history
+  zkcheck properties                        list the checked properties, P1 to P20
 
 Exit code:
-  0 valid    1 invalid    2 unreadable input or wrong usage    3 unknown: the budget ran out
-  Of several files the worst counts: 2, then 1, then 3.";
+  0 valid    1 invalid    2 unreadable input or usage error    3 unknown: the budget ran out
+  With several files, the worst result wins: 2, then 1, then 3.";
 
-/// Checks recorded histories of a ZooKeeper service.
+/// Check recorded histories of a ZooKeeper service.
 ///
-/// A history contains what clients saw: every request, answer, notification and session event with
-/// its time and zxid, one JSON object per line. The checker looks for one order of writes that
-/// explains all answers. It says valid, invalid (with the records that contradict each other) or
-/// unknown (with the reason).
+/// A history records what clients observed: every request, response, notification and session event
+/// with its time and zxid, one JSON object per line. The checker searches for a single order of
+/// writes that explains all responses. The verdict is valid, invalid (with the conflicting records)
+/// or unknown (with the reason).
 #[derive(Parser, Debug)]
 #[command(
     name = "zkcheck",
@@ -53,7 +53,7 @@ pub struct Arguments {
 
 #[derive(Subcommand, Debug)]
 pub enum Verb {
-    /// Lists the properties that are checked, P1 to P20, one per line.
+    /// List the checked properties, P1 to P20, one per line.
     Properties,
 }
 
@@ -66,13 +66,13 @@ pub struct CheckArguments {
     /// Print one JSON object per file instead of text.
     #[arg(long)]
     pub json: bool,
-    /// Check as if unrecorded clients could have written too, whatever the header says.
+    /// Assume that unrecorded clients may have written too, regardless of the header.
     #[arg(long)]
     pub open: bool,
-    /// Check as if every client had been recorded, whatever the header says.
+    /// Assume that every client was recorded, regardless of the header.
     #[arg(long, conflicts_with = "open")]
     pub closed: bool,
-    /// Count known flaws of Apache ZooKeeper as violations; without this they are named beside the
+    /// Treat known bugs of Apache ZooKeeper as violations. By default they are only listed with the
     /// verdict.
     #[arg(long)]
     pub strict: bool,
@@ -82,13 +82,13 @@ pub struct CheckArguments {
     #[command(flatten)]
     pub logs: LogArguments,
     #[command(flatten)]
-    pub foreign: ForeignArguments,
+    pub third_party: ThirdPartyArguments,
     #[command(flatten)]
     pub explain: ExplainArguments,
 }
 
 impl CheckArguments {
-    /// How to check.
+    /// Returns the checker options.
     pub fn options(&self) -> Options {
         let world = match (self.open, self.closed) {
             (true, _) => Some(World::Open),
@@ -103,8 +103,7 @@ impl CheckArguments {
     }
 }
 
-/// An error of the command line in one line: what is wrong, what was perhaps meant, where the help
-/// is.
+/// Formats a command-line error as one line: the problem, a suggestion, and a pointer to the help.
 pub fn in_one_line(error: &clap::Error) -> String {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.clone()),
@@ -121,17 +120,18 @@ pub fn in_one_line(error: &clap::Error) -> String {
         Some(ContextValue::Strings(values)) if !values.is_empty() => Some(values.join(", ")),
         _ => None,
     };
-    let cure = match (meant, error.kind()) {
+    let hint = match (meant, error.kind()) {
         (Some(meant), _) => format!("did you mean `{meant}`?"),
-        (None, _) if let Some(values) = values => format!("it is one of {values}"),
-        (None, ErrorKind::UnknownArgument) => "a file of that name is written `./NAME`".into(),
+        (None, _) if let Some(values) = values => format!("expected one of {values}"),
+        (None, ErrorKind::UnknownArgument) => "to pass a file of that name, write `./NAME`".into(),
         (None, _) => String::new(),
     };
-    let cure = match cure.is_empty() {
-        true => cure,
-        false => format!("; {cure}"),
+    let hint = if hint.is_empty() {
+        hint
+    } else {
+        format!("; {hint}")
     };
-    format!("{first}{cure} (`zkcheck --help` lists all)")
+    format!("{first}{hint} (see `zkcheck --help`)")
 }
 
 #[cfg(test)]
@@ -139,19 +139,19 @@ mod tests {
     use super::*;
     use clap::CommandFactory;
 
-    fn complaint(words: &[&str]) -> String {
+    fn error_line(words: &[&str]) -> String {
         let words = ["zkcheck"].iter().chain(words);
         in_one_line(&Arguments::try_parse_from(words).unwrap_err())
     }
 
     #[test]
-    fn the_command_line_contradicts_itself_nowhere() {
+    fn command_line_definition_is_consistent() {
         Arguments::command().debug_assert();
     }
 
     #[test]
-    fn an_unknown_flag_is_told_in_one_line_with_what_was_meant() {
-        let line = complaint(&["--jsn", "x"]);
+    fn unknown_flag_gives_one_line_with_a_suggestion() {
+        let line = error_line(&["--jsn", "x"]);
         assert!(
             line.contains("--jsn") && line.contains("`--json`"),
             "{line}"
@@ -160,13 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_value_is_told_with_those_there_are() {
-        let line = complaint(&["--model", "foo", "x"]);
+    fn invalid_value_lists_the_valid_values() {
+        let line = error_line(&["--model", "foo", "x"]);
         assert!(line.contains("register, kv, set, queue, mutex"), "{line}");
     }
 
     #[test]
-    fn files_need_no_verb_and_a_verb_no_files() {
+    fn files_and_subcommands_are_parsed_independently() {
         let files = Arguments::try_parse_from(["zkcheck", "--json", "a", "-"]).unwrap();
         assert!(files.verb.is_none());
         assert_eq!(files.check.files.len(), 2);

@@ -3,21 +3,21 @@
 use crate::arguments::CheckArguments;
 use crate::input::Input;
 use crate::outcome::Outcome;
-use crate::{EXIT_UNREADABLE, foreign, output_error, source};
+use crate::{EXIT_UNREADABLE, output_error, source, third_party};
 use gamekeeper_checker::txnlog::{self, Order};
 use gamekeeper_checker::{Options, Verdict, check, check_verified};
 
 /// Checks all files. Returns the exit code.
 ///
 /// # Errors
-/// No file was named, or standard output cannot be written.
+/// No file was given, or standard output cannot be written.
 pub fn run(arguments: &CheckArguments) -> Result<u8, String> {
     if arguments.files.is_empty() {
-        return Err("no history named; `zkcheck FILE…` checks files, `zkcheck -` standard input (`zkcheck --help` lists all)".into());
+        return Err("no history given; `zkcheck FILE…` checks files, and `zkcheck -` checks standard input (see `zkcheck --help`)".into());
     }
     if let (Some(flag), 2..) = (arguments.explain.writes(), arguments.files.len()) {
         return Err(format!(
-            "{flag} writes one file and so takes one history; run zkcheck once for each"
+            "{flag} writes a single file, so it accepts only one history; run zkcheck once per history"
         ));
     }
     if arguments
@@ -27,7 +27,7 @@ pub fn run(arguments: &CheckArguments) -> Result<u8, String> {
         .count()
         > 1
     {
-        return Err("standard input can be read only once; name `-` once".into());
+        return Err("standard input can be read only once; pass `-` at most once".into());
     }
     let options = arguments.options();
     let orders = arguments.logs.orders()?;
@@ -49,12 +49,12 @@ fn outcome_of(
     arguments: &CheckArguments,
     orders: &[Order],
 ) -> Result<Outcome, String> {
-    if !orders.is_empty() && foreign::is_foreign(&input, &arguments.foreign) {
+    if !orders.is_empty() && third_party::is_third_party(&input, &arguments.third_party) {
         let file = input.name().display();
-        let reason = format!("{file}: --log is of use for histories of our own alone");
+        let reason = format!("{file}: --log does not apply to third-party histories");
         return Ok(Outcome::Unreadable(reason));
     }
-    match foreign::check(&mut input, &arguments.foreign, &arguments.explain)? {
+    match third_party::check(&mut input, &arguments.third_party, &arguments.explain)? {
         Some(outcome) => Ok(outcome),
         None => check_history(input, options, arguments, orders),
     }
@@ -66,15 +66,15 @@ fn check_history(
     arguments: &CheckArguments,
     orders: &[Order],
 ) -> Result<Outcome, String> {
-    if arguments.foreign.ignore_zxid {
+    if arguments.third_party.ignore_zxid {
         return Err(
-            "--ignore-zxid is for registers; without zxids the writes of a tree have no known order"
+            "--ignore-zxid applies only to registers; without zxids, the writes of a tree have no known order"
                 .into(),
         );
     }
-    if arguments.foreign.start.is_some() {
+    if arguments.third_party.start.is_some() {
         return Err(
-            "--start is for histories of other tools; the header of this one says how it starts"
+            "--start applies only to third-party histories; the header of this history defines its initial state"
                 .into(),
         );
     }
@@ -86,16 +86,17 @@ fn check_history(
     if !orders.is_empty() {
         if !txnlog::knows(orders, &history) {
             let reason = format!(
-                "{}: none of its sessions is in the servers' logs: they are another ensemble's, or no longer go back that far",
+                "{}: none of its sessions is in the servers' logs: the logs belong to another ensemble or do not reach back far enough",
                 file.display()
             );
             return Ok(Outcome::Unreadable(reason));
         }
         txnlog::add_log(&mut history, orders, options);
     }
-    let checker = match arguments.no_verify {
-        true => check,
-        false => check_verified,
+    let checker = if arguments.no_verify {
+        check
+    } else {
+        check_verified
     };
     let verdict = match checker(&history, options) {
         Verdict::Malformed { record, reason } => {
@@ -108,9 +109,10 @@ fn check_history(
         }
         verdict => verdict,
     };
-    let explained = match arguments.explain.wanted() {
-        true => (arguments.explain).apply(file, &history, options, &verdict)?,
-        false => None,
+    let explained = if arguments.explain.wanted() {
+        (arguments.explain).apply(file, &history, options, &verdict)?
+    } else {
+        None
     };
     Ok(match explained {
         Some(explanation) => Outcome::Explained(Box::new(explanation)),
@@ -118,7 +120,7 @@ fn check_history(
     })
 }
 
-/// The worse of two exit codes. From the worst: unreadable, invalid, unknown, valid.
+/// Returns the worse of two exit codes. From worst to best: unreadable, invalid, unknown, valid.
 fn worse(left: u8, right: u8) -> u8 {
     let rank = |code: u8| match code {
         EXIT_UNREADABLE => 3,
@@ -126,9 +128,10 @@ fn worse(left: u8, right: u8) -> u8 {
         3 => 1,
         _ => 0,
     };
-    match rank(right) > rank(left) {
-        true => right,
-        false => left,
+    if rank(right) > rank(left) {
+        right
+    } else {
+        left
     }
 }
 

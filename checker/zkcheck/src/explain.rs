@@ -13,15 +13,14 @@ pub struct ExplainArguments {
     /// Explain a violation, with a reduced history that fails in the same way.
     #[arg(long)]
     pub explain: bool,
-    /// Write the reduced history to this file: JSON lines; tab-separated lines for registers, EDN
-    /// for other foreign histories. Implies --explain; one input only.
+    /// Write the reduced history to this file: JSON lines for a native history, tab-separated lines
+    /// for registers, and EDN for other third-party histories. Implies --explain; one input only.
     #[arg(long, value_name = "OUT")]
     pub reduce: Option<PathBuf>,
-    /// Write an HTML page with a picture of the time around a violation. Implies --explain; one
-    /// input only.
+    /// Write an HTML page with a timeline around the violation. Implies --explain; one input only.
     #[arg(long, value_name = "OUT")]
     pub html: Option<PathBuf>,
-    /// How many smaller histories are checked to reduce a history.
+    /// Check at most this many candidate histories during a reduction.
     #[arg(long, value_name = "N", default_value_t = Budget::default().checks)]
     pub checks: u32,
 }
@@ -31,7 +30,7 @@ impl ExplainArguments {
         self.explain || self.reduce.is_some() || self.html.is_some()
     }
 
-    /// The flag that writes a file, so that only one input is allowed.
+    /// Returns the flag that writes an output file, if any. Such a flag allows only one input.
     pub fn writes(&self) -> Option<&'static str> {
         let reduce = self.reduce.as_ref().map(|_| "--reduce");
         reduce.or(self.html.as_ref().map(|_| "--html"))
@@ -72,7 +71,7 @@ impl ExplainArguments {
         Ok(())
     }
 
-    /// How much work a reduction may be.
+    /// Returns the budget for a reduction.
     pub fn budget(&self) -> Budget {
         Budget {
             checks: self.checks,

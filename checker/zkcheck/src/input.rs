@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// How many bytes are read in advance.
 const BEGINNING_BYTES: usize = 4096;
 
-/// Compressed formats: first bytes, name, and the command that unpacks them.
+/// Compressed formats: magic bytes, name, and the command that decompresses them.
 const COMPRESSED: [(&[u8], &str, &str); 4] = [
     (b"\x1f\x8b", "gzip", "zcat"),
     (b"\x28\xb5\x2f\xfd", "zstd", "zstdcat"),
@@ -23,16 +23,16 @@ pub struct Input {
     name: PathBuf,
     /// The first bytes; the whole first line unless it is longer.
     beginning: Vec<u8>,
-    /// The bytes, unless [`Input::bytes`] has returned them.
+    /// The unread input, until [`Input::bytes`] takes it.
     kept: Option<Kept>,
-    /// For files only.
+    /// The length, for regular files only.
     length: Option<u64>,
 }
 
 enum Kept {
-    /// A file, at its beginning.
+    /// A file, positioned at its start.
     Whole(File),
-    /// A stream without `beginning`.
+    /// A stream, positioned after `beginning`.
     Rest(Box<dyn Read>),
 }
 
@@ -40,8 +40,8 @@ impl Input {
     /// Opens `name` (`-` is standard input) and reads the first bytes.
     ///
     /// # Errors
-    /// It cannot be read, or is a directory or compressed. One line that names it and says what to
-    /// do.
+    /// The input cannot be read, is a directory, or is compressed. The message is one line that
+    /// names the input and suggests a fix.
     pub fn open(name: &Path) -> Result<Input, String> {
         let named = |reason: String| format!("{}: {reason}", name.display());
         let mut input = Input {
@@ -52,7 +52,7 @@ impl Input {
         };
         input.begin().map_err(|error| match error.kind() {
             io::ErrorKind::IsADirectory => named(format!(
-                "is a directory; name the history in it, {}",
+                "is a directory; pass the history file in it, such as {}",
                 name.join("history.jsonl").display()
             )),
             _ => named(error.to_string()),
@@ -60,11 +60,11 @@ impl Input {
         let compressed = |(magic, ..): &&(&[u8], _, _)| input.beginning.starts_with(magic);
         match COMPRESSED.iter().find(compressed) {
             Some((_, kind, unpack)) if input.length.is_some() => Err(named(format!(
-                "is compressed ({kind}); `{unpack} {} | zkcheck -` checks it",
+                "is compressed ({kind}); check it with `{unpack} {} | zkcheck -`",
                 name.display()
             ))),
             Some((_, kind, unpack)) => Err(named(format!(
-                "is compressed ({kind}); unpack it on its way here (`{unpack}`)"
+                "is compressed ({kind}); pipe it through `{unpack}` first"
             ))),
             None => Ok(input),
         }
@@ -89,12 +89,13 @@ impl Input {
         Ok(())
     }
 
-    /// Reads no further than the first line if more has not arrived: the writer may be waiting.
+    /// Reads the first bytes of a stream. Stops once a full line has arrived, because the writer
+    /// may be waiting.
     fn begin_stream(&mut self, mut stream: Box<dyn Read>) -> io::Result<()> {
         let mut buffer = [0; BEGINNING_BYTES];
         while self.beginning.len() < BEGINNING_BYTES && !self.beginning.contains(&b'\n') {
-            let room = BEGINNING_BYTES - self.beginning.len();
-            match stream.read(&mut buffer[..room]) {
+            let remaining = BEGINNING_BYTES - self.beginning.len();
+            match stream.read(&mut buffer[..remaining]) {
                 Ok(0) => break,
                 Ok(bytes) => self.beginning.extend_from_slice(&buffer[..bytes]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -119,8 +120,10 @@ impl Input {
         self.length
     }
 
+    /// Returns a reader for the whole input. A stream is empty on the second call.
+    ///
     /// # Errors
-    /// A file cannot be opened again. (A stream is empty the second time.)
+    /// The file cannot be reopened.
     pub fn bytes(&mut self) -> io::Result<Box<dyn Read>> {
         Ok(match self.kept.take() {
             Some(Kept::Whole(file)) => Box::new(file),

@@ -14,28 +14,28 @@ use gamekeeper_linearizability::{
     self as linear, Model, OperationOf, Property, Verdict, Violation, check_within,
 };
 
-/// How many characters of an operation, a state or a reason are shown.
-const TOLD_CHARS_MAX: usize = 400;
-/// How many states are shown.
-const STATES_TOLD_MAX: usize = 8;
+/// Maximum number of characters shown for an operation, a state or a reason.
+const SHOWN_CHARS_MAX: usize = 400;
+/// Maximum number of states shown.
+const STATES_LISTED_MAX: usize = 8;
 
 /// The result for one history.
 pub struct Checked {
     pub report: Report,
-    /// If it is invalid and an explanation was requested.
+    /// Present if the history is invalid and an explanation was requested.
     pub explanation: Option<Explanation>,
 }
 
 /// Checks operations with their zxids. Returns the verdict and the number of steps.
 type Check<M> = fn(&M, &[OperationOf<M>], &[Option<i64>], &linear::Budget) -> (Verdict, u64);
 
-/// Finds the operation that wrote what another one read.
+/// Finds the operation that wrote the value that another operation read.
 type Source<M> = fn(&ModelHistory<M>, usize) -> Option<usize>;
 
 struct Context<'a> {
     file: &'a File,
     limit: &'a linear::Budget,
-    /// For an explanation.
+    /// The reduction budget, if an explanation was requested.
     budget: Option<Budget>,
     judge: &'a dyn Fn(Verdict) -> Verdict,
 }
@@ -115,9 +115,9 @@ fn explain<M: Model>(
     named.extend(violation.with.iter().cloned());
     let source = source(input, violation.operation);
     if let Some(source) = source.filter(|source| named.iter().all(|(index, _)| index != source)) {
-        named.push((source, "wrote what was read".into()));
+        named.push((source, "wrote the value that was read".into()));
     }
-    // Violations of linearizability also name running operations, which are not needed.
+    // A linearizability violation also lists in-flight operations, which a reduction may remove.
     let is_required = |index: &usize| {
         let linearizable = violation.property == Property::Linearizability;
         let needed = [Some(violation.operation), violation.left_by(), source];
@@ -129,8 +129,8 @@ fn explain<M: Model>(
     let reduced = reduce(file, input, violation, required, budget, check);
     let kept = reduced.as_ref().map_or(&[][..], |(_, kept)| kept);
     let needed = kept.iter().map(|&index| index as usize).collect();
-    let states = violation.states.iter().take(STATES_TOLD_MAX);
-    let mut before: Vec<String> = states.map(|state| told(state)).collect();
+    let states = violation.states.iter().take(STATES_LISTED_MAX);
+    let mut before: Vec<String> = states.map(|state| shorten(state)).collect();
     for state in before.iter_mut().skip(1) {
         state.insert_str(0, "or ");
     }
@@ -144,12 +144,12 @@ fn explain<M: Model>(
         name: violation.property.name(),
         model: input.name,
         demands: violation.property.promise(),
-        reason: told(&violation.reason),
+        reason: shorten(&violation.reason),
         evidence: named
             .iter()
             .map(|(index, role)| Evidence {
                 effect: effect(input, *index),
-                role: told(role),
+                role: shorten(role),
                 expected: String::new(),
             })
             .collect(),
@@ -168,9 +168,9 @@ fn explain<M: Model>(
     }
 }
 
-/// Fewer operations with the same violation: the same operation is the first that nothing explains,
-/// the same one has left the state before, and no state is possible there that was not possible in
-/// the whole history. Also returns which operations they are.
+/// Reduces the history to fewer operations with the same violation: the same operation is the first
+/// to be unexplained, the same operation produced the preceding state, and no state is possible
+/// there that was impossible in the full history. Also returns the indices of the kept operations.
 fn reduce<M: Model>(
     file: &File,
     input: &ModelHistory<M>,
@@ -235,7 +235,8 @@ fn reduce<M: Model>(
     Some((reduced, kept))
 }
 
-/// The last operation that wrote the value which `reader` returned, before it returned.
+/// Returns the last write of the value that `reader` observed, among those called before it
+/// returned.
 fn writer(input: &ModelHistory<Keyed<Register>>, reader: usize) -> Option<usize> {
     let read = &input.history[reader];
     let value = match (read.op.1, read.outcome) {
@@ -269,7 +270,7 @@ fn effect<M: Model>(input: &ModelHistory<M>, index: usize) -> Effect {
         from: time(operation.call),
         until: operation.ret.map(time),
         zxid: input.zxids.get(index).copied().flatten(),
-        what: told(
+        what: shorten(
             &input
                 .model
                 .describe_operation(&operation.op, operation.outcome.as_ref()),
@@ -280,15 +281,15 @@ fn effect<M: Model>(input: &ModelHistory<M>, index: usize) -> Effect {
     }
 }
 
-/// Formats do not allow negative times.
+/// Converts a time to `u64`. The formats do not allow negative times.
 fn time(time: i64) -> u64 {
     u64::try_from(time).unwrap_or(0)
 }
 
-/// Text from a history, on one line, shortened.
-fn told(text: &str) -> String {
+/// Returns text from a history as a single line of bounded length.
+fn shorten(text: &str) -> String {
     let text = describe::plain(text);
-    match text.char_indices().nth(TOLD_CHARS_MAX) {
+    match text.char_indices().nth(SHOWN_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     }

@@ -11,26 +11,29 @@ const VERSION: &str = "version-2";
 
 #[derive(Args, Debug)]
 pub struct LogArguments {
-    /// The `dataDir` of a ZooKeeper server; repeat the option for each server. The checker takes
-    /// from the logs what became of requests without an answer. `DIR,DIR` for a server with a
-    /// separate `dataLogDir`.
+    /// Read the transaction logs in this ZooKeeper `dataDir` to resolve requests without a
+    /// response. Repeat the option for each server. Use `DIR,DIR` for a server with a separate
+    /// `dataLogDir`.
     #[arg(long = "log", value_name = "DIR", conflicts_with = "ignore_zxid")]
     servers: Vec<PathBuf>,
 }
 
 impl LogArguments {
-    /// The orders of transactions in the logs. If they differ, prints a line that says from which
-    /// zxid on.
+    /// Returns the transaction orders found in the logs. If they diverge, prints the zxid at which
+    /// they do.
     ///
     /// # Errors
     /// One line that names the directory or file that cannot be read.
     pub fn orders(&self) -> Result<Vec<Order>, String> {
-        let servers: Result<Vec<Server>, String> =
-            self.servers.iter().map(|folders| read(folders)).collect();
+        let servers: Result<Vec<Server>, String> = self
+            .servers
+            .iter()
+            .map(|directories| read(directories))
+            .collect();
         let orders = txnlog::orders(&servers?);
         if let Some(zxid) = txnlog::parting(&orders) {
             eprintln!(
-                "zkcheck: the servers' logs tell {} different orders, from {zxid:#x} on: the ensemble lost transactions, or replicas differ (Apache ZooKeeper 3.8 is known for that: ZOOKEEPER-4643)",
+                "zkcheck: the servers' logs contain {} different orders, from {zxid:#x} on: the ensemble lost transactions, or replicas differ (Apache ZooKeeper 3.8 has a known bug that causes this: ZOOKEEPER-4643)",
                 orders.len()
             );
         }
@@ -39,19 +42,20 @@ impl LogArguments {
 }
 
 /// Reads the files of one server, from one directory or several separated by commas.
-fn read(folders: &Path) -> Result<Server, String> {
+fn read(directories: &Path) -> Result<Server, String> {
     let mut server = Server::default();
     let (mut logs, mut snapshots) = (Vec::new(), Vec::new());
-    let text = folders.to_string_lossy();
-    let parts: Vec<&Path> = match folders.exists() {
-        true => vec![folders],
-        false => text.split(',').map(Path::new).collect(),
+    let text = directories.to_string_lossy();
+    let parts: Vec<&Path> = if directories.exists() {
+        vec![directories]
+    } else {
+        text.split(',').map(Path::new).collect()
     };
-    for folder in parts {
-        let inner = folder.join(VERSION);
-        let folder = if inner.is_dir() { &inner } else { folder };
-        let named = |error| format!("{}: {error}", folder.display());
-        for entry in fs::read_dir(folder).map_err(named)? {
+    for directory in parts {
+        let inner = directory.join(VERSION);
+        let directory = if inner.is_dir() { &inner } else { directory };
+        let named = |error| format!("{}: {error}", directory.display());
+        for entry in fs::read_dir(directory).map_err(named)? {
             let path = entry.map_err(named)?.path();
             match zxid_of(&path) {
                 Some(("log", zxid)) => logs.push((zxid, path)),
@@ -62,7 +66,7 @@ fn read(folders: &Path) -> Result<Server, String> {
     }
     if logs.is_empty() {
         return Err(format!(
-            "{text}: holds no `log.*`; name a server's dataDir, or `DIR,DIR` with its dataLogDir"
+            "{text}: contains no `log.*` files; pass a server's dataDir, or `DIR,DIR` with its dataLogDir"
         ));
     }
     logs.sort_unstable();
@@ -75,7 +79,7 @@ fn read(folders: &Path) -> Result<Server, String> {
     Ok(server)
 }
 
-/// The kind and zxid in a file name: `log.100000001`, `snapshot.2f.gz`.
+/// Parses the kind and zxid from a file name such as `log.100000001` or `snapshot.2f.gz`.
 fn zxid_of(path: &Path) -> Option<(&str, i64)> {
     let mut parts = path.file_name()?.to_str()?.split('.');
     let (kind, zxid) = (parts.next()?, parts.next()?);

@@ -1,30 +1,30 @@
 //! zkcheck: checks recorded histories.
 //!
-//! The exit code is the verdict: 0 valid, 1 invalid, 2 unreadable, 3 unknown. Of several files the
-//! worst counts: unreadable, then invalid, then unknown. Results go to standard output. Errors
-//! go to standard error, each as one line that says what is wrong and what to do.
+//! The exit code is the verdict: 0 valid, 1 invalid, 2 unreadable, 3 unknown. With several files,
+//! the worst result wins: unreadable, then invalid, then unknown. Results go to standard output.
+//! Errors go to standard error, each as one line that says what is wrong and what to do.
 //!
 //! | file | contains |
 //! |---|---|
 //! | `arguments` | the command line and its help |
 //! | `check` | `zkcheck FILE…`: read, check, print |
 //! | `explain` | `--explain`, `--reduce`, `--html` |
-//! | `foreign` | histories of Jepsen and other tools |
+//! | `third_party` | histories of Jepsen and other tools |
 //! | `input` | files, pipes and standard input |
 //! | `source` | reads ZooKeeper histories |
 //! | `logs` | `--log`: the servers' transaction logs |
-//! | `outcome` | the result for one file: exit code, words, JSON |
+//! | `outcome` | the result for one file: exit code, text, JSON |
 //! | `properties` | `zkcheck properties` |
 
 mod arguments;
 mod check;
 mod explain;
-mod foreign;
 mod input;
 mod logs;
 mod outcome;
 mod properties;
 mod source;
+mod third_party;
 
 use arguments::{Arguments, Verb};
 use clap::Parser;
@@ -32,18 +32,18 @@ use gamekeeper_checker::explain::describe::plain;
 use std::io;
 use std::process::ExitCode;
 
-/// Exit code for wrong usage and unreadable input.
+/// Exit code for usage errors and unreadable input.
 const EXIT_UNREADABLE: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) if !error.use_stderr() => {
-            // If the help cannot be printed, there is nobody to tell.
+            // A failure to print the help cannot be reported either.
             let _ = error.print();
             return ExitCode::SUCCESS;
         }
-        Err(error) => return complain(&arguments::in_one_line(&error)),
+        Err(error) => return report_error(&arguments::in_one_line(&error)),
     };
     let done = match &arguments.verb {
         None => check::run(&arguments.check),
@@ -51,17 +51,17 @@ fn main() -> ExitCode {
     };
     match done {
         Ok(code) => ExitCode::from(code),
-        Err(reason) => complain(&reason),
+        Err(reason) => report_error(&reason),
     }
 }
 
 /// Prints one line to standard error and returns the exit code for it.
-fn complain(line: &str) -> ExitCode {
+fn report_error(line: &str) -> ExitCode {
     eprintln!("zkcheck: {}", plain(line));
     ExitCode::from(EXIT_UNREADABLE)
 }
 
-/// The error for standard output that cannot be written. A closed pipe is none.
+/// Converts a write error on standard output into a message. A closed pipe is not an error.
 fn output_error(error: io::Error) -> Result<(), String> {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Ok(()),

@@ -3,33 +3,33 @@
 use crate::EXIT_UNREADABLE;
 use gamekeeper_checker::explain::{Explanation, describe};
 use gamekeeper_checker::history::World;
-use gamekeeper_checker::{KnownFlaw, Verdict, Violation};
+use gamekeeper_checker::{KnownBug, Verdict, Violation};
 use gamekeeper_zkcheck as operations;
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
 
-const UNKNOWN_CURE: &str = "The checker gave up within its budget; it does not say that anything is wrong. \
-What helps: fewer requests of unknown outcome on the same nodes, a history that ends with reads of \
-everything after the faults have healed, the servers' transaction logs as a witness (`zkcheck --log \
-DIR`, once per server), or checking up to an earlier point of the file (`head -n N FILE | zkcheck -`).";
+const UNKNOWN_HINT: &str = "The checker could not reach a verdict within its budget; this does not indicate a violation. \
+To get a verdict, record fewer indeterminate requests on the same nodes, end the history by reading \
+everything after the faults have healed, pass the servers' transaction logs (`zkcheck --log \
+DIR`, once per server), or check a prefix of the file (`head -n N FILE | zkcheck -`).";
 
-/// The verdict on a history without an answered request.
-const EMPTY: &str = "nothing was checked: no request was answered";
-const EMPTY_CURE: &str =
+/// The reason given for a history without a completed request.
+const EMPTY: &str = "nothing was checked: no request received a response";
+const EMPTY_HINT: &str =
     "Did the recorder reach the servers, and did clients send anything while it ran?";
 
 /// The result for one file.
 pub enum Outcome {
-    /// No request was answered, so a valid verdict would mean nothing.
+    /// No request received a response, so a valid verdict would be meaningless.
     Empty,
     /// A ZooKeeper history; never [`Verdict::Malformed`].
     Checked(Verdict),
-    /// A history of another tool.
-    Foreign(Box<operations::Checked>),
+    /// A third-party history.
+    ThirdParty(Box<operations::Checked>),
     /// An invalid ZooKeeper history, with an explanation.
     Explained(Box<Explanation>),
-    /// Not a history; the reason in one line that names the file.
+    /// The input is not a history. Holds a one-line reason that names the file.
     Unreadable(String),
 }
 
@@ -41,7 +41,7 @@ impl Outcome {
             Outcome::Checked(Verdict::Invalid(_)) | Outcome::Explained(_) => 1,
             Outcome::Checked(Verdict::Malformed { .. }) | Outcome::Unreadable(_) => EXIT_UNREADABLE,
             Outcome::Checked(Verdict::Unknown(_)) | Outcome::Empty => 3,
-            Outcome::Foreign(checked) => checked.report.code(),
+            Outcome::ThirdParty(checked) => checked.report.code(),
         }
     }
 
@@ -59,11 +59,11 @@ impl Outcome {
         let file = file.display();
         match self {
             Outcome::Checked(verdict @ Verdict::Unknown(_)) => {
-                writeln!(output, "{file}: {verdict}\n  {UNKNOWN_CURE}")
+                writeln!(output, "{file}: {verdict}\n  {UNKNOWN_HINT}")
             }
             Outcome::Checked(verdict) => writeln!(output, "{file}: {verdict}"),
-            Outcome::Empty => writeln!(output, "{file}: unknown: {EMPTY}\n  {EMPTY_CURE}"),
-            Outcome::Foreign(checked) => match &checked.explanation {
+            Outcome::Empty => writeln!(output, "{file}: unknown: {EMPTY}\n  {EMPTY_HINT}"),
+            Outcome::ThirdParty(checked) => match &checked.explanation {
                 None => writeln!(output, "{file}: {}", checked.report),
                 Some(explanation) => writeln!(output, "{file}: {explanation}"),
             },
@@ -80,13 +80,13 @@ fn json_of(outcome: &Outcome) -> Value {
         Outcome::Unreadable(reason) => {
             json!({ "verdict": "unreadable", "reason": describe::plain(reason) })
         }
-        Outcome::Foreign(checked) => match &checked.explanation {
+        Outcome::ThirdParty(checked) => match &checked.explanation {
             None => checked.report.json(),
             Some(explanation) => json_of_explanation(explanation),
         },
         Outcome::Explained(explanation) => json_of_explanation(explanation),
         Outcome::Empty => {
-            json!({ "verdict": "unknown", "reason": EMPTY, "cure": EMPTY_CURE })
+            json!({ "verdict": "unknown", "reason": EMPTY, "cure": EMPTY_HINT })
         }
         Outcome::Checked(Verdict::Valid(summary)) => {
             let mut object = json!({
@@ -99,13 +99,13 @@ fn json_of(outcome: &Outcome) -> Value {
             if summary.world == World::Closed {
                 object["resolved"] = summary.resolved.into();
             }
-            let flaws = summary.known_flaws.iter().map(json_of_flaw);
-            object["known_flaws"] = flaws.collect();
+            let bugs = summary.known_bugs.iter().map(json_of_bug);
+            object["known_flaws"] = bugs.collect();
             object
         }
         Outcome::Checked(Verdict::Invalid(violation)) => json_of_violation(violation),
         Outcome::Checked(Verdict::Unknown(reason)) => {
-            json!({ "verdict": "unknown", "reason": reason, "cure": UNKNOWN_CURE })
+            json!({ "verdict": "unknown", "reason": reason, "cure": UNKNOWN_HINT })
         }
         Outcome::Checked(Verdict::Malformed { record, reason }) => {
             json!({ "verdict": "unreadable", "record": record + 1, "reason": reason })
@@ -113,9 +113,9 @@ fn json_of(outcome: &Outcome) -> Value {
     }
 }
 
-fn json_of_flaw(flaw: &KnownFlaw) -> Value {
-    let first = json_of_violation(&flaw.first);
-    json!({ "cause": flaw.cause, "count": flaw.count, "first": first })
+fn json_of_bug(bug: &KnownBug) -> Value {
+    let first = json_of_violation(&bug.first);
+    json!({ "cause": bug.cause, "count": bug.count, "first": first })
 }
 
 fn json_of_violation(violation: &Violation) -> Value {

@@ -20,7 +20,7 @@ pub fn read(input: &mut Input) -> Result<History, String> {
     history.map_err(|error| named(input, &error))
 }
 
-/// The line of a record or, if the input cannot be read again, its number.
+/// Returns the line number of a record, or its record number if the input cannot be reread.
 pub fn place(input: &mut Input, record: usize) -> String {
     let line = input.length().and_then(|_| line_of(input, record));
     match line {

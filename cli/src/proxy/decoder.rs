@@ -1,9 +1,8 @@
-//! Decodes the bytes of one connection, in both directions. A pure function: bytes in, [`Decoded`]
-//! out.
+//! Decodes both directions of one connection into [`Decoded`] messages. Performs no I/O.
 //!
-//! If the history format cannot express a request, it is skipped where that does no harm
-//! ([`Decoded::Skipped`]). Otherwise nothing more of the connection is recorded
-//! ([`Decoded::LeftOut`]), because later records could be misinterpreted.
+//! A request that the history format cannot express is skipped if that is safe
+//! ([`Decoded::Skipped`]). Otherwise recording of the connection stops ([`Decoded::LeftOut`]),
+//! because later records could be misinterpreted.
 //!
 //! Malformed bytes never cause a panic. Memory is limited to one frame in each direction and
 //! [`PENDING_MAX`] requests.
@@ -11,7 +10,7 @@
 //! In ZooKeeper: `ClientCnxn.SendThread.readResponse`.
 
 use bytes::Bytes;
-use gamekeeper_client::frame::{BadLength, FrameCutter};
+use gamekeeper_client::frame::{BadLength, FrameDecoder};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{
     AuthPacket, ConnectRequest, ConnectResponse, OpCode, ReplyHeader, Request, RequestHeader,
@@ -23,7 +22,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// Most unanswered requests of one connection.
+/// Maximum number of pending requests of one connection.
 pub const PENDING_MAX: usize = 1 << 16;
 
 /// The user that ZooKeeper may exempt from all ACLs (`DigestAuthenticationProvider.superDigest`).
@@ -33,7 +32,7 @@ const SUPER: &str = "super:";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Decoded {
     Connecting {
-        /// The session to continue, 0 for a new one.
+        /// The session to reattach, or 0 for a new session.
         session: i64,
         last_zxid_seen: i64,
         password: Password,
@@ -41,7 +40,7 @@ pub enum Decoded {
     Connected {
         session: i64,
         timeout_ms: u64,
-        /// True if it continues the requested session.
+        /// True if the requested session was reattached.
         reattached: bool,
         password: Password,
     },
@@ -60,7 +59,7 @@ pub enum Decoded {
         /// The session was closed by this request.
         closes: bool,
     },
-    /// Credentials or watches, and their answers.
+    /// An auth or setWatches request, or the response to one.
     Session(SessionEvent),
     Ping,
     PingAnswered,
@@ -69,20 +68,19 @@ pub enum Decoded {
         event: seen::EventType,
         path: seen::Path,
     },
-    /// A request about watches that cannot be recorded. From here on the watches of this session
-    /// are unknown.
+    /// A watch request that cannot be recorded. From here on, the session's watches are unknown.
     WatchesLeftOut {
         op: i32,
     },
     /// A request that the format cannot express.
     Skipped {
-        /// It may have changed the tree.
+        /// True if the request may have changed the tree.
         writes: bool,
         op: i32,
     },
-    /// Nothing more of this connection can be recorded.
+    /// Recording of this connection stops here.
     LeftOut(LeftOutReason),
-    /// The server answered in another protocol, so the tree may have changed.
+    /// The server responded to an unknown protocol, so the tree may have changed.
     OtherProtocolAnswered,
 }
 
@@ -98,21 +96,21 @@ impl Password {
     }
 }
 
-/// Why a connection is not recorded, or not any further.
+/// Why a connection is not recorded, or is no longer recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LeftOutReason {
     /// A command such as `ruok`, not a client.
     FourLetterWord,
     /// TLS, or not a ZooKeeper client.
     OtherProtocol,
-    /// Not valid in the protocol; says what was found.
+    /// A protocol violation; the text describes it.
     Malformed(&'static str),
-    /// The client names a session but sends another password.
+    /// The client sent the wrong password for its session.
     WrongPassword,
-    /// Identities that cannot be derived from the bytes: SASL, schemes other than digest, super
-    /// users.
+    /// The client's identity cannot be derived from the traffic: SASL, schemes other than digest,
+    /// and superusers.
     UnknownIdentity,
-    /// The server is separated from its cluster and only serves reads.
+    /// The server has lost contact with the quorum and is in read-only mode.
     ReadOnly,
     TooManyRequests,
 }
@@ -126,7 +124,7 @@ impl fmt::Display for LeftOutReason {
             LeftOutReason::WrongPassword => f.write_str("wrong session password"),
             LeftOutReason::UnknownIdentity => f.write_str("unknown identity"),
             LeftOutReason::ReadOnly => f.write_str("read-only server"),
-            LeftOutReason::TooManyRequests => f.write_str("too many unanswered requests"),
+            LeftOutReason::TooManyRequests => f.write_str("too many pending requests"),
         }
     }
 }
@@ -135,7 +133,7 @@ impl LeftOutReason {
     /// True if requests that are not recorded may change the tree.
     pub fn may_write(self) -> bool {
         match self {
-            // Another protocol may only write if the server answers it.
+            // A client of another protocol can have written only if the server responds to it.
             LeftOutReason::FourLetterWord
             | LeftOutReason::ReadOnly
             | LeftOutReason::WrongPassword
@@ -151,36 +149,36 @@ impl LeftOutReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionState {
     New,
-    /// The client asked for this session.
+    /// The client has requested this session.
     ConnectSent(i64),
     Open,
-    /// Only an answer of the server matters.
+    /// The client speaks another protocol. All that matters is whether the server responds.
     OtherProtocol,
     Ignored,
 }
 
-/// An unanswered request.
+/// A pending request.
 #[derive(Debug)]
 struct PendingRequest {
     xid: i32,
     what: PendingKind,
 }
 
-/// How to decode an answer.
+/// How to decode a response.
 #[derive(Debug, Clone, Copy)]
 enum PendingKind {
     Op(OpCode),
     Auth,
     Watches,
-    /// The answer is ignored.
+    /// The response is ignored.
     LeftOut,
 }
 
 #[derive(Debug)]
 pub struct Decoder {
     state: ConnectionState,
-    client: FrameCutter,
-    server: FrameCutter,
+    client: FrameDecoder,
+    server: FrameDecoder,
     pending: VecDeque<PendingRequest>,
 }
 
@@ -188,8 +186,8 @@ impl Default for Decoder {
     fn default() -> Decoder {
         Decoder {
             state: ConnectionState::New,
-            client: FrameCutter::default(),
-            server: FrameCutter::default(),
+            client: FrameDecoder::default(),
+            server: FrameDecoder::default(),
             pending: VecDeque::new(),
         }
     }
@@ -204,7 +202,7 @@ impl Decoder {
         }
         self.client.feed(bytes);
         while !self.is_ignored() {
-            match self.client.cut() {
+            match self.client.next_frame() {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
                     let item = self.request(&frame);
@@ -231,7 +229,7 @@ impl Decoder {
         }
         self.server.feed(bytes);
         while !self.is_ignored() {
-            match self.server.cut() {
+            match self.server.next_frame() {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
                     if let Some(item) = self.reply(&frame) {
@@ -268,7 +266,7 @@ impl Decoder {
         )
     }
 
-    /// The first bytes are not the length of a frame.
+    /// Classifies a connection on which the client sent an invalid frame length.
     fn bad_first_bytes(&self, length: i32) -> LeftOutReason {
         let first = length.to_be_bytes();
         match self.state {
@@ -302,7 +300,7 @@ impl Decoder {
         let what = match &request {
             Request::Auth(_) => PendingKind::Auth,
             Request::SetWatches(_) => PendingKind::Watches,
-            // The answer has the xid of pings, whatever xid the request has.
+            // The response has the reserved ping xid, regardless of the request's xid.
             Request::Ping => return Decoded::Ping,
             request if convert::op(request).is_none() => return self.skip(header),
             request => PendingKind::Op(request.op()),
@@ -326,8 +324,9 @@ impl Decoder {
         }
     }
 
-    /// Remembers how to decode the answer with this xid. Credentials and watches usually have
-    /// reserved xids; no other request may use those, since the answers could not be distinguished.
+    /// Remembers how to decode the response with this xid. Auth and setWatches requests usually
+    /// have reserved xids. No other request may use those, because the responses would be
+    /// ambiguous.
     fn remember(&mut self, number: i32, what: PendingKind) -> Result<(), Decoded> {
         match (number, what) {
             (xid::AUTH, PendingKind::Auth) | (xid::SET_WATCHES, PendingKind::Watches) => {}
@@ -353,7 +352,7 @@ impl Decoder {
         }
     }
 
-    /// A request that the history format cannot express.
+    /// Skips a request that the history format cannot express.
     fn skip(&mut self, header: RequestHeader) -> Decoded {
         let op = header.op;
         let writes = match OpCode::from_wire(op) {
@@ -417,7 +416,7 @@ impl Decoder {
             ConnectionState::Open => {}
         }
         let Ok((header, body)) = ReplyHeader::split(frame) else {
-            return Some(malformed("an answer without a header"));
+            return Some(malformed("a response without a header"));
         };
         let decoded = match header.xid {
             xid::NOTIFICATION => match WatcherEvent::from_slice(body) {
@@ -455,11 +454,11 @@ impl Decoder {
         }
     }
 
-    /// The answer to a request; `None` if the request was not recorded.
+    /// Decodes the response to a request. Returns `None` if the request was not recorded.
     fn answer(&mut self, header: ReplyHeader, body: &[u8]) -> Option<Decoded> {
         let place = self.pending.iter().position(|w| w.xid == header.xid);
         let Some(pending) = place.and_then(|place| self.pending.remove(place)) else {
-            return Some(malformed("an answer without a request"));
+            return Some(malformed("a response without a request"));
         };
         let op = match pending.what {
             PendingKind::Op(op) => op,
@@ -470,7 +469,7 @@ impl Decoder {
         let result = match header.err {
             0 => match Response::decode(op, body) {
                 Ok(response) => Ok(convert::answer(&response)),
-                Err(_) => return Some(malformed("an answer that does not match its request")),
+                Err(_) => return Some(malformed("a response that does not match its request")),
             },
             code => Err(seen::ErrorCode(code)),
         };
@@ -498,20 +497,20 @@ fn watches_set(header: &ReplyHeader) -> Decoded {
         0 => Decoded::Session(SessionEvent::SetWatchesDone {
             zxid: header.zxid.max(0),
         }),
-        // It is unknown which of them were set.
+        // It is unknown which of the watches were set.
         _ => Decoded::WatchesLeftOut {
             op: OpCode::SetWatches.to_wire(),
         },
     }
 }
 
-/// Only the identity is kept, not the password.
+/// Decodes an auth packet. Keeps only the identity, not the password.
 fn auth(packet: &AuthPacket) -> Decoded {
     match (packet.scheme.as_deref(), packet.auth.as_deref()) {
         (Some("digest"), Some(secret)) => {
             let identity = seen::digest_identity(&String::from_utf8_lossy(secret));
             if identity.id.starts_with(SUPER) {
-                // The user may be exempt from ACLs; the bytes do not tell.
+                // This user may be exempt from ACLs, which the traffic does not reveal.
                 return Decoded::LeftOut(LeftOutReason::UnknownIdentity);
             }
             Decoded::Session(SessionEvent::Auth { identity })

@@ -1,8 +1,8 @@
 //! `zkcli proxy`: records the connections of existing clients.
 //!
-//! Clients in any language connect to the proxy instead of the servers. It forwards all bytes unchanged
-//! and records requests, answers, sessions and watch events with their zxids, including those that client
-//! libraries hide.
+//! Clients in any language connect to the proxy instead of the servers. The proxy forwards all
+//! bytes unchanged and records requests, responses, sessions and watch events with their zxids,
+//! including those that client libraries hide.
 //!
 //! | module | content |
 //! |---|---|
@@ -36,7 +36,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-/// Further connections wait until one is closed.
+/// Maximum number of concurrent connections. Further clients wait until one is closed.
 pub const CONNECTIONS_MAX: usize = 4096;
 /// How often records are written to the file.
 const WRITE_EVERY: Duration = Duration::from_millis(200);
@@ -45,14 +45,14 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub struct Proxy {
-    /// Where it listens, in the order of the arguments.
+    /// The listen addresses, in the order of the arguments.
     pub addrs: Vec<SocketAddr>,
     registry: SessionRegistry,
     tasks: JoinSet<()>,
 }
 
 impl Proxy {
-    /// Starts to listen and to record.
+    /// Starts listening and recording.
     ///
     /// # Errors
     ///
@@ -72,21 +72,20 @@ impl Proxy {
             );
             let listener = TcpListener::bind(listen_addr).await;
             let listener = listener.map_err(|error| {
-                UsageError::new(format!("--listen: {listen_addr} cannot be used: {error}"))
+                UsageError::new(format!("--listen: cannot listen on {listen_addr}: {error}"))
             })?;
             routes.push((listener, server));
         }
         HistoryFile::check_writable(&arguments.out)?;
         let rt = TokioRuntime::new();
         let servers: Vec<SocketAddr> = routes.iter().map(|(_, server)| *server).collect();
-        let (world, start) = match arguments.exclusive {
-            true => {
-                let file = arguments.auth_file.as_deref();
-                let credentials = file.map_or(Ok(Vec::new()), start::credentials)?;
-                let start = start::read_tree(&rt, &servers, &credentials).await?;
-                (World::Closed, start)
-            }
-            false => (World::Open, Start::Fresh),
+        let (world, start) = if arguments.exclusive {
+            let file = arguments.auth_file.as_deref();
+            let credentials = file.map_or(Ok(Vec::new()), start::credentials)?;
+            let start = start::read_tree(&rt, &servers, &credentials).await?;
+            (World::Closed, start)
+        } else {
+            (World::Open, Start::Fresh)
         };
         let file = HistoryFile::create(&arguments.out, arguments.service.header(world, start))?;
         let registry = SessionRegistry::new(file, rt);
@@ -95,14 +94,14 @@ impl Proxy {
             registry,
             tasks: JoinSet::new(),
         };
-        let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         for (place, (listener, server)) in routes.into_iter().enumerate() {
             let listen_addr = listener.local_addr();
             let listen_addr =
                 listen_addr.map_err(|error| UsageError::new(format!("--listen: {error}")))?;
             proxy.addrs.push(listen_addr);
             let (id, registry) = (place as u32 + 1, proxy.registry.clone());
-            let accepting = accept(listener, server, id, registry, room.clone());
+            let accepting = accept(listener, server, id, registry, permits.clone());
             proxy.tasks.spawn(accepting);
         }
         let registry = proxy.registry.clone();
@@ -111,7 +110,7 @@ impl Proxy {
                 tokio::time::sleep(WRITE_EVERY).await;
                 if let Err(error) = registry.flush() {
                     // Connections are still forwarded.
-                    eprintln!("zkcli: {error}; nothing more is recorded");
+                    eprintln!("zkcli: {error}; recording has stopped");
                     return;
                 }
             }
@@ -137,12 +136,12 @@ async fn accept(
     server: SocketAddr,
     id: u32,
     registry: SessionRegistry,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 ) {
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
-        let place = room.clone().acquire_owned().await;
+        let place = permits.clone().acquire_owned().await;
         match listener.accept().await {
             Ok((client, _)) => {
                 let registry = registry.clone();
@@ -156,7 +155,7 @@ async fn accept(
     }
 }
 
-/// Records until the time is over or a signal comes.
+/// Records until the time limit is reached or a signal arrives.
 ///
 /// # Errors
 ///

@@ -1,8 +1,9 @@
 //! Forwards one connection in both directions and records it.
 //!
-//! Every chunk is recorded before it is forwarded. So a request is in the history before its server
-//! can have it, and an answer before its client can: what is earlier in the history did happen
-//! earlier. When one side closes its direction, so does the other; an error ends both.
+//! Every chunk is recorded before it is forwarded. A request is therefore in the history before the
+//! server can receive it, and a response before the client can, so the order of the history
+//! respects real time. A half-close is propagated to the other side, and an error closes both
+//! directions.
 
 use super::decoder::Decoder;
 use super::session_registry::SessionRegistry;
@@ -15,9 +16,9 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-/// Size of a chunk, and the most that waits in the proxy in each direction.
+/// Size of a chunk, which is also the limit on buffered bytes in each direction.
 const CHUNK_BYTES: usize = 16 << 10;
-/// Longest time to connect to a server.
+/// Timeout for connecting to a server.
 const DIAL_WAIT: Duration = Duration::from_secs(5);
 /// How long one direction stays open after the other was closed.
 const LINGER: Duration = Duration::from_secs(10);
@@ -57,7 +58,7 @@ pub(super) async fn relay(
     registry: SessionRegistry,
 ) {
     let Ok(Ok(upstream)) = timeout(DIAL_WAIT, TcpStream::connect(server)).await else {
-        // Dropping the connection tells the client that the server is not reachable.
+        // Closing the connection signals to the client that the server is unreachable.
         return;
     };
     // Only affects latency, so errors do not matter.
@@ -102,7 +103,7 @@ async fn pump(
         match source.read(&mut chunk).await? {
             0 => {
                 if from == Side::Server {
-                    // The server has closed: what the client still sends has no effect.
+                    // The server has closed the connection, so further requests have no effect.
                     recorder.registry.end(recorder.number);
                 }
                 return sink.shutdown().await;

@@ -1,9 +1,9 @@
 //! Assigns connections to sessions and writes the history of all connections of a proxy.
 //!
-//! A process of the history is a session. If it continues on another connection, through whatever
-//! listener, it stays the same process, and nothing more is recorded of the old connection.
+//! Each session is one process in the history. A session that moves to another connection, through
+//! any listener, remains the same process, and recording of the old connection stops.
 //!
-//! Everything is written under one lock, so the records are in the order of their times.
+//! All records are written under one lock, so they are ordered by time.
 
 use super::decoder::{Decoded, LeftOutReason, Password};
 use crate::history_file::HistoryFile;
@@ -15,9 +15,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Most sessions that are remembered.
+/// Maximum number of sessions tracked.
 const SESSIONS_MAX: usize = 1 << 20;
-/// Most unanswered pings that are remembered for a connection.
+/// Maximum number of pending pings tracked per connection.
 const PINGS_MAX: usize = 64;
 
 /// What was recorded and what was not.
@@ -27,9 +27,9 @@ pub struct ProxySummary {
     pub connections: u64,
     pub processes: u32,
     pub skipped: u64,
-    /// Sessions whose watches are not recorded, or not any further.
+    /// Sessions whose watches are not recorded, or are no longer recorded.
     pub watches_left_out: u64,
-    /// Connections that are not recorded, or not any further, by reason.
+    /// Connections that are not recorded, or are no longer recorded, by reason.
     pub left_out: BTreeMap<LeftOutReason, u64>,
     /// Other clients may have changed the tree too.
     pub open: bool,
@@ -45,9 +45,10 @@ impl fmt::Display for ProxySummary {
         for (reason, count) in &self.left_out {
             write!(f, ", {count} connections ({reason})")?;
         }
-        match self.open {
-            true => write!(f, "; other clients may have changed the tree"),
-            false => write!(f, "; no other client changed the tree"),
+        if self.open {
+            write!(f, "; other clients may have changed the tree")
+        } else {
+            write!(f, "; no other client changed the tree")
         }
     }
 }
@@ -55,22 +56,22 @@ impl fmt::Display for ProxySummary {
 #[derive(Debug)]
 struct Connection {
     server: u32,
-    /// `None` before the client has asked for a session, and when nothing more is recorded.
+    /// `None` before the client has requested a session, and after recording has stopped.
     process: Option<u32>,
     session: i64,
     watches_unknown: bool,
     /// Sent by the client when it connected.
     password: Password,
-    /// Unanswered requests.
+    /// Pending requests.
     open: VecDeque<i32>,
-    /// Times of the unanswered pings.
+    /// Times of the pending pings.
     pings: VecDeque<u64>,
 }
 
 /// A session and its latest connection.
 #[derive(Debug, Clone, Copy)]
 struct KnownSession {
-    /// `None` if it cannot be recorded.
+    /// `None` if the session cannot be recorded.
     process: Option<u32>,
     connection: u64,
     watches_unknown: bool,
@@ -84,7 +85,7 @@ struct Inner {
     summary: ProxySummary,
 }
 
-/// Clones share the registry.
+/// The connections and sessions of a proxy. Clones share the same registry.
 #[derive(Clone)]
 pub struct SessionRegistry {
     inner: Arc<Mutex<Inner>>,
@@ -110,7 +111,7 @@ impl SessionRegistry {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Records are added completely, so a panic elsewhere leaves a valid history.
+        // Records are added atomically, so a panic elsewhere leaves a valid history.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -143,7 +144,7 @@ impl SessionRegistry {
         }
     }
 
-    /// The connection has ended, or its server has closed it.
+    /// Records that the connection has ended, or that its server has closed it.
     pub fn end(&self, connection: u64) {
         let mut inner = self.lock();
         let time = self.clock.now().mono.0;
@@ -221,13 +222,13 @@ impl Inner {
         }
     }
 
-    /// Records a message of a client that has asked for a session.
+    /// Records a message on a connection whose client has requested a session.
     fn record(&mut self, connection: u64, time: u64, decoded: Decoded) {
         let Some(conn) = self.connections.get_mut(&connection) else {
             return;
         };
         let Some(process) = conn.process else {
-            // The session continued on a newer connection, or cannot be recorded.
+            // The session has moved to a newer connection, or cannot be recorded.
             let writes = matches!(&decoded, Decoded::Invoke { op, .. } if op.is_transaction());
             self.summary.skipped += u64::from(writes);
             self.open_world_if(writes);
@@ -262,16 +263,17 @@ impl Inner {
                     address: None,
                 };
                 self.write(connection, time, Body::Session(event));
-                match watches_unknown {
+                if watches_unknown {
                     // The client will set its watches again, but they are still unknown.
-                    true => Body::Session(SessionEvent::WatchesLeftOut),
-                    false => return,
+                    Body::Session(SessionEvent::WatchesLeftOut)
+                } else {
+                    return;
                 }
             }
             Decoded::Expired { session } => {
                 if self.sessions.remove(&session).is_none() {
-                    // The session is unknown, and so is its password. Servers give the same answer
-                    // to a wrong password.
+                    // The session's password is unknown, and servers respond to a wrong password in
+                    // the same way, so this does not prove that the session has expired.
                     return;
                 }
                 Body::Session(SessionEvent::Expired { session })
@@ -325,7 +327,7 @@ impl Inner {
         self.write(connection, time, body);
     }
 
-    /// A client asks for a known session or a new one.
+    /// Handles a connect request for a known or a new session.
     fn connecting(&mut self, connection: u64, time: u64, session: i64, password: Password) {
         let known = self.sessions.get(&session).copied();
         if known.is_some_and(|known| known.password != password) {
@@ -372,7 +374,7 @@ impl Inner {
         }
     }
 
-    /// The watches of this session are unknown from here on; everything else is still recorded.
+    /// Stops recording this session's watches. Everything else is still recorded.
     fn stop_recording_watches(&mut self, connection: u64, time: u64) {
         let Some(conn) = self.connections.get_mut(&connection) else {
             return;
@@ -389,7 +391,7 @@ impl Inner {
         self.write(connection, time, Body::Session(event));
     }
 
-    /// Nothing more of this connection and its session is recorded.
+    /// Stops recording this connection and its session.
     fn stop_recording(&mut self, connection: u64, time: u64, reason: LeftOutReason) {
         *self.summary.left_out.entry(reason).or_default() += 1;
         self.open_world_if(reason.may_write());

@@ -1,8 +1,8 @@
 //! Reads the tree before the first client is accepted, for `--exclusive`: the checker must know the
 //! initial state.
 //!
-//! All nodes have to be read at the same zxid. If something changes in between, the tree is read
-//! again; if that never succeeds, other clients use the cluster.
+//! All nodes must be read at the same zxid. If the tree changes during an attempt, it is read
+//! again. If every attempt fails, other clients are evidently using the cluster.
 
 use crate::usage_error::UsageError;
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
@@ -16,9 +16,9 @@ use std::path::Path;
 use std::time::Duration;
 
 const NODES_MAX: usize = 50_000;
-/// How often the tree is read before giving up.
+/// Maximum number of attempts to read the tree.
 const TRIES: usize = 10;
-/// Longest time for all attempts.
+/// Timeout for all attempts together.
 const WAIT: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_millis(300);
@@ -66,7 +66,7 @@ pub(super) fn credentials(file: &Path) -> Result<Vec<String>, UsageError> {
 ///
 /// # Errors
 ///
-/// No server answers, a node cannot be read, the tree is too large, or it changes all the time.
+/// No server responds, a node cannot be read, the tree is too large, or it keeps changing.
 pub(super) async fn read_tree(
     rt: &TokioRuntime,
     servers: &[SocketAddr],
@@ -74,7 +74,7 @@ pub(super) async fn read_tree(
 ) -> Result<Start, UsageError> {
     let cannot = |reason: &str| {
         UsageError::new(format!(
-            "--exclusive: the tree cannot be read: {reason}; omit --exclusive if other clients may write"
+            "--exclusive: cannot read the tree: {reason}; omit --exclusive if other clients may write"
         ))
     };
     let tries = async {
@@ -87,7 +87,7 @@ pub(super) async fn read_tree(
             };
             let (client, _) = Client::open(rt, config, ());
             let read = read_once(&client, credentials).await;
-            // An error of the close does not matter.
+            // A failure to close the session is harmless.
             let _ = client.close().await;
             match read {
                 Ok(start) => return Ok(start),
@@ -95,11 +95,11 @@ pub(super) async fn read_tree(
                 Err(ReadFailure::Retry) => tokio::time::sleep(RETRY).await,
             }
         }
-        Err(cannot("other clients change it"))
+        Err(cannot("other clients keep changing it"))
     };
     match tokio::time::timeout(WAIT, tries).await {
         Ok(outcome) => outcome,
-        Err(_) => Err(cannot("no server answers")),
+        Err(_) => Err(cannot("no server responded")),
     }
 }
 
@@ -168,8 +168,8 @@ async fn read_once(client: &Client, credentials: &[String]) -> Result<Start, Rea
     Ok(Start::Nodes { zxid, nodes })
 }
 
-/// Servers do not tell which nodes are containers or have a time to live. It may be any that is not
-/// ephemeral, except the root.
+/// Assumes that the server may delete any node that is neither ephemeral nor the root, because
+/// servers do not reveal which nodes are containers or have a TTL.
 fn server_deletion_of(node: &StartNode) -> Option<ServerDeletion> {
     let kept = *node.path == *"/" || node.stat.ephemeral_owner != 0;
     (!kept).then_some(ServerDeletion::Ttl(0))

@@ -1,4 +1,4 @@
-//! What the shell prints: answers and errors in the words of zkCli.sh, or answers as JSON.
+//! Formats responses and errors, either as zkCli.sh does or as JSON.
 
 use super::commands::PERMS;
 use gamekeeper_client::ClientError;
@@ -11,9 +11,9 @@ use serde_json::json;
 /// Why a command failed, in one line.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// By the server, or for want of one: exit code 1.
-    Refused(String),
-    /// The command is wrong: exit code 2.
+    /// The server rejected the command, or no server was reachable: exit code 1.
+    Rejected(String),
+    /// A usage error: exit code 2.
     Usage(String),
 }
 
@@ -34,20 +34,20 @@ impl Failure {
             ClientError::Server(ErrorCode::QuotaExceeded) => "Quota has exceeded : ",
             ClientError::Server(ErrorCode::NoWatcher) => "KeeperErrorCode = No such watcher for ",
             ClientError::Server(ErrorCode::NewConfigNoQuorum) => {
-                return Failure::Refused(
+                return Failure::Rejected(
                     "No quorum of new config is connected and up-to-date with the leader of last commmitted \
                      config - try invoking reconfiguration after new servers are connected and synced"
                         .to_string(),
                 );
             }
             ClientError::Server(ErrorCode::ReconfigInProgress) => {
-                return Failure::Refused(
+                return Failure::Rejected(
                     "Another reconfiguration is in progress -- concurrent reconfigs not supported (yet)"
                         .to_string(),
                 );
             }
             ClientError::Server(other) => {
-                return Failure::Refused(format!("KeeperErrorCode = {other:?} for {path}"));
+                return Failure::Rejected(format!("KeeperErrorCode = {other:?} for {path}"));
             }
             ClientError::ConnectionLoss | ClientError::NotSent => {
                 "KeeperErrorCode = ConnectionLoss for "
@@ -57,13 +57,13 @@ impl Failure {
             ClientError::TooLarge
             | ClientError::NotARequest
             | ClientError::TooManyCredentials
-            | ClientError::Closed => return Failure::Refused(error.to_string()),
+            | ClientError::Closed => return Failure::Rejected(error.to_string()),
         };
-        Failure::Refused(format!("{reason}{path}"))
+        Failure::Rejected(format!("{reason}{path}"))
     }
 }
 
-/// The result of a command. The text has all its line breaks; data in it need not be UTF-8.
+/// The result of a command. The text includes its line breaks and need not be valid UTF-8.
 #[derive(Default)]
 pub struct Answer {
     pub text: Vec<u8>,
@@ -77,7 +77,7 @@ impl Answer {
         Answer { text, json }
     }
 
-    /// One path a line.
+    /// Formats one path per line.
     pub fn paths(paths: &[String]) -> Answer {
         Answer::new(paths.join("\n"), json!({ "paths": paths }))
     }
@@ -145,7 +145,7 @@ impl Answer {
         answer.with(&stat, with_stat)
     }
 
-    /// JSON always has the stat.
+    /// Adds the stat: always to the JSON, and to the text if `in_text` is set.
     fn with(mut self, stat: &Stat, in_text: bool) -> Answer {
         if in_text {
             self.text.extend(lines(stat).into_bytes());
@@ -158,7 +158,7 @@ impl Answer {
     }
 }
 
-/// Data in the frame that zkCli.sh draws: rows of 16 bytes, in hexadecimal and as ASCII.
+/// Formats a hex dump as zkCli.sh does: rows of 16 bytes, in hexadecimal and ASCII.
 pub fn hex_dump(data: &[u8]) -> String {
     if data.is_empty() {
         return String::new();
@@ -180,7 +180,7 @@ pub fn hex_dump(data: &[u8]) -> String {
     format!("{dump}\n{edge}")
 }
 
-/// The version of an ensemble's configuration and where clients can connect: `100000000 a:2181,b:2181`.
+/// Extracts the version and the client addresses from a configuration: `100000000 a:2181,b:2181`.
 pub fn client_addresses(config: &[u8]) -> String {
     let config = String::from_utf8_lossy(config);
     let version = config
@@ -211,7 +211,7 @@ fn lines(stat: &Stat) -> String {
     )
 }
 
-/// As Java prints it: `Sun Dec 20 18:16:22 UTC 2026`, in the local time zone.
+/// Formats a date as Java does, in the local time zone: `Sun Dec 20 18:16:22 UTC 2026`.
 fn date(unix_ms: i64) -> String {
     match Timestamp::from_millisecond(unix_ms) {
         Ok(time) => time

@@ -16,7 +16,7 @@ use std::fs;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// As in Java, padding may be missing.
+/// A base64 decoder that accepts missing padding, as Java's does.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -26,8 +26,8 @@ type ToRequest = fn(&Line) -> Result<Request, Failure>;
 
 pub struct Command {
     pub name: &'static str,
-    /// In the notation of zkCli.sh. Command lines are parsed according to it: `-x` is a flag, `-x y`
-    /// a flag with a value, and words outside of brackets are required.
+    /// The usage in zkCli.sh's notation. It also drives the parser: `-x` is a flag, `-x y` is a
+    /// flag with a value, and words outside brackets are required.
     pub usage: &'static str,
     about: &'static str,
     /// `None` for commands that send no request, or several.
@@ -57,55 +57,55 @@ const fn sends(
 
 #[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
-    sends("ls", "[-s] [-w] [-R] path", "the names of the children; -R: the paths of all nodes below",
+    sends("ls", "[-s] [-w] [-R] path", "list the children of a node; -R: list all descendants",
         |line| Ok(Request::Read(ReadRequest::GetChildren2(line.watched())))),
     sends("get", "[-s] [-w] [-b] [-x] path",
-        "the data of a node; -s: and its stat, -w: and set a watch, -b: in base64, -x: in hexadecimal",
+        "print a node's data; -s: also print its stat, -w: set a watch, -b: in base64, -x: in hexadecimal",
         |line| Ok(Request::Read(ReadRequest::GetData(line.watched())))),
     sends("create", "[-s] [-e] [-c] [-t ttl] path [data] [acl]",
-        "-s: sequential, -e: ephemeral, -c: a container, -t: with a time to live, ms", create),
-    sends("set", "[-s] [-v version] [-b] path data", "replace the data, if it has this version; -b: the data is in base64",
+        "create a node; -s: sequential, -e: ephemeral, -c: container, -t: TTL in ms", create),
+    sends("set", "[-s] [-v version] [-b] path data", "replace a node's data; -v: only at this version, -b: the data is in base64",
         set),
-    sends("delete", "[-v version] path", "delete a node without children, if it has this version",
+    sends("delete", "[-v version] path", "delete a node without children; -v: only at this version",
         |line| Ok(Request::Write(WriteRequest::Delete(DeleteRequest { path: line.path(), version: line.version()? })))),
-    local("deleteall", "path", "delete a node and all nodes below"),
-    sends("stat", "[-w] path", "the stat of a node",
+    local("deleteall", "path", "delete a node and all its descendants"),
+    sends("stat", "[-w] path", "print a node's stat",
         |line| Ok(Request::Read(ReadRequest::Exists(line.watched())))),
-    sends("getAcl", "[-s] path", "who may do what",
+    sends("getAcl", "[-s] path", "print a node's ACL",
         |line| Ok(Request::Read(ReadRequest::GetAcl { path: line.path() }))),
-    sends("setAcl", "[-s] [-v version] [-R] path acl", "as in setAcl /a world:anyone:r,auth::cdrwa; -R: all nodes below too",
+    sends("setAcl", "[-s] [-v version] [-R] path acl", "set a node's ACL, as in setAcl /a world:anyone:r,auth::cdrwa; -R: recursively",
         |line| line.set_acl(line.path())),
-    local("addauth", "scheme auth", "as in addauth digest user:password"),
-    sends("sync", "path", "wait until the server has everything committed before",
+    local("addauth", "scheme auth", "add credentials, as in addauth digest user:password"),
+    sends("sync", "path", "wait until the server has caught up with the leader",
         |line| Ok(Request::Sync { path: line.path() })),
-    sends("getEphemerals", "[path]", "the ephemeral nodes of this session that begin with the path",
+    sends("getEphemerals", "[path]", "list this session's ephemeral nodes with this path prefix",
         |line| Ok(Request::Read(ReadRequest::GetEphemerals { prefix: line.args.first().map_or("/", |path| path).into() }))),
-    sends("getAllChildrenNumber", "path", "the number of nodes below",
+    sends("getAllChildrenNumber", "path", "count a node's descendants",
         |line| Ok(Request::Read(ReadRequest::GetAllChildrenNumber { path: line.path() }))),
-    sends("addWatch", "[-m mode] path", "watch until removed; mode: PERSISTENT, or PERSISTENT_RECURSIVE (default)",
+    sends("addWatch", "[-m mode] path", "add a persistent watch; mode: PERSISTENT, or PERSISTENT_RECURSIVE (default)",
         add_watch),
-    sends("removewatches", "path [-c|-d|-a]", "-c: of the children, -d: of the data, -a: all (default)",
+    sends("removewatches", "path [-c|-d|-a]", "remove watches; -c: child watches, -d: data watches, -a: all (default)",
         |line| Ok(Request::Read(ReadRequest::RemoveWatches { path: line.path(), kind: line.watches() }))),
     local("setquota", "-n|-b|-N|-B val path",
-        "limit a node and all below; -n, -N: their number, -b, -B: their bytes; -N, -B: refuse what exceeds it"),
-    local("listquota", "path", "the limits of a node, and what the server has counted"),
-    local("delquota", "[-n|-b|-N|-B] path", "remove one limit, or all"),
-    local("config", "[-c] [-w] [-s]", "the servers of the ensemble; -c: only the addresses for clients"),
+        "set a quota on a subtree; -n, -N: node count, -b, -B: bytes; -N, -B: hard limit"),
+    local("listquota", "path", "print a node's quota and its usage"),
+    local("delquota", "[-n|-b|-N|-B] path", "remove one limit, or the whole quota"),
+    local("config", "[-c] [-w] [-s]", "print the ensemble's configuration; -c: only the version and client addresses"),
     local("reconfig", "[-s] [-v version] [[-file path] | [-members serverID=host:port1:port2;port3[,...]*]] | \
          [-add serverId=host:port1:port2;port3[,...]]* [-remove serverId[,...]*]",
-        "change the servers of the ensemble"),
-    sends("whoami", "", "how the server has authenticated this client", |_| Ok(Request::Read(ReadRequest::WhoAmI))),
-    local("printwatches", "[on|off]", "whether events are printed"),
-    local("history", "", "the last commands with their numbers"),
-    local("redo", "cmdno", "run a command of the history again"),
+        "change the ensemble's membership"),
+    sends("whoami", "", "print this client's authenticated identities", |_| Ok(Request::Read(ReadRequest::WhoAmI))),
+    local("printwatches", "[on|off]", "turn printing of watch events on or off"),
+    local("history", "", "list recent commands with their numbers"),
+    local("redo", "cmdno", "repeat a command from the history"),
     local("connect", "host:port", "open a session with other servers"),
     local("close", "", "close the session; its ephemeral nodes are deleted"),
-    local("version", "", "the version of this program"),
-    local("help", "", "this list"),
-    local("quit", "", "close the session and leave"),
+    local("version", "", "print the version of zkcli"),
+    local("help", "", "print this list"),
+    local("quit", "", "close the session and exit"),
 ];
 
-/// One line for each command.
+/// Returns the help text, with one line per command.
 pub fn help() -> String {
     let mut text = String::new();
     for Command {
@@ -113,7 +113,7 @@ pub fn help() -> String {
     } in COMMANDS
     {
         let call = format!("{name} {usage}");
-        writeln!(text, "  {call:<56} {about}").expect("strings grow");
+        writeln!(text, "  {call:<56} {about}").expect("writing to a String cannot fail");
     }
     text
 }
@@ -130,7 +130,7 @@ impl Command {
         Failure::Usage(format!("{} {}", self.name, self.usage))
     }
 
-    /// The least and the greatest number of arguments.
+    /// The minimum and maximum number of arguments.
     fn arity(&self) -> (usize, usize) {
         let (mut least, mut most) = (0, 0);
         let mut is_value = false;
@@ -162,7 +162,7 @@ impl Line {
         let name = words.next().map_or("", |name| name);
         let command = COMMANDS.iter().find(|command| command.name == name);
         let Some(command) = command else {
-            let line = format!("Command not found: {name} (help lists all)");
+            let line = format!("Command not found: {name} (run help to list the commands)");
             return Err(Failure::Usage(line));
         };
         let usage = || command.usage_error();
@@ -176,11 +176,12 @@ impl Line {
                 args.push(word.clone());
                 continue;
             };
-            // Flags can be joined: -sw, -sv3. Some are words, known by their first letter.
+            // Flags can be combined: -sw, -sv3. Long flags are identified by their first letter.
             let is_word = command.usage.split(['[', ' ']).any(|flag| flag == word);
-            let mut letters = match is_word {
-                true => letters[..1].chars(),
-                false => letters.chars(),
+            let mut letters = if is_word {
+                letters[..1].chars()
+            } else {
+                letters.chars()
             };
             while let Some(flag) = letters.next() {
                 let mut value = String::new();
@@ -214,7 +215,7 @@ impl Line {
         else {
             return Ok(());
         };
-        // A sequential node may have no name of its own.
+        // The path of a sequential node may end with a slash, because a number is appended.
         let number = if self.command.name == "create" && self.has('s') {
             "0"
         } else {
@@ -240,7 +241,7 @@ impl Line {
         (!values.is_empty()).then(|| values.join(","))
     }
 
-    /// The request of `reconfig`.
+    /// Builds the `reconfig` request.
     pub fn reconfig(&self) -> Result<Request, Failure> {
         let is_whole = self.has('f') || self.has('m');
         if is_whole && (self.has('a') || self.has('r')) {
@@ -262,7 +263,9 @@ impl Line {
         // In hexadecimal, as `config` shows it.
         let version = self.list('v').map(|text| i64::from_str_radix(&text, 16));
         let version = version.transpose().map_err(|_| {
-            Failure::Usage("-v: the version that config shows, without version=".into())
+            Failure::Usage(
+                "-v: expected the hexadecimal version that config prints, without version=".into(),
+            )
         })?;
         Ok(Request::Write(WriteRequest::Reconfig(ReconfigRequest {
             joining,
@@ -307,7 +310,7 @@ impl Line {
         }
     }
 
-    /// The request of `setAcl` for one node.
+    /// Builds the `setAcl` request for one node.
     pub fn set_acl(&self, path: Arc<str>) -> Result<Request, Failure> {
         Ok(Request::Write(WriteRequest::SetAcl(SetAclRequest {
             path,
@@ -320,17 +323,17 @@ impl Line {
 fn create(line: &Line) -> Result<Request, Failure> {
     let (ephemeral, sequential) = (line.has('e'), line.has('s'));
     let ttl_ms = line.number('t')?;
-    let refused = |text: &str| Err(Failure::Usage(text.into()));
+    let rejected = |text: &str| Err(Failure::Usage(text.into()));
     let (op, flags) = match (line.has('c'), ttl_ms) {
         (true, _) if ephemeral || sequential => {
-            return refused(
+            return rejected(
                 "-c cannot be combined with -s or -e. Containers cannot be ephemeral or sequential.",
             );
         }
-        (true, Some(_)) => return refused("TTLs cannot be used with Container znodes"),
+        (true, Some(_)) => return rejected("TTLs cannot be used with Container znodes"),
         (true, None) => (CreateOp::CreateContainer, 4),
         (false, Some(_)) if ephemeral => {
-            return refused("TTLs cannot be used with Ephemeral znodes");
+            return rejected("TTLs cannot be used with Ephemeral znodes");
         }
         (false, Some(ttl_ms)) => (CreateOp::CreateTtl { ttl_ms }, 5 + i32::from(sequential)),
         (false, None) => {
@@ -373,7 +376,7 @@ fn add_watch(line: &Line) -> Result<Request, Failure> {
         Some("PERSISTENT") => AddWatchMode::Persistent,
         Some("PERSISTENT_RECURSIVE") | None => AddWatchMode::PersistentRecursive,
         Some(other) => {
-            let line = format!("-m {other}: not PERSISTENT or PERSISTENT_RECURSIVE");
+            let line = format!("-m {other}: expected PERSISTENT or PERSISTENT_RECURSIVE");
             return Err(Failure::Usage(line));
         }
     };
@@ -381,7 +384,7 @@ fn add_watch(line: &Line) -> Result<Request, Failure> {
     Ok(Request::Read(ReadRequest::AddWatch { path, mode }))
 }
 
-/// The letters of permissions, in the order in which they are printed.
+/// The permission letters, in the order in which they are printed.
 pub const PERMS: [(char, i32); 5] = [
     ('c', perms::CREATE),
     ('d', perms::DELETE),
@@ -390,7 +393,7 @@ pub const PERMS: [(char, i32); 5] = [
     ('a', perms::ADMIN),
 ];
 
-/// Parses `scheme:id:perms,scheme:id:perms`. The id may have colons in it.
+/// Parses `scheme:id:perms,scheme:id:perms`. The id may contain colons.
 fn acl(text: &str) -> Result<Vec<Acl>, Failure> {
     let entry = |entry: &str| {
         let parts = entry.split_once(':');
@@ -409,8 +412,8 @@ fn acl(text: &str) -> Result<Vec<Acl>, Failure> {
     entries.map_err(Failure::Usage)
 }
 
-/// Splits a typed line as zkCli.sh does: only a quote at the beginning of a word has a meaning, so
-/// that `{"a":1}` is data as it stands.
+/// Splits a command line as zkCli.sh does. A quote is special only at the start of a word, so
+/// `{"a":1}` is passed through unchanged.
 pub fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim();
@@ -436,14 +439,16 @@ mod tests {
     }
 
     fn usage_error(line: &str) -> String {
-        match parse(line).and_then(|line| line.command.request.expect("it sends one")(&line)) {
+        match parse(line)
+            .and_then(|line| line.command.request.expect("the command sends a request")(&line))
+        {
             Err(Failure::Usage(text)) => text,
             other => panic!("{line}: {other:?}"),
         }
     }
 
     #[test]
-    fn only_quotes_at_the_beginning_of_a_word_have_a_meaning() {
+    fn quotes_are_special_only_at_the_start_of_a_word() {
         let words = split(r#"  create /a  {"x":1} 'two words' "" "open "#);
         assert_eq!(
             words,
@@ -452,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_are_joined_or_apart_before_or_after_the_arguments() {
+    fn flags_may_be_combined_and_may_follow_arguments() {
         for line in [
             "set -s -v 3 /a x",
             "set -sv3 /a x",
@@ -467,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_lines_are_answered_with_their_usage() {
+    fn invalid_commands_return_their_usage() {
         let usage = "set [-s] [-v version] [-b] path data";
         for line in ["set /a", "set /a b c", "set -x /a b", "set /a b -v"] {
             assert_eq!(usage_error(line), usage, "{line}");
@@ -477,7 +482,7 @@ mod tests {
         assert_eq!(usage_error("get a"), "Path must start with / character");
         assert_eq!(
             usage_error("get /a//b"),
-            "Invalid path string \"/a//b\": path has an empty name in it"
+            "Invalid path string \"/a//b\": path contains an empty node name"
         );
         assert_eq!(
             usage_error("create /a/"),

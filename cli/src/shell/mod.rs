@@ -3,10 +3,10 @@
 //! | module | content |
 //! |---|---|
 //! | [`commands`] | the table of commands, and how their lines are parsed |
-//! | [`answer`] | the text and the JSON of answers and errors |
+//! | [`answer`] | formats responses and errors as text or JSON |
 //! | [`session`] | the connection to the servers |
-//! | [`quota`] | the limits of a node and everything below |
-//! | [`prompt`] | lines from a terminal or a pipe |
+//! | [`quota`] | the quota commands |
+//! | [`prompt`] | reads commands from a terminal or a pipe |
 
 mod answer;
 pub mod commands;
@@ -40,8 +40,8 @@ struct Shell {
     over: bool,
 }
 
-/// Runs one command, or without one the lines of standard input. Returns the exit code of the last
-/// command: 0 for success, 1 when the server refused it, 2 for wrong usage.
+/// Runs one command or, without one, the commands on standard input. Returns the exit code of the
+/// last command: 0 for success, 1 if the server rejected it, 2 for a usage error.
 pub fn run(runtime: &Runtime, options: ShellOptions, command: &[String]) -> ExitCode {
     let mut shell = Shell {
         options,
@@ -56,7 +56,7 @@ pub fn run(runtime: &Runtime, options: ShellOptions, command: &[String]) -> Exit
         command => runtime.block_on(async {
             match shell.connect().await {
                 Ok(()) => shell.run(command).await,
-                Err(error) => shell.complain(error),
+                Err(error) => shell.report_error(error),
             }
         }),
     };
@@ -73,17 +73,17 @@ impl Shell {
 
     async fn close(&mut self) {
         if let Some(session) = self.session.take() {
-            // Without a connection the session expires by itself.
+            // If the close fails, the session expires after its timeout.
             let _ = session.client.close().await;
         }
     }
 
     fn session(&self) -> Result<&Session, Failure> {
-        let closed = || Failure::Refused("Not connected".into());
+        let closed = || Failure::Rejected("Not connected".into());
         self.session.as_ref().ok_or_else(closed)
     }
 
-    /// Runs a typed line, or the one of the history that it names. Returns the exit code.
+    /// Runs a command line, or for `redo` the history entry that it names. Returns the exit code.
     async fn line(&mut self, line: String) -> u8 {
         let words = commands::split(&line);
         let old = match &words[..] {
@@ -98,7 +98,7 @@ impl Shell {
         self.run(&words).await
     }
 
-    /// Runs a command and prints its answer. Returns the exit code.
+    /// Runs a command and prints its result. Returns the exit code.
     async fn run(&mut self, words: &[String]) -> u8 {
         let answer = match Line::parse(words) {
             Ok(line) => self.answer(&line).await,
@@ -109,10 +109,10 @@ impl Shell {
                 format!("{json}\n").into_bytes()
             }
             Ok(Answer { text, .. }) => text,
-            Err(error) => return self.complain(error),
+            Err(error) => return self.report_error(error),
         };
         let mut out = std::io::stdout().lock();
-        // A reader such as `head` may have left.
+        // A reader such as `head` may have closed the pipe.
         let _ = out.write_all(&text).and_then(|()| out.flush());
         0
     }
@@ -203,7 +203,7 @@ impl Shell {
                 Ok(Answer::new(text, json!({ "version": version })))
             }
             "help" => Ok(Answer::new(commands::help().trim_end(), json!(null))),
-            // Those of the history were replaced before.
+            // A `redo` with a valid index was already replaced by its history entry.
             "redo" => Err(Failure::Usage("Command index out of range".into())),
             "quit" => {
                 self.over = true;
@@ -215,11 +215,12 @@ impl Shell {
                 if let Response::GetData { data, .. } = &mut response
                     && (line.has('b') || line.has('x'))
                 {
-                    // As zkCli.sh does, which takes null for the word.
+                    // Like zkCli.sh, encode null data as the string "null".
                     let bytes = data.take().unwrap_or("null".into());
-                    let text = match line.has('x') {
-                        true => answer::hex_dump(&bytes),
-                        false => BASE64_STANDARD.encode(&bytes),
+                    let text = if line.has('x') {
+                        answer::hex_dump(&bytes)
+                    } else {
+                        BASE64_STANDARD.encode(&bytes)
                     };
                     *data = Some(text.into());
                 }
@@ -229,14 +230,15 @@ impl Shell {
     }
 
     /// Prints an error and returns its exit code.
-    fn complain(&self, error: Failure) -> u8 {
+    fn report_error(&self, error: Failure) -> u8 {
         let (line, code) = match error {
-            Failure::Refused(line) => (line, 1),
+            Failure::Rejected(line) => (line, 1),
             Failure::Usage(line) => (line, 2),
         };
-        match self.options.json {
-            true => eprintln!("{}", json!({ "error": line })),
-            false => eprintln!("{line}"),
+        if self.options.json {
+            eprintln!("{}", json!({ "error": line }))
+        } else {
+            eprintln!("{line}")
         }
         code
     }

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
 
-/// Longest time for which the prompt waits for a server, to connect or to complete a path.
+/// How long the prompt waits for a server when connecting or completing a path.
 const SERVER_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs lines until `quit` or the end of the input. Returns the exit code of the last command.
@@ -29,7 +29,7 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
     let config = config.completion_type(CompletionType::List).build();
     let mut editor = match Editor::with_history(config, MemHistory::new()) {
         Ok(editor) => editor,
-        Err(error) => return shell.complain(Failure::Usage(error.to_string())),
+        Err(error) => return shell.report_error(Failure::Usage(error.to_string())),
     };
     let is_pasting = Arc::new(AtomicBool::new(false));
     for key in [
@@ -41,7 +41,7 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
         editor.bind_sequence(KeyEvent(key, Modifiers::NONE), handler);
     }
     let on = shell.print_watches.clone();
-    // Standard input that is no terminal has no such printer.
+    // There is no external printer if standard input is not a terminal.
     let printer = editor.create_external_printer().ok().map(Mutex::new);
     shell.print = Arc::new(move |notice| {
         if !on.load(Ordering::Relaxed) {
@@ -52,19 +52,19 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
                 let mut printer = printer.lock().expect("printing does not panic");
                 let _ = printer.print(notice);
             }
-            // A reader such as `head` may have left.
+            // A reader such as `head` may have closed the pipe.
             None => drop(std::io::stdout().write_all(notice.as_bytes())),
         }
     });
     if let Err(error) = runtime.block_on(shell.connect()) {
-        return shell.complain(error);
+        return shell.report_error(error);
     }
     let mut code = 0;
     while !shell.over {
         let state = match &shell.session {
             Some(session) => {
                 let connected = async {
-                    // The prompt says how it went.
+                    // The prompt shows the resulting connection state.
                     let _ = tokio::time::timeout(SERVER_WAIT, session.connected()).await;
                 };
                 runtime.block_on(connected);
@@ -88,16 +88,17 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
                 let last = runtime.block_on(shell.line(line));
                 code = if shell.over { code } else { last };
             }
-            // Ctrl-C clears the line, and what was typed or pasted after it.
+            // Ctrl-C discards the line and any input typed or pasted after it.
             Err(ReadlineError::Interrupted) => is_pasting.store(false, Ordering::Relaxed),
             Err(ReadlineError::Eof) => break,
-            Err(error) => return shell.complain(Failure::Usage(error.to_string())),
+            Err(error) => return shell.report_error(Failure::Usage(error.to_string())),
         }
     }
     code
 }
 
-/// Pasted lines run like typed ones, but a tab in them is data and completes nothing.
+/// Handles bracketed paste. Pasted lines run like typed ones, but a pasted tab is inserted
+/// literally instead of triggering completion.
 struct Paste(Arc<AtomicBool>);
 
 impl ConditionalEventHandler for Paste {

@@ -1,7 +1,7 @@
 //! `setquota`, `listquota` and `delquota`.
 //!
-//! The limits for `/a` and below are in `/zookeeper/quota/a/zookeeper_limits`. The server writes what
-//! is there to `zookeeper_stats` next to it.
+//! The limits of the subtree `/a` are stored in `/zookeeper/quota/a/zookeeper_limits`. The server
+//! writes the current usage to the sibling node `zookeeper_stats`.
 
 use super::answer::{Answer, Failure};
 use super::commands::Line;
@@ -95,9 +95,9 @@ pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Answer, F
 
 async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<Answer, Failure> {
     let client = &session.client;
-    let refused = |text: &str| Err(Failure::Refused(format!("{path} {text}")));
+    let rejected = |text: &str| Err(Failure::Rejected(format!("{path} {text}")));
     if !exists(client, path).await? {
-        return refused("does not exist.");
+        return rejected("does not exist.");
     }
     let quota = format!("{QUOTA}{path}");
     if exists(client, &quota).await? {
@@ -106,7 +106,7 @@ async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<An
                 && child != quota
             {
                 let child = &child[QUOTA.len()..];
-                return refused(&format!("has a child {child} which has a quota"));
+                return rejected(&format!("has a child {child} which has a quota"));
             }
         }
     }
@@ -114,7 +114,7 @@ async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<An
     let parents: Vec<&str> = slashes.map(|(end, _)| &path[..end]).collect();
     for parent in &parents {
         if exists(client, &format!("{QUOTA}{parent}{LIMITS}")).await? {
-            return refused(&format!("has a parent {parent} which has a quota"));
+            return rejected(&format!("has a parent {parent} which has a quota"));
         }
     }
 
@@ -153,20 +153,21 @@ async fn list(client: &Client, path: &str) -> Result<Answer, Failure> {
     let stats = read(client, &format!("{QUOTA}{path}{STATS}")).await?;
     let (Some(limits), Some(stats)) = (limits, stats) else {
         let line = format!("quota for {path} does not exist.");
-        return Err(Failure::Refused(line));
+        return Err(Failure::Rejected(line));
     };
     let text = format!("Output quota for {path} {limits}\nOutput stat for {path} {stats}");
     let json = json!({ "quota": limits.0, "stat": stats.0 });
     Ok(Answer::new(text, json))
 }
 
-/// Removes one limit; without a name the quota, and the nodes above it that have no other child.
+/// Removes the named limit. Without a name, removes the whole quota and any ancestors in the quota
+/// tree that become empty.
 async fn delete(client: &Client, path: &str, name: Option<&str>) -> Result<Answer, Failure> {
     let mut quota = format!("{QUOTA}{path}");
     let node = quota.clone() + LIMITS;
     let Some(mut limits) = read(client, &node).await? else {
         let line = format!("Quota does not exist for {path}");
-        return Err(Failure::Refused(line));
+        return Err(Failure::Rejected(line));
     };
     if let Some(name) = name {
         limits.0.insert(name.to_owned(), -1);

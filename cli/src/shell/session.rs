@@ -18,13 +18,14 @@ use std::time::Duration;
 use std::{fs, io};
 use tokio::sync::Notify;
 
-/// Pause after every server was tried without success, ms.
+/// Backoff after every server has been tried without success, in ms.
 const REST_MS: u32 = 500;
 
-/// Most nodes that are deleted in one transaction.
+/// Maximum number of nodes that are deleted in one transaction.
 const DELETES_MAX: usize = 500;
 
-/// A runtime that connects as ZooKeeper's client configuration says, to these servers.
+/// Creates a runtime that connects to `hosts` with the TLS settings of a ZooKeeper client
+/// configuration file.
 fn secure_runtime(
     path: &Path,
     hosts: BTreeMap<SocketAddr, String>,
@@ -57,19 +58,19 @@ fn secure_runtime(
 pub struct Session {
     pub client: Client,
     chroot: Chroot,
-    /// Every server was tried without success.
+    /// Notified when every server has been tried without success.
     unreachable: Arc<Notify>,
-    /// Why TLS has refused a server, or the other way round.
-    refusal: Arc<OnceLock<String>>,
+    /// The TLS error, if the client or a server rejected the handshake.
+    tls_error: Arc<OnceLock<String>>,
     wait: Option<Duration>,
 }
 
 impl Session {
-    /// Starts to connect. Ports can be left out.
+    /// Starts connecting. The port defaults to 2181.
     ///
     /// # Errors
     ///
-    /// A server has no address.
+    /// A server's name cannot be resolved.
     pub async fn open(options: &ShellOptions, print: Print) -> Result<Session, Failure> {
         let servers = &options.server;
         let (hosts, chroot) = servers.split_at(servers.find('/').unwrap_or(servers.len()));
@@ -87,7 +88,7 @@ impl Session {
             read_only: options.read_only,
         };
         let unreachable = Arc::new(Notify::new());
-        let refusal = Arc::new(OnceLock::new());
+        let tls_error = Arc::new(OnceLock::new());
         let chroot = Chroot::new(chroot);
         let notices = Notices {
             print,
@@ -95,7 +96,7 @@ impl Session {
             last_server: config.servers.len() - 1,
             connected: false,
             unreachable: unreachable.clone(),
-            refusal: refusal.clone(),
+            tls_error: tls_error.clone(),
         };
         let runtime = match &options.client_configuration {
             None => TokioRuntime::new(),
@@ -112,7 +113,7 @@ impl Session {
             client,
             chroot,
             unreachable,
-            refusal,
+            tls_error,
             wait: options.waitforconnection.then_some(wait),
         })
     }
@@ -120,7 +121,7 @@ impl Session {
     /// Waits for a connection until every server was tried, or for a whole session timeout with
     /// `-waitforconnection`.
     pub async fn connected(&self) -> Result<(), ClientError> {
-        let given_up = async {
+        let give_up = async {
             match self.wait {
                 Some(wait) => tokio::time::sleep(wait).await,
                 None => self.unreachable.notified().await,
@@ -128,14 +129,14 @@ impl Session {
         };
         tokio::select! {
             biased;
-            // If the session has ended, the request will say so.
+            // If the session has ended, the request reports that.
             _ = self.client.ready() => Ok(()),
-            () = given_up => Err(ClientError::NotSent),
+            () = give_up => Err(ClientError::NotSent),
         }
     }
 
-    /// The session and a path without the chroot, above which are ZooKeeper's own nodes. The root
-    /// is the empty path.
+    /// Returns this session without its chroot, and the corresponding absolute path, so that the
+    /// caller can reach the nodes under `/zookeeper`. The root is returned as the empty path.
     pub fn at_root(&self, path: &str) -> (Session, String) {
         let session = Session {
             chroot: Chroot::default(),
@@ -145,7 +146,7 @@ impl Session {
         (session, path.trim_end_matches('/').to_owned())
     }
 
-    /// Sends a request and waits for the answer. Errors name the path.
+    /// Sends a request and waits for the response. Errors name the path.
     pub async fn ask(&self, path: &str, request: impl Into<Request>) -> Result<Response, Failure> {
         let answer = async {
             self.connected().await?;
@@ -153,9 +154,11 @@ impl Session {
             Ok(self.client.submit(request).await?.1)
         };
         let answer: Result<Response, ClientError> = answer.await;
-        match (answer, self.refusal.get()) {
+        match (answer, self.tls_error.get()) {
             (Ok(response), _) => Ok(self.chroot.inward(response)),
-            (Err(ClientError::NotSent), Some(refusal)) => Err(Failure::Refused(refusal.clone())),
+            (Err(ClientError::NotSent), Some(tls_error)) => {
+                Err(Failure::Rejected(tls_error.clone()))
+            }
             (Err(error), _) => Err(Failure::of(error, path)),
         }
     }
@@ -168,12 +171,12 @@ impl Session {
         );
         match answer.await? {
             Response::GetChildren { children } => Ok(children),
-            other => unreachable!("answer of another kind: {other:?}"),
+            other => unreachable!("unexpected response type: {other:?}"),
         }
     }
 
-    /// The paths of a node and of all nodes below, in the order of zkCli.sh: the children of a node,
-    /// then what is below each of them.
+    /// Lists a node and all its descendants in zkCli.sh's order: first the children of a node, then
+    /// the descendants of each child.
     pub async fn subtree(&self, path: &str, watch: bool) -> Result<Vec<String>, Failure> {
         let mut found = vec![path.to_owned()];
         let mut unread = found.clone();
@@ -193,7 +196,7 @@ impl Session {
         Ok(found)
     }
 
-    /// Deletes a node and all nodes below, the lowest first.
+    /// Deletes a node and all its descendants, children before parents.
     pub async fn delete_subtree(&self, path: &str) -> Result<(), Failure> {
         let paths = self.subtree(path, false).await?;
         let paths: Vec<&str> = paths.iter().rev().map(String::as_str).collect();
@@ -204,7 +207,7 @@ impl Session {
             };
             let deletes = Request::Write(WriteRequest::Multi(paths.iter().map(delete).collect()));
             let Response::Multi(results) = self.ask(path, deletes).await? else {
-                unreachable!("a multi is answered by results");
+                unreachable!("the response to a multi is a list of results");
             };
             for (path, result) in paths.iter().zip(results) {
                 // The operations before the failed one have code 0.
@@ -223,20 +226,20 @@ impl Session {
 /// Prints a notice while a command or the prompt may be in progress.
 pub type Print = Arc<dyn Fn(String) + Send + Sync>;
 
-/// Prints what happens to the session and to its watches.
+/// Prints session state changes and watch events.
 struct Notices {
     print: Print,
     chroot: Chroot,
     last_server: usize,
     connected: bool,
     unreachable: Arc<Notify>,
-    refusal: Arc<OnceLock<String>>,
+    tls_error: Arc<OnceLock<String>>,
 }
 
 impl Tap for Notices {
     fn on_error(&mut self, error: &io::Error) {
         if error.kind() == io::ErrorKind::InvalidData {
-            self.refusal.get_or_init(|| error.to_string());
+            self.tls_error.get_or_init(|| error.to_string());
         }
     }
 

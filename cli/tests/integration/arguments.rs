@@ -9,10 +9,10 @@ fn zkcli(args: &[&str]) -> Output {
         .expect("the binary runs")
 }
 
-/// Exit code 2, nothing on standard output, and one line on standard error that contains the word.
+/// Asserts exit code 2, empty standard output, and one line on standard error that contains `word`.
 fn fails_with(args: &[&str], word: &str) {
     let output = zkcli(args);
-    let text = String::from_utf8(output.stderr).expect("complaints are text");
+    let text = String::from_utf8(output.stderr).expect("standard error is UTF-8");
     assert_eq!(output.status.code(), Some(2), "{args:?}: {text}");
     assert_eq!(text.lines().count(), 1, "{args:?}: {text}");
     assert!(text.contains(word), "{args:?}: {text}");
@@ -20,7 +20,7 @@ fn fails_with(args: &[&str], word: &str) {
 }
 
 #[test]
-fn wrong_usage_is_exit_code_2_and_one_line() {
+fn usage_errors_exit_with_2_and_print_one_line() {
     fails_with(&["dance"], "dance");
     fails_with(&["get"], "get [-s] [-w] [-b] [-x] path");
     fails_with(&["-server", "nowhere:x", "ls", "/"], "nowhere:x");

@@ -1,4 +1,4 @@
-//! The proxy's decoder with complete conversations and with random bytes.
+//! Tests the proxy's decoder with complete conversations and with random bytes.
 
 use gamekeeper_checker::history::{
     Acl, Answer, ErrorCode, Op, ServerDeletion, SessionEvent, WatchKind, WatchMode,
@@ -46,7 +46,7 @@ fn get(path: &str) -> Request {
     }))
 }
 
-fn refused(number: i32, code: Code) -> Vec<u8> {
+fn bare_reply(number: i32, code: Code) -> Vec<u8> {
     framed(&ReplyHeader::new(number, Zxid::from_wire(12), code).frame())
 }
 
@@ -97,10 +97,10 @@ fn conversation_is_decoded_from_chunks_of_any_size() {
     };
     let server = [
         welcome(5, 4000, false),
-        refused(xid::AUTH, Code::Ok),
-        refused(1, Code::NoNode),
+        bare_reply(xid::AUTH, Code::Ok),
+        bare_reply(1, Code::NoNode),
         framed(&event.frame(-1)),
-        refused(xid::PING, Code::Ok),
+        bare_reply(xid::PING, Code::Ok),
         framed(&Response::Empty.frame(2, Zxid::from_wire(13))),
     ]
     .concat();
@@ -195,7 +195,7 @@ fn expired_and_read_only_sessions_are_reported() {
 #[test]
 fn unsupported_requests_are_skipped() {
     let mut decoder = open();
-    // createTTL, an unknown operation, getEphemerals; then their answers, which may have any
+    // createTTL, an unknown operation, getEphemerals; then their responses, which may have any
     // content.
     for (op, writes) in [(21, true), (9999, true), (103, false), (14, true)] {
         assert_eq!(
@@ -205,7 +205,7 @@ fn unsupported_requests_are_skipped() {
     }
     for number in [21, 9999, 103, 14] {
         assert_eq!(
-            decoder.from_server(&refused(number, Code::Unimplemented)),
+            decoder.from_server(&bare_reply(number, Code::Unimplemented)),
             []
         );
     }
@@ -215,7 +215,7 @@ fn unsupported_requests_are_skipped() {
         [Decoded::Invoke { xid: 30, .. }]
     ));
     assert!(matches!(
-        decoder.from_server(&refused(30, Code::NoAuth))[..],
+        decoder.from_server(&bare_reply(30, Code::NoAuth))[..],
         [Decoded::Return { xid: 30, .. }]
     ));
 }
@@ -298,7 +298,7 @@ fn containers_and_ttl_nodes_are_decoded() {
         panic!("{decoded:?}");
     };
     assert_eq!(&**path, "/c");
-    // Flags and times to live that are invalid.
+    // Invalid flags and TTLs.
     for (op, body) in [
         (19, create("/c", 5, None)),
         (21, create("/t", 0, Some(-1))),
@@ -395,7 +395,7 @@ fn connection_is_ignored_after_unknown_identities_and_malformed_bytes() {
     malformed(framed(&get("/a").frame(xid::PING)));
 }
 
-/// The Go client gives credentials and watches normal xids, and servers answer with those.
+/// The Go client sends auth and setWatches requests with ordinary xids, and servers echo them.
 #[test]
 fn credentials_and_watches_may_have_normal_xids() {
     let mut decoder = open();
@@ -423,20 +423,20 @@ fn credentials_and_watches_may_have_normal_xids() {
         [Decoded::Ping]
     );
     assert_eq!(
-        decoder.from_server(&refused(1, Code::Ok)),
+        decoder.from_server(&bare_reply(1, Code::Ok)),
         [Decoded::Session(SessionEvent::AuthDone { ok: true })]
     );
     assert_eq!(
-        decoder.from_server(&refused(2, Code::Ok)),
+        decoder.from_server(&bare_reply(2, Code::Ok)),
         [Decoded::Session(SessionEvent::SetWatchesDone { zxid: 12 })]
     );
     assert_eq!(
-        decoder.from_server(&refused(xid::PING, Code::Ok)),
+        decoder.from_server(&bare_reply(xid::PING, Code::Ok)),
         [Decoded::PingAnswered]
     );
 }
 
-/// addWatch, removeWatches and setWatches2, which our own servers do not support.
+/// Covers addWatch, removeWatches and setWatches2.
 #[test]
 fn persistent_watches_are_decoded() {
     let mut decoder = open();
@@ -455,7 +455,7 @@ fn persistent_watches_are_decoded() {
     let op = Op::RemoveWatches { path, watches };
     let asked = decoder.from_client(&raw(5, 18, &about("/", 3)));
     assert_eq!(asked, [Decoded::Invoke { xid: 5, op }]);
-    // The answer to addWatch has an error code in its body too, which is always the same.
+    // The response to addWatch has an error code in its body too, which is always the same.
     let mut answer = ReplyHeader::new(4, Zxid::from_wire(12), Code::Ok)
         .frame()
         .to_vec();
@@ -468,7 +468,7 @@ fn persistent_watches_are_decoded() {
     };
     let done = decoder.from_server(&framed(&answer));
     assert_eq!(done, [answered(4, Ok(Answer::Done))]);
-    let none = decoder.from_server(&refused(5, Code::NoWatcher));
+    let none = decoder.from_server(&bare_reply(5, Code::NoWatcher));
     assert_eq!(none, [answered(5, Err(ErrorCode::NO_WATCHER))]);
 
     let mut lists = Writer::new();
@@ -487,25 +487,26 @@ fn persistent_watches_are_decoded() {
     assert_eq!(asked, [Decoded::Session(again)]);
 }
 
-/// Malformed requests about watches: other requests and answers are still decoded.
+/// After a malformed watch request, other requests and responses are still decoded.
 #[test]
 fn malformed_watch_requests_affect_only_watches() {
     let mut decoder = open();
     let left_out = |bytes: &[Decoded]| matches!(bytes, [Decoded::WatchesLeftOut { .. }]);
     for op in [106, 18] {
         assert!(left_out(&decoder.from_client(&raw(op, op, &[1, 2, 3]))));
-        assert_eq!(decoder.from_server(&refused(op, Code::Ok)), []);
+        assert_eq!(decoder.from_server(&bare_reply(op, Code::Ok)), []);
     }
     // setWatches2 without its lists, with the reserved xid.
     let again = raw(xid::SET_WATCHES, 105, &[0; 8]);
     assert!(left_out(&decoder.from_client(&again)));
     assert_eq!(
-        decoder.from_server(&refused(xid::SET_WATCHES, Code::Ok)),
+        decoder.from_server(&bare_reply(xid::SET_WATCHES, Code::Ok)),
         [Decoded::Session(SessionEvent::SetWatchesDone { zxid: 12 })]
     );
-    assert!(left_out(
-        &decoder.from_server(&refused(xid::SET_WATCHES, Code::Unimplemented))
-    ));
+    assert!(left_out(&decoder.from_server(&bare_reply(
+        xid::SET_WATCHES,
+        Code::Unimplemented
+    ))));
     assert!(matches!(
         decoder.from_client(&framed(&get("/a").frame(30)))[..],
         [Decoded::Invoke { xid: 30, .. }]
@@ -519,13 +520,13 @@ fn other_protocols_are_recognised() {
         first(b"ruok"),
         [Decoded::LeftOut(LeftOutReason::FourLetterWord)]
     );
-    let foreign = [Decoded::LeftOut(LeftOutReason::OtherProtocol)];
+    let other_protocol = [Decoded::LeftOut(LeftOutReason::OtherProtocol)];
     for other in [
         &[0x16, 3, 1, 2, 0, 1][..],
         b"GET / HTTP/1.0",
         &framed(&[1; 9]),
     ] {
-        assert_eq!(first(other), foreign);
+        assert_eq!(first(other), other_protocol);
     }
     assert!(matches!(
         Decoder::default().from_server(b"\0\0\0\0")[..],
@@ -533,9 +534,9 @@ fn other_protocols_are_recognised() {
     ));
 }
 
-/// A client with another protocol that gets no answer has changed nothing.
+/// A client of another protocol cannot have changed anything until the server responds.
 #[test]
-fn other_protocol_may_write_once_it_is_answered() {
+fn other_protocol_may_write_once_the_server_responds() {
     assert!(!LeftOutReason::OtherProtocol.may_write());
     let mut decoder = Decoder::default();
     decoder.from_client(&[0x16, 3, 1, 2, 0, 1]);
@@ -548,7 +549,7 @@ fn other_protocol_may_write_once_it_is_answered() {
     assert_eq!(decoder.from_server(&[3, 1]), []);
 }
 
-/// True for bytes from the client.
+/// Generates chunks of bytes. The flag is true for chunks from the client.
 fn anything() -> impl Strategy<Value = Vec<(bool, Vec<u8>)>> {
     let noise = prop::collection::vec(any::<u8>(), 0..40);
     let frame = (any::<i32>(), -15..110, noise.clone()).prop_map(|(number, op, body)| {
@@ -571,10 +572,7 @@ proptest! {
         let mut decoder = if connected { open() } else { Decoder::default() };
         let (mut ignored, mut answered_before) = (false, false);
         for (client, bytes) in bytes {
-            let decoded = match client {
-                true => decoder.from_client(&bytes),
-                false => decoder.from_server(&bytes),
-            };
+            let decoded = if client { decoder.from_client(&bytes) } else { decoder.from_server(&bytes) };
             let answered = decoded == [Decoded::OtherProtocolAnswered];
             prop_assert!(!ignored || decoded.is_empty() || answered && !answered_before);
             answered_before |= answered;

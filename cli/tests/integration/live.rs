@@ -1,5 +1,5 @@
-//! Both recorders with a real cluster that loses a server: all histories are valid, and the proxy
-//! records at least what the clients behind it record.
+//! Runs both recorders against a real cluster that loses a server. All histories must be valid, and
+//! the proxy must record at least what the clients behind it record.
 
 use crate::cluster::{Cluster, SYNC_LIMIT, TICK_MS};
 use gamekeeper_checker::history::{self, Body, History, World};
@@ -47,7 +47,7 @@ fn recording(hosts: &[SocketAddr], out: &Path, workload: Vec<WorkloadKind>) -> R
 
 fn read(path: &Path) -> History {
     let file = File::open(path).expect("the history was written");
-    history::read(BufReader::new(file)).expect("it is of the format")
+    history::read(BufReader::new(file)).expect("the history is well formed")
 }
 
 fn valid(history: &History) {
@@ -57,7 +57,7 @@ fn valid(history: &History) {
     }
 }
 
-/// Answers with a zxid.
+/// Counts the responses that have a zxid.
 fn answers(history: &History) -> usize {
     let answered = |body: &Body| matches!(body, Body::Return { zxid, .. } if *zxid > 0);
     history.records.iter().filter(|r| answered(&r.body)).count()
@@ -67,8 +67,8 @@ fn answers(history: &History) -> usize {
 async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
     let mut cluster = Cluster::new();
     let servers = cluster.clients();
-    let folder = tempfile::tempdir().expect("a directory");
-    let file = |name: &str| folder.path().join(name);
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = |name: &str| dir.path().join(name);
     let route = |server| format!("127.0.0.1:0={server}");
     let arguments = ProxyArguments {
         listen: servers.iter().map(route).collect(),
@@ -78,7 +78,7 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
         auth_file: None,
         service: service(),
     };
-    let proxy = Proxy::open(&arguments).await.expect("it listens");
+    let proxy = Proxy::open(&arguments).await.expect("the proxy starts");
     let some = vec![
         WorkloadKind::Mix,
         WorkloadKind::Sessions,
@@ -106,7 +106,7 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
         let recorded = recording.await.expect("no panic").expect("a recording");
         assert!(recorded.stats.ok > 50, "{recorded}");
         assert_eq!(recorded.read.missed, Vec::<u32>::new());
-        // Also nodes whose ACL forbids to delete them.
+        // This includes nodes whose ACL forbids deletion.
         assert_eq!(recorded.left, None);
     }
     let summary = proxy.close().await.expect("a recording");
@@ -124,7 +124,7 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
     valid(&straight);
     valid(&behind);
     valid(&proxied);
-    // The proxy also has the answers of the session that created the run's node.
+    // The proxy also records the responses to the session that created the run's root node.
     assert!(answers(&proxied) >= answers(&behind));
     assert!(answers(&behind) > 100);
 }
@@ -132,16 +132,16 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_chroot_is_named() {
     let cluster = Cluster::new();
-    let folder = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let mut arguments = recording(
         &cluster.clients(),
-        &folder.path().join("h"),
+        &dir.path().join("h"),
         vec![WorkloadKind::Mix],
     );
     arguments.chroot = "/not/there".into();
     let error = record::run(arguments)
         .await
-        .expect_err("nothing to work in");
+        .expect_err("the chroot does not exist");
     assert_eq!(error.to_string(), "--chroot: \"/not/there\" does not exist");
 }
 
@@ -149,7 +149,7 @@ async fn missing_chroot_is_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn protected_nodes_are_read_with_credentials() {
     let cluster = Cluster::new();
-    let folder = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let config = ClientConfig {
         servers: cluster.clients(),
         timeout_ms: 3000,
@@ -162,10 +162,10 @@ async fn protected_nodes_are_read_with_credentials() {
     let owner = vec![Acl::new(31, Id::new("auth", ""))];
     let made = client.create("/secret", &b""[..], CreateMode::default(), owner);
     made.await.expect("a node");
-    let file = folder.path().join("credentials");
+    let file = dir.path().join("credentials");
     let mut arguments = ProxyArguments {
         listen: vec![format!("127.0.0.1:0={}", cluster.clients()[0])],
-        out: folder.path().join("proxy"),
+        out: dir.path().join("proxy"),
         seconds: None,
         exclusive: true,
         auth_file: None,
@@ -181,12 +181,14 @@ async fn protected_nodes_are_read_with_credentials() {
     let error = Proxy::open(&arguments).await.unwrap_err().to_string();
     assert!(error.ends_with("line 1 is not USER:PASSWORD"), "{error}");
     std::fs::write(&file, "ann:owl\n").unwrap();
-    let proxy = Proxy::open(&arguments).await.expect("it may read");
+    let proxy = Proxy::open(&arguments)
+        .await
+        .expect("the credentials allow reading");
     proxy.close().await.expect("a recording");
     assert_eq!(read(&arguments.out).header.world, World::Closed);
 }
 
-/// The next server learns them from the client.
+/// The client registers its watches again on the next server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn persistent_watches_survive_a_move_to_another_server() {
     let cluster = Cluster::new();
@@ -209,6 +211,6 @@ async fn persistent_watches_survive_a_move_to_another_server() {
         let next = tokio::time::timeout(Duration::from_secs(10), events.next());
         let event = next.await.expect("in time").expect("an event").event;
         assert_eq!((event.kind, &*event.path), (EventType::NodeCreated, path));
-        client.switch_server().await.expect("it moves");
+        client.switch_server().await.expect("the session is open");
     }
 }

@@ -1,5 +1,5 @@
-//! The proxy between test clients and test servers: bytes and closes are forwarded, and a session
-//! is one process in the history.
+//! Tests the proxy between scripted clients and servers: bytes and closes are forwarded, and each
+//! session is one process in the history.
 
 use gamekeeper_checker::history::{self, Body, Header, History, SessionEvent, World};
 use gamekeeper_cli::arguments::{ProxyArguments, Service, ServiceArguments};
@@ -22,14 +22,14 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// A proxy whose servers are played by the test.
 struct TestProxy {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     servers: Vec<TcpListener>,
     proxy: Proxy,
 }
 
 impl TestProxy {
     async fn new(servers: usize) -> TestProxy {
-        let folder = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory");
         let mut listeners = Vec::new();
         let mut listen = Vec::new();
         for _ in 0..servers {
@@ -39,7 +39,7 @@ impl TestProxy {
         }
         let arguments = ProxyArguments {
             listen,
-            out: folder.path().join("history"),
+            out: dir.path().join("history"),
             seconds: None,
             exclusive: false,
             auth_file: None,
@@ -50,9 +50,9 @@ impl TestProxy {
             },
         };
         TestProxy {
-            folder,
+            dir,
             servers: listeners,
-            proxy: Proxy::open(&arguments).await.expect("it listens"),
+            proxy: Proxy::open(&arguments).await.expect("the proxy starts"),
         }
     }
 
@@ -60,25 +60,28 @@ impl TestProxy {
     async fn connect(&self, server: usize) -> (TcpStream, TcpStream) {
         let client = TcpStream::connect(self.proxy.addrs[server]);
         let client = client.await.expect("the proxy listens");
-        let (server, _) = self.servers[server].accept().await.expect("it dials");
+        let (server, _) = self.servers[server]
+            .accept()
+            .await
+            .expect("the proxy connects");
         (client, server)
     }
 
     async fn finish(self) -> (ProxySummary, History) {
-        let path: PathBuf = self.folder.path().join("history");
+        let path: PathBuf = self.dir.path().join("history");
         let summary = self.proxy.close().await.expect("a recording");
-        let text = std::fs::read_to_string(&path).expect("it was written");
+        let text = std::fs::read_to_string(&path).expect("the history was written");
         assert!(!text.contains("owl"), "a secret is in the history");
         let history = history::read(BufReader::new(File::open(&path).unwrap()));
-        (summary, history.expect("it is of the format"))
+        (summary, history.expect("the history is well formed"))
     }
 }
 
 /// Sends bytes at one end and expects them at the other.
 async fn passes(from: &mut TcpStream, to: &mut TcpStream, bytes: &[u8]) {
-    from.write_all(bytes).await.expect("it takes it");
+    from.write_all(bytes).await.expect("the write succeeds");
     let mut got = vec![0; bytes.len()];
-    to.read_exact(&mut got).await.expect("it comes");
+    to.read_exact(&mut got).await.expect("the bytes arrive");
     assert_eq!(got, bytes);
 }
 
@@ -100,7 +103,7 @@ fn hello(session: i64) -> Vec<u8> {
     hello_with(session, 0)
 }
 
-/// A connect request with a password of this byte; the correct one has zeros.
+/// A connect request whose password repeats `byte`. The correct password is all zeros.
 fn hello_with(session: i64, byte: u8) -> Vec<u8> {
     let request = ConnectRequest {
         session: SessionId(session),
@@ -121,7 +124,7 @@ fn welcome(session: i64) -> Vec<u8> {
     framed(&answer.to_bytes())
 }
 
-/// The requested session no longer exists.
+/// The connect response for an expired session.
 fn gone() -> Vec<u8> {
     let answer = ConnectResponse {
         protocol_version: 0,
@@ -204,9 +207,9 @@ async fn closed_connection_is_closed_on_the_other_side() {
     passes(&mut client, &mut server, &hello(0)).await;
     drop(server);
     ends(&mut client).await;
-    // Without a server the client is disconnected at once, and the proxy continues.
+    // Without a server the client is disconnected immediately, and the proxy continues.
     let TestProxy {
-        folder,
+        dir,
         servers,
         proxy,
     } = test;
@@ -214,7 +217,7 @@ async fn closed_connection_is_closed_on_the_other_side() {
     let mut client = TcpStream::connect(proxy.addrs[0]).await.unwrap();
     ends(&mut client).await;
     let test = TestProxy {
-        folder,
+        dir,
         servers: Vec::new(),
         proxy,
     };
@@ -225,8 +228,8 @@ async fn closed_connection_is_closed_on_the_other_side() {
     assert_eq!(bodies.iter().copied().filter(|body| ends(body)).count(), 2);
 }
 
-/// Servers answer a wrong password like an expired session. Neither ends the session for its real
-/// client.
+/// Servers respond to a wrong password as they do to an expired session. This must not end the
+/// session for its real client.
 #[tokio::test]
 async fn wrong_password_does_not_take_over_a_session() {
     let test = TestProxy::new(1).await;
@@ -249,7 +252,7 @@ async fn wrong_password_does_not_take_over_a_session() {
         summary.left_out.get(&LeftOutReason::WrongPassword),
         Some(&1)
     );
-    let told = |body: &Body| {
+    let recorded = |body: &Body| {
         history
             .records
             .iter()
@@ -257,17 +260,17 @@ async fn wrong_password_does_not_take_over_a_session() {
             .count()
     };
     let expired = |session| Body::Session(SessionEvent::Expired { session });
-    assert_eq!((told(&expired(77)), told(&expired(1234))), (1, 0));
+    assert_eq!((recorded(&expired(77)), recorded(&expired(1234))), (1, 0));
     let answered = |record: &&history::Record| matches!(record.body, Body::Return { .. });
     assert_eq!(history.records.iter().filter(answered).count(), 1);
 }
 
-/// A port scanner must not make the history incomplete, but a server that answers TLS does.
+/// A port scanner must not mark the history as incomplete, but a server that responds to TLS must.
 #[tokio::test]
-async fn answered_other_protocol_opens_the_world() {
-    let folder = tempfile::tempdir().expect("a directory");
+async fn response_to_another_protocol_opens_the_world() {
+    let dir = tempfile::tempdir().expect("a directory");
     let open_after = |said: &[u8], answer: &[u8]| {
-        let book = HistoryFile::create(&folder.path().join("history"), Header::default());
+        let book = HistoryFile::create(&dir.path().join("history"), Header::default());
         let registry = SessionRegistry::new(book.expect("a file"), TokioRuntime::new());
         let (mut decoder, connection) = (Decoder::default(), registry.begin(1));
         registry.record_decoded(connection, decoder.from_client(said));
@@ -278,7 +281,7 @@ async fn answered_other_protocol_opens_the_world() {
     assert!(open_after(&[0x16, 3, 1, 2, 0, 1], &[0x16, 3, 1]));
 }
 
-/// Watches that cannot be recorded end neither the session nor the completeness of the history.
+/// Unrecordable watches neither stop the recording of the session nor make the history incomplete.
 #[tokio::test]
 async fn unknown_watches_leave_the_rest_of_the_session_recorded() {
     let test = TestProxy::new(2).await;
@@ -313,13 +316,13 @@ async fn unknown_watches_leave_the_rest_of_the_session_recorded() {
     let (summary, history) = test.finish().await;
     assert_eq!((summary.watches_left_out, summary.left_out.len()), (1, 0));
     let left_out = Body::Session(SessionEvent::WatchesLeftOut);
-    let told: Vec<(u32, bool)> = history
+    let recorded: Vec<(u32, bool)> = history
         .records
         .iter()
         .filter(|record| matches!(record.body, Body::Notify { .. }) || record.body == left_out)
         .map(|record| (record.process, record.body == left_out))
         .collect();
-    assert_eq!(told, [(1, true), (1, true), (2, false)]);
+    assert_eq!(recorded, [(1, true), (1, true), (2, false)]);
     let answers = |record: &&history::Record| matches!(record.body, Body::Return { .. });
     assert_eq!(history.records.iter().filter(answers).count(), 2);
 }
@@ -339,7 +342,7 @@ async fn session_on_another_server_is_the_same_process() {
     passes(&mut first, &mut client, &reply(1)).await;
     passes(&mut client, &mut first, &delete(2)).await;
 
-    // The session continues before the proxy knows that the first connection is dead.
+    // The session moves before the proxy has noticed that the first connection is dead.
     let (mut again, mut second) = test.connect(1).await;
     passes(&mut again, &mut second, &hello(77)).await;
     passes(&mut second, &mut again, &welcome(77)).await;
@@ -360,7 +363,7 @@ async fn session_on_another_server_is_the_same_process() {
         .map(|record| {
             let word = match &record.body {
                 Body::Invoke { session, xid, .. } => format!("ask {xid} in {session}"),
-                Body::Return { xid, .. } => format!("answer {xid}"),
+                Body::Return { xid, .. } => format!("response {xid}"),
                 Body::Lost { xid } => format!("lost {xid}"),
                 Body::Session(SessionEvent::Connecting { session, .. }) => {
                     format!("hello {session}")
@@ -380,14 +383,14 @@ async fn session_on_another_server_is_the_same_process() {
         (1, 1, "welcome false"),
         (1, 1, "auth"),
         (1, 1, "ask 1 in 77"),
-        (1, 1, "answer 1"),
+        (1, 1, "response 1"),
         (1, 1, "ask 2 in 77"),
         (1, 1, "lost 2"),
         (1, 1, "gone"),
         (1, 2, "hello 77"),
         (1, 2, "welcome true"),
         (1, 2, "ask 3 in 77"),
-        (1, 2, "answer 3"),
+        (1, 2, "response 3"),
         (2, 2, "hello 0"),
         (2, 2, "welcome false"),
     ];

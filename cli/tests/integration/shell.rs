@@ -1,4 +1,4 @@
-//! The shell as its users run it: one command, or lines from a pipe, at a real cluster.
+//! End-to-end tests of the shell against a real cluster, with single commands and piped input.
 
 use crate::cluster::Cluster;
 use nix::pty::openpty;
@@ -36,12 +36,14 @@ impl Shell {
             .spawn()
             .expect("the binary runs");
         let mut stdin = child.stdin.take().expect("a pipe");
-        stdin.write_all(input.as_bytes()).expect("it reads");
+        stdin
+            .write_all(input.as_bytes())
+            .expect("the shell reads its input");
         drop(stdin);
-        child.wait_with_output().expect("it ends")
+        child.wait_with_output().expect("the shell exits")
     }
 
-    /// Types at the prompt, without waiting for answers, until a `quit`.
+    /// Types at the prompt without waiting for output. The keys must end with `quit`.
     fn type_in(&self, keys: &str) {
         let terminal = openpty(None, None).expect("a terminal");
         let mut keyboard = File::from(terminal.master);
@@ -53,10 +55,12 @@ impl Shell {
             .stdout(terminal.slave)
             .spawn()
             .expect("the binary runs");
-        // Reading fails once the program has ended.
+        // Reading fails once the process has exited.
         thread::spawn(move || while screen.read(&mut [0; 4096]).is_ok() {});
-        keyboard.write_all(keys.as_bytes()).expect("it reads");
-        assert!(child.wait().expect("it ends").success());
+        keyboard
+            .write_all(keys.as_bytes())
+            .expect("the shell reads its input");
+        assert!(child.wait().expect("the shell exits").success());
     }
 
     /// Runs one command and compares exit code, standard output and standard error.
@@ -73,7 +77,7 @@ impl Shell {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_command_prints_its_answer_and_says_by_its_exit_code_how_it_went() {
+async fn single_command_prints_its_result_and_sets_the_exit_code() {
     let mut shell = Shell::new();
     shell.one(&["create", "/a", "two words"], 0, "Created /a\n", "");
     shell.one(&["create", "/a"], 1, "", "Node already exists: /a\n");
@@ -98,23 +102,23 @@ async fn one_command_prints_its_answer_and_says_by_its_exit_code_how_it_went() {
     );
     shell.one(&["create", "/a/b"], 0, "Created /a/b\n", "");
     shell.one(&["setAcl", "/a", "world:anyone:cr"], 0, "", "");
-    let refused = "Insufficient permission : /a/b\n";
-    shell.one(&["deleteall", "/a"], 1, "", refused);
+    let rejected = "Insufficient permission : /a/b\n";
+    shell.one(&["deleteall", "/a"], 1, "", rejected);
 
     shell.servers += "/a/b";
     shell.one(&["create", "-s", "/n-"], 0, "Created /n-0000000000\n", "");
     shell.one(&["ls", "-R", "/"], 0, "/\n/n-0000000000\n", "");
     shell.one(&["setquota", "-n", "5", "/"], 0, "", "");
     shell.one(&["delquota", "/"], 0, "", "");
-    let refused = "Quota does not exist for /a/b\n";
-    shell.one(&["delquota", "/"], 1, "", refused);
+    let rejected = "Quota does not exist for /a/b\n";
+    shell.one(&["delquota", "/"], 1, "", rejected);
     shell.servers = "127.0.0.1:1".into();
     let lost = "KeeperErrorCode = ConnectionLoss for /\n";
     shell.one(&["-timeout", "100", "ls", "/"], 1, "", lost);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn data_that_is_no_text_can_be_written_and_read() {
+async fn binary_data_can_be_written_and_read() {
     let shell = Shell::new();
     shell.one(&["create", "/a"], 0, "Created /a\n", "");
     shell.one(&["get", "-b", "/a"], 0, "bnVsbA==\n", "");
@@ -212,7 +216,7 @@ Not connected
 async fn each_line_that_is_pasted_or_typed_ahead_runs() {
     let shell = Shell::new();
     shell.type_in("create /a\rcreate /b\rquit\r");
-    // A terminal marks what is pasted.
+    // A terminal wraps pasted text in bracketed-paste markers.
     let long = "x".repeat(5000);
     shell.type_in(&format!(
         "\x1b[200~create /c\rcreate /d 'a\tb'\rcreate /e {long}\rquit\r\x1b[201~"

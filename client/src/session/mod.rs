@@ -1,4 +1,4 @@
-//! One ZooKeeper session at the client, as a state machine.
+//! The client side of a ZooKeeper session, as a state machine.
 //!
 //! ```text
 //!            Start                Linked                   connect response
@@ -10,21 +10,21 @@
 //!                              expired, auth failed, closed, abandoned:  Over
 //! ```
 //!
-//! Pass it an [`Input`] with the time, carry out every [`Output`] in order, wait until
-//! [`ClientSession::deadline`], pass [`Input::Timer`]. It uses no socket, clock or task. Servers
-//! are numbers, in the order chosen by the caller.
+//! The caller passes an [`Input`] with the current time, executes every [`Output`] in order, and
+//! passes [`Input::Timer`] at [`ClientSession::deadline`]. The state machine uses no socket, clock
+//! or task. Servers are identified by their index in the caller's list.
 //!
-//! What always holds:
+//! Invariants:
 //!
-//! * A request is sent at most once. If the connection ends before its answer, the result is
+//! * A request is sent at most once. If the connection ends before its response, the result is
 //!   [`Output::Lost`]: it is unknown whether the request took effect (JETCD-0.8.2).
 //! * On a new connection credentials are sent first, then all watches (in frames of limited size,
 //!   all relative to the same zxid), then requests (ZOOKEEPER-204, ZOOKEEPER-706).
 //! * Replies arrive in the order of the requests. Any other reply ends the connection.
-//! * `last_zxid_seen` never decreases, and only replies to requests increase it: a server that is
-//!   behind what this session has read must refuse it. Replies to setWatches do not count. If they
-//!   did, and the connection was lost between two such frames, the changes in between would be
-//!   missed.
+//! * `last_zxid_seen` never decreases, and only replies to requests increase it. A server that is
+//!   behind what this session has read must reject the session. Replies to setWatches do not count:
+//!   if they did, and the connection was lost between two such frames, the client would miss the
+//!   changes in between.
 //!
 //! In ZooKeeper: `ClientCnxn`.
 
@@ -56,24 +56,24 @@ pub struct ClientSession {
     /// `NONE` before the first connect response.
     id: SessionId,
     password: Bytes,
-    /// The negotiated timeout; before that the requested one.
+    /// The negotiated timeout, or the requested one until the handshake completes.
     timeout_ms: u64,
     last_zxid_seen: Zxid,
     /// The server of the current or last attempt to connect.
     server: usize,
-    /// Attempts to connect since a server last answered a request or ping.
+    /// Connection attempts since a server last responded to a request or ping.
     attempts: usize,
     next_xid: i32,
     /// Requests that wait for a connection.
     queue: VecDeque<Queued>,
-    /// Requests that were sent, in the order in which the answers must arrive.
-    pending: VecDeque<Unanswered>,
-    /// Sent again on every connection.
+    /// Requests that were sent, in the order in which the responses must arrive.
+    pending: VecDeque<Pending>,
+    /// Resent on every connection.
     credentials: Vec<Credential>,
-    /// Indices of the credentials that are not answered on this connection, oldest first.
+    /// Indices of the credentials that await a response on this connection, oldest first.
     credentials_sent: VecDeque<usize>,
     watches: WatchBook,
-    /// A closeSession was sent: further requests are refused.
+    /// A closeSession was sent: further requests are rejected.
     closing: bool,
 }
 
@@ -95,7 +95,7 @@ struct Queued {
 }
 
 #[derive(Debug)]
-enum Unanswered {
+enum Pending {
     Request {
         id: RequestId,
         xid: Xid,
@@ -108,12 +108,12 @@ enum Unanswered {
 struct Credential {
     scheme: String,
     secret: Bytes,
-    /// The caller that waits for the first answer.
+    /// The caller that waits for the first response.
     waiter: Option<RequestId>,
 }
 
 impl ClientSession {
-    /// Does nothing until [`Input::Start`].
+    /// Creates a session, which stays idle until [`Input::Start`].
     ///
     /// # Panics
     ///
@@ -139,7 +139,7 @@ impl ClientSession {
         }
     }
 
-    /// Number of requests that are queued or unanswered.
+    /// Number of requests that are queued or pending.
     pub fn outstanding(&self) -> usize {
         self.queue.len() + self.pending.len()
     }
@@ -157,7 +157,7 @@ impl ClientSession {
                 since.plus_ms(self.connect_timeout_ms())
             }
             ConnectionPhase::Live { sent, received } => {
-                self.ping_due(sent).min(self.silence_due(received))
+                self.ping_due(sent).min(self.read_timeout_due(received))
             }
             ConnectionPhase::Backoff { until } => until,
         };
@@ -165,7 +165,7 @@ impl ClientSession {
         Some(queued.map_or(own, |queued| queued.min(own)))
     }
 
-    /// Handles one input and appends the outputs, which must be carried out in order.
+    /// Handles one input and appends the outputs, which the caller must execute in order.
     pub fn step(&mut self, now: Mono, input: Input, out: &mut Vec<Output>) {
         if let ConnectionPhase::Over { state } = self.phase {
             return step_over(state, input, out);
@@ -200,7 +200,7 @@ impl ClientSession {
         sent.plus_ms((self.timeout_ms / 3).max(1))
     }
 
-    fn silence_due(&self, received: Mono) -> Mono {
+    fn read_timeout_due(&self, received: Mono) -> Mono {
         received.plus_ms((self.timeout_ms * 2 / 3).max(1))
     }
 
@@ -211,7 +211,7 @@ impl ClientSession {
         });
     }
 
-    /// The connection is open: sends the connect request.
+    /// Sends the connect request on a newly opened connection.
     fn send_handshake(&mut self, now: Mono, out: &mut Vec<Output>) {
         assert!(
             matches!(self.phase, ConnectionPhase::Dialing { .. }),
@@ -258,8 +258,8 @@ impl ClientSession {
             return self.connection_lost(now, Reason::Garbled, out);
         };
         let reattached = self.id != SessionId::NONE;
-        // If a server answers with another session, it does not know this one any more. The
-        // ephemeral nodes and watches of the new session are not ours (CH-116690).
+        // A server that responds with a different session no longer knows this one. The new session
+        // has none of our ephemeral nodes and watches (CH-116690).
         if answer.timeout_ms == 0 || (reattached && answer.session != self.id) {
             return self.end(State::Expired, Reason::Expired, out);
         }
@@ -287,7 +287,7 @@ impl ClientSession {
         let relative = self.last_zxid_seen;
         for lists in self.watches.batches() {
             let frame = wire::set_watches(relative, &lists);
-            self.pending.push_back(Unanswered::SetWatches);
+            self.pending.push_back(Pending::SetWatches);
             self.send(now, frame, Sent::SetWatches { relative, lists }, out);
         }
     }
@@ -313,7 +313,7 @@ impl ClientSession {
         let xid = Xid(self.next_xid);
         self.next_xid = self.next_xid.checked_add(1).unwrap_or(1);
         let frame = wire::request(xid, &request);
-        self.pending.push_back(Unanswered::Request {
+        self.pending.push_back(Pending::Request {
             id,
             xid,
             request: request.clone(),
@@ -332,10 +332,10 @@ impl ClientSession {
     fn submit(&mut self, now: Mono, id: RequestId, request: Arc<Request>, out: &mut Vec<Output>) {
         if self.closing {
             let error = ClientError::Closed;
-            return out.push(Output::Refused { id, error });
+            return out.push(Output::Rejected { id, error });
         }
         if let Err(error) = check_sendable(&request) {
-            return out.push(Output::Refused { id, error });
+            return out.push(Output::Rejected { id, error });
         }
         if *request == WriteRequest::CloseSession.into() {
             return self.close(now, id, out);
@@ -360,7 +360,7 @@ impl ClientSession {
     ) {
         if self.credentials.len() == CREDENTIALS_MAX {
             let error = ClientError::TooManyCredentials;
-            return out.push(Output::Refused { id, error });
+            return out.push(Output::Rejected { id, error });
         }
         self.credentials.push(Credential {
             scheme,
@@ -377,7 +377,7 @@ impl ClientSession {
     fn close(&mut self, now: Mono, id: RequestId, out: &mut Vec<Output>) {
         if self.closing || !matches!(self.phase, ConnectionPhase::Live { .. }) {
             let error = ClientError::Closed;
-            out.push(Output::Refused { id, error });
+            out.push(Output::Rejected { id, error });
             return self.end(State::Closed, Reason::Closed, out);
         }
         self.closing = true;
@@ -389,7 +389,7 @@ impl ClientSession {
             .queue
             .pop_front_if(|q| now >= q.since.plus_ms(self.timeout_ms))
         {
-            out.push(Output::Refused {
+            out.push(Output::Rejected {
                 id: stale.id,
                 error: ClientError::NotSent,
             });
@@ -402,7 +402,7 @@ impl ClientSession {
                 }
             }
             ConnectionPhase::Live { sent, received } => {
-                if now >= self.silence_due(received) {
+                if now >= self.read_timeout_due(received) {
                     self.connection_lost(now, Reason::Silence, out);
                 } else if now >= self.ping_due(sent) {
                     self.send(now, wire::ping(), Sent::Ping, out);
@@ -433,8 +433,8 @@ impl ClientSession {
             }
             Reply::Auth { error } => return self.auth_answered(error, out),
             Reply::SetWatches { zxid } => match self.pending.pop_front() {
-                Some(Unanswered::SetWatches) => out.push(Output::SetWatchesAnswered { zxid }),
-                Some(Unanswered::Request { .. }) | None => return Err(Reason::OutOfOrder),
+                Some(Pending::SetWatches) => out.push(Output::SetWatchesAnswered { zxid }),
+                Some(Pending::Request { .. }) | None => return Err(Reason::OutOfOrder),
             },
             Reply::Request { xid, zxid, error } => self.answered(xid, zxid, error, body, out)?,
         }
@@ -466,9 +466,8 @@ impl ClientSession {
         out: &mut Vec<Output>,
     ) -> Result<(), Reason> {
         let fits =
-            matches!(self.pending.front(), Some(Unanswered::Request { xid: x, .. }) if *x == xid);
-        let Some(Unanswered::Request { id, request, .. }) = self.pending.pop_front_if(|_| fits)
-        else {
+            matches!(self.pending.front(), Some(Pending::Request { xid: x, .. }) if *x == xid);
+        let Some(Pending::Request { id, request, .. }) = self.pending.pop_front_if(|_| fits) else {
             return Err(Reason::OutOfOrder);
         };
         let result = match error {
@@ -476,8 +475,7 @@ impl ClientSession {
             None => match wire::read_response(&request, body) {
                 Ok(response) => Ok(response),
                 Err(_) => {
-                    // It was answered, but the response cannot be decoded, so the result is
-                    // unknown.
+                    // The response cannot be decoded, so the outcome is unknown.
                     out.push(Output::Lost { id, xid });
                     return Err(Reason::Garbled);
                 }
@@ -500,8 +498,8 @@ impl ClientSession {
         Ok(())
     }
 
-    /// The connection has ended or is given up: reports what was sent on it as lost and tries the
-    /// next server.
+    /// Handles a connection that has ended or timed out: reports its pending requests as lost and
+    /// tries the next server.
     fn connection_lost(&mut self, now: Mono, reason: Reason, out: &mut Vec<Output>) {
         assert!(self.has_connection(), "there was no connection");
         if self.closing {
@@ -522,7 +520,7 @@ impl ClientSession {
         }
     }
 
-    /// True while there is a connection, or an attempt at one.
+    /// True while a connection is open or being opened.
     fn has_connection(&self) -> bool {
         match self.phase {
             ConnectionPhase::Dialing { .. }
@@ -544,8 +542,8 @@ impl ClientSession {
         }
         for pending in self.pending.drain(..) {
             match pending {
-                Unanswered::Request { id, xid, .. } => out.push(Output::Lost { id, xid }),
-                Unanswered::SetWatches => {}
+                Pending::Request { id, xid, .. } => out.push(Output::Lost { id, xid }),
+                Pending::SetWatches => {}
             }
         }
         self.credentials_sent.clear();
@@ -555,21 +553,21 @@ impl ClientSession {
     fn end(&mut self, state: State, reason: Reason, out: &mut Vec<Output>) {
         self.drop_connection(reason, out);
         self.phase = ConnectionPhase::Over { state };
-        let error = state.refusal();
+        let error = state.request_error();
         let waiters = self.credentials.iter_mut().filter_map(|c| c.waiter.take());
         for id in self.queue.drain(..).map(|q| q.id).chain(waiters) {
-            out.push(Output::Refused { id, error });
+            out.push(Output::Rejected { id, error });
         }
         out.push(Output::State(state));
     }
 }
 
-/// After the end all requests are refused and input from the connection is ignored.
+/// Handles input after the session has ended: rejects requests and ignores everything else.
 fn step_over(state: State, input: Input, out: &mut Vec<Output>) {
     match input {
         Input::Submit { id, .. } | Input::AddAuth { id, .. } | Input::Close { id } => {
-            let error = state.refusal();
-            out.push(Output::Refused { id, error });
+            let error = state.request_error();
+            out.push(Output::Rejected { id, error });
         }
         Input::Start
         | Input::Linked
@@ -581,7 +579,7 @@ fn step_over(state: State, input: Input, out: &mut Vec<Output>) {
     }
 }
 
-/// Checks whether this may be sent as a request.
+/// Checks that the caller may submit this request.
 fn check_sendable(request: &Request) -> Result<(), ClientError> {
     match request {
         Request::Ping | Request::Auth(_) | Request::SetWatches(_) => {

@@ -1,8 +1,8 @@
-//! A session and a scripted server: what is sent, in which order, and when.
+//! Tests a session against a scripted server: what is sent, in which order, and when.
 //!
-//! The time is virtual. A session has three servers and a timeout of 6 s. So a connection may take
-//! 2 s to open and 2 s for the handshake, pings are sent after 2 s without requests, and a silent
-//! server is left after 4 s.
+//! Time is virtual. A session has three servers and a timeout of 6 s. Connecting and the handshake
+//! therefore time out after 2 s each, a ping is sent after 2 s without requests, and the client
+//! disconnects from an unresponsive server after 4 s.
 
 use super::*;
 use gamekeeper_core::jute::Record;
@@ -77,7 +77,7 @@ impl TestSession {
         self.step(Input::Frame(response.frame(xid, Zxid(zxid))));
     }
 
-    fn refuse(&mut self, xid: i32, zxid: u64, code: ErrorCode) {
+    fn bare_reply(&mut self, xid: i32, zxid: u64, code: ErrorCode) {
         self.frame(&ReplyHeader::new(xid, Zxid(zxid), code));
     }
 
@@ -109,17 +109,20 @@ fn line(output: &Output) -> String {
             Err(code) => format!("reply {} {code:?} at {}", id.0, zxid.0),
         },
         Output::Lost { id, .. } => format!("lost {}", id.0),
-        Output::Refused { id, error } => format!("refused {} {error:?}", id.0),
+        Output::Rejected { id, error } => format!("rejected {} {error:?}", id.0),
         Output::AuthAnswered { id, error } => {
             format!("auth {:?} {error:?}", id.map(|id| id.0))
         }
         Output::SetWatchesAnswered { .. } => "watches set".into(),
         Output::PingAnswered { .. } => "pong".into(),
         Output::Event(watched) => format!("{:?} {}", watched.event.kind, watched.event.path),
-        Output::State(State::Connected { reattached, .. }) => match reattached {
-            true => "reattached".into(),
-            false => "new session".into(),
-        },
+        Output::State(State::Connected { reattached, .. }) => {
+            if *reattached {
+                "reattached".into()
+            } else {
+                "new session".into()
+            }
+        }
         Output::State(state) => format!("{state:?}").to_lowercase(),
     }
 }
@@ -208,7 +211,7 @@ fn requests_submitted_before_the_handshake_wait_for_it() {
 }
 
 #[test]
-fn requests_on_a_lost_connection_are_never_sent_again() {
+fn requests_on_a_lost_connection_are_never_resent() {
     let mut client = TestSession::attached();
     for path in ["/a", "/b", "/c"] {
         client.submit(delete(path));
@@ -257,7 +260,7 @@ fn a_moved_session_sends_the_last_zxid_seen_to_the_next_server() {
 }
 
 #[test]
-fn expiry_ends_everything_that_waits() {
+fn expiry_fails_all_waiting_requests() {
     let mut client = TestSession::attached();
     client.step(Input::Disconnected);
     client.submit(delete("/a"));
@@ -266,12 +269,12 @@ fn expiry_ends_everything_that_waits() {
     client.frame(&ConnectResponse::expired(true));
     assert_eq!(
         client.outputs(),
-        ["drop Expired", "refused 1 SessionExpired", "expired"]
+        ["drop Expired", "rejected 1 SessionExpired", "expired"]
     );
     assert!(client.session.is_over());
     assert_eq!(client.session.deadline(), None);
     client.submit(delete("/b"));
-    assert_eq!(client.outputs(), ["refused 2 SessionExpired"]);
+    assert_eq!(client.outputs(), ["rejected 2 SessionExpired"]);
 }
 
 #[test]
@@ -317,12 +320,12 @@ fn servers_that_lag_behind_are_skipped_until_a_pause() {
 }
 
 #[test]
-fn watches_go_before_requests_and_after_credentials_all_since_the_same_zxid() {
+fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     let mut client = TestSession::attached();
     let id = RequestId(100);
     let (scheme, secret) = ("digest".into(), Bytes::from_static(b"ann:owl"));
     client.step(Input::AddAuth { id, scheme, secret });
-    client.refuse(xid::AUTH, 0, ErrorCode::Ok);
+    client.bare_reply(xid::AUTH, 0, ErrorCode::Ok);
     assert_eq!(
         client.outputs(),
         ["send auth digest", "auth Some(100) None"]
@@ -349,10 +352,11 @@ fn watches_go_before_requests_and_after_credentials_all_since_the_same_zxid() {
             "send Delete as 201"
         ]
     );
-    client.refuse(xid::AUTH, 0, ErrorCode::Ok);
-    client.refuse(xid::SET_WATCHES, 300, ErrorCode::Ok);
+    client.bare_reply(xid::AUTH, 0, ErrorCode::Ok);
+    client.bare_reply(xid::SET_WATCHES, 300, ErrorCode::Ok);
     assert_eq!(client.outputs(), ["auth None None", "watches set"]);
-    // The connection is lost between the two answers: the second list is still relative to 239.
+    // The connection is lost between the two responses, so the second list is still relative to
+    // 239.
     client.step(Input::Disconnected);
     client.step(Input::Linked);
     assert_eq!(client.outputs().pop().unwrap(), "send greeting 7 seen 239");
@@ -370,8 +374,8 @@ fn fired_watches_are_not_registered_again_but_persistent_ones_are() {
     client.submit(Request::Read(ReadRequest::Exists(watch("/b"))));
     client.submit(Request::Read(ReadRequest::GetChildren(watch("/c"))));
     client.reply(1, 5, data());
-    client.refuse(2, 5, ErrorCode::NoNode);
-    client.refuse(3, 5, ErrorCode::NoNode);
+    client.bare_reply(2, 5, ErrorCode::NoNode);
+    client.bare_reply(3, 5, ErrorCode::NoNode);
     let (path, mode) = ("/a".into(), AddWatchMode::Persistent);
     client.submit(Request::Read(ReadRequest::AddWatch { path, mode }));
     client.reply(4, 5, Response::AddWatch);
@@ -401,12 +405,12 @@ fn only_replies_to_requests_raise_last_zxid_seen() {
     let mut client = TestSession::attached();
     let seen = |client: &TestSession| client.session.last_zxid_seen.0;
     client.step(Input::Timer);
-    client.refuse(xid::PING, 70, ErrorCode::Ok);
+    client.bare_reply(xid::PING, 70, ErrorCode::Ok);
     let (kind, path) = (EventType::NodeCreated, "/a".into());
     client.step(Input::Frame(WatcherEvent { kind, path }.frame(80)));
     assert_eq!(seen(&client), 0);
     client.submit(delete("/a"));
-    client.refuse(1, 9, ErrorCode::NoNode);
+    client.bare_reply(1, 9, ErrorCode::NoNode);
     assert_eq!(seen(&client), 9, "an error is a reply");
     client.submit(delete("/a"));
     let (xid, zxid, err) = (2, -1, 0);
@@ -415,21 +419,21 @@ fn only_replies_to_requests_raise_last_zxid_seen() {
 }
 
 #[test]
-fn an_idle_session_pings_and_a_silent_server_is_left() {
+fn an_idle_session_pings_and_disconnects_from_an_unresponsive_server() {
     let mut client = TestSession::attached();
     client.sleep();
     assert_eq!(
         (client.outputs(), client.ms()),
         (vec!["send ping".into()], 2000)
     );
-    client.refuse(xid::PING, 1, ErrorCode::Ok);
+    client.bare_reply(xid::PING, 1, ErrorCode::Ok);
     client.outputs();
     client.sleep();
     assert_eq!(
         (client.outputs(), client.ms()),
         (vec!["send ping".into()], 4000)
     );
-    // No answer; the last frame arrived at 2000.
+    // No response; the last frame arrived at 2000.
     client.sleep();
     assert_eq!(client.ms(), 6000);
     assert_eq!(
@@ -453,7 +457,7 @@ fn a_request_delays_the_next_ping() {
 }
 
 #[test]
-fn opening_a_connection_and_the_handshake_have_time_limits() {
+fn connecting_and_the_handshake_time_out() {
     let mut client = TestSession::new();
     client.outputs();
     client.sleep();
@@ -471,19 +475,19 @@ fn opening_a_connection_and_the_handshake_have_time_limits() {
 fn a_request_that_finds_no_connection_for_a_whole_timeout_is_not_sent() {
     let mut client = TestSession::new();
     client.submit(delete("/a"));
-    let mut refused_at = None;
-    while refused_at.is_none() {
+    let mut rejected_at = None;
+    while rejected_at.is_none() {
         client.sleep();
         let outputs = client.outputs();
-        refused_at = outputs
-            .contains(&"refused 1 NotSent".into())
+        rejected_at = outputs
+            .contains(&"rejected 1 NotSent".into())
             .then_some(client.ms());
     }
-    assert_eq!(refused_at, Some(6000));
+    assert_eq!(rejected_at, Some(6000));
 }
 
 #[test]
-fn an_answer_out_of_order_ends_the_connection() {
+fn an_out_of_order_response_closes_the_connection() {
     let mut client = TestSession::attached();
     client.submit(delete("/a"));
     client.submit(delete("/b"));
@@ -496,7 +500,7 @@ fn an_answer_out_of_order_ends_the_connection() {
 }
 
 #[test]
-fn the_request_of_an_undecodable_answer_is_lost() {
+fn an_undecodable_response_makes_its_request_lost() {
     let mut client = TestSession::attached();
     client.submit(Request::Read(ReadRequest::GetData(watch("/a"))));
     client.submit(delete("/b"));
@@ -506,7 +510,7 @@ fn the_request_of_an_undecodable_answer_is_lost() {
 }
 
 #[test]
-fn close_is_sent_after_earlier_requests_and_ends_with_its_answer() {
+fn close_is_sent_after_earlier_requests_and_completes_with_its_response() {
     let mut client = TestSession::attached();
     client.submit(delete("/a"));
     client.step(Input::Close { id: RequestId(50) });
@@ -516,7 +520,7 @@ fn close_is_sent_after_earlier_requests_and_ends_with_its_answer() {
         [
             "send Delete as 1",
             "send CloseSession as 2",
-            "refused 2 Closed"
+            "rejected 2 Closed"
         ]
     );
     client.reply(1, 5, Response::Empty);
@@ -533,7 +537,7 @@ fn close_is_sent_after_earlier_requests_and_ends_with_its_answer() {
 }
 
 #[test]
-fn a_session_ends_when_the_answer_to_close_is_lost() {
+fn a_session_ends_when_the_response_to_close_is_lost() {
     let mut client = TestSession::attached();
     client.step(Input::Close { id: RequestId(50) });
     client.outputs();
@@ -542,14 +546,14 @@ fn a_session_ends_when_the_answer_to_close_is_lost() {
 }
 
 #[test]
-fn a_refused_credential_ends_the_session_object() {
+fn a_rejected_credential_makes_the_session_unusable() {
     let mut client = TestSession::attached();
     client.submit(delete("/a"));
     let id = RequestId(100);
     let (scheme, secret) = ("nonsense".into(), Bytes::new());
     client.step(Input::AddAuth { id, scheme, secret });
     client.outputs();
-    client.refuse(xid::AUTH, 0, ErrorCode::AuthFailed);
+    client.bare_reply(xid::AUTH, 0, ErrorCode::AuthFailed);
     assert_eq!(
         client.outputs(),
         [
@@ -562,13 +566,13 @@ fn a_refused_credential_ends_the_session_object() {
 }
 
 #[test]
-fn pings_and_oversized_requests_are_refused() {
+fn pings_and_oversized_requests_are_rejected() {
     let mut client = TestSession::attached();
     client.submit(Request::Ping);
     client.submit(delete(&"x".repeat(FRAME_BYTES_MAX)));
     assert_eq!(
         client.outputs(),
-        ["refused 1 NotARequest", "refused 2 TooLarge"]
+        ["rejected 1 NotARequest", "rejected 2 TooLarge"]
     );
 }
 

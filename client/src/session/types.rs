@@ -11,11 +11,11 @@ use std::sync::Arc;
 pub struct SessionConfig {
     /// Number of servers.
     pub servers: usize,
-    /// The requested session timeout, ms.
+    /// The requested session timeout, in ms.
     pub timeout_ms: u32,
-    /// Pause after every server was tried without success, ms.
+    /// Backoff after every server has been tried without success, in ms.
     pub rest_ms: u32,
-    /// Accept a server that only serves reads, because it has lost the others.
+    /// Allows connecting to a read-only server that has lost contact with the quorum.
     pub read_only: bool,
 }
 
@@ -25,7 +25,7 @@ pub struct RequestId(pub u64);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// Start to connect; only once.
+    /// Start connecting. Must be passed only once.
     Start,
     /// Send a request, or queue it until there is a connection.
     Submit {
@@ -35,7 +35,7 @@ pub enum Input {
     },
     /// Add a credential to this and every later connection.
     AddAuth {
-        /// Returned with the first answer.
+        /// Returned with the first response.
         id: RequestId,
         scheme: String,
         secret: Bytes,
@@ -46,7 +46,7 @@ pub enum Input {
     Frame(Bytes),
     /// The connection has ended, or could not be opened.
     Disconnected,
-    /// The deadline has passed. An early call does no harm.
+    /// The deadline has passed. Passing this early is harmless.
     Timer,
     /// Close the session at the server.
     Close {
@@ -59,10 +59,10 @@ pub enum Input {
     Abandon,
 }
 
-/// Actions to carry out and things to report, in the order in which they happened.
+/// An action to execute or an event to report. Outputs are emitted in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
-    /// Connect to a server; answer with [`Input::Linked`] or [`Input::Disconnected`].
+    /// Connect to a server, then pass [`Input::Linked`] or [`Input::Disconnected`].
     Connect {
         /// The server's index.
         server: usize,
@@ -72,13 +72,13 @@ pub enum Output {
         frame: Bytes,
         what: Sent,
     },
-    /// Close the connection, or give up the attempt. Also emitted when the connection ended by
-    /// itself.
+    /// Close the connection, or abort the connection attempt. Also emitted when the connection has
+    /// already failed.
     Drop {
         server: usize,
         reason: Reason,
     },
-    /// A request was answered.
+    /// The server replied to a request.
     Reply {
         id: RequestId,
         xid: Xid,
@@ -86,28 +86,28 @@ pub enum Output {
         request: Arc<Request>,
         result: Result<Response, ErrorCode>,
     },
-    /// A request was sent but will not be answered: it is unknown whether it took effect.
+    /// A request was sent but will get no reply, so it is unknown whether it took effect.
     Lost {
         id: RequestId,
         xid: Xid,
     },
     /// A request was never sent and will not be.
-    Refused {
+    Rejected {
         id: RequestId,
         error: ClientError,
     },
-    /// A credential was answered.
+    /// The server replied to an auth packet.
     AuthAnswered {
-        /// The caller that waits; `None` when it was answered on an earlier connection.
+        /// The waiting caller; `None` if it already got its reply on an earlier connection.
         id: Option<RequestId>,
-        /// `None` when it was accepted.
+        /// `None` if the credential was accepted.
         error: Option<ErrorCode>,
     },
-    /// The oldest unanswered setWatches frame was answered.
+    /// The server replied to the oldest pending setWatches frame.
     SetWatchesAnswered {
         zxid: Zxid,
     },
-    /// The oldest unanswered ping was answered.
+    /// The server replied to the oldest pending ping.
     PingAnswered {
         zxid: Zxid,
     },
@@ -143,8 +143,8 @@ pub enum Sent {
 /// Why a connection was closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Reason {
-    /// It failed or could not be opened. A server that lags behind this session, or does not serve at the
-    /// moment, closes the connection as well.
+    /// The connection failed or could not be opened. A server also closes the connection if it lags
+    /// behind this session or is not currently serving.
     Broken,
     /// The caller moved the session to another server.
     Switched,
@@ -163,7 +163,7 @@ pub enum Reason {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watched {
-    /// The zxid in the header: that of the transaction, or -1 when the server does not send it.
+    /// The zxid of the triggering transaction, or -1 if the server does not send it.
     pub zxid: i64,
     pub event: WatcherEvent,
 }
@@ -181,11 +181,11 @@ pub enum State {
         /// False for a new session.
         reattached: bool,
     },
-    /// The connection was lost, the session perhaps not; connecting to another server.
+    /// The connection was lost, but the session may be alive. The client is trying another server.
     Disconnected,
     /// Final: the session has expired.
     Expired,
-    /// Final: a credential was refused. The session itself still exists.
+    /// Final: a credential was rejected. The session itself still exists.
     AuthFailed,
     /// Final: closed or abandoned by the client.
     Closed,
@@ -201,7 +201,7 @@ impl State {
     }
 
     /// The error for requests in this state.
-    pub(crate) fn refusal(self) -> ClientError {
+    pub(crate) fn request_error(self) -> ClientError {
         match self {
             State::Expired => ClientError::SessionExpired,
             State::AuthFailed => ClientError::AuthFailed,

@@ -1,8 +1,8 @@
 //! The watches of a session, so that they can be registered again after a reconnect.
 //!
-//! A watch is added when the reply to its request arrives. One that fires once is removed by its
-//! event, exactly as on the server: a data watch and an exist watch on
-//! the same path are one entry. Callbacks are up to the application.
+//! A watch is added when the reply to its request arrives. A one-shot watch is removed by its
+//! event, exactly as on the server, where a data watch and an exist watch on the same path are one
+//! entry. Callbacks are up to the application.
 //!
 //! In ZooKeeper: `ZooKeeper.ZKWatchManager`.
 
@@ -51,7 +51,7 @@ pub(super) struct WatchBook {
 }
 
 impl WatchBook {
-    /// Adds or removes the watches of an answered request, if the reply means that the server did.
+    /// Updates the watches after a reply, mirroring what the server did.
     pub(super) fn on_reply(&mut self, request: &Request, result: &Result<Response, ErrorCode>) {
         let (list, path) = match (request, result) {
             (Request::Read(ReadRequest::Exists(r) | ReadRequest::GetData(r)), Ok(_)) if r.watch => {
@@ -91,7 +91,7 @@ impl WatchBook {
         }
     }
 
-    /// Removes the watches that an event has fired. Those of addWatch stay.
+    /// Removes the one-shot watches that an event has fired. Persistent watches remain.
     pub(super) fn on_event(&mut self, kind: EventType, path: &str) {
         let (node, children) = match kind {
             EventType::NodeCreated | EventType::NodeDataChanged => (true, false),
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn exists_on_a_missing_node_is_an_exist_watch_and_any_other_error_is_none() {
+    fn exists_sets_an_exist_watch_on_no_node_but_not_on_other_errors() {
         let mut book = WatchBook::default();
         book.on_reply(&exists("/a"), &Err(ErrorCode::NoNode));
         book.on_reply(&exists("/b"), &Err(ErrorCode::NoAuth));
@@ -201,8 +201,8 @@ mod tests {
             );
             book.batches()
         };
-        let refused = remove(WatcherType::Any, Err(ErrorCode::NoWatcher));
-        assert_eq!(refused, vec![lists.clone()]);
+        let rejected = remove(WatcherType::Any, Err(ErrorCode::NoWatcher));
+        assert_eq!(rejected, vec![lists.clone()]);
         assert_eq!(remove(WatcherType::Data, Ok(Response::Empty)), [lists]);
         let left = remove(WatcherType::Persistent, Ok(Response::Empty));
         assert_eq!((left[0].len(), left[0].recursive.len()), (1, 1));

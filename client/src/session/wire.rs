@@ -93,7 +93,7 @@ pub(super) fn request(xid: Xid, request: &Request) -> Bytes {
     with_header(xid.0, request)
 }
 
-/// Bytes.
+/// The size of a request's frame without the length prefix, in bytes.
 pub(super) fn frame_bytes(request: &Request) -> usize {
     let mut out = Writer::new();
     request.encode(&mut out);
@@ -138,7 +138,7 @@ pub(super) fn read_connect(frame: &[u8]) -> Result<ConnectReply, Garbled> {
     })
 }
 
-/// Splits a frame into header and body. Negative zxids are read as none.
+/// Splits a frame into header and body. Negative zxids become zero, except in notifications.
 pub(super) fn read_reply(frame: &[u8]) -> Result<(Reply, &[u8]), Garbled> {
     let (header, body) = ReplyHeader::split(frame)?;
     let error = match ErrorCode::from_wire(header.err) {

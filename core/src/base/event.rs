@@ -1,7 +1,7 @@
 //! Events: what a server reports to logs, metrics and the simulator's invariants.
 //!
-//! Events change nothing, and may be ignored. The simulator checks its invariants against
-//! them, so each is emitted at the moment it becomes true, not before.
+//! Events have no side effects and may be ignored. The simulator checks its invariants against
+//! them, so each event is emitted at the moment it becomes true and no earlier.
 
 use super::Problem;
 use super::ids::{EnsembleId, Epoch, Incarnation, ServerId, SessionId, Zxid};
@@ -13,8 +13,8 @@ use std::sync::Arc;
 pub enum Role {
     Recovering,
     Looking,
-    /// A leader has been elected but is not established yet: discovery or synchronisation is under
-    /// way.
+    /// A leader has been elected but is not established yet: discovery or synchronisation is in
+    /// progress.
     Electing {
         leader: ServerId,
     },
@@ -32,12 +32,12 @@ pub enum Role {
         leader: ServerId,
         epoch: Epoch,
     },
-    /// Stopped after an error; only a restart helps.
+    /// The server has stopped after an error and must be restarted.
     Halted,
 }
 
 impl Role {
-    /// True when this server answers clients.
+    /// True if a server in this role serves clients.
     pub fn serves(self) -> bool {
         matches!(
             self,
@@ -46,31 +46,31 @@ impl Role {
     }
 }
 
-/// What recovery found out about this server's right to vote.
+/// The state in which recovery found the data directory. It decides whether this server may vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskCondition {
-    /// Nothing is lost: every promised epoch and every acknowledged record is there.
-    Whole,
-    /// The directory is empty, or only holds imported data: first start, or a wiped disk (rows D15,
+    /// Nothing is lost: every promised epoch and every acknowledged record is present.
+    Intact,
+    /// The directory is empty or holds only imported data: a new server, or a wiped disk (rows D15,
     /// D16).
     Empty,
     /// A record that was durable is corrupt (rows D10, D11, D13, D14). The server has a new incarnation, and
     /// cannot vote until a reconfiguration admits it.
-    Damaged {
+    Corrupt {
         /// The greatest zxid this server is known to have logged.
         mark: Zxid,
     },
-    /// Both copies of the epochs that this server has promised are damaged (row D12). What follows is as for
-    /// [`DiskCondition::Damaged`].
+    /// Both copies of the epochs that this server has promised are corrupt (row D12). The
+    /// consequences are the same as for [`DiskCondition::Corrupt`].
     PromisesLost,
 }
 
 impl DiskCondition {
-    /// True when something is missing that another server has to give back.
+    /// True if data was lost and has to be restored from another server.
     pub fn lacks_data(self) -> bool {
         match self {
-            DiskCondition::Whole | DiskCondition::Empty => false,
-            DiskCondition::Damaged { .. } | DiskCondition::PromisesLost => true,
+            DiskCondition::Intact | DiskCondition::Empty => false,
+            DiskCondition::Corrupt { .. } | DiskCondition::PromisesLost => true,
         }
     }
 }
@@ -78,29 +78,31 @@ impl DiskCondition {
 /// A message for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
-    ClientRefused {
+    ClientRejected {
         addr: SocketAddr,
-        /// Completes the sentence "refused a client: …".
+        /// Why the client was rejected, as a phrase for the log.
         reason: &'static str,
     },
-    /// Reported when it appears, and again from time to time while it lasts.
+    /// Reported when the problem appears, and periodically while it lasts.
     Problem(Problem),
     /// On a leader: this learner is up to date and serves clients.
     LearnerUp(ServerId),
     /// On a leader: the connection with this learner has ended.
     LearnerDown(ServerId),
-    /// This server claims an epoch that no majority can have accepted.
-    EpochRefused {
+    /// This server has stopped leading or following, for this reason.
+    RoleEnded(&'static str),
+    /// A peer claims an epoch that no majority can have accepted.
+    EpochRejected {
         server: ServerId,
         epoch: Epoch,
         /// The greatest epoch that the reporting server knows.
         known: Epoch,
     },
-    /// More nodes or bytes than its quota allows are at and below this path.
+    /// The subtree at this path exceeds its quota of nodes or bytes.
     QuotaExceeded(Arc<str>),
     /// This session's client, or its address, has too many watches.
-    WatchRefused(SessionId),
-    /// The log's disk is full (true), or has space again (false).
+    WatchRejected(SessionId),
+    /// The disk that holds the log is full (true), or has free space again (false).
     DiskFull(bool),
     /// A line of the audit log.
     Audited(String),
@@ -128,8 +130,8 @@ pub enum Event {
     EpochCurrent(Epoch),
     /// The last configuration in this server's log: after recovery, and whenever it changes.
     Configuration(Arc<Configuration>),
-    /// With `reconfigEnabled`: this server's files should list these members. The answer is
-    /// [`Input::FileRewritten`](super::Input::FileRewritten), if the files can be written.
+    /// With `reconfigEnabled`: this server's configuration files must be rewritten to list these
+    /// members. [`Input::FileRewritten`](super::Input::FileRewritten) follows if that succeeds.
     RewriteFile {
         members: Members,
         version: Zxid,
@@ -146,8 +148,8 @@ pub enum Event {
         /// CRC-32 of its payload.
         hash: u32,
     },
-    /// The log is durable up to `zxid`, and this server acknowledged that (or, as the leader,
-    /// counts itself).
+    /// The log is durable up to `zxid`, and this server has acknowledged it. A leader counts this
+    /// as its own acknowledgement.
     Acked {
         zxid: Zxid,
     },

@@ -1,4 +1,4 @@
-//! Identifiers. Each is a type of its own, so that they cannot be confused.
+//! Identifiers. Each has its own type, so that they cannot be mixed up.
 
 use crate::jute::{JuteError, Reader};
 use std::fmt;
@@ -105,7 +105,7 @@ random_id! {
 }
 
 random_id! {
-    /// Identifies one run of the server binary, so that peers can tell a copy from the original.
+    /// Identifies one run of the server binary, so that peers can detect a duplicate of a server.
     ProcessId
 }
 
@@ -129,8 +129,8 @@ pub struct Epoch(pub u32);
 impl Epoch {
     pub const ZERO: Epoch = Epoch(0);
 
-    /// The epoch of data that is imported at this time (Unix ms): the minutes since 2020. Later imports
-    /// have later epochs, and those of one minute the same.
+    /// The epoch for data that is imported at `wall_ms` (Unix ms): the number of minutes since
+    /// 2020. Later imports get later epochs, and imports within the same minute get the same epoch.
     pub fn of_import(wall_ms: i64) -> Epoch {
         const MINUTES_TO_2020: i64 = 26_297_280;
         let minutes = wall_ms / 60_000 - MINUTES_TO_2020;
@@ -150,7 +150,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// A server of the ensemble (`myid`).
+/// A server id (`myid`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ServerId(pub u16);
 
@@ -177,7 +177,7 @@ impl fmt::Display for ServerId {
     }
 }
 
-/// A client session. 0 means "none yet"; the high byte tells which server created it.
+/// A session id. 0 means "none yet"; the high byte identifies the server that created the session.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct SessionId(pub i64);
 
@@ -197,23 +197,25 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// A request's number on its connection, chosen by the client.
+/// The id of a request on its connection, chosen by the client.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash)]
 pub struct Xid(pub i32);
 
-/// A client connection. `server` numbers them; a number is never reused within a process.
+/// The id of a client connection. The `server` crate assigns it and never reuses it within a
+/// process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct ConnId(pub u64);
 
-/// The connection on which a session's client is.
+/// The server and connection to which a session is attached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionOwner {
     pub server: ServerId,
     pub conn: ConnId,
 }
 
-/// A connection between two servers. `server` numbers the accepted ones. The state machine numbers those it
-/// dials and sets the top bit. No number is reused within a process.
+/// The id of a connection between two servers. The `server` crate assigns the ids of accepted
+/// links. The state machine assigns those of dialled links and sets their top bit. No id is reused
+/// within a process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 

@@ -1,7 +1,7 @@
-//! Inputs and outputs of a server: its whole interface to the crate `server`.
+//! The inputs and outputs of a server, which are its entire interface to the `server` crate.
 //!
-//! `server` carries out every output in order. It adds and removes framing and checksums and
-//! numbers accepted connections, but does not know what the bytes mean.
+//! The `server` crate executes every output in order. It handles framing and checksums and assigns
+//! ids to accepted connections, but does not interpret the bytes.
 
 use super::disk::{DiskDone, DiskRequest};
 use super::event::Event;
@@ -33,43 +33,43 @@ pub enum Input {
         conn: ConnId,
         addr: SocketAddr,
     },
-    /// A client has connected with a certificate of this subject, in the form of RFC 2253. Comes
-    /// before its first frame.
+    /// A client has presented a certificate with this subject, in RFC 2253 format. This input
+    /// precedes the client's first frame.
     ClientCertified {
         conn: ConnId,
         subject: String,
     },
-    /// A whole frame from a client, without its length.
+    /// A complete frame from a client, without its length prefix.
     ClientFrame {
         conn: ConnId,
         frame: Bytes,
-        /// When it came. It may have waited for its turn since.
+        /// When the frame arrived. It may have been queued since then.
         received: Mono,
     },
-    /// A client has read some of what it was sent, although its requests wait meanwhile. With
-    /// `has_room` there is memory for the long answer that [`Output::ClientNeedsRoom`] was about.
+    /// A client has read part of its responses while its requests were paused. `has_capacity` is true
+    /// if memory is available for the large response announced by [`Output::ClientNeedsCapacity`].
     ClientReads {
         conn: ConnId,
-        has_room: bool,
+        has_capacity: bool,
     },
     /// A client's connection has ended. No input for it follows.
     ClientClosed {
         conn: ConnId,
     },
-    /// A link is up: a dialled one was answered, or an accepted one has introduced itself.
+    /// A link is up: a dial has succeeded, or the peer on an accepted link has identified itself.
     LinkUp {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
-        /// Where an accepted link comes from.
+        /// The remote address of an accepted link.
         source: Option<IpAddr>,
     },
-    /// A whole message from a link; its checksum has been verified.
+    /// A complete message from a link. Its checksum has been verified.
     LinkMessage {
         link: LinkId,
         message: Bytes,
     },
-    /// Bytes have arrived on a link, but not a whole message.
+    /// Part of a message has arrived on a link.
     LinkActive {
         link: LinkId,
     },
@@ -80,12 +80,12 @@ pub enum Input {
     Disk(DiskDone),
     /// The files now list the members of an [`Event::RewriteFile`].
     FileRewritten(Members),
-    /// The operator lets the server's counts of requests begin anew.
+    /// The operator resets the server's request counters.
     ResetServerStats,
-    /// The same for the counts of each connection.
+    /// The operator resets the counters of every connection.
     ResetConnectionStats,
-    /// The operator stops this server. It answers the requests it has, commits what it has
-    /// proposed, and then emits [`Output::Halt`] without a reason.
+    /// The operator requests a graceful shutdown. The server responds to pending requests, commits
+    /// what it has proposed, and then emits [`Output::Halt`] without a reason.
     Stop,
 }
 
@@ -96,22 +96,22 @@ pub enum Output {
         conn: ConnId,
         frame: Bytes,
     },
-    /// Close a client's connection once everything sent before has left. `ClientClosed` may still
+    /// Close a client's connection after flushing all earlier frames. `ClientClosed` may still
     /// follow.
     ClientClose {
         conn: ConnId,
     },
-    /// Stop reading from a client, or continue.
+    /// Pause or resume reading from a client.
     ClientPause {
         conn: ConnId,
         pause: bool,
     },
-    /// The next answer for a client is long, or others come first. It is made with
-    /// [`Input::ClientReads`].
-    ClientNeedsRoom {
+    /// The client's next response is large, or other clients take precedence. The response is
+    /// produced after [`Input::ClientReads`].
+    ClientNeedsCapacity {
         conn: ConnId,
     },
-    /// Connect to a server; answer with `LinkUp` or `LinkDown`.
+    /// Connect to a server, and report the result with `LinkUp` or `LinkDown`.
     Dial {
         link: LinkId,
         to: ServerId,
@@ -140,5 +140,5 @@ pub enum Output {
     },
 }
 
-/// The outputs of one step, in the order in which they must be carried out.
+/// The outputs of one step, in the order in which they must be executed.
 pub type Outbox = Vec<Output>;

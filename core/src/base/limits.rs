@@ -1,37 +1,42 @@
-//! Every limit of the core. No queue, loop or buffer is without one.
+//! All limits of the core. Every queue, loop and buffer is bounded.
 
-/// Limits that depend on how much memory a server has. The simulator draws them small, so that its
-/// runs reach them.
+/// Limits that depend on how much memory a server has. The simulator samples small values, so that
+/// its runs reach them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Most outstanding proposals of a leader. Further requests wait.
+    /// Maximum number of outstanding proposals on a leader. Further requests wait.
     pub proposals: u32,
-    /// Bytes of outstanding proposals from which on further requests wait.
+    /// Total size of outstanding proposals at which further requests wait, in bytes.
     pub proposal_bytes: usize,
-    /// Requests of one server that wait at the leader because too much is outstanding, and their bytes,
-    /// from which on further ones wait at that server, where clients take turns.
+    /// Maximum number, and total size in bytes, of one server's requests that may queue at a
+    /// saturated leader. Further requests wait on that server, in a fair queue.
     pub backlog: usize,
     pub backlog_bytes: usize,
-    /// Most unanswered requests of one client connection. Then its socket is not read.
+    /// Maximum number of pending requests per client connection. At this limit the server stops
+    /// reading from the socket.
     pub conn_requests: usize,
-    /// Bytes of one connection's unanswered requests from which on its socket is not read.
+    /// Total size of one connection's pending requests at which the server stops reading from the
+    /// socket, in bytes.
     pub conn_bytes: usize,
-    /// Bytes of all clients' unanswered requests from which on each client gets its answer before
-    /// its next request is read.
+    /// Total size of all clients' pending requests at which pipelining stops, in bytes. The server
+    /// then responds to a client before it reads the client's next request.
     pub request_bytes: usize,
-    /// Bytes of answers that may wait until a client has read earlier ones. Beyond that its connection is
-    /// closed. See [`unread_bytes`] and [`prompt_answer_bytes`].
+    /// Maximum size of the responses that may be queued for a slow client, in bytes. Beyond it the
+    /// connection is closed. See [`unread_bytes`] and [`immediate_response_bytes`].
     pub client_backlog_bytes: usize,
-    /// Longest answer to a read, bytes. Clients get an error instead of a longer one.
-    pub answer_bytes_max: usize,
-    /// Bytes of entries that a learner has not acknowledged from which on it gets no further ones.
+    /// Maximum size of the response to a read, in bytes. A read that exceeds it fails with an
+    /// error.
+    pub response_bytes_max: usize,
+    /// The replication window: total size of unacknowledged entries at which the leader stops
+    /// sending to a learner, in bytes.
     pub window_bytes: usize,
-    /// Most bytes of committed entries that are kept in memory for a learner that lacks them, because it
-    /// gets a snapshot or is slow. Beyond that it starts over.
+    /// Maximum size of the committed entries kept in memory for a learner that is slow or is
+    /// receiving a snapshot, in bytes. Beyond it the learner's synchronisation restarts.
     pub sync_backlog_bytes: usize,
-    /// What clients' watches may take.
+    /// Memory limits for clients' watches.
     pub watches: WatchLimits,
-    /// Most transactions of an epoch. Then the leader begins a new one (ZOOKEEPER-1277).
+    /// Maximum number of transactions in an epoch. At this limit the leader forces a new epoch
+    /// (ZOOKEEPER-1277).
     pub epoch_txns: u32,
 }
 
@@ -46,7 +51,7 @@ impl Default for Limits {
             conn_bytes: 4 << 20,
             request_bytes: 128 << 20,
             client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
-            answer_bytes_max: 256 << 20,
+            response_bytes_max: 256 << 20,
             window_bytes: 16 << 20,
             sync_backlog_bytes: LINK_BACKLOG_BYTES_MAX / 2,
             watches: WatchLimits::default(),
@@ -55,12 +60,12 @@ impl Default for Limits {
     }
 }
 
-/// Most bytes that watches may take.
+/// Memory limits for watches, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WatchLimits {
-    /// Of one connection.
+    /// The limit per connection.
     pub conn_bytes: usize,
-    /// Of all connections.
+    /// The limit for all connections together.
     pub bytes: usize,
 }
 
@@ -73,162 +78,168 @@ impl Default for WatchLimits {
     }
 }
 
-/// Largest client frame and znode, bytes, unless `jute.maxbuffer` says otherwise.
+/// Maximum size of a client frame and of a znode, in bytes: the default of `jute.maxbuffer`.
 pub const FRAME_BYTES_MAX: usize = 0xf_ffff;
 
-/// The largest `jute.maxbuffer` that can be configured, bytes.
+/// The largest `jute.maxbuffer` that can be configured, in bytes.
 pub const FRAME_BYTES_CEILING: usize = 64 << 20;
 
-/// Largest transaction, bytes, when clients may send frames of `frame_bytes_max`: one frame and
-/// what the leader adds to it. Larger requests are refused.
+/// Maximum size of a transaction, in bytes, when clients may send frames of `frame_bytes_max`: one
+/// frame plus what the leader adds to it. Larger requests are rejected.
 pub const fn txn_bytes_max(frame_bytes_max: usize) -> usize {
     2 * frame_bytes_max
 }
 
-/// Wait before the store tries again on a full disk, ms.
+/// Delay before the store retries a write on a full disk, in ms.
 pub const LOG_RETRY_MS: u64 = 200;
 
-/// Longest time between a record becoming durable and a high-water mark that covers it, ms. There
-/// is at most one additional sync in this time.
+/// Maximum delay between a record becoming durable and a high-water mark that covers it, in ms. The
+/// mark costs at most one additional sync per interval.
 pub const LOG_MARK_MS: u64 = 100;
 
-/// Largest frame between servers, bytes, when clients may send frames of `frame_bytes_max`: a
-/// transaction, or a client's request with its identities. Malformed text in a request grows
-/// threefold when it is replaced.
+/// Maximum size of a frame between servers, in bytes, when clients may send frames of
+/// `frame_bytes_max`. A frame holds a transaction, or a client's request with its identities.
+/// Malformed UTF-8 in a request triples in size when it is replaced by U+FFFD.
 pub const fn peer_frame_bytes_max(frame_bytes_max: usize) -> usize {
     3 * frame_bytes_max + 2 * IDENTITIES_BYTES_MAX
 }
 
-/// Most bytes that a reconfig may have. Anybody can send one, and it is read before his rights are checked.
+/// Maximum size of a `reconfig` request, in bytes. Any client can send one, and it is parsed before
+/// the client's permissions are checked.
 pub const RECONFIG_BYTES_MAX: usize = 64 << 10;
 
-/// Most members that a `reconfig` may produce.
+/// Maximum number of members that a `reconfig` may produce.
 pub const MEMBERS_MAX: usize = 255;
 
-/// Most epochs whose last zxid a snapshot remembers.
+/// Maximum number of epochs whose last zxid a snapshot records.
 pub const EPOCH_ENDS_MAX: usize = 256;
 
 /// [`peer_frame_bytes_max`] for the default frame size.
 pub const PEER_FRAME_BYTES_MAX: usize = peer_frame_bytes_max(FRAME_BYTES_MAX);
 
-/// Most bytes queued for a client that does not read, besides its longest answer. Beyond that its
-/// connection is closed.
+/// Maximum number of bytes queued for a client that does not read, not counting its largest
+/// response. Beyond it the connection is closed.
 pub const CLIENT_BACKLOG_BYTES_MAX: usize = 16 << 20;
 
-/// A client's requests wait while more bytes than this wait to be read by it.
+/// The backpressure threshold: a client's requests are paused while more than this many bytes of
+/// its responses are unread.
 pub const fn unread_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 16
 }
 
-/// Bytes of answers to reads that a connection gets at once. Further ones wait until there is room for
-/// them, unless a later write is under way.
-pub const fn prompt_answer_bytes(client_backlog_bytes: usize) -> usize {
+/// Total size of the read responses that a connection gets immediately, in bytes. Further responses
+/// wait for buffer capacity, unless a later write is in flight.
+pub const fn immediate_response_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 256
 }
 
-/// Bytes of entries after which a message to a learner ends. One entry may be larger.
+/// Target size of a batch of entries sent to a learner, in bytes. A single entry may be larger.
 pub const PROPOSE_BYTES: usize = 64 << 10;
 
-/// Bytes queued for all clients from which on long answers wait.
+/// Total number of bytes queued for all clients at which large responses are deferred.
 pub const CLIENTS_BACKLOG_BYTES_MAX: usize = 256 << 20;
 
-/// Most bytes queued for a server that does not read. Beyond that the link is closed.
+/// Maximum number of bytes queued for a peer that does not read. Beyond it the link is closed.
 pub const LINK_BACKLOG_BYTES_MAX: usize = 256 << 20;
 
-/// Most data, names and stats in the answer to a multiRead, bytes. All its reads see the same state, so
-/// other clients wait for them.
+/// Maximum size of the data, names and stats in a multiRead response, in bytes. All reads of a
+/// multiRead see the same state, so they block other clients.
 pub const MULTI_READ_BYTES_MAX: usize = 4 << 20;
 
-/// Answers up to this length, bytes, never wait until there is room.
-pub const SHORT_ANSWER_BYTES: usize = 256;
+/// Responses up to this size, in bytes, never wait for buffer capacity.
+pub const SMALL_RESPONSE_BYTES: usize = 256;
 
-/// Bytes of answers after which further long reads wait for the next step. Each node that was visited
-/// without being in the answer is worth [`COUNTED_NODE_BYTES`].
+/// Response bytes per step after which further large reads are deferred to the next step. Each node
+/// that is visited but not returned counts as [`COUNTED_NODE_BYTES`].
 pub const READ_BYTES_PER_STEP: usize = 1 << 20;
 pub const COUNTED_NODE_BYTES: usize = 16;
 
-/// Most client connections of one server.
+/// Maximum number of client connections per server.
 pub const CLIENTS_MAX: usize = 16 * 1024;
 
-/// Most accepted links of one server that have introduced themselves.
+/// Maximum number of accepted links per server whose peer has identified itself.
 pub const LINKS_ACCEPTED_MAX: usize = 256;
 
-/// How many epochs another server may be ahead of all that this one knows, and of an import at this time.
-/// It takes an election to get one epoch further, and an epoch that was once accepted cannot be taken
-/// back.
+/// How far a peer's epoch may be ahead of both the greatest epoch that this server knows and the
+/// epoch of an import at the current time. The bound exists because advancing by one epoch takes an
+/// election, and accepting an epoch cannot be undone.
 pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 
-/// The last epoch: clients read zxids as signed numbers.
+/// The greatest usable epoch, because clients read zxids as signed integers.
 pub const EPOCH_MAX: u32 = i32::MAX as u32;
 
-/// How long clients wait at a server that expects no leader, ms. Then they are disconnected, because another server may
-/// have one.
+/// How long clients wait on a server that expects no leader, in ms. They are then disconnected,
+/// because another server may have a leader.
 pub const LEADER_WAIT_MS_MAX: u64 = 1_000;
 
-/// A busy machine may keep a leader from sending for as long as this, ms.
-pub const LEADER_SILENCE_MS_MIN: u64 = 500;
+/// Lower bound of the leader timeout, in ms. A busy host can stall a healthy leader for this long.
+pub const LEADER_TIMEOUT_MS_MIN: u64 = 500;
 
-/// Most nodes a snapshot visits in one step.
+/// Maximum number of nodes that a snapshot visits in one step.
 pub const SNAPSHOT_VISITS_MAX: usize = 4096;
 
-/// Most distinct ACLs that a snapshot numbers. Further ones are written with every node that has
-/// them.
+/// Maximum number of distinct ACLs that a snapshot deduplicates. Further ACLs are written with
+/// every node that has them.
 pub const SNAPSHOT_ACLS_MAX: i32 = 65_536;
 
-/// Largest record of a snapshot, bytes. Path, data and ACL of a node each came in a frame of their
-/// own.
+/// Maximum size of a snapshot record, in bytes. The path, data and ACL of a node may each have
+/// filled a frame.
 pub const SNAPSHOT_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_CEILING;
 
-/// Bytes that a watch of one connection takes, and a watched path besides its text, as they are counted.
+/// The memory charged for one connection's watch, and for a watched path in addition to its text,
+/// in bytes.
 pub const WATCH_BYTES: usize = 40;
 pub const WATCHED_PATH_BYTES: usize = 140;
 
-/// Most watches of one client that are registered, or removed with its connection, in one step.
+/// Maximum number of one client's watches that are registered, or removed with its connection, in
+/// one step.
 pub const WATCHES_PER_STEP: usize = 1000;
 
-/// Bytes that are counted for each operation of a multi besides its own, so that a client has one large
-/// multi under way at most.
+/// Overhead charged for each operation of a multi, in bytes, so that a client has at most one large
+/// multi in flight.
 pub const MULTI_OP_BYTES: usize = 256;
 
-/// Bytes that are counted for each request besides its own when clients take turns.
-pub const TURN_BYTES: usize = 1024;
+/// Overhead charged for each request in fair queueing, in bytes.
+pub const REQUEST_OVERHEAD_BYTES: usize = 1024;
 
-/// Most identities of one connection.
+/// Maximum number of identities per connection.
 pub const IDENTITIES_MAX: usize = 16;
 
-/// Most bytes of all identities of one connection. They are sent along with each of its writes.
+/// Maximum total size of a connection's identities, in bytes. They are forwarded with each of its
+/// writes.
 pub const IDENTITIES_BYTES_MAX: usize = 64 << 10;
 
-/// Changes of nodes that are proposed and not applied, from which on further requests wait: bytes of the
-/// paths, and for each change [`CHANGE_BYTES`]. A server may have to apply all of them in one step.
+/// Total size of proposed but unapplied node changes at which further requests wait. Each change
+/// counts as the length of its path plus [`CHANGE_BYTES`]. A server may have to apply all of them
+/// in one step.
 pub const CHANGES_BYTES_MAX: usize = 512 << 10;
 pub const CHANGE_BYTES: usize = 100;
 
-/// Most sessions that the leader begins to end in one step.
+/// Maximum number of sessions that the leader starts to expire in one step.
 pub const EXPIRED_PER_STEP: usize = 1000;
 
-/// Most containers and nodes with a time to live that the leader looks at in one step, and the pause
-/// between two such steps, ms.
+/// Maximum number of container and TTL nodes that the leader checks in one step, and the pause
+/// between two such steps, in ms.
 pub const EXPIRY_CHECKS_MAX: usize = 1000;
 pub const EXPIRY_PAUSE_MS: u64 = 20;
 
-/// Most names in a path that has a quota of its own. Every write looks for one at each level.
+/// Maximum depth of a path that has its own quota. Every write looks for a quota at each level.
 pub const QUOTA_DEPTH_MAX: usize = 32;
 
-/// Nodes that may be counted at once when quotas are created, and how many more each ms. One larger
-/// tree may be counted after a rest.
+/// Rate limit for counting nodes when quotas are created: the burst size, and the refill per ms.
+/// One larger subtree may be counted after an idle period.
 pub const COUNTABLE_NODES_MAX: usize = 2_000_000;
 pub const COUNTABLE_NODES_PER_MS: usize = 1000;
 
-/// Most entries of an access-control list. Every check compares them.
+/// Maximum number of entries in an ACL. Every permission check scans them.
 pub const ACL_ENTRIES_MAX: usize = 200;
 
-/// Most chunks of a snapshot sent to a learner and not acknowledged.
+/// Maximum number of unacknowledged snapshot chunks in flight to a learner.
 pub const SNAPSHOT_CHUNKS_MAX: u32 = 8;
 
-/// Longest time a client connection may stay without a session, ms
+/// How long a client connection may stay open without a session, in ms
 /// (`zookeeper.nio.sessionlessCnxnTimeout`).
 pub const FRESH_CONN_MS_MAX: u64 = 10_000;
 
-/// Longest time a server that was asked to stop waits for its clients' answers, ms.
+/// How long a graceful shutdown waits for pending client requests to complete, in ms.
 pub const STOP_MS_MAX: u64 = 2_000;

@@ -2,11 +2,11 @@
 //! outputs.
 
 pub mod event;
+pub mod fair_queue;
 pub mod ids;
 pub mod io;
 pub mod limits;
 pub mod problem;
-pub mod turns;
 
 pub use gamekeeper_io::{
     DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Mono, Now, earlier,

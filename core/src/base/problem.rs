@@ -1,10 +1,10 @@
-//! Conditions of the membership that an operator has to know about.
+//! Membership problems that need an operator's attention.
 
 use super::ServerId;
 use crate::members::{Roles, id_list};
 use thiserror::Error;
 
-/// A lasting condition. The log, `/readyz`, the metrics and `gamekeeper status` all report these.
+/// A persistent problem. The log, `/readyz`, the metrics and `gamekeeper status` all report it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Problem {
     #[error(
@@ -31,7 +31,7 @@ pub enum Problem {
     )]
     WaitsForLeader(Vec<ServerId>),
     #[error(
-        "no leader: this server waits for servers {}. If they are gone for good, run `gamekeeper recover`",
+        "no leader: this server waits for servers {}. If they are permanently lost, run `gamekeeper recover`",
         id_list(.0)
     )]
     VotesMissing(Vec<ServerId>),
@@ -64,12 +64,12 @@ pub enum Problem {
     )]
     Contradicted(ServerId),
     #[error(
-        "rejected a second process with server id {0}: another one answers at the configured address. Stop the \
+        "rejected a second process with server id {0}: another process responds at the configured address. Stop the \
          copy, or give it its own myid and an empty data directory"
     )]
     DuplicatePeer(ServerId),
     #[error(
-        "servers {} reject this process because another one with the same server id answers at the configured \
+        "servers {} reject this process because another one with the same server id responds at the configured \
          address. Stop this copy, or give it its own myid and an empty data directory",
         id_list(.0)
     )]

@@ -1,10 +1,10 @@
 //! Jute: the encoding of ZooKeeper's records.
 //!
 //! Integers are big-endian. Buffers and strings have an `i32` length, vectors an `i32` count; -1
-//! means null, which differs from empty. A record is its fields one after the other.
+//! means null, which differs from empty. A record is the concatenation of its fields.
 //!
-//! What always holds: [`Reader`] never panics, never reads past its slice, and never allocates more
-//! because of a length in the data. Malformed bytes are a [`JuteError`].
+//! Invariants: [`Reader`] never panics, never reads past its slice, and never trusts a length in
+//! the data for a large allocation. Malformed bytes yield a [`JuteError`].
 //!
 //! In ZooKeeper: `org.apache.jute.BinaryOutputArchive` and `BinaryInputArchive`.
 
@@ -12,10 +12,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Most elements for which space is reserved before they have been read.
+/// Maximum number of vector elements that are allocated before they have been read.
 const VECTOR_RESERVE_MAX: usize = 128;
 
-/// Initial capacity of a writer, bytes. Most records fit into it.
+/// Initial capacity of a writer, in bytes. Most records fit.
 const WRITER_RESERVE: usize = 64;
 
 /// Why bytes cannot be decoded.
@@ -30,12 +30,12 @@ pub enum JuteError {
     /// A null string, buffer or vector where the record needs a value.
     #[error("unexpected null")]
     UnexpectedNull,
-    /// A number without a meaning here, and what it should have been.
+    /// An invalid value, and the kind of value that was expected.
     #[error("{0} is not a {1}")]
     BadValue(i64, &'static str),
 }
 
-/// A record: its fields one after the other, without tags or length.
+/// A Jute record: the concatenation of its fields, without tags or a length.
 pub trait Record: Sized {
     fn write(&self, out: &mut Writer);
 
@@ -109,7 +109,7 @@ impl Writer {
         self.buf.put_i64(v);
     }
 
-    /// `None` is null.
+    /// Writes a buffer. `None` is null.
     pub fn buffer(&mut self, v: Option<&[u8]>) {
         match v {
             None => self.int(-1),
@@ -124,7 +124,7 @@ impl Writer {
         self.buffer(Some(v.as_bytes()));
     }
 
-    /// `None` is null.
+    /// Writes a string. `None` is null.
     pub fn opt_string(&mut self, v: Option<&str>) {
         self.buffer(v.map(str::as_bytes));
     }
@@ -134,7 +134,7 @@ impl Writer {
         self.buf.put_slice(v);
     }
 
-    /// The count before a vector, or the length before a buffer.
+    /// Writes the count of a vector, or the length of a buffer.
     pub fn count(&mut self, n: usize) {
         let n = i32::try_from(n).expect("lengths on the wire are below 2^31");
         self.int(n);
@@ -147,7 +147,7 @@ impl Writer {
         }
     }
 
-    /// `None` is null.
+    /// Writes a vector of records. `None` is null.
     pub fn records<T: Record>(&mut self, items: Option<&[T]>) {
         match items {
             None => self.int(-1),
@@ -188,7 +188,7 @@ impl<'a> Reader<'a> {
         self.rest.len()
     }
 
-    /// The next `n` bytes.
+    /// Consumes the next `n` bytes.
     pub fn take(&mut self, n: usize) -> Result<&'a [u8], JuteError> {
         match self.rest.split_at_checked(n) {
             Some((head, tail)) => {
@@ -212,7 +212,7 @@ impl<'a> Reader<'a> {
         Ok(self.array::<1>()?[0])
     }
 
-    /// Anything but 0 is true.
+    /// Reads a boolean. Any non-zero byte is true.
     pub fn bool(&mut self) -> Result<bool, JuteError> {
         Ok(self.byte()? != 0)
     }
@@ -225,7 +225,7 @@ impl<'a> Reader<'a> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
-    /// `None` is null.
+    /// Reads a count or a length. `None` is null.
     pub fn count(&mut self) -> Result<Option<usize>, JuteError> {
         match self.int()? {
             -1 => Ok(None),
@@ -236,7 +236,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A buffer without a copy; `None` is null.
+    /// Reads a buffer without copying it. `None` is null.
     pub fn slice(&mut self) -> Result<Option<&'a [u8]>, JuteError> {
         match self.count()? {
             None => Ok(None),
@@ -244,13 +244,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A copy of the buffer, so that keeping it does not keep the whole frame in memory. `None` is
-    /// null.
+    /// Reads and copies a buffer, so that the result does not keep the whole frame in memory.
+    /// `None` is null.
     pub fn buffer(&mut self) -> Result<Option<Bytes>, JuteError> {
         Ok(self.slice()?.map(Bytes::copy_from_slice))
     }
 
-    /// Malformed UTF-8 is replaced by U+FFFD, as in Java. `None` is null.
+    /// Reads a string. Malformed UTF-8 is replaced by U+FFFD, as in Java. `None` is null.
     pub fn opt_string(&mut self) -> Result<Option<Cow<'a, str>>, JuteError> {
         // Checking first is faster, because nearly all strings are well-formed.
         Ok(self.slice()?.map(|bytes| match std::str::from_utf8(bytes) {
@@ -263,12 +263,13 @@ impl<'a> Reader<'a> {
         self.opt_string()?.ok_or(JuteError::UnexpectedNull)
     }
 
-    /// A string as an `Arc`, the form in which paths are kept.
+    /// Reads a string into an `Arc`, the form in which paths are stored.
     pub fn shared(&mut self) -> Result<Arc<str>, JuteError> {
         Ok(Arc::from(&*self.string()?))
     }
 
-    /// `None` is null. A count larger than the remaining bytes fails before anything is read.
+    /// Reads a vector. `None` is null. A count larger than the remaining bytes fails before any
+    /// element is read.
     pub fn vector<T>(
         &mut self,
         mut read: impl FnMut(&mut Reader<'a>) -> Result<T, JuteError>,
@@ -290,12 +291,12 @@ impl<'a> Reader<'a> {
         Ok(Some(items))
     }
 
-    /// `None` is null.
+    /// Reads a vector of records. `None` is null.
     pub fn records<T: Record>(&mut self) -> Result<Option<Vec<T>>, JuteError> {
         self.vector(T::read)
     }
 
-    /// A vector of non-null strings; `None` is null.
+    /// Reads a vector of non-null strings. `None` is null.
     pub fn strings(&mut self) -> Result<Option<Vec<Arc<str>>>, JuteError> {
         self.vector(|from| from.shared())
     }
@@ -335,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_below_minus_one_are_refused() {
+    fn lengths_below_minus_one_are_rejected() {
         let bytes = (-2i32).to_be_bytes();
         assert_eq!(Reader::new(&bytes).slice(), Err(JuteError::BadLength(-2)));
         assert_eq!(Reader::new(&bytes).strings(), Err(JuteError::BadLength(-2)));
@@ -363,7 +364,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn values_come_back_as_written(
+        fn values_round_trip(
             a: u8, b: bool, c: i32, d: i64,
             e: Option<Vec<u8>>, f: Option<String>, g: Vec<String>,
         ) {
@@ -389,7 +390,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_bytes_are_an_error_or_a_value_never_a_panic(bytes: Vec<u8>) {
+        fn arbitrary_bytes_never_cause_a_panic(bytes: Vec<u8>) {
             let mut from = Reader::new(&bytes);
             let _ = from.strings();
             let _ = from.buffer();

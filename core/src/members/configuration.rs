@@ -1,4 +1,4 @@
-//! The configuration in the log: the ensemble, its members, and what a quorum is.
+//! The configuration in the log: the ensemble id, the membership, and the definition of a quorum.
 //!
 //! `docs/ZAB.md` has the safety argument. In Raft: section 6, joint consensus. In etcd: `quorum.JointConfig`.
 
@@ -15,8 +15,8 @@ const RETIRED_MAX: usize = 8;
 pub struct Seat {
     /// True for an observer.
     pub observes: bool,
-    /// The incarnation that votes. Observers have none. A voter that has never been caught up has none either, and
-    /// is no part of any quorum until a reconfiguration admits it.
+    /// The incarnation that votes. Observers have none. A voter that has never been caught up has
+    /// none either, and counts in no quorum until a reconfiguration admits it.
     pub incarnation: Option<Incarnation>,
     /// The member's addresses, if they are known.
     pub line: Option<Member>,
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_reads_back_and_a_truncated_one_does_not() {
+    fn a_configuration_round_trips_and_a_truncated_one_is_rejected() {
         let old = configuration(3, 1).successor(Zxid(5), EnsembleId::new(3), replica(2, 8));
         let joint = old.joint(&Members::numbered(2, 1).roles(), &BTreeMap::new());
         for configuration in [configuration(3, 1), joint] {

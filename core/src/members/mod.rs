@@ -16,7 +16,7 @@ use std::net::IpAddr;
 /// The znode that shows the configuration to clients.
 pub const CONFIG: &str = "/zookeeper/config";
 
-/// The longest DNS name, bytes.
+/// Maximum length of a DNS name, in bytes.
 const HOST_BYTES_MAX: usize = 255;
 
 /// A server line: `host:port:electionPort[:participant|:observer][;[address:]clientPort]`.
@@ -25,7 +25,7 @@ pub struct Member {
     pub host: String,
     /// The quorum port, which also carries the election.
     pub port: u16,
-    /// Not opened, but shown as it was given.
+    /// The election port. It is never opened, only displayed as configured.
     pub election_port: u16,
     /// True for an observer.
     pub observes: bool,
@@ -34,8 +34,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Parses the value of a server line. Of several addresses the first is used. Returns `None` if the text
-    /// is malformed. Every result is printed as a text that parses to the same value.
+    /// Parses the value of a server line. If it has several addresses, the first is used. Returns
+    /// `None` if the text is malformed. Every result round-trips through `Display`.
     pub fn parse(text: &str) -> Option<Member> {
         let mut parts = text.split(';').map(str::trim);
         let (host, rest) = split_host(parts.next()?.split('|').next()?)?;
@@ -274,7 +274,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn members_read_back_from_their_text() {
+    fn members_round_trip_through_their_text() {
         let text = "server.1=a:2888:3888:participant;0.0.0.0:2181\nserver.7=[::1]:1:2:observer\nversion=100000007";
         let members = Members::parse(text.lines()).unwrap();
         assert_eq!(members.text(Zxid(0x1_0000_0007)), text);
@@ -308,7 +308,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_accepted_line_reads_back(
+        fn every_accepted_line_round_trips(
             text in r"[\[\]a:.0 ]{1,8}:1:2(:observer)?(;([\[\]a:.0]{0,8}:)?3)?"
         ) {
             if let Some(member) = Member::parse(&text) {

@@ -79,18 +79,18 @@ wire_enum! {
 }
 
 wire_enum! {
-    /// Why a request failed. Clients throw exceptions for numbers they do not know.
+    /// Why a request failed. Clients throw an exception for a code that they do not know.
     ErrorCode {
         Ok = 0,
         /// An internal error; normally never sent.
         SystemError = -1,
-        /// In a multi: not tried, because an earlier operation failed.
+        /// In a multi: not attempted, because an earlier operation failed.
         RuntimeInconsistency = -2,
         DataInconsistency = -3,
         ConnectionLoss = -4,
         /// The request cannot be decoded.
         MarshallingError = -5,
-        /// This server does not have the operation.
+        /// This server does not implement the operation.
         Unimplemented = -6,
         OperationTimeout = -7,
         BadArguments = -8,
@@ -137,7 +137,7 @@ wire_enum! {
 }
 
 wire_enum! {
-    /// How a watch of `addWatch` fires; it stays until it is removed.
+    /// The mode of a watch set by `addWatch`. Such a watch persists until it is removed.
     AddWatchMode {
         /// For changes of the node and of its children.
         Persistent = 0,
@@ -147,7 +147,7 @@ wire_enum! {
 }
 
 wire_enum! {
-    /// The watches that `checkWatches` and `removeWatches` mean.
+    /// The kind of watches to which `checkWatches` and `removeWatches` apply.
     WatcherType {
         Children = 1,
         Data = 2,

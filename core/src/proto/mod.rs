@@ -1,11 +1,12 @@
 //! The client protocol: codes, records, requests and responses.
 //!
-//! Frames are handled without their 4-byte length, which `server` adds and removes, except in
-//! [`frame_bytes`], with which both sides find them in a stream. This module
-//! only decodes and encodes. `service` decides whether a request is allowed and its path valid.
+//! Frames are handled without their 4-byte length prefix, which the `server` crate adds and
+//! removes. The exception is [`frame_bytes`], which clients and servers use to delimit frames in a
+//! stream. This module only decodes and encodes. `service` decides whether a request is allowed and
+//! whether its path is valid.
 //!
-//! What always holds: [`Request::encode`] can encode everything that [`Request::decode`] accepts;
-//! malformed bytes are an error value.
+//! Invariants: [`Request::encode`] can encode everything that [`Request::decode`] accepts;
+//! malformed bytes yield an error, never a panic.
 //!
 //! | operations | status |
 //! |---|---|
@@ -40,7 +41,8 @@ use std::ops::RangeInclusive;
 /// Bytes before a frame's payload.
 pub const FRAME_HEADER_BYTES: usize = 4;
 
-/// Length of the first frame of a stream as far as it is known, header included.
+/// Returns the length of the first frame in a stream, including its header. While the header is
+/// incomplete, returns the length of the header.
 ///
 /// # Errors
 /// The length of the payload, if it is outside of `bounds`.

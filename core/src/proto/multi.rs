@@ -1,5 +1,4 @@
-//! multi: several writes in one request, of which all succeed or none; and multiRead: several reads
-//! of one state.
+//! multi, an atomic batch of writes, and multiRead, a batch of reads of the same state.
 //!
 //! A malformed operation fails the whole request. Errors found in the tree are reported per
 //! operation ([`MultiResult`]).
@@ -27,8 +26,8 @@ const END: i32 = -1;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MultiOp {
-    /// As outside of a multi, see [`CreateRequest::in_multi`]. Its flags are valid and its ACL is not
-    /// null.
+    /// A create, normalised to its standalone form by [`CreateRequest::in_multi`]. Its flags are
+    /// valid and its ACL is not null.
     Create(CreateRequest),
     Delete(DeleteRequest),
     SetData(SetDataRequest),
@@ -71,17 +70,18 @@ pub enum MultiResult {
         stat: Stat,
     },
     Check,
-    /// Of a multiRead.
+    /// The result of getData in a multiRead.
     GetData {
         data: Option<Bytes>,
         stat: Stat,
     },
-    /// Of a multiRead.
+    /// The result of getChildren in a multiRead.
     GetChildren {
         children: Vec<String>,
     },
-    /// A read that failed, with its own code; or the multi failed. `err` is the error code of the operation that failed, 0 for those before
-    /// it, and [`ErrorCode::RuntimeInconsistency`] for those after it.
+    /// A failed read with its own code, or an operation of a failed multi. In a multi, `err` is the
+    /// error code for the operation that failed, 0 for those before it, and
+    /// [`ErrorCode::RuntimeInconsistency`] for those after it.
     Error {
         err: i32,
     },

@@ -1,16 +1,16 @@
-//! The passwords of sessions.
+//! Session passwords.
 
 use crate::base::SessionId;
 use crate::jute::{Reader, Writer};
 use sha1::{Digest, Sha1};
 
-/// Whoever has it can take over the session. One number and not bytes, so that comparing two takes
-/// the same time wherever they differ.
+/// A session password. Any client that knows it can take over the session. It is stored as one
+/// integer rather than as bytes, so that comparison takes constant time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Password(u128);
 
 impl Password {
-    /// Nobody can guess it who does not know `secret`.
+    /// Derives a password that cannot be guessed without knowing `secret`.
     pub fn new(secret: u128, session: SessionId) -> Password {
         let mut hash = Sha1::new();
         hash.update(secret.to_be_bytes());
@@ -18,8 +18,8 @@ impl Password {
         Password::read(&mut Reader::new(&hash.finalize())).expect("a hash has 20 bytes")
     }
 
-    /// The password in ZooKeeper (`ZooKeeperServer.generatePasswd`): the bytes that
-    /// `java.util.Random`, seeded with the id, yields. It is not a secret.
+    /// Computes the password as ZooKeeper does (`ZooKeeperServer.generatePasswd`): the output of
+    /// `java.util.Random`, seeded with the session id. It is not a secret.
     pub fn computed(session: SessionId) -> Password {
         const MULTIPLIER: u64 = 0x5_DEEC_E66D;
         const MASK: u64 = (1 << 48) - 1;
@@ -33,13 +33,14 @@ impl Password {
         Password(u128::from_be_bytes(bytes))
     }
 
-    /// What a client sent. No session has the password that stands for a wrong length.
+    /// Converts the password that a client sent. A wrong length maps to a password that no session
+    /// has.
     pub fn given(bytes: Option<&[u8]>) -> Password {
         let bytes = bytes.and_then(|bytes| bytes.try_into().ok());
         Password(bytes.map_or(0, u128::from_be_bytes))
     }
 
-    /// The last field of a record. `None` if the record ends before, as older ones do.
+    /// Reads a password from the end of a record. Returns `None` for older records, which lack it.
     pub fn read(from: &mut Reader<'_>) -> Option<Password> {
         let bytes = from.take(16).ok()?;
         Some(Password::given(Some(bytes)))

@@ -56,7 +56,7 @@ impl Record for Id {
     }
 }
 
-/// An owned text. Most ACLs are open to everyone, so the two texts of that identity are not
+/// Converts a string to an owned one. The most common values, such as "world" and "anyone", are not
 /// allocated.
 fn kept(text: Cow<'_, str>) -> Cow<'static, str> {
     const USUAL: [&str; 3] = ["world", "anyone", "digest"];
@@ -173,12 +173,12 @@ pub struct ConnectRequest {
     pub last_zxid_seen: i64,
     /// The session timeout the client asks for, ms.
     pub timeout_ms: i32,
-    /// The session to continue; [`SessionId::NONE`] asks for a new one.
+    /// The session to resume; [`SessionId::NONE`] requests a new one.
     pub session: SessionId,
     /// 16 bytes; null or empty for a new session.
     pub password: Option<Bytes>,
-    /// Whether the client accepts a read-only server. `None`: an older client whose request does
-    /// not have the field. The response to it must not have it either.
+    /// Whether the client accepts a read-only server. `None` for an older client whose request
+    /// lacks the field, in which case the response must omit it too.
     pub read_only: Option<bool>,
 }
 
@@ -225,7 +225,7 @@ pub struct ConnectResponse {
 }
 
 impl ConnectResponse {
-    /// Tells a client that its session has expired.
+    /// The response for a client whose session has expired.
     pub fn expired(with_read_only: bool) -> ConnectResponse {
         ConnectResponse {
             protocol_version: 0,
@@ -266,9 +266,9 @@ impl Record for ConnectResponse {
 /// Precedes every request but the first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestHeader {
-    /// The client's number for the request, repeated in the reply.
+    /// The client's id for the request, echoed in the reply.
     pub xid: i32,
-    /// The operation; any number may arrive.
+    /// The operation code, not yet validated.
     pub op: i32,
 }
 
@@ -315,7 +315,7 @@ impl ReplyHeader {
         }
     }
 
-    /// A reply without a body: an error, or a success that has none.
+    /// Encodes a reply without a body: an error, or a success with an empty response.
     pub fn frame(self) -> Bytes {
         self.to_bytes()
     }
@@ -355,8 +355,8 @@ impl WatcherEvent {
     /// `SyncConnected`, the only state that servers send.
     const SYNC_CONNECTED: i32 = 3;
 
-    /// The notification with this event. `zxid` is that of the transaction that fired the watch, or
-    /// -1 when SetWatches did.
+    /// Encodes the notification for this event. `zxid` is that of the transaction that fired the
+    /// watch, or -1 if SetWatches fired it.
     pub fn frame(&self, zxid: i64) -> Bytes {
         let mut out = Writer::with_capacity(28 + self.path.len());
         ReplyHeader {

@@ -1,4 +1,4 @@
-//! Requests of clients.
+//! Client requests.
 //!
 //! Paths, the flags of a single create and ACLs are not checked here but in `service`, because
 //! clients can observe the order of the server's checks.
@@ -13,12 +13,12 @@ use std::sync::Arc;
 /// Why a request cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// Malformed: answered with -5, and the connection stays open. (Only after a malformed auth
-    /// packet the connection is closed, without an answer.)
+    /// The request is malformed. The server replies with -5 and keeps the connection open. A
+    /// malformed auth packet is the exception: the server closes the connection without a reply.
     #[error("malformed request: {0}")]
     Marshalling(JuteError),
-    /// The server does not support the operation, or clients must not send it. Answered with -6; then
-    /// the connection is closed, unless ZooKeeper has the operation.
+    /// The server does not support the operation, or clients must not send it. The server replies
+    /// with -6 and then closes the connection, unless ZooKeeper implements the operation.
     #[error("operation {0} is not implemented")]
     Unimplemented(i32),
 }
@@ -45,14 +45,15 @@ pub enum CreateOp {
     Create2,
     /// The leader deletes the node once its last child is gone.
     CreateContainer,
-    /// The leader deletes the node when it has no children and its data was not set for this time.
+    /// The leader deletes the node when it has no children and its data has not been set for the
+    /// TTL.
     CreateTtl {
         /// As sent, see [`CreateRequest::mode`].
         ttl_ms: i64,
     },
 }
 
-/// The longest time to live, ms.
+/// The maximum TTL, in ms.
 pub const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
 
 impl CreateOp {
@@ -75,12 +76,12 @@ pub struct CreateMode {
 }
 
 impl CreateMode {
-    /// 0 to 3.
+    /// The flags that encode this mode, 0 to 3.
     pub fn flags(self) -> i32 {
         i32::from(self.ephemeral) | i32::from(self.sequential) << 1
     }
 
-    /// `None` for other flags, which stand for containers and nodes with a time to live.
+    /// Decodes flags 0 to 3. Returns `None` for other flags, which denote container and TTL nodes.
     pub fn from_flags(flags: i32) -> Option<CreateMode> {
         (0..=3).contains(&flags).then_some(CreateMode {
             ephemeral: flags & 1 != 0,
@@ -100,16 +101,16 @@ pub struct CreateRequest {
     pub path: Arc<str>,
     /// Null is kept as null.
     pub data: Option<Bytes>,
-    /// As sent; null is refused later, with its own error code.
+    /// As sent; null is rejected later, with its own error code.
     pub acl: Option<Vec<Acl>>,
     /// As sent, see [`CreateRequest::mode`].
     pub flags: i32,
 }
 
 impl CreateRequest {
-    /// The mode, or the error code for flags and time to live. As in ZooKeeper the operation decides
-    /// what kind of node it is, not the flags. Within a multi it is the other way round, which
-    /// [`CreateRequest::in_multi`] translates.
+    /// Returns the create mode, or the error code for invalid flags or an invalid TTL. As in
+    /// ZooKeeper, the operation determines the kind of node, not the flags. Within a multi the
+    /// flags determine it, and [`CreateRequest::in_multi`] translates between the two.
     pub fn mode(&self) -> Result<CreateMode, ErrorCode> {
         let mode = match (self.op, self.flags) {
             (CreateOp::CreateTtl { ttl_ms }, FLAGS_TTL | FLAGS_TTL_SEQUENTIAL) => {
@@ -138,7 +139,7 @@ impl CreateRequest {
         }
     }
 
-    /// The time to live of `op` is replaced by the one that was sent.
+    /// Reads a create request. The TTL in `op` is replaced by the one on the wire.
     pub(super) fn read(op: CreateOp, from: &mut Reader<'_>) -> Result<CreateRequest, JuteError> {
         let mut request = CreateRequest {
             op,
@@ -153,8 +154,8 @@ impl CreateRequest {
         Ok(request)
     }
 
-    /// The same request outside of a multi: there the operation says what the flags say here. Invalid
-    /// flags and a null ACL fail the whole multi.
+    /// Converts a create within a multi to the equivalent standalone request, by deriving the
+    /// operation from the flags. Invalid flags or a null ACL fail the whole multi.
     pub(super) fn in_multi(mut self) -> Result<CreateRequest, JuteError> {
         let ttl = matches!(self.op, CreateOp::CreateTtl { .. });
         self.op = match self.flags {
@@ -241,7 +242,7 @@ impl Record for SetDataRequest {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SetAclRequest {
     pub path: Arc<str>,
-    /// As sent; null is refused later, with its own error code.
+    /// As sent; null is rejected later, with its own error code.
     pub acl: Option<Vec<Acl>>,
     /// -1 matches any version.
     pub version: i32,
@@ -263,16 +264,17 @@ impl Record for SetAclRequest {
     }
 }
 
-/// Some members join and others leave, or the ensemble gets a new list of members.
+/// A reconfiguration: either incremental (joining and leaving servers), or a complete new
+/// membership.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReconfigRequest {
     /// `N=host:port:electionPort[:role];[address:]clientPort`, separated by commas.
     pub joining: Option<String>,
-    /// Numbers, separated by commas.
+    /// Server ids, separated by commas.
     pub leaving: Option<String>,
-    /// Not null: all members, and the others are ignored.
+    /// The complete new membership. If it is not null, `joining` and `leaving` are ignored.
     pub members: Option<String>,
-    /// The zxid of the present members, or -1 for any.
+    /// The expected version of the current configuration, or -1 for any.
     pub version: i64,
 }
 
@@ -389,13 +391,13 @@ fn list(from: &mut Reader<'_>) -> Result<Vec<Arc<str>>, JuteError> {
     from.strings()?.ok_or(JuteError::UnexpectedNull)
 }
 
-/// A request of a client, by the way it takes through the server.
+/// A client request, classified by how the server processes it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
     Read(ReadRequest),
     Write(WriteRequest),
     Sync {
-        /// Repeated in the response; not used otherwise.
+        /// Echoed in the response and otherwise unused.
         path: Arc<str>,
     },
     Ping,
@@ -404,7 +406,7 @@ pub enum Request {
     SetWatches(SetWatches),
 }
 
-/// Answered by the server that gets it, from its own state.
+/// A request that the receiving server serves from its local state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ReadRequest {
     Exists(WatchRequest),
@@ -428,7 +430,7 @@ pub enum ReadRequest {
     },
     MultiRead(Vec<ReadOp>),
     GetEphemerals {
-        /// The paths begin with this text.
+        /// Only paths with this prefix are returned.
         prefix: Arc<str>,
     },
     GetAllChildrenNumber {
@@ -437,7 +439,7 @@ pub enum ReadRequest {
     WhoAmI,
 }
 
-/// Becomes a transaction.
+/// A request that becomes a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteRequest {
     Create(CreateRequest),
@@ -446,7 +448,7 @@ pub enum WriteRequest {
     SetAcl(SetAclRequest),
     Multi(Vec<MultiOp>),
     CloseSession,
-    /// Other members for the ensemble.
+    /// Changes the membership of the ensemble.
     Reconfig(ReconfigRequest),
 }
 
@@ -553,7 +555,7 @@ impl Request {
         }
     }
 
-    /// Header and request.
+    /// Encodes the header and the request.
     pub fn frame(&self, xid: i32) -> Bytes {
         let mut out = Writer::with_capacity(64);
         RequestHeader {

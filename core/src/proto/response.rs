@@ -164,7 +164,7 @@ impl Response {
         })
     }
 
-    /// Header and response.
+    /// Encodes the header and the response.
     pub fn frame(&self, xid: i32, zxid: Zxid) -> Bytes {
         let mut out = Writer::with_capacity(128);
         ReplyHeader::new(xid, zxid, ErrorCode::Ok).write(&mut out);

@@ -1,9 +1,8 @@
-//! Agrees with the other servers on a log, and keeps it on disk. It knows nothing of znodes, sessions
-//! and clients.
+//! Replicates a log across the ensemble and persists it. This module knows nothing about znodes,
+//! sessions or clients.
 //!
-//! [`Replication`] connects [`Zab`], which decides, with the [`Store`], which writes. It takes the
-//! messages of other servers, completions of the disk and the [`Command`]s of the service, and emits
-//! [`Update`]s.
+//! [`Replication`] connects the consensus protocol, [`Zab`], to the [`Store`]. It takes messages
+//! from other servers, disk completions and the service's [`Command`]s, and emits [`Update`]s.
 
 pub mod log;
 mod snapshot_schedule;
@@ -32,9 +31,9 @@ use std::net::IpAddr;
 struct IncomingSnapshot {
     zxid: Zxid,
     body: BytesMut,
-    /// That of the body, which is gone once it is loaded.
+    /// The length of the body, which is released once it is loaded.
     len: usize,
-    /// Once it is loaded.
+    /// Set once the service has loaded the snapshot.
     loaded: Option<Loaded>,
 }
 
@@ -44,7 +43,7 @@ pub struct Replication {
     store: Store,
     /// `None` until recovery is done.
     zab: Option<Zab>,
-    /// What recovery has found, while the service loads the snapshot in it.
+    /// The result of recovery, held while the service loads its snapshot.
     recovered: Option<Recovered>,
     /// What the directory will hold once an unused first configuration is removed from it.
     emptied: Option<Recovered>,
@@ -52,19 +51,19 @@ pub struct Replication {
     codec: StatusCache,
     incoming: Option<IncomingSnapshot>,
     schedule: SnapshotSchedule,
-    /// The service was asked for the chunk of this step.
+    /// True if a snapshot chunk has already been requested in this step.
     chunk_asked: bool,
-    /// Learners that this leader has brought up to date from its log.
+    /// The number of learners that this leader has synchronised from its log.
     pub diffs_sent: u64,
     store_out: StoreOut,
     outputs: Vec<ZabOutput>,
-    /// Outputs that are carried out before those in `outputs`, last first.
+    /// Outputs that are executed before those in `outputs`, in reverse order.
     queue: Vec<ZabOutput>,
 }
 
 impl Replication {
-    /// Starts recovery. A snapshot is due after `snapshot_txns` transactions, or `snapshot_log_bytes` of log,
-    /// if [`SnapshotSchedule`] does not find one necessary before.
+    /// Starts recovery. A snapshot is due after `snapshot_txns` transactions or
+    /// `snapshot_log_bytes` of log, unless [`SnapshotSchedule`] requires one earlier.
     pub fn new(
         config: ZabConfig,
         store: StoreConfig,
@@ -148,7 +147,7 @@ impl Replication {
         match self.codec.decode(message) {
             Ok(message) => self.step(now, ZabInput::Message { link, message }),
             Err(_) => {
-                // The checksum was right, so the sender runs another version.
+                // The checksum was valid, so the sender must be running another version.
                 out.push(Output::LinkClose { link });
                 self.link_down(now, link);
             }
@@ -167,7 +166,7 @@ impl Replication {
         self.step(now, ZabInput::FileRewritten(members));
     }
 
-    /// The operator stops this server: see [`Zab::leave`].
+    /// Leaves the ensemble for a graceful shutdown; see [`Zab::leave`].
     pub fn leave(&mut self) {
         if let Some(zab) = &mut self.zab {
             zab.leave(&mut self.outputs);
@@ -218,8 +217,8 @@ impl Replication {
         }
     }
 
-    /// Does what the last inputs and commands have caused, up to the next thing that the service has to
-    /// know. `None`: nothing is left.
+    /// Processes the effects of earlier inputs and commands until there is an update for the
+    /// service. Returns `None` when no work is left.
     ///
     /// # Errors
     /// Why this server has to stop.
@@ -232,7 +231,7 @@ impl Replication {
                     }
                     return Ok(Some(update));
                 }
-                // It must load before it may replace anything on disk.
+                // The snapshot must load successfully before it may replace anything on disk.
                 ZabOutput::Log(LogCommand::Install { zxid }) => {
                     let incoming = self.incoming.as_mut().expect("a snapshot has begun");
                     let snapshot = take(&mut incoming.body).freeze();
@@ -248,7 +247,8 @@ impl Replication {
         Ok(self.own_snapshot())
     }
 
-    /// The next output of Zab. It learns first what the disk has reported.
+    /// Returns Zab's next output. Once its pending outputs are drained, the store's events are
+    /// passed to it.
     fn next_output(&mut self, now: Now, out: &mut Outbox) -> Result<Option<ZabOutput>, String> {
         loop {
             out.extend(self.store_out.disk.drain(..).map(Output::Disk));
@@ -272,16 +272,16 @@ impl Replication {
         }
     }
 
-    /// Begins a snapshot when it is due, and then asks for at most one chunk per step, and for none while
-    /// the disk has more than one to write. Requests never wait for a snapshot, and memory stays bounded.
-    /// The disk's completions cause the next steps.
+    /// Starts a snapshot when one is due. It then requests at most one chunk per step, and none
+    /// while more than one chunk waits for the disk. Requests therefore never wait for a snapshot,
+    /// and memory stays bounded. Disk completions drive the following steps.
     fn own_snapshot(&mut self) -> Option<Update> {
         let reader = SnapshotReader::Disk;
         let had_its_chunk = take(&mut self.chunk_asked);
         let usual = self.config.snapshot_chunk_bytes;
         if let Some(bytes_max) = self.schedule.chunk_bytes_max(usual) {
-            let has_room = self.store.snapshot_backlog_bytes() <= bytes_max;
-            self.chunk_asked = has_room && !had_its_chunk;
+            let has_capacity = self.store.snapshot_backlog_bytes() <= bytes_max;
+            self.chunk_asked = has_capacity && !had_its_chunk;
             let next = Update::SnapshotNext { reader, bytes_max };
             return self.chunk_asked.then_some(next);
         }
@@ -324,7 +324,7 @@ impl Replication {
         self.store.command(command, &mut self.store_out);
     }
 
-    /// The service has tried to load the snapshot on disk, or that of the leader.
+    /// Handles the result of loading a snapshot, either the local one or the leader's.
     fn loaded(&mut self, now: Now, result: Result<Loaded, String>) {
         match (self.recovered.take(), result) {
             (Some(found), Ok(loaded)) => {
@@ -355,7 +355,7 @@ impl Replication {
         self.outputs.push(ZabOutput::Halt { reason });
     }
 
-    /// Begins to take part in the ensemble with the data on disk.
+    /// Starts Zab from the recovered state.
     fn recover(&mut self, now: Now, found: Recovered, lineage: Lineage) {
         let (condition, is_unrepaired) = (found.condition, found.unrepaired);
         let emptied = Recovered {
@@ -387,9 +387,10 @@ impl Replication {
         };
         self.outputs.push(recovered.into());
         if is_unrepaired {
-            let reason = "its files are damaged, and no other voter has the data. They were left as \
-                          they are. Export from an observer if there is one; else `gamekeeper export \
-                          --accept-loss` saves what can be read";
+            let reason = "the data directory is corrupt, and no other voter has the data. The \
+                        files were not modified. Export from an observer if there is one; \
+                        otherwise run `gamekeeper export --accept-loss` to save the readable \
+                        data";
             return self.halt(reason.to_string());
         }
         if let Err(error) = boot.check(&self.config) {
@@ -400,7 +401,7 @@ impl Replication {
         self.outputs.push(Update::Stop.into());
     }
 
-    /// Continues to empty the directory: first the epoch record, then the log.
+    /// Performs the next step of emptying the directory: first the epoch record, then the log.
     fn empty_directory(&mut self, now: Now, event: &LogEvent) {
         if let (LogEvent::EpochsDurable(_), Some(emptied)) = (event, &self.emptied) {
             let after = emptied
@@ -442,7 +443,7 @@ impl Replication {
                     let reader = SnapshotReader::Disk;
                     self.outputs.push(Update::SnapshotCancel { reader }.into());
                 }
-                out.push(Output::Event(Event::Probe("own snapshot abandoned")));
+                out.push(Output::Event(Event::Probe("local snapshot failed")));
             }
             StoreEvent::Failed { reason } => return Err(reason),
             StoreEvent::Probe(probe) => out.push(Output::Event(Event::Probe(probe))),
@@ -468,9 +469,10 @@ impl Replication {
             LogEvent::InstallFailed { .. } => self.incoming = None,
             LogEvent::Full(full) => {
                 self.schedule.log_full = *full;
-                let probe = match full {
-                    true => "log waits for space",
-                    false => "log has space again",
+                let probe = if *full {
+                    "log blocked by a full disk"
+                } else {
+                    "log resumed after a full disk"
                 };
                 out.push(Output::Event(Event::Probe(probe)));
                 out.push(Output::Event(Event::Notice(Notice::DiskFull(*full))));

@@ -1,31 +1,33 @@
-//! When this server writes a snapshot of its own state, and how fast.
+//! Decides when this server writes a snapshot of its own state, and at what rate.
 //!
-//! What always holds: the log since the last snapshot is no longer than that snapshot and one segment
-//! together, or than the configuration allows, and what is logged while the next one is written. That is
-//! no more than the next one itself, because it is written at least as fast as the log.
+//! Invariant: the log since the last snapshot is bounded by the size of that snapshot plus one
+//! segment (or by the configured limit, if lower), plus whatever is logged while the next snapshot
+//! is written. That last part is no larger than the next snapshot, because snapshots are written at
+//! least as fast as the log.
 
 use crate::committed_log::Entry;
 use crate::replication::log::record_bytes;
 use std::mem::take;
 
-/// How many times the usual number of entries a long snapshot may delay the next one.
+/// The maximum factor by which a large snapshot may stretch the interval, in entries, to the next
+/// one.
 const DELAY_MAX: u64 = 10;
 
 #[derive(Debug)]
 pub(super) struct SnapshotSchedule {
-    /// Least number of entries between two snapshots, unless they are long.
+    /// Minimum number of entries between two snapshots, unless the entries are large.
     entries_min: u64,
-    /// Length of the log from which on a snapshot is due, however long it is, bytes.
+    /// Log size at which a snapshot is due regardless of the snapshot's size, in bytes.
     log_bytes_max: u64,
     segment_bytes: u64,
-    /// What was logged since the last snapshot began.
+    /// The entries and bytes logged since the last snapshot began.
     entries: u64,
     log_bytes: u64,
-    /// Length of the last snapshot that was written or read.
+    /// Size of the last snapshot that was written or read.
     snapshot_bytes: u64,
-    /// Length of the one that is being written.
+    /// Bytes written so far of the snapshot in progress.
     written: Option<u64>,
-    /// The log waits for space, and a snapshot would make some.
+    /// True if the log is waiting for disk space, which a snapshot would free.
     pub log_full: bool,
 }
 
@@ -48,8 +50,8 @@ impl SnapshotSchedule {
         self.log_bytes += record_bytes(entry.payload.len());
     }
 
-    /// A long log makes a start slow, and so do many entries. But the snapshots of a large tree should
-    /// not cost more than the log.
+    /// True if a snapshot should start. A large log or many entries slow down startup, but the
+    /// snapshots of a large tree should not cost more I/O than the log.
     pub fn is_due(&self) -> bool {
         let long = self.snapshot_bytes + self.segment_bytes;
         let many = self.entries >= self.entries_min
@@ -65,7 +67,7 @@ impl SnapshotSchedule {
         self.written = Some(0);
     }
 
-    /// How long the next chunk may be; `None` if no snapshot is being written.
+    /// The maximum size of the next chunk; `None` if no snapshot is being written.
     pub fn chunk_bytes_max(&self, usual: usize) -> Option<usize> {
         let behind = self.log_bytes.saturating_sub(self.written?);
         Some(usual.max(behind.min(self.segment_bytes) as usize))
@@ -80,13 +82,13 @@ impl SnapshotSchedule {
         }
     }
 
-    /// The snapshot could not be written. The next one is due after as much log again. True if chunks
-    /// were still to come.
+    /// Records that the snapshot could not be written. The next one is due after another full
+    /// interval. Returns true if chunks were still outstanding.
     pub fn failed(&mut self) -> bool {
         take(&mut self.written).is_some()
     }
 
-    /// The log continues after a snapshot of this length.
+    /// Records that the log now starts from a snapshot of this size.
     pub fn loaded(&mut self, bytes: usize) {
         self.entries = 0;
         self.log_bytes = 0;
@@ -101,7 +103,8 @@ mod tests {
     use crate::base::Zxid;
     use bytes::Bytes;
 
-    /// The greatest length of the log, in records of `record` bytes, and the number of snapshots.
+    /// Appends `records` records of `record` bytes. Returns the peak log size and the number of
+    /// snapshots.
     fn run(mut schedule: SnapshotSchedule, tree: u64, record: usize, records: u64) -> (u64, u64) {
         let entry = Entry {
             zxid: Zxid(1),
@@ -124,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_is_no_longer_than_tree_and_segment() {
+    fn the_log_is_bounded_by_the_tree_size_plus_one_segment() {
         for tree in [100, 10_000, 1_000_000] {
             for record in [1, 1000, 1600] {
                 let schedule = SnapshotSchedule::new(100_000, u64::MAX, 5000);
@@ -137,16 +140,16 @@ mod tests {
     }
 
     #[test]
-    fn the_configuration_can_only_lower_it() {
+    fn the_configured_limit_can_only_lower_the_bound() {
         let schedule = |bytes| SnapshotSchedule::new(100_000, bytes, 5000);
         let (usual, _) = run(schedule(u64::MAX), 10_000, 100, 10_000);
         assert_eq!(run(schedule(usual * 2), 10_000, 100, 10_000).0, usual);
-        // It is written meanwhile.
+        // The log keeps growing while the snapshot is written.
         assert!(run(schedule(1000), 10_000, 100, 10_000).0 <= 11_000);
     }
 
     #[test]
-    fn a_long_snapshot_delays_the_next_one_ten_times_at_most() {
+    fn a_large_snapshot_delays_the_next_one_at_most_tenfold() {
         let schedule = SnapshotSchedule::new(10, u64::MAX, 5000);
         let (_, snapshots) = run(schedule, 1_000_000, 1, 1000);
         assert!(snapshots > 0);

@@ -15,7 +15,7 @@ pub struct ServerConfig {
     pub store: StoreConfig,
     /// Transactions between two snapshots.
     pub snapshot_txns: u64,
-    /// Most bytes of log between two snapshots. A small tree has one more often.
+    /// Maximum log size between two snapshots, in bytes. A small tree is snapshotted more often.
     pub snapshot_log_bytes: u64,
     pub service: ServiceConfig,
 }

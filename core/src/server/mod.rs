@@ -1,6 +1,7 @@
 //! One server: replication and service, joined at the committed log.
 //!
-//! What one of them emits goes to the other until nothing is left. Nothing is decided here.
+//! This module passes the outputs of each state machine to the other until both are idle. It makes
+//! no decisions of its own.
 
 pub mod config;
 pub mod recover;
@@ -22,7 +23,8 @@ use crate::service::clients::ClientConnections;
 use crate::service::database::Database;
 use crate::service::proposer::Proposer;
 
-/// What the crate `server` can run: a [`Server`], or an empty machine that shows what the rest costs.
+/// A state machine that the `server` crate can run: a [`Server`], or a no-op machine that measures
+/// the overhead of everything else.
 pub trait Machine: Send + 'static {
     /// The first step of a process. It starts recovery.
     fn start(&mut self, now: Now, out: &mut Outbox);
@@ -30,7 +32,7 @@ pub trait Machine: Send + 'static {
     /// Handles one input and appends the resulting outputs.
     fn step(&mut self, now: Now, input: Input, out: &mut Outbox);
 
-    /// When [`Input::Timer`] is needed next, if at all. A time in the past means at once.
+    /// When [`Input::Timer`] is needed next, if at all. A time in the past means immediately.
     fn deadline(&self) -> Option<Mono>;
 
     /// The server that the four-letter words report on; `None` if this machine is not one.
@@ -45,7 +47,7 @@ pub struct Server {
     config: ServerConfig,
     replication: Replication,
     service: Service,
-    /// Set once the operator asked this server to stop: when it stops at the latest.
+    /// The shutdown deadline, set once the operator has requested a stop.
     stop_by: Option<Mono>,
     halted: bool,
     statistics: Statistics,
@@ -73,9 +75,10 @@ impl Server {
     }
 
     pub fn role(&self) -> Role {
-        match self.halted {
-            true => Role::Halted,
-            false => self.replication.role(),
+        if self.halted {
+            Role::Halted
+        } else {
+            self.replication.role()
         }
     }
 
@@ -131,7 +134,7 @@ impl Server {
         self.service.proposer()
     }
 
-    /// Does everything the last input has caused, so that no work is left over between steps.
+    /// Processes all effects of the last input, so that no work is left over between steps.
     ///
     /// # Errors
     /// Why this server has to stop.
@@ -153,7 +156,7 @@ impl Server {
     fn finish_step(&mut self, now: Now, out: &mut Outbox, before: usize) {
         let mut done = self.run_until_idle(now, out);
         if self.stop_by.is_some() && done.is_ok() && self.service.may_hand_over() {
-            // The others elect a successor at once, and it lacks nothing.
+            // The peers elect a successor immediately, and the successor has every entry.
             self.replication.leave();
             done = self.run_until_idle(now, out);
         }
@@ -203,8 +206,8 @@ impl Machine for Server {
                 frame,
                 received,
             } => service.client_frame(now, conn, frame, received, out),
-            Input::ClientReads { conn, has_room } => {
-                service.client_reads(now, conn, has_room, out);
+            Input::ClientReads { conn, has_capacity } => {
+                service.client_reads(now, conn, has_capacity, out);
             }
             Input::ClientClosed { conn } => service.client_closed(now, conn, out),
             Input::LinkUp {

@@ -9,16 +9,17 @@ use crate::service::database::Database;
 use crate::txn::{Txn, TxnHeader};
 use thiserror::Error;
 
-/// The least number by which the epoch is raised. The lost servers may have had later epochs, and clients refuse a
-/// server whose zxid is below one that they have seen. It is small because a later import must exceed it in turn.
+/// The minimum increase of the epoch. The lost servers may have had later epochs, and clients
+/// reject a server whose zxid is below one that they have seen. The jump is small because a later
+/// import must exceed it in turn.
 const EPOCH_JUMP: u32 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum RecoverError {
     #[error("this server holds no data of an ensemble: run the command on another survivor")]
     NoEnsemble,
-    #[error("the epochs are used up: export the data, and import it on every server")]
-    EpochsUsedUp,
+    #[error("the epochs are exhausted: export the data, and import it on every server")]
+    EpochsExhausted,
 }
 
 /// Makes `survivor` the only member of the new ensemble `id`, and closes every session, because a client may believe
@@ -29,7 +30,7 @@ pub enum RecoverError {
 ///
 /// # Errors
 /// See [`RecoverError`]. The database is unchanged.
-pub fn found_ensemble(
+pub fn force_new_ensemble(
     database: &mut Database,
     survivor: ReplicaId,
     accepted: Epoch,
@@ -41,7 +42,7 @@ pub fn found_ensemble(
     let below_an_import = Epoch::of_import(time_ms).0.saturating_sub(EPOCH_JUMP);
     let epoch = Epoch(known.0.saturating_add(EPOCH_JUMP).max(below_an_import));
     if epoch.0 >= EPOCH_MAX {
-        return Err(RecoverError::EpochsUsedUp);
+        return Err(RecoverError::EpochsExhausted);
     }
     let first = old.successor(Zxid::new(epoch, 1), id, survivor);
     apply(

@@ -1,4 +1,4 @@
-//! What a server counts and measures for its operator. Nothing is decided by it.
+//! Counters and latency measurements for the operator. They never affect behaviour.
 //!
 //! In ZooKeeper: `ServerMetrics`.
 
@@ -15,38 +15,40 @@ const DIGESTS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub struct Statistics {
-    /// From the request to sync the log until it is durable, writes queued before it included.
+    /// Log sync latency, from submission to completion, including the writes queued before the
+    /// sync.
     pub log_syncs: Durations,
-    /// The syncs that are not done, in order.
+    /// The syncs in flight, in order.
     syncing: VecDeque<(DiskToken, Mono)>,
-    /// From the begin of this server's own snapshots until they are durable.
+    /// Duration of local snapshots, from their start until they are durable.
     pub snapshots: Durations,
     snapshot_began: Mono,
     /// The last snapshot, and when it was taken (Unix ms) unless an earlier process took it.
     pub last_snapshot: Option<(Zxid, Option<i64>)>,
-    /// From losing the leader, or the start, until the next is elected.
+    /// Duration of elections, from startup or the loss of the leader until the next leader is
+    /// elected.
     pub elections: Durations,
     looking_since: Option<Mono>,
-    /// From the start, or the end of a role, until this server serves clients.
+    /// Time from startup or the end of a role until this server serves clients.
     pub unavailable: Durations,
-    /// The same, only when this server leads then.
+    /// Like `unavailable`, but only for the periods that end with this server as leader.
     pub leader_unavailable: Durations,
     unavailable_since: Option<Mono>,
-    /// From the start of the process until its data is read.
+    /// Time from the start of the process until recovery has finished.
     pub recovery: Durations,
-    /// On a leader: from a proposal until a quorum has it.
+    /// On a leader: the latency from a proposal until a quorum has acknowledged it.
     pub quorum_acks: Durations,
     proposed: VecDeque<(Zxid, Mono)>,
     pub sessions_expired: u64,
     pub looking_count: u64,
-    /// Since when this server has led.
+    /// When this server became leader.
     pub leading_since: Option<Mono>,
     pub proposals: u64,
     pub commits: u64,
     /// The digest of tree and sessions at every 128th zxid, oldest first. Equal on all servers.
     pub digests: VecDeque<(Zxid, u64)>,
     pub disk_full: bool,
-    /// Learners that got a snapshot.
+    /// The number of snapshots sent to learners.
     pub snapshots_sent: u64,
 }
 

@@ -1,8 +1,10 @@
-//! The audit log: one line for each write of this server's clients, and for each ephemeral node that
-//! ends with its session. If that expires, the leader writes the line.
+//! The audit log: one line for each write by this server's clients, and for each ephemeral node
+//! that is deleted with its session. For an expired session, the leader writes the line.
 //!
-//! The lines are those of ZooKeeper (`AuditHelper`, `AuditEvent`): `key=value`, separated by tabs. Anybody
-//! can call himself `bob`, with some password. He is `?bob` here unless the node asks for that one.
+//! The format is ZooKeeper's (`AuditHelper`, `AuditEvent`): tab-separated `key=value` pairs. With
+//! the digest scheme, any client can claim the name `bob` with an arbitrary password. Such a user
+//! is logged as `?bob`, unless the node's ACL contains exactly that identity or the client is a
+//! superuser.
 
 use super::database::AppliedTxn;
 use super::forwarding::ForwardedWrite;
@@ -16,12 +18,12 @@ use crate::service::auth;
 use crate::service::tree::{DataTree, Node, path};
 use std::net::IpAddr;
 
-/// Every line of a multi names the users.
+/// Maximum length of the user list, which is repeated in every line of a multi.
 const USERS_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Audit {
-    /// The user that this server runs as. `None` switches the log off.
+    /// The user that this server runs as. `None` disables the log.
     server: Option<String>,
 }
 
@@ -30,8 +32,9 @@ impl Audit {
         Audit { server }
     }
 
-    /// `write` is the one behind the transaction, with its client's address, if this server has forwarded
-    /// it. The leader has made the end of a session that has expired itself.
+    /// Logs an applied transaction. If this server forwarded the request, `write` holds it and its
+    /// client's address. Transactions that the leader initiated, such as session expiry, are logged
+    /// only by the leader.
     pub fn applied(
         &self,
         write: Option<(IpAddr, &ForwardedWrite)>,
@@ -43,7 +46,7 @@ impl Audit {
         let Some(server) = &self.server else {
             return;
         };
-        // Sessions that have expired, and parts of long ends.
+        // Session expiry, and the batches of deletes of a session with many ephemeral nodes.
         let by_leader = match applied.kind {
             OpCode::CloseSession => applied.header.cxid == 0,
             OpCode::Multi => applied.header.session == SessionId::NONE,
@@ -83,7 +86,7 @@ fn users(write: &ForwardedWrite, guard: Option<&Node>) -> String {
         "digest" => {
             let name = id.id.split(':').next().unwrap_or_default();
             let is_known = !supers.is_empty() || acl.iter().any(|entry| entry.id == *id);
-            // A comma would begin another name.
+            // A comma would start another name in the list.
             let mark = if is_known { "" } else { "?" };
             format!("{mark}{}", name.replace(',', "?"))
         }
@@ -94,7 +97,7 @@ fn users(write: &ForwardedWrite, guard: Option<&Node>) -> String {
     users
 }
 
-/// The node whose ACL decides, and what was done.
+/// The path of the node whose ACL vouches for user names, and the description of the operation.
 type Line<'a> = (&'a str, String);
 
 fn lines<'a>(request: &'a WriteRequest, result: &'a Result<Response, ErrorCode>) -> Vec<Line<'a>> {
@@ -130,7 +133,7 @@ fn lines<'a>(request: &'a WriteRequest, result: &'a Result<Response, ErrorCode>)
     }
 }
 
-/// A part of a multi that succeeded.
+/// The line for one operation of a successful multi.
 fn part<'a>(op: &'a MultiOp, result: &'a MultiResult) -> Option<Line<'a>> {
     match (op, result) {
         (
@@ -158,7 +161,8 @@ fn created<'a>(request: &CreateRequest, path: &'a str, done: bool) -> Line<'a> {
 }
 
 fn line<'a>(operation: &str, path: &'a str, more: &str, done: bool) -> Line<'a> {
-    // The ACL of a new node, or one that was just set, can name whomever its author wants.
+    // Use the parent's ACL, because the client itself chose the ACL of a node that it has just
+    // created or changed with setAcl.
     let guard = match operation {
         "setData" => path,
         _ => path::parent(path).unwrap_or(path),
@@ -184,7 +188,7 @@ fn entry(acl: &Acl) -> String {
     text
 }
 
-/// Clients choose names. They must not be able to write lines of their own.
+/// Replaces control characters, so that clients cannot forge log lines through names they choose.
 fn plain(text: &str) -> String {
     text.replace(char::is_control, "?")
 }

@@ -1,23 +1,23 @@
 //! The client connections of one server: handshake, request order, replies and watches.
 //!
-//! Writes, syncs, new and moved sessions are sent as [`ForwardedRequest`]s to the leader's
-//! [`super::proposer::Proposer`], also when this server is the leader. Reads are answered from the
+//! Writes, syncs, and new or reattached sessions are sent as [`ForwardedRequest`]s to the leader's
+//! [`super::proposer::Proposer`], even when this server is the leader. Reads are served from the
 //! applied state.
 //!
-//! Clients stay connected while there is no leader: their writes wait, and so do new clients. Once this
-//! server follows the next one, it has seen the whole log and knows which writes took effect. The others
-//! are sent again.
+//! Clients stay connected during a failover: their writes wait, and so do new clients. Once this
+//! server has caught up with the new leader, it knows from the log which writes took effect, and
+//! resends the others.
 //!
-//! Invariants: on each connection replies leave in the order of the requests; the notification of a
-//! transaction leaves before any reply that reflects it; a connection is closed before its session can
-//! expire, and before this server can be more than `syncLimit` behind ([`super::lease`]).
+//! Invariants: on each connection, replies are sent in request order; the notification for a
+//! transaction is sent before any reply that reflects it; a connection is closed before its session
+//! can expire, and before this server can be more than `syncLimit` behind ([`super::lease`]).
 //!
 //! In ZooKeeper: `NIOServerCnxn`, `CommitProcessor`, `FinalRequestProcessor`.
 
-mod answers;
 mod handshake;
 mod leases;
 mod requests;
+mod responses;
 
 use super::audit::Audit;
 use super::conn::{Conn, ConnectionStage};
@@ -29,8 +29,8 @@ use super::request_queue::RequestQueue;
 use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
+use crate::base::fair_queue::FairQueue;
 use crate::base::limits::{LEADER_WAIT_MS_MAX, Limits, unread_bytes};
-use crate::base::turns::Turns;
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
 use crate::members::Fingerprint;
@@ -42,15 +42,16 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-/// What this server does for clients.
+/// Which requests this server currently serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Serving {
-    /// Clients wait. Once `decided_at` is applied, every write that was forwarded earlier is applied or
-    /// never will be; `None`: there is no leader that could say so.
+    /// Clients wait. Once `decided_at` is applied, every previously forwarded write either is
+    /// applied or never will be. It is `None` until a leader has reported that zxid.
     Nothing {
         decided_at: Option<Zxid>,
     },
-    /// There has been no leader for long: clients that allow it may read what this server has.
+    /// Read-only mode: there has been no leader for a while, and clients that opt in may read the
+    /// local state.
     Reads,
     Everything,
 }
@@ -73,13 +74,13 @@ pub struct ClientConnections {
     /// `standaloneEnabled`.
     may_be_standalone: bool,
     freshness: Freshness,
-    /// When the leader gets a report even if no client was active.
+    /// When the next report to the leader is due even if no client was active.
     report_at: Mono,
-    /// How long there has to be no leader before clients may read, ms; `None`: they never may.
+    /// How long to wait without a leader before entering read-only mode, in ms; `None` disables it.
     read_only_wait_ms: Option<u64>,
-    /// When that time is over.
+    /// When read-only mode begins.
     reads_from: Option<Mono>,
-    /// This server is stopping: pending requests are answered, new ones are refused.
+    /// This server is shutting down: it completes pending requests and rejects new ones.
     stopping: bool,
     conns: BTreeMap<ConnId, Conn>,
     by_session: BTreeMap<SessionId, ConnId>,
@@ -87,22 +88,22 @@ pub struct ClientConnections {
     children_numbers: ChildrenNumbers,
     next_request: u32,
     credit: Credit,
-    /// Connections whose next request waits because the leader has enough of this server's.
-    turns: Turns,
+    /// Fair queue of the connections whose next request waits for credit from the leader.
+    fair_queue: FairQueue,
     /// Connections with a confirmed sync that waits until this zxid is applied.
     syncing: BTreeSet<(Zxid, ConnId)>,
-    /// What the reads of this step have cost, bytes.
+    /// The cost of the reads in this step, in bytes.
     read_bytes: usize,
     /// Sessions whose clients were active since the last report to the leader.
     touched: BTreeSet<SessionId>,
-    /// When to check each connection; no later than it has to end.
+    /// When to check each connection for expiry; never later than its actual deadline.
     expiries: BTreeSet<(Mono, ConnId)>,
     traffic: ServerTraffic,
     accounts: Accounts,
     audit: Audit,
     /// SASL challenges sent so far.
     nonces: u64,
-    /// Bytes of all unanswered requests.
+    /// Bytes of all pending requests.
     queued_bytes: usize,
 }
 
@@ -136,7 +137,7 @@ impl ClientConnections {
             children_numbers: ChildrenNumbers::default(),
             next_request: 0,
             credit: Credit::new(&limits),
-            turns: Turns::default(),
+            fair_queue: FairQueue::default(),
             syncing: BTreeSet::new(),
             read_bytes: 0,
             touched: BTreeSet::new(),
@@ -160,7 +161,7 @@ impl ClientConnections {
         out.requests.push(ForwardedRequest::Begin { at });
     }
 
-    /// There is no leader. What was sent to it may still take effect.
+    /// Called when the leader is lost. Requests that were forwarded to it may still take effect.
     pub fn leader_lost(&mut self, now: Now) {
         if self.serving == Serving::Reads {
             return;
@@ -173,17 +174,17 @@ impl ClientConnections {
         }
     }
 
-    /// Serves clients once it is decided what became of all earlier writes.
+    /// Resumes serving clients once the outcome of all previously forwarded writes is known.
     fn serve_if_decided(&mut self, out: &mut StepContext<'_>) {
         let applied = out.database.last_zxid();
         if !matches!(self.serving, Serving::Nothing { decided_at: Some(zxid) } if zxid <= applied) {
             return;
         }
         self.serving = Serving::Everything;
-        self.turns = Turns::default();
+        self.fair_queue = FairQueue::default();
         for conn in self.conns.keys().copied().collect::<Vec<_>>() {
-            let c = self.conns.get_mut(&conn).expect("just seen");
-            c.waits_for_turn = false;
+            let c = self.conns.get_mut(&conn).expect("the connection exists");
+            c.in_fair_queue = false;
             match c.stage {
                 ConnectionStage::Fresh | ConnectionStage::Handshaking { .. } => {
                     c.stage = ConnectionStage::Fresh;
@@ -199,21 +200,21 @@ impl ClientConnections {
         }
     }
 
-    /// Closes the connections of clients that read without a leader. They need new ones once there is
-    /// a leader, and when its snapshot replaces the data, because their watches do not see the changes.
+    /// Closes the connections of read-only mode. Their clients must reconnect once there is a
+    /// leader, because their watches would miss the changes that the leader's snapshot brings.
     fn close_readers(&mut self, outbox: &mut Outbox) {
         if self.serving == Serving::Reads {
             self.close_all(outbox);
         }
     }
 
-    /// True while clients may read although there is no leader.
+    /// True in read-only mode.
     pub fn is_read_only(&self) -> bool {
         self.serving == Serving::Reads
     }
 
-    /// Also called when a leader's snapshot replaces the data: it does not say what became of the writes
-    /// in it, and watches do not see the changes.
+    /// Closes all connections. This is also necessary when a leader's snapshot replaces the state,
+    /// because a snapshot neither reveals the outcome of individual writes nor triggers watches.
     pub fn close_all(&mut self, outbox: &mut Outbox) {
         let conns: Vec<ConnId> = self.conns.keys().copied().collect();
         for conn in conns {
@@ -222,7 +223,7 @@ impl ClientConnections {
         self.syncing.clear();
     }
 
-    /// The operator stops this server: closes each connection once its requests are answered.
+    /// Begins a graceful shutdown: closes each connection once its requests have completed.
     pub fn drain(&mut self, outbox: &mut Outbox) {
         self.stopping = true;
         let conns: Vec<ConnId> = self.conns.keys().copied().collect();
@@ -274,10 +275,10 @@ impl ClientConnections {
 
     /// When [`ClientConnections::timer`] is needed next.
     pub fn deadline(&self) -> Option<Mono> {
-        let at_once = (self.watches.needs_clean_up()).then_some(Mono::default());
+        let immediately = (self.watches.needs_clean_up()).then_some(Mono::default());
         let expiry = self.expiries.first().map(|(at, _)| *at);
         let alone = earlier(self.release_at, self.reads_from);
-        earlier(at_once, earlier(expiry, alone))
+        earlier(immediately, earlier(expiry, alone))
     }
 
     /// Cleans up some watches, releases clients that wait for a leader, and enters read-only mode.
@@ -309,20 +310,21 @@ impl ClientConnections {
         self.watches.add_conn(conn, addr.ip());
     }
 
-    /// A client has the identity of its certificate without asking for it.
+    /// Adds the identity from a client's TLS certificate, which needs no auth request.
     pub fn certified(&mut self, conn: ConnId, subject: &str, outbox: &mut Outbox) {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
         if c.identities.prove(Id::new("x509", subject)).is_err() {
-            let reason = "the name in its certificate is too long";
-            return self.refuse(conn, reason, outbox);
+            let reason = "the subject of the client's certificate is too long";
+            return self.reject(conn, reason, outbox);
         }
         auth::promote(&mut c.identities, &self.accounts);
     }
 
-    /// A client's connection has ended. Its session continues. Nobody reads answers any more, so the
-    /// writes that waited for them are sent. The connection is forgotten once they are decided.
+    /// Handles a connection that the client has closed; its session stays alive. Writes that were
+    /// held back behind unread responses are now forwarded, and the connection is removed once
+    /// their outcome is known.
     pub fn closed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         self.traffic.dropped += 1;
         let too_much = self.queued_bytes >= self.limits.request_bytes;
@@ -340,15 +342,16 @@ impl ClientConnections {
         }
     }
 
-    /// A client reads what it is sent, so its session goes on. See [`Input::ClientReads`].
-    pub fn reads(&mut self, conn: ConnId, has_room: bool, out: &mut StepContext<'_>) {
+    /// Records that a client is reading its responses, which keeps its session alive. See
+    /// [`Input::ClientReads`].
+    pub fn reads(&mut self, conn: ConnId, has_capacity: bool, out: &mut StepContext<'_>) {
         self.record_activity(conn, out.now.mono);
         if let Some(c) = self.conns.get_mut(&conn)
-            && has_room
+            && has_capacity
         {
-            c.queue.set_needs_room(false);
-            c.queue.record_room();
-            self.answer_within(conn, self.limits.answer_bytes_max, out);
+            c.queue.set_needs_capacity(false);
+            c.queue.record_drained();
+            self.respond_within(conn, self.limits.response_bytes_max, out);
         }
     }
 
@@ -361,12 +364,12 @@ impl ClientConnections {
         self.traffic.all.received += 1;
         self.traffic.bytes_received += frame.len() as u64;
         if self.stopping {
-            return self.refuse(conn, "this server is stopping", out.outbox);
+            return self.reject(conn, "this server is shutting down", out.outbox);
         }
-        c.queue.record_room();
+        c.queue.record_drained();
         match c.stage {
             ConnectionStage::Fresh => self.handshake(conn, frame, out),
-            // The connection is paused until the handshake is done, so no frame can come.
+            // The connection is paused during the handshake, so no frame should arrive.
             ConnectionStage::Handshaking { .. } => self.close(conn, out.outbox),
             ConnectionStage::Open => self.request(conn, &frame, out),
             ConnectionStage::Ending | ConnectionStage::Gone => {}
@@ -387,10 +390,10 @@ impl ClientConnections {
         }
     }
 
-    fn refuse(&mut self, conn: ConnId, reason: &'static str, outbox: &mut Outbox) {
+    fn reject(&mut self, conn: ConnId, reason: &'static str, outbox: &mut Outbox) {
         if let Some(c) = self.conns.get(&conn) {
             let addr = c.addr;
-            outbox.push(Output::Event(Event::Notice(Notice::ClientRefused {
+            outbox.push(Output::Event(Event::Notice(Notice::ClientRejected {
                 addr,
                 reason,
             })));
@@ -398,7 +401,7 @@ impl ClientConnections {
         }
     }
 
-    /// Closes a connection once everything sent has left, and forgets it.
+    /// Closes a connection after flushing its output, and removes it.
     fn close(&mut self, conn: ConnId, outbox: &mut Outbox) {
         if self.conns.contains_key(&conn) {
             outbox.push(Output::ClientClose { conn });

@@ -1,6 +1,7 @@
-//! One client connection: the state of its handshake, its lease and its unanswered requests.
+//! One client connection: the state of its handshake, its lease and its pending requests.
 //!
-//! Pings, `auth` and SASL are answered immediately. All other requests go through the [`RequestQueue`].
+//! Pings, `auth` and SASL get an immediate reply. All other requests go through the
+//! [`RequestQueue`].
 
 use super::forwarding::RequestId;
 use super::lease::SessionLease;
@@ -13,9 +14,10 @@ use std::net::SocketAddr;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ConnectionStage {
-    /// Has no session yet, and sent nothing, or waits for a leader.
+    /// The connection has no session yet. It has sent nothing, or is waiting for a leader or for
+    /// credit.
     Fresh,
-    /// Waits for the transaction from which on it owns its session.
+    /// The connection is waiting for the transaction that makes it the owner of its session.
     Handshaking {
         /// The request that was forwarded to the leader.
         id: RequestId,
@@ -23,33 +25,33 @@ pub enum ConnectionStage {
     Open,
     /// The client has closed its session; further requests are ignored.
     Ending,
-    /// The client has hung up. Its writes still take effect.
+    /// The client has disconnected. Its writes still take effect.
     Gone,
 }
 
 #[derive(Debug)]
 pub struct Conn {
     pub stage: ConnectionStage,
-    /// Its connect request, until it is answered.
+    /// The connect request, until the handshake completes.
     pub connect: Option<Bytes>,
     pub addr: SocketAddr,
     /// [`SessionId::NONE`] before the handshake.
     pub session: SessionId,
-    /// Negotiated timeout, ms.
+    /// Negotiated timeout, in ms.
     pub timeout_ms: u32,
     /// True when the connect request had the read-only field; then the response must have it, too.
     pub read_only_byte: bool,
     pub identities: Identities,
-    /// The nonce of a SASL challenge that is not answered yet.
+    /// The nonce of the SASL challenge that awaits the client's response.
     pub sasl_nonce: Option<String>,
-    /// When its last frame came.
+    /// When the last frame arrived.
     pub received_at: Mono,
     pub opened_at: Mono,
     /// Expired until the session is requested.
     pub lease: SessionLease,
     pub queue: RequestQueue,
-    /// It is in the line of those that have something for the leader.
-    pub waits_for_turn: bool,
+    /// The connection is in the fair queue for forwarding to the leader.
+    pub in_fair_queue: bool,
     /// `server` does not read from this connection.
     pub paused: bool,
     pub traffic: ConnTraffic,
@@ -70,7 +72,7 @@ impl Conn {
             opened_at: now.mono,
             lease: SessionLease::new(now.mono, 0),
             queue,
-            waits_for_turn: false,
+            in_fair_queue: false,
             paused: false,
             traffic: ConnTraffic::new(now),
         }
@@ -84,7 +86,8 @@ impl Conn {
         }
     }
 
-    /// The size of the next request for the leader, unless it has to wait.
+    /// The size of the next request to forward to the leader; `None` if there is none or it is
+    /// blocked.
     pub fn waits_to_send(&mut self) -> Option<usize> {
         if self.stage == ConnectionStage::Fresh {
             return self.connect.as_ref().map(Bytes::len);

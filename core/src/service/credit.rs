@@ -1,7 +1,8 @@
 //! Flow control between a server and the leader.
 //!
-//! A server may have a limited number of requests, and of bytes, that the leader has not handled. When half of the
-//! credit is used, the server sends a mark, and the leader's reply returns the credit of everything before the mark.
+//! Each server has credit for a limited number of requests and bytes that the leader has not yet
+//! handled. When half of the credit is used, the server sends a mark, and the leader's reply
+//! returns the credit of everything before the mark.
 
 use crate::base::limits::Limits;
 
@@ -16,7 +17,7 @@ pub struct Credit {
     limit: Load,
     /// Forwarded since the last mark.
     unmarked: Load,
-    /// Forwarded before a mark that the leader has not answered.
+    /// Forwarded before a mark that the leader has not yet acknowledged.
     marked: Option<Load>,
 }
 
@@ -55,7 +56,7 @@ impl Credit {
         is_due
     }
 
-    /// The leader has answered the mark.
+    /// Returns the credit before the mark, which the leader has acknowledged.
     pub fn refund(&mut self) {
         self.marked = None;
     }

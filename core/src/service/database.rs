@@ -1,12 +1,12 @@
 //! The replicated state: the tree and the sessions.
 //!
-//! It applies committed transactions in order and returns what each did: the result for the client
-//! ([`AppliedTxn::result`]), the events for the watches ([`AppliedTxn::events`]), and the session
-//! opened or closed. A snapshot of one moment can be read ([`Database::snapshot_begin`]) while
-//! further transactions are applied, and loaded again ([`Database::load`]).
+//! The database applies committed transactions in order and returns the effects of each: the result
+//! for the client ([`AppliedTxn::result`]), the watch events ([`AppliedTxn::events`]), and the
+//! session opened or closed. A point-in-time snapshot can be read ([`Database::snapshot_begin`])
+//! while further transactions are applied, and loaded later ([`Database::load`]).
 //!
-//! What always holds: databases that applied the same transactions are equal and have equal digests.
-//! A database that failed to apply a transaction must not be used any more.
+//! Invariants: databases that applied the same transactions are equal and have equal digests. A
+//! database that failed to apply a transaction must not be used any more.
 //!
 //! In ZooKeeper: `ZKDatabase` and `FinalRequestProcessor.applyRequest`.
 
@@ -31,7 +31,7 @@ pub use crate::service::tree::SnapshotId;
 pub enum DatabaseError {
     #[error(transparent)]
     Txn(#[from] TxnError),
-    /// The zxid in its header is not the one it was committed as.
+    /// The zxid in the transaction's header differs from the zxid at which it was committed.
     #[error("the transaction committed as {committed_as:?} has zxid {header_zxid:?} in its header")]
     WrongZxid {
         committed_as: Zxid,
@@ -52,7 +52,7 @@ pub struct AppliedTxn {
     pub events: Vec<TreeEvent>,
     /// The session that was closed. It may have been closed before.
     pub closed_session: Option<SessionId>,
-    /// Where the client of the session that was opened, or has moved, is from now on.
+    /// The new owner of a session that was opened or reattached.
     pub owner: Option<SessionOwner>,
 }
 
@@ -70,7 +70,7 @@ impl Database {
         Database::default()
     }
 
-    /// `hash_key` is that of the configuration.
+    /// Creates an empty database. `hash_key` is the path hashing key from the configuration.
     pub fn keyed(hash_key: u64) -> Database {
         Database::of_parts(
             DataTree::keyed(hash_key),
@@ -88,10 +88,11 @@ impl Database {
         }
     }
 
-    /// A database from all its nodes, parents first, and its sessions with their timeouts in ms.
+    /// Builds a database from all its nodes, parents first, and its sessions with their timeouts in
+    /// ms.
     ///
     /// # Errors
-    /// The first node that does not fit, and why.
+    /// Describes the first invalid node.
     pub fn of_nodes(
         zxid: Zxid,
         nodes: impl IntoIterator<Item = (Arc<str>, Option<Bytes>, Arc<Vec<Acl>>, StoredStat)>,
@@ -130,7 +131,7 @@ impl Database {
         self.tree.last_zxid()
     }
 
-    /// Equal databases have equal digests.
+    /// The digest of the state. Equal databases have equal digests.
     pub fn digest(&self) -> u64 {
         self.tree.digest().wrapping_add(self.sessions.digest())
     }
@@ -138,8 +139,8 @@ impl Database {
     /// Applies the next committed transaction.
     ///
     /// # Errors
-    /// When it cannot be applied. It may have been applied in part: the database must not be used
-    /// any more.
+    /// The transaction cannot be applied. It may have been partially applied, so the database must
+    /// not be used any more.
     ///
     /// # Panics
     /// When `zxid` is not the next one.
@@ -148,7 +149,7 @@ impl Database {
         self.apply_txn(zxid, header, txn)
     }
 
-    /// The same for a transaction that was decoded before.
+    /// Like [`Database::apply`], for a transaction that is already decoded.
     ///
     /// # Errors
     /// See [`Database::apply`].
@@ -186,7 +187,7 @@ impl Database {
             }
             Txn::CloseSession { .. } => {
                 let mut left = self.tree.ephemerals(header.session);
-                assert_eq!(left.next(), None, "the session has ended");
+                assert_eq!(left.next(), None, "a closed session has no ephemeral nodes");
                 self.sessions.close(header.session);
                 applied.closed_session = Some(header.session);
             }
@@ -215,8 +216,8 @@ impl Database {
         id
     }
 
-    /// The next bytes of an open snapshot, between 1 and `bytes_max`, and whether they were the
-    /// last. After the last the snapshot is closed. The cost of a call depends on `bytes_max` and
+    /// Returns the next 1 to `bytes_max` bytes of an open snapshot, and whether they were the last.
+    /// After the last bytes the snapshot is closed. The cost of a call depends on `bytes_max` and
     /// the size of one node, not on the size of the state.
     ///
     /// # Panics

@@ -1,7 +1,8 @@
-//! Which containers and nodes with a time to live have to be deleted.
+//! Finds the container and TTL nodes that have expired.
 //!
-//! Every server measures how long they have been unchanged, and goes on measuring when it becomes the
-//! leader, which deletes them. Wall clocks jump and differ, so the times in the tree cannot tell.
+//! Every server measures on its monotonic clock how long these nodes have been unchanged, and keeps
+//! its measurements when it becomes the leader. Only the leader deletes them. The timestamps in the
+//! tree cannot be used, because wall clocks jump and differ between servers.
 //!
 //! In ZooKeeper: `ContainerManager`.
 
@@ -14,11 +15,11 @@ use std::sync::Arc;
 
 #[derive(Debug)]
 pub struct Expiry {
-    /// Time between two searches, ms.
+    /// Time between two searches, in ms.
     check_ms: u64,
-    /// When the next part of a search is due, and the path after which it begins.
+    /// When the next batch of the search is due, and the path after which it starts.
     next: (Mono, Arc<str>),
-    /// Since when each node has been seen unchanged, with its mzxid.
+    /// For each node, its mzxid and the time at which that mzxid was first seen.
     unchanged: BTreeMap<Arc<str>, (Zxid, Mono)>,
 }
 
@@ -36,7 +37,8 @@ impl Expiry {
         self.next.0
     }
 
-    /// Goes on with the search, and returns what has expired. One step looks at a limited number of nodes.
+    /// Continues the search and returns the expired nodes. One call visits a limited number of
+    /// nodes.
     pub fn search(&mut self, now: Mono, tree: &DataTree) -> Vec<Arc<str>> {
         let (mut last, mut bytes, mut expired) = (None::<Arc<str>>, 0, Vec::new());
         for (path, node) in tree.expiring_after(&self.next.1).take(EXPIRY_CHECKS_MAX) {

@@ -1,8 +1,8 @@
 //! Messages between a server and the leader about clients' requests.
 //!
-//! To Zab they are opaque bytes on the link that also carries proposals and commits. One link keeps
-//! them in order. Only what becomes no transaction is replied to: a server recognises the transactions
-//! of its clients in the log (`clients/answers.rs`).
+//! Zab treats these messages as opaque bytes on the link that also carries proposals and commits,
+//! so they are delivered in order. The leader replies only to requests that produce no transaction,
+//! because a server recognises its clients' transactions in the log.
 //!
 //! In ZooKeeper: REQUEST, REVALIDATE, SYNC and the payload of PING replies (`Learner`,
 //! `LearnerHandler`).
@@ -23,14 +23,14 @@ pub struct RequestId {
 }
 
 impl RequestId {
-    /// Of writes that the leader makes itself.
+    /// The id of writes that the leader initiates itself.
     pub const LEADER: RequestId = RequestId {
         conn: ConnId(0),
         number: 0,
     };
 }
 
-/// A write, from its client's connection to its transaction.
+/// A client's write on its way to becoming a transaction.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ForwardedWrite {
     pub id: RequestId,
@@ -40,15 +40,15 @@ pub struct ForwardedWrite {
     /// The identities of the client's connection.
     pub identities: Identities,
     pub request: WriteRequest,
-    /// About how much memory it takes. Not sent.
+    /// The approximate memory size of the write. Not encoded.
     pub bytes: usize,
 }
 
-/// From a server to the leader.
+/// A message from a server to the leader.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ForwardedRequest {
-    /// The sender has found its leader. The leader drops what it still has of the sender from an earlier
-    /// time, and replies with [`LeaderReply::Begun`].
+    /// The sender has found its leader. The leader drops any earlier requests from the sender that
+    /// it still holds, and replies with [`LeaderReply::Begun`].
     Begin {
         /// The sender's clock.
         at: Mono,
@@ -61,7 +61,7 @@ pub enum ForwardedRequest {
         id: RequestId,
         session: SessionId,
         timeout_ms: u32,
-        /// `None`: it is computed.
+        /// `None` for the password that ZooKeeper computes from the session id.
         password: Option<Password>,
     },
     /// A client reconnected with this session. If the session is alive and has this password, the
@@ -69,7 +69,7 @@ pub enum ForwardedRequest {
     AttachSession {
         id: RequestId,
         session: SessionId,
-        /// What the client asks for, within the sender's bounds.
+        /// The timeout that the client requested, clamped to the sender's bounds.
         timeout_ms: u32,
         password: Password,
     },
@@ -79,7 +79,7 @@ pub enum ForwardedRequest {
         /// The client's session; this also extends its timeout.
         session: SessionId,
     },
-    /// Clients that sent something since the last of these messages.
+    /// Heartbeats: the sessions that were active since the previous `Touch`.
     Touch {
         sessions: Vec<SessionId>,
         /// The sender's clock. [`LeaderReply::Touched`] returns it.
@@ -90,18 +90,18 @@ pub enum ForwardedRequest {
 /// The leader's reply to the server that forwarded a request.
 #[derive(Clone, PartialEq, Debug)]
 pub enum LeaderReply {
-    /// Once the sender of [`ForwardedRequest::Begin`] has applied this, whatever it forwarded before is
-    /// applied or never will be.
+    /// Once the sender of [`ForwardedRequest::Begin`] has applied `last_proposed`, every request
+    /// that it forwarded earlier either is applied or never will be.
     Begun {
         last_proposed: Zxid,
-        /// When the leader was elected, or an earlier time, by the sender's clock. This leader and all later ones gave
-        /// every session its full timeout after that.
+        /// A time no later than the leader's election, on the sender's clock. This leader and all
+        /// later ones give every session at least its full timeout from that time.
         led_at: Mono,
     },
     Marked,
-    /// The session is closing, unknown or owned by another connection. The client's connection has to be
-    /// closed.
-    Refused {
+    /// The session is closing, unknown or owned by another connection. The client's connection has
+    /// to be closed.
+    Rejected {
         id: RequestId,
     },
     /// The leader has restarted the timeouts of these sessions, and a quorum has followed it since.
@@ -112,19 +112,20 @@ pub enum LeaderReply {
         /// Nothing after this zxid was committed before `at`.
         committed: Zxid,
     },
-    /// The session to be attached does not exist, or has another password.
+    /// The session to be attached does not exist, or the password is wrong.
     SessionUnknown {
         id: RequestId,
     },
     Synced {
         id: RequestId,
-        /// Everything committed when the leader was asked. The server replies once it has applied
-        /// this: it may know of a commit and still wait for its own disk.
+        /// The leader's last committed zxid when it confirmed the sync. The server replies to the
+        /// client once it has applied this zxid, because it may know of a commit and still be
+        /// waiting for its own disk.
         upto: Zxid,
     },
 }
 
-/// Most sessions in one [`ForwardedRequest::Touch`].
+/// Maximum number of sessions in one [`ForwardedRequest::Touch`].
 pub const TOUCH_MAX: usize = 4096;
 
 const WRITE: u8 = 1;
@@ -277,7 +278,7 @@ impl ForwardedWrite {
     fn decode(r: &mut Reader<'_>) -> Result<ForwardedWrite, JuteError> {
         let bytes = r.left();
         let (id, session, cxid) = (request_id(r)?, session(r)?, r.int()?);
-        // The super user has one more.
+        // A superuser has one additional identity.
         let count = r.int()?.clamp(0, IDENTITIES_MAX as i32 + 1);
         let identities = (0..count).map(|_| Id::read(r));
         let identities = identities.collect::<Result<Identities, JuteError>>()?;
@@ -321,7 +322,7 @@ impl LeaderReply {
                 w.long(committed.to_wire());
                 w.vector(sessions, |w, session| w.long(session.0));
             }
-            LeaderReply::Refused { id } => w = begin(REFUSED, *id),
+            LeaderReply::Rejected { id } => w = begin(REFUSED, *id),
             LeaderReply::SessionUnknown { id } => w = begin(SESSION_UNKNOWN, *id),
             LeaderReply::Synced { id, upto } => {
                 w = begin(SYNCED, *id);
@@ -344,7 +345,7 @@ impl LeaderReply {
                 committed: zxid(r)?,
                 sessions: sessions(r)?,
             },
-            REFUSED => LeaderReply::Refused { id: request_id(r)? },
+            REFUSED => LeaderReply::Rejected { id: request_id(r)? },
             SESSION_UNKNOWN => LeaderReply::SessionUnknown { id: request_id(r)? },
             SYNCED => LeaderReply::Synced {
                 id: request_id(r)?,

@@ -1,28 +1,31 @@
-//! The two conditions under which a server may answer a client from its own state.
+//! The two conditions under which a server may serve a client from its local state.
 //!
-//! A [`SessionLease`] proves that no leader has expired the session. [`Freshness`] proves that the applied state is
-//! recent. Both are advanced only by statements that a quorum has confirmed, and both use only this server's
-//! monotonic clock: the leader returns the time at which this server sent the request. `docs/ZAB.md` has the argument.
+//! A [`SessionLease`] proves that no leader has expired the session. [`Freshness`] proves that the
+//! applied state is recent. Both are advanced only by statements that a quorum has confirmed, and
+//! both use only this server's monotonic clock: the leader returns the time at which this server
+//! sent the request. `docs/ZAB.md` has the argument.
 
 use crate::base::{Mono, Zxid};
 use std::collections::VecDeque;
 
-/// The share of the timeout by which a lease is shorter than the session, in parts per million. Two servers' clocks
-/// may differ in rate by this much.
+/// The share of the timeout by which a lease is shorter than the session, in parts per million. Two
+/// servers' clocks may differ in rate by this much.
 pub const CLOCK_DRIFT_PPM_MAX: u64 = 10_000;
 
 /// The time during which a session cannot have expired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionLease {
     duration_ns: u64,
-    /// Every present and future leader measures the session's timeout from this time or a later one.
+    /// Every present and future leader measures the session's timeout from this time or a later
+    /// one.
     renewed_at: Mono,
-    /// The client's last sign of life.
+    /// The client's last heartbeat.
     active_at: Mono,
 }
 
 impl SessionLease {
-    /// The lease of a session that is requested at `now`. It is valid once the session's transaction is committed.
+    /// The lease of a session that is requested at `now`. It is valid once the session's
+    /// transaction is committed.
     pub fn new(now: Mono, timeout_ms: u32) -> SessionLease {
         SessionLease {
             duration_ns: u64::from(timeout_ms) * (1_000_000 - CLOCK_DRIFT_PPM_MAX),
@@ -49,8 +52,9 @@ impl SessionLease {
         self.active_at > self.renewed_at
     }
 
-    /// Renews the lease: the leader has restarted the session's timeout at `at` or later, and a quorum has followed
-    /// that leader since. An expired lease stays expired, because the leader may have found the session closed.
+    /// Renews the lease: the leader has restarted the session's timeout at `at` or later, and a
+    /// quorum has followed that leader since. An expired lease stays expired, because the leader
+    /// may have found the session closed.
     pub fn confirm(&mut self, at: Mono, now: Mono) {
         if now < self.expires_at() {
             self.renewed_at = self.renewed_at.max(at);
@@ -64,7 +68,7 @@ pub struct Freshness {
     staleness_ms_max: u64,
     /// Everything that was committed before this time is applied.
     current_at: Mono,
-    /// Later times, each with the zxid that has to be applied first. Oldest first.
+    /// Later confirmations, each with the zxid that must be applied before it counts. Oldest first.
     pending: VecDeque<(Mono, Zxid)>,
 }
 
@@ -82,7 +86,7 @@ impl Freshness {
         self.current_at.plus_ms(self.staleness_ms_max)
     }
 
-    /// When to ask the leader again after asking at `at`.
+    /// When to send the next report to the leader, given that the last one was sent at `at`.
     pub fn next_check(&self, at: Mono) -> Mono {
         at.plus_ms(self.staleness_ms_max / 8)
     }
@@ -118,8 +122,8 @@ mod tests {
     }
 
     proptest! {
-        /// Reports and confirmations take any time, and the leader's clock runs fast by the tolerated drift. The leader
-        /// confirms reports for a session that it has expired, too.
+        /// Reports and confirmations have arbitrary delays, and the leader's clock runs fast by the
+        /// tolerated drift. The leader also confirms reports for a session that it has expired.
         #[test]
         fn a_lease_is_never_valid_after_the_leader_has_expired_the_session(
             timeout_ms in 100u32..1_000,
@@ -144,7 +148,7 @@ mod tests {
             }
         }
 
-        /// The client never pauses for a round trip.
+        /// The client is continuously active, so there is always unconfirmed activity.
         #[test]
         fn the_lease_of_a_busy_client_never_expires(ping_ms in 1u64..300, round_trip_ms in 1u64..300) {
             let mut lease = SessionLease::new(at(0), 1_000);

@@ -1,19 +1,20 @@
-//! Applies the committed log, and serves clients. It knows nothing of votes, links and files.
+//! Applies the committed log and serves clients. This layer is independent of elections, links and
+//! files.
 //!
-//! [`Service`] connects these modules. It takes clients' frames and the [`Update`]s of the committed
-//! log, and answers with frames and [`Command`]s.
+//! [`Service`] connects these modules. It takes clients' frames and the [`Update`]s of the
+//! committed log, and emits frames and [`Command`]s.
 //!
 //! | module | runs on | what it does |
 //! |---|---|---|
 //! | [`tree`], [`session`], [`watch`], [`auth`] | every server | znodes; sessions; watches; identities and ACLs |
 //! | [`clients`], [`conn`] | every server | client connections: handshake, request order, watches, replies |
 //! | [`lease`], [`request_queue`], [`credit`] | every server | how long a connection may be served; the order of its requests; flow control towards the leader |
-//! | [`reads`], [`reply`] | every server | answer reads from the applied state; the bytes of replies |
+//! | [`reads`], [`reply`] | every server | serve reads from the applied state; encode replies |
 //! | [`forwarding`] | between servers | the messages that carry clients' requests to the leader, and its replies |
 //! | [`proposer`] | the established leader | sessions, syncs, the order of writes |
-//! | [`prep`], [`outstanding_changes`] | the established leader | check a write against the tree as it will be |
-//! | [`reconfig`] | the established leader | which members a client's reconfig asks for |
-//! | [`expiry`] | every server | which containers and nodes with a time to live have to be deleted |
+//! | [`prep`], [`outstanding_changes`] | the established leader | check a write against the tree with all outstanding proposals applied |
+//! | [`reconfig`] | the established leader | validates a client's reconfig request |
+//! | [`expiry`] | every server | finds expired container and TTL nodes |
 //! | [`database`], [`snapshot_body`] | every server | the replicated state, and its snapshots |
 //! | [`traffic`] | every server | counts and latencies |
 //! | [`audit`] | every server | the audit log |
@@ -55,7 +56,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::net::SocketAddr;
 
-/// `minSessionTimeout` and `maxSessionTimeout`, ms.
+/// `minSessionTimeout` and `maxSessionTimeout`, in ms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TimeoutBounds {
     pub min_ms: u32,
@@ -65,31 +66,31 @@ pub struct TimeoutBounds {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServiceConfig {
     pub timeouts: TimeoutBounds,
-    /// Largest frame of a client, bytes (`jute.maxbuffer`); at most
+    /// Largest frame accepted from a client, in bytes (`jute.maxbuffer`); at most
     /// [`FRAME_BYTES_CEILING`](crate::base::limits::FRAME_BYTES_CEILING).
     pub frame_bytes_max: usize,
-    /// Time between two searches for containers without children and nodes whose time to live is over,
-    /// ms (`znode.container.checkIntervalMs`).
+    /// Interval between searches for expired container and TTL nodes, in ms
+    /// (`znode.container.checkIntervalMs`).
     pub expiry_check_ms: u64,
-    /// Refuse writes that would exceed a hard limit of a quota (`enforceQuota`).
+    /// Reject writes that would exceed a hard limit of a quota (`enforceQuota`).
     pub enforces_quotas: bool,
-    /// Whether a leader takes new clients (`leaderServes`). It always keeps those it had before.
+    /// Whether a leader accepts new clients (`leaderServes`). It always keeps its existing clients.
     pub leader_serves: bool,
     pub accounts: Accounts,
     pub members: MemberConfig,
-    /// How long there has to be no leader before clients may read all the same, ms; `None`: never
+    /// How long to wait without a leader before entering read-only mode, in ms; `None` disables it
     /// (`readonlymode.enabled`).
     pub read_only_wait_ms: Option<u64>,
-    /// Writes an audit log, with this name for the user that the server runs as.
+    /// Enables the audit log, with this name for the user that the server runs as.
     pub audit: Option<String>,
     /// Randomness for session ids. It must differ in every process, so that a restarted server does
     /// not hand out an id it handed out before.
     pub session_seed: u64,
-    /// Randomness that clients do not learn: they must not be able to choose paths with equal hashes.
+    /// A secret key for hashing paths, so that clients cannot choose paths with colliding hashes.
     pub hash_key: u64,
 }
 
-/// What one step uses and fills.
+/// The inputs and output buffers of one step.
 #[derive(Debug)]
 pub struct StepContext<'a> {
     pub now: Now,
@@ -99,11 +100,12 @@ pub struct StepContext<'a> {
     pub commands: &'a mut Vec<Command>,
     /// Requests of this server's clients to the leader, in order.
     pub requests: &'a mut Vec<ForwardedRequest>,
-    /// The leader's replies, and the servers that forwarded the requests, this one included.
+    /// The leader's replies, each with the server that forwarded the request, which may be this
+    /// one.
     pub replies: &'a mut Vec<(ServerId, LeaderReply)>,
 }
 
-/// Where the writes of this server's clients go.
+/// The server to which this server forwards its clients' writes.
 #[derive(Debug)]
 enum Leader {
     Nobody,
@@ -118,7 +120,7 @@ pub struct Service {
     limits: Limits,
     config: ServiceConfig,
     database: Database,
-    /// A snapshot that waits for the disk.
+    /// A loaded snapshot that replaces the database once it is durable.
     loaded: Option<Database>,
     snapshots: BTreeMap<SnapshotReader, SnapshotId>,
     clients: ClientConnections,
@@ -127,14 +129,15 @@ pub struct Service {
     /// See [`StepContext`].
     requests: Vec<ForwardedRequest>,
     replies: Vec<(ServerId, LeaderReply)>,
-    /// To be taken after each call.
+    /// Commands for the committed log. The caller must drain them after each call.
     pub commands: Vec<Command>,
-    /// On a leader: sessions whose clients reconnected to another server.
+    /// On a leader: the number of session reattachments that other servers have forwarded.
     pub attach_requests: u64,
 }
 
 impl Service {
-    /// `sync_limit` is the number of ticks by which this server may be behind while it serves clients.
+    /// `sync_limit` is the number of ticks by which this server may be behind while it serves
+    /// clients.
     pub fn new(
         me: ServerId,
         tick_ms: u64,
@@ -194,9 +197,10 @@ impl Service {
 
     pub fn timer(&mut self, now: Now, out: &mut Outbox) {
         let due = |deadline: Option<Mono>| deadline.is_some_and(|at| at <= now.mono);
-        let expired = match due(Some(self.expiry.deadline())) {
-            true => self.expiry.search(now.mono, self.database.tree()),
-            false => Vec::new(),
+        let expired = if due(Some(self.expiry.deadline())) {
+            self.expiry.search(now.mono, self.database.tree())
+        } else {
+            Vec::new()
         };
         let (clients, leader, mut context) = self.parts(now, out);
         if let Leader::This(proposer) = leader {
@@ -232,9 +236,9 @@ impl Service {
         self.settle(now, out);
     }
 
-    pub fn client_reads(&mut self, now: Now, conn: ConnId, has_room: bool, out: &mut Outbox) {
+    pub fn client_reads(&mut self, now: Now, conn: ConnId, has_capacity: bool, out: &mut Outbox) {
         let (clients, _, mut context) = self.parts(now, out);
-        clients.reads(conn, has_room, &mut context);
+        clients.reads(conn, has_capacity, &mut context);
         self.settle(now, out);
     }
 
@@ -252,7 +256,7 @@ impl Service {
         self.clients.reset_conn_traffic();
     }
 
-    /// The operator stops this server: requests that came are answered, further ones refused.
+    /// Begins a graceful shutdown: pending requests complete, and new ones are rejected.
     pub fn stop(&mut self, out: &mut Outbox) {
         self.clients.drain(out);
         if let Leader::This(proposer) = &mut self.leader {
@@ -267,7 +271,7 @@ impl Service {
             .is_some_and(|proposer| !proposer.is_busy(applied))
     }
 
-    /// True while a client waits for an answer, or something that was proposed is not committed.
+    /// True while a client is connected, or this server leads and has uncommitted work.
     pub fn is_busy(&self) -> bool {
         self.clients.conns().len() > 0 || self.proposer().is_some() && !self.may_hand_over()
     }
@@ -275,7 +279,7 @@ impl Service {
     // --- the committed log --------------------------------------------------------------------
 
     /// # Errors
-    /// Why this server has to stop.
+    /// A fatal error; the server must stop.
     pub fn update(&mut self, now: Now, update: Update, out: &mut Outbox) -> Result<(), String> {
         match update {
             Update::Committed(entry) => self.apply(now, &entry, out)?,
@@ -288,7 +292,7 @@ impl Service {
                         let digest = self.loaded.insert(database).digest();
                         Ok(Loaded { digest, lineage })
                     }
-                    Ok(_) => Err("it holds another state".to_string()),
+                    Ok(_) => Err("the snapshot's last zxid is not the expected one".to_string()),
                     Err(error) => Err(error.to_string()),
                 };
                 self.commands.push(Command::Loaded(loaded));
@@ -361,7 +365,7 @@ impl Service {
                 assert_eq!(
                     zxid,
                     self.database.last_zxid(),
-                    "a snapshot of another state"
+                    "a snapshot must begin at the last applied zxid"
                 );
                 self.snapshots
                     .insert(reader, self.database.snapshot_begin());
@@ -396,12 +400,12 @@ impl Service {
             Leader::This(proposer) => proposer.committed(),
             Leader::Nobody | Leader::Other(_) => None,
         };
-        // A quorum committed it. If this server cannot read it, it must not go on.
+        // A quorum has committed this entry, so a server that cannot apply it must stop.
         let applied = match proposed {
             Some((header, txn)) => self.database.apply_txn(zxid, header, txn),
             None => self.database.apply(zxid, &entry.payload),
         };
-        let applied = applied.map_err(|e| format!("transaction {zxid} does not apply: {e}"))?;
+        let applied = applied.map_err(|e| format!("cannot apply transaction {zxid}: {e}"))?;
         let digest = self.database.digest();
         out.push(Output::Event(Event::Applied { zxid, digest }));
         let (clients, leader, mut context) = self.parts(now, out);
@@ -433,8 +437,8 @@ impl Service {
 
     // --- from the clients to the leader and back ----------------------------------------------
 
-    /// Passes on requests and replies until none is left. Replies come first: clients have to know the
-    /// zxid of their write before it is applied.
+    /// Dispatches queued requests and replies until none are left. Replies are dispatched first, so
+    /// that a connection sees them before any later transaction is applied.
     fn settle(&mut self, now: Now, out: &mut Outbox) {
         loop {
             if !self.replies.is_empty() {

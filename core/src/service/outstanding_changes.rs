@@ -4,9 +4,9 @@
 //! so that pipelined requests see each other. There is one record for each path that an outstanding
 //! transaction changes. It is removed when the last such transaction is applied.
 //!
-//! What always holds: [`OutstandingChanges::record`] equals the tree after all outstanding
-//! transactions, in order. A [`Draft`] is kept as a whole or undone as a whole, so that a failed multi
-//! changes nothing (ZOOKEEPER-1624).
+//! Invariants: [`OutstandingChanges::record`] equals the tree after all outstanding transactions,
+//! in order. A [`Draft`] is kept as a whole or undone as a whole, so that a failed multi changes
+//! nothing (ZOOKEEPER-1624).
 //!
 //! In ZooKeeper: `outstandingChanges` and `ChangeRecord`.
 
@@ -21,7 +21,7 @@ use std::hash::BuildHasher;
 use std::mem::replace;
 use std::sync::Arc;
 
-/// What the checks of a request need to know about an existing node.
+/// The state of an existing node that is needed to validate a request.
 #[derive(Clone, Debug)]
 pub struct ChangeRecord {
     pub version: i32,
@@ -40,12 +40,12 @@ type LastChange = (Zxid, Option<ChangeRecord>);
 
 #[derive(Debug, Default)]
 pub struct OutstandingChanges {
-    /// Found by their paths. Their order does not matter.
+    /// The records, keyed by path. Their order does not matter.
     records: HashTable<(Arc<str>, LastChange)>,
     hasher: PathHasher,
     /// The ephemeral nodes in `records`, by their owners.
     ephemerals: BTreeSet<(SessionId, Arc<str>)>,
-    /// How much more of each quota will be used.
+    /// The outstanding change in the usage of each quota.
     quotas: Usages,
     /// The paths that each transaction changes.
     changed: VecDeque<(Zxid, Arc<str>)>,
@@ -54,12 +54,12 @@ pub struct OutstandingChanges {
     used: VecDeque<(Zxid, Usages)>,
     /// The last outstanding transaction that creates, changes or deletes a quota.
     quota_change: Option<Zxid>,
-    /// What the open draft has replaced, in order.
+    /// Undo log of the open draft: the records that it has replaced, in order.
     replaced: Vec<(Arc<str>, Option<LastChange>)>,
 }
 
 impl OutstandingChanges {
-    /// `hash_key` is that of the configuration.
+    /// Creates an empty set. `hash_key` is the path hashing key from the configuration.
     pub fn new(hash_key: u64) -> OutstandingChanges {
         OutstandingChanges {
             hasher: PathHasher(hash_key),
@@ -67,7 +67,7 @@ impl OutstandingChanges {
         }
     }
 
-    /// The node as it will be; `None` when it will not exist.
+    /// The node after all outstanding transactions; `None` if it will not exist.
     pub fn record(&self, tree: &DataTree, path: &str) -> Option<ChangeRecord> {
         match self.last_change(path) {
             Some((_, record)) => record.clone(),
@@ -75,8 +75,8 @@ impl OutstandingChanges {
         }
     }
 
-    /// The draft of transaction `zxid`, on top of everything outstanding. `budget` limits the request,
-    /// see [`Draft::charge`].
+    /// Begins the draft of transaction `zxid`, on top of all outstanding changes. `budget` limits
+    /// the cost of the request; see [`Draft::charge`].
     pub fn draft<'a>(&'a mut self, tree: &'a DataTree, zxid: Zxid, budget: usize) -> Draft<'a> {
         Draft {
             outstanding: self,
@@ -161,7 +161,7 @@ impl OutstandingChanges {
 
     /// The ephemeral nodes `owner` will have: those in the tree and the outstanding creates,
     /// without the outstanding deletes. The cost depends on the nodes of `owner` alone, so that
-    /// many sessions can end together.
+    /// many sessions can expire at the same time.
     pub fn ephemerals<'a>(
         &'a self,
         tree: &'a DataTree,
@@ -193,19 +193,20 @@ fn from_tree(tree: &DataTree, path: &str) -> Option<ChangeRecord> {
     })
 }
 
-/// The changes of one request, which may still fail. It ends with [`Draft::keep`] or [`Draft::undo`].
+/// The changes of one request, which may still fail. It ends with [`Draft::keep`] or
+/// [`Draft::undo`].
 #[derive(Debug)]
 pub struct Draft<'a> {
     outstanding: &'a mut OutstandingChanges,
     tree: &'a DataTree,
     zxid: Zxid,
     quotas: Usages,
-    /// Quotas that were not exceeded before these changes.
+    /// Quotas that these changes newly exceed.
     exceeded: BTreeSet<Arc<str>>,
     pub budget: usize,
     /// How many nodes the servers may count for new quotas.
     pub countable: usize,
-    /// Refuse what would exceed a hard limit (`enforceQuota`).
+    /// Reject what would exceed a hard limit (`enforceQuota`).
     pub enforces_quotas: bool,
 }
 
@@ -228,7 +229,8 @@ impl Draft<'_> {
         self.outstanding.replaced.push((path.clone(), old));
     }
 
-    /// The transaction is proposed. Returns the quotas that it exceeds.
+    /// Keeps the changes because the transaction is proposed. Returns the quotas that it newly
+    /// exceeds.
     pub fn keep(self) -> BTreeSet<Arc<str>> {
         let outstanding = self.outstanding;
         for (path, _) in outstanding.replaced.drain(..) {
@@ -256,14 +258,15 @@ impl Draft<'_> {
     /// Charges the cost of a new quota: every server counts its nodes in one step.
     ///
     /// # Errors
-    /// [`ErrorCode::MarshallingError`] when too many were counted shortly before.
+    /// [`ErrorCode::MarshallingError`] if the rate limit for counting nodes is exceeded.
     pub fn count_nodes(&mut self, limited: &str) -> Result<(), ErrorCode> {
         let allowed = self.countable;
         let nodes = self.tree.count_up_to(limited, allowed);
         self.countable -= nodes;
-        match nodes == allowed && allowed < COUNTABLE_NODES_MAX {
-            true => Err(ErrorCode::MarshallingError),
-            false => Ok(()),
+        if nodes == allowed && allowed < COUNTABLE_NODES_MAX {
+            Err(ErrorCode::MarshallingError)
+        } else {
+            Ok(())
         }
     }
 
@@ -275,9 +278,9 @@ impl Draft<'_> {
         let Some(quota) = self.tree.quota_of(path) else {
             return Ok(());
         };
-        let under_way = self.outstanding.quotas.get(quota.path).copied();
+        let in_flight = self.outstanding.quotas.get(quota.path).copied();
         let drafted = self.quotas.entry(quota.path.clone()).or_default();
-        let before = quota.usage + under_way.unwrap_or_default() + *drafted;
+        let before = quota.usage + in_flight.unwrap_or_default() + *drafted;
         let after = before + change;
         let exceeds = |limit: Usage| {
             after.count > limit.count.max(before.count)
@@ -333,7 +336,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is created, deleted, undone and applied: the owners' nodes are those of the records.
+        /// After any sequence of creates, deletes, undos and applies, the index of ephemeral nodes
+        /// matches the records.
         #[test]
         fn ephemerals_are_the_records_with_that_owner(
             changes in prop::collection::vec((0u8..6, prop::option::of(0i64..3), 0u8..4), 0..40),

@@ -1,6 +1,6 @@
 //! Turns a write request into a transaction, after all checks, in ZooKeeper's order.
 //!
-//! Only the draft is changed here. A refused write becomes an error transaction, which has a zxid
+//! Only the draft is changed here. A rejected write becomes an error transaction, which has a zxid
 //! like any other. Everything that can fail fails here, so applying a transaction never does.
 //!
 //! In ZooKeeper: `PrepRequestProcessor`.
@@ -33,10 +33,11 @@ pub fn prepare(draft: &mut Draft<'_>, requester: &ForwardedWrite) -> Result<Txn,
         WriteRequest::SetAcl(r) => set_acl(draft, requester, r),
         WriteRequest::Multi(ops) => return multi(draft, requester, ops),
         WriteRequest::CloseSession => return Ok(close_session(draft, requester.session)),
-        // It needs more than a draft, see `Proposer::change_members`.
+        // Needs more than a draft; see `Proposer::reconfig`.
         WriteRequest::Reconfig(_) => Err(ErrorCode::Unimplemented),
     };
-    txn.and_then(|txn| charge_txn(draft, txn)).map_err(refusal)
+    txn.and_then(|txn| charge_txn(draft, txn))
+        .map_err(error_txn)
 }
 
 /// Charges the transaction's size to the request's budget.
@@ -56,8 +57,8 @@ fn check_acl(
     auth::check(acl, perms_needed, &requester.identities)
 }
 
-/// Whoever writes a node of a quota needs the right to write the node that it limits, or to create it if it is
-/// missing.
+/// Checks that a client that writes a quota node has WRITE permission on the node that the quota
+/// limits. If that node does not exist, the client needs CREATE permission on its nearest ancestor.
 fn check_quota_right(
     draft: &mut Draft<'_>,
     path: &str,
@@ -75,29 +76,29 @@ fn check_quota_right(
     }
 }
 
-fn refusal(code: ErrorCode) -> Txn {
+fn error_txn(code: ErrorCode) -> Txn {
     Txn::Error {
         code: code.to_wire(),
     }
 }
 
-/// Deletes a container, or a node whose time to live is over, in the draft.
+/// Deletes an expired container or TTL node in the draft.
 pub fn delete_container(draft: &mut Draft<'_>, path: &Arc<str>) {
     remove_child(draft, path);
 }
 
-/// Ends a session with its ephemeral nodes. If those are too many for one step, the transaction only
-/// deletes the first of them, and the request has to be prepared again. (ZooKeeper's transaction then
-/// stops servers: ZOOKEEPER-4306.)
+/// Closes a session and deletes its ephemeral nodes. If there are too many for one step, the
+/// transaction deletes only the first batch, and the request must be prepared again. (In ZooKeeper,
+/// the oversized transaction brings servers down: ZOOKEEPER-4306.)
 fn close_session(draft: &mut Draft<'_>, session: SessionId) -> Txn {
     let (mut bytes, bytes_max) = (0, draft.budget.min(CHANGES_BYTES_MAX));
-    let has_room = |path: &&Arc<str>| {
+    let has_capacity = |path: &&Arc<str>| {
         let is_first = bytes == 0;
         // The parent changes, too.
         bytes += 2 * (CHANGE_BYTES + path.len());
         is_first || bytes <= bytes_max
     };
-    let paths = draft.ephemerals(session).take_while(has_room);
+    let paths = draft.ephemerals(session).take_while(has_capacity);
     let mut paths: Vec<Arc<str>> = paths.cloned().collect();
     paths.sort();
     for path in &paths {
@@ -135,7 +136,7 @@ fn failed_multi(failed: usize, code: ErrorCode, len: usize) -> Txn {
         std::cmp::Ordering::Equal => code,
         std::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency,
     };
-    Txn::Multi((0..len).map(|i| refusal(at(i))).collect())
+    Txn::Multi((0..len).map(|i| error_txn(at(i))).collect())
 }
 
 fn create(
@@ -230,7 +231,9 @@ fn remove_child(draft: &mut Draft<'_>, path: &Arc<str>) {
         count: -1,
         bytes: -freed,
     };
-    draft.use_quota(path, freed).expect("it frees space");
+    draft
+        .use_quota(path, freed)
+        .expect("a delete cannot exceed a quota");
     let mut parent = draft
         .record(&parent_path)
         .expect("an existing node has a parent");
@@ -244,7 +247,7 @@ fn set_data(
     requester: &ForwardedWrite,
     r: &SetDataRequest,
 ) -> Result<Txn, ErrorCode> {
-    // Only a reconfig changes the members.
+    // Only a reconfig may change the membership.
     if path::validate(&r.path).is_err() || *r.path == *path::CONFIG {
         return Err(ErrorCode::BadArguments);
     }

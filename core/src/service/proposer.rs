@@ -1,14 +1,14 @@
 //! Turns every write of the ensemble into a proposal, one at a time. Runs on the established
 //! leader.
 //!
-//! It is created when an epoch is established, with every session at its full timeout, and dropped
-//! when the leadership ends, so no state of an older leadership remains (ETCD-12528). It owns the
-//! session tracker, the outstanding changes, and the replies that wait until a quorum has confirmed
-//! the leadership.
+//! The proposer is created when an epoch is established, with every session at its full timeout,
+//! and is dropped when the leadership ends, so no state of an older leadership remains
+//! (ETCD-12528). It owns the session tracker, the outstanding changes, and the replies that wait
+//! until a quorum has confirmed the leadership.
 //!
-//! What always holds: zxids are assigned in the order in which requests are checked; a closing
-//! session gets no further transaction; a request from a connection that does not own the session is
-//! refused, so a delayed write from an old connection cannot come after a newer one.
+//! Invariants: zxids are assigned in the order in which requests are checked; a closing session
+//! gets no further transaction; a request from a connection that does not own the session is
+//! rejected, so a delayed write from an old connection cannot come after a newer one.
 //!
 //! In ZooKeeper: `PrepRequestProcessor`, `LeaderSessionTracker`, `Leader.processSync` (which does
 //! not ask a quorum).
@@ -40,7 +40,7 @@ fn owner(server: ServerId, id: RequestId) -> SessionOwner {
     SessionOwner { server, conn }
 }
 
-/// A [`ForwardedRequest::Touch`] that waits until a quorum has answered a later ping.
+/// A [`ForwardedRequest::Touch`] that waits until a quorum has acknowledged a later ping.
 #[derive(Debug)]
 struct PendingTouch {
     origin: ServerId,
@@ -62,27 +62,27 @@ pub struct Proposer {
     epoch: Epoch,
     elected_at: Mono,
     limits: Limits,
-    /// Largest transaction that may be proposed, bytes.
+    /// Largest transaction that may be proposed, in bytes.
     txn_bytes_max: usize,
     tracker: SessionTracker,
     outstanding: OutstandingChanges,
-    /// Requests that came while too many proposals were outstanding, with the server that forwarded them.
-    /// Each server has a limited number here, see [`ForwardedRequest::Mark`]. So it gets its share however
-    /// much the others want.
+    /// Requests that arrived while too many proposals were outstanding, each with the server that
+    /// forwarded it. Credit limits each server's entries (see [`ForwardedRequest::Mark`]), so every
+    /// server gets its share regardless of the load on the others.
     backlog: VecDeque<(ServerId, ForwardedRequest)>,
-    /// The sessions that the leader closes itself: expired ones, and the rest of large ones.
+    /// The sessions that the leader closes itself: expired ones, and the remainder of large ones.
     closes: VecDeque<ForwardedWrite>,
-    /// How many requests of the backlog come before the next of these. A close may need a commit of its own, so many
-    /// of them must not delay the clients.
+    /// How many requests of the backlog precede the next close. Each close may need a commit of its
+    /// own, and a long series of them must not stall the clients.
     requests_before_close: usize,
-    /// Replies that are only valid if this server still leads. One [`Command::Confirm`] is under way for
-    /// each. `None` if its server has begun again since.
+    /// Replies that are valid only if this server still leads. One [`Command::Confirm`] is in
+    /// flight for each. An entry is `None` if its server has since sent another `Begin`.
     unconfirmed: VecDeque<Option<(ServerId, LeaderReply)>>,
     touches: VecDeque<PendingTouch>,
     last_proposed: Zxid,
-    /// What is proposed and not applied, so that it need not be decoded again.
+    /// Transactions that are proposed but not applied, kept so that they need not be decoded again.
     proposed: VecDeque<(TxnHeader, Txn)>,
-    /// Its bytes.
+    /// The encoded size of `proposed`, in bytes.
     outstanding_bytes: usize,
     stopping: bool,
     enforces_quotas: bool,
@@ -91,7 +91,7 @@ pub struct Proposer {
     configuration: Option<Arc<Configuration>>,
     /// The replicas that are caught up.
     pub synced: BTreeMap<ServerId, Incarnation>,
-    /// Nodes that may be counted for new quotas, as of that time.
+    /// Rate limiter for new quotas: a time, and how many nodes could be counted at that time.
     countable: (Mono, usize),
     proposal_bytes: Option<[usize; 3]>,
 }
@@ -138,15 +138,16 @@ impl Proposer {
         }
     }
 
-    /// The operator stops this server: earlier requests of its clients are still proposed. Other servers
-    /// forward theirs again to the next leader.
+    /// Begins a graceful shutdown. Queued requests of this server's clients are still proposed;
+    /// other servers resend theirs to the next leader.
     pub fn stop(&mut self) {
         self.stopping = true;
         let me = self.me;
         self.backlog.retain(|(origin, _)| *origin == me);
     }
 
-    /// True while a proposed transaction is not applied, or a request of this server's clients waits.
+    /// True while a proposed transaction is not applied, or a request of this server's clients
+    /// waits.
     pub fn is_busy(&self, applied: Zxid) -> bool {
         self.last_proposed > applied
             || !self.backlog.is_empty()
@@ -161,7 +162,7 @@ impl Proposer {
         pending.filter(|(_, reply)| is_sync(reply)).count()
     }
 
-    /// Sizes of the last, the smallest and the largest proposal, bytes.
+    /// Sizes of the last, the smallest and the largest proposal, in bytes.
     pub fn proposal_bytes(&self) -> Option<[usize; 3]> {
         self.proposal_bytes
     }
@@ -202,10 +203,11 @@ impl Proposer {
         self.process_backlog(context);
     }
 
-    /// Deletes containers without children, and nodes whose time to live is over.
+    /// Proposes the deletion of expired container and TTL nodes.
     pub fn delete_expired(&mut self, paths: Vec<Arc<str>>, context: &mut StepContext<'_>) {
         for path in paths {
-            // Whatever is under way for the node or a child may keep it. The next search finds it again.
+            // A transaction in flight for the node or a child may keep the node alive. If not, the
+            // next search finds it again.
             let is_idle = !self.outstanding.contains(&path);
             if !is_idle || self.stopping || !self.may_propose(context.database) {
                 continue;
@@ -243,8 +245,8 @@ impl Proposer {
                 let owner = owner(origin, *id);
                 let tracker = &mut self.tracker;
                 if !tracker.attach(*session, *password, *timeout_ms, owner, now) {
-                    // A leader that was deposed without noticing does not know the sessions opened by its
-                    // successor and must not report them as expired.
+                    // A leader that was deposed without noticing does not know the sessions opened
+                    // by its successor and must not report them as expired.
                     return self.confirm(origin, LeaderReply::SessionUnknown { id: *id }, context);
                 }
             }
@@ -258,7 +260,7 @@ impl Proposer {
         self.process_backlog(context);
     }
 
-    /// Processes waiting requests while there is room for more proposals.
+    /// Processes the backlog while there is capacity for more proposals.
     pub fn process_backlog(&mut self, context: &mut StepContext<'_>) {
         while self.may_propose(context.database) {
             let is_close_due = self.requests_before_close == 0 || self.backlog.is_empty();
@@ -316,7 +318,7 @@ impl Proposer {
                     password,
                     owner: Some(owner(origin, id)),
                 });
-                self.answer(origin, id, session, 0, txn, context);
+                self.propose_or_reject(origin, id, session, 0, txn, context);
             }
             ForwardedRequest::AttachSession {
                 id,
@@ -324,7 +326,7 @@ impl Proposer {
                 password,
                 ..
             } => {
-                // It may have expired meanwhile, or moved on.
+                // The session may have expired or moved to another connection in the meantime.
                 let owner = owner(origin, id);
                 let is_owner = self.tracker.check(session, owner) == SessionCheck::Ok;
                 let timeout_ms = self.tracker.timeout_ms(session).filter(|_| is_owner);
@@ -333,7 +335,7 @@ impl Proposer {
                     password: Some(password),
                     owner: Some(owner),
                 });
-                self.answer(origin, id, session, 0, txn, context);
+                self.propose_or_reject(origin, id, session, 0, txn, context);
             }
             ForwardedRequest::Sync { id, session } => {
                 self.tracker.touch(session, context.now.mono);
@@ -358,8 +360,8 @@ impl Proposer {
         self.unconfirmed.push_back(Some((origin, reply)));
     }
 
-    /// A quorum still followed this leader at `at`: confirms the reports that had arrived by then. A deposed leader
-    /// must not renew a lease, because its successor does not know of the report.
+    /// A quorum still followed this leader at `at`: confirms the reports that had arrived by then.
+    /// A deposed leader must not renew a lease, because its successor does not know of the report.
     pub fn followed(
         &mut self,
         at: Mono,
@@ -376,8 +378,8 @@ impl Proposer {
         }
     }
 
-    /// A quorum still followed after the oldest [`Command::Confirm`]: the reply that waited for it, and
-    /// to which server it goes.
+    /// Called when a quorum has confirmed the oldest [`Command::Confirm`]. Returns the reply that
+    /// waited for it, and the server to send it to.
     pub fn confirmed(&mut self, committed: Zxid) -> Option<(ServerId, LeaderReply)> {
         let (origin, mut reply) = self.unconfirmed.pop_front()??;
         if let LeaderReply::Synced { upto, .. } = &mut reply {
@@ -386,9 +388,9 @@ impl Proposer {
         Some((origin, reply))
     }
 
-    /// A write becomes a transaction, which may be that it has failed. It is refused if the session may
-    /// not make it any more: one that is closed gets no further transaction from here on
-    /// (ZOOKEEPER-1208).
+    /// Turns a write into a transaction, which may be an error transaction. The write is rejected
+    /// if its session is closing or owned by another connection: a closing session gets no further
+    /// transaction (ZOOKEEPER-1208).
     fn write(&mut self, origin: ServerId, write: &ForwardedWrite, context: &mut StepContext<'_>) {
         let (id, session) = (write.id, write.session);
         let is_allowed = id == RequestId::LEADER
@@ -408,12 +410,13 @@ impl Proposer {
             }
         });
         match txn {
-            // The session has too many nodes for one transaction. The rest is the leader's own work.
+            // The session has too many ephemeral nodes for one transaction. The leader queues the
+            // remainder as a request of its own.
             Some(txn @ Txn::CreateSession { .. }) => self.propose(session, 0, txn, context),
             Some(txn @ Txn::Multi(_)) if write.request == WriteRequest::CloseSession => {
                 self.propose(SessionId::NONE, 0, txn, context);
             }
-            txn => return self.answer(origin, id, session, write.cxid, txn, context),
+            txn => return self.propose_or_reject(origin, id, session, write.cxid, txn, context),
         }
         let rest = ForwardedWrite {
             id: RequestId::LEADER,
@@ -422,7 +425,7 @@ impl Proposer {
         self.closes.push_back(rest);
     }
 
-    /// The joint configuration that a `reconfig` request asks for. Replication proposes the final one.
+    /// Builds the joint configuration for a `reconfig` request. Replication proposes the final one.
     fn reconfig(
         &mut self,
         write: &ForwardedWrite,
@@ -448,7 +451,7 @@ impl Proposer {
         auth::check(node.acl(), perms::WRITE, &write.identities)?;
         Ok(self
             .number(joint)
-            .expect("it replaces the last configuration"))
+            .expect("the draft is based on the last configuration"))
     }
 
     /// Proposes a configuration that replication has drafted; see
@@ -461,7 +464,8 @@ impl Proposer {
         }
     }
 
-    /// Gives a draft the next zxid, unless another configuration has overtaken it. The caller must propose it.
+    /// Assigns the next zxid to a draft, unless a newer configuration has superseded it. The caller
+    /// must propose the result.
     fn number(&mut self, draft: Configuration) -> Option<Txn> {
         let last = self
             .configuration
@@ -472,8 +476,8 @@ impl Proposer {
         Some(Txn::Configuration(next))
     }
 
-    /// Proposes the transaction of a request, or tells that there is none.
-    fn answer(
+    /// Proposes the transaction of a request, or rejects the request if there is none.
+    fn propose_or_reject(
         &mut self,
         origin: ServerId,
         id: RequestId,
@@ -484,15 +488,16 @@ impl Proposer {
     ) {
         match txn {
             Some(txn) => self.propose(session, cxid, txn, context),
-            None => context.replies.push((origin, LeaderReply::Refused { id })),
+            None => context.replies.push((origin, LeaderReply::Rejected { id })),
         }
     }
 
-    /// How many transactions of this epoch there are up to this zxid.
+    /// The number of transactions in this epoch up to `zxid`.
     fn counter(&self, zxid: Zxid) -> u32 {
-        match zxid.epoch() == self.epoch {
-            true => zxid.counter(),
-            false => 0,
+        if zxid.epoch() == self.epoch {
+            zxid.counter()
+        } else {
+            0
         }
     }
 
@@ -514,7 +519,7 @@ impl Proposer {
             && !(self.enforces_quotas && self.outstanding.changes_quota())
     }
 
-    /// The next transaction of this leadership, when it is committed.
+    /// Takes the oldest proposed transaction, which has just been committed.
     pub fn committed(&mut self) -> Option<(TxnHeader, Txn)> {
         self.proposed.pop_front()
     }
@@ -527,7 +532,7 @@ impl Proposer {
         }
     }
 
-    /// The transaction for a request, which may be that it has failed.
+    /// Validates a write and returns its transaction, which may be an error transaction.
     fn prepare(&mut self, write: &ForwardedWrite, context: &mut StepContext<'_>) -> Txn {
         let zxid = self.next_zxid();
         let budget = self.txn_bytes_max.saturating_sub(HEADER_BYTES + 4);
@@ -541,8 +546,8 @@ impl Proposer {
         draft.enforces_quotas = self.enforces_quotas;
         let prepared = prep::prepare(&mut draft, write);
         self.countable = (now, draft.countable);
-        // With this transaction before the others that end the session, no later leader lets its client come
-        // back to a part of its nodes.
+        // Mark the session as closing in the log before the first batch of deletes, so that no
+        // later leader lets the client reattach to a session that has lost some of its nodes.
         if write.request == WriteRequest::CloseSession
             && matches!(prepared, Ok(Txn::Multi(_)))
             && let Some(password) = self.tracker.begin_end(write.session)
@@ -562,9 +567,9 @@ impl Proposer {
                 }
                 txn
             }
-            Err(refused) => {
+            Err(rejected) => {
                 draft.undo();
-                refused
+                rejected
             }
         }
     }

@@ -1,11 +1,11 @@
-//! Answers reads from the applied state. The watch is registered in the same step, so no change can
+//! Serves reads from the applied state. The watch is registered in the same step, so no change can
 //! fall between the two (GEN-watch-after-read).
 //!
 //! In ZooKeeper: `FinalRequestProcessor`.
 
 use super::database::Database;
 use crate::base::event::Notice;
-use crate::base::limits::{MULTI_READ_BYTES_MAX, SHORT_ANSWER_BYTES};
+use crate::base::limits::{MULTI_READ_BYTES_MAX, SMALL_RESPONSE_BYTES};
 use crate::base::{ConnId, Event, Outbox, Output, SessionId, Zxid};
 use crate::jute::{Record, Writer};
 use crate::members;
@@ -22,8 +22,8 @@ use std::sync::Arc;
 
 use super::reply;
 
-/// Answers to getAllChildrenNumber at one zxid. Counting visits every node below the path, so a
-/// client that repeats the request must not repeat the work.
+/// Caches the results of getAllChildrenNumber at one zxid. Counting visits every descendant, so a
+/// client that repeats the request must not cause the work to be repeated.
 #[derive(Debug, Default)]
 pub struct ChildrenNumbers {
     zxid: Zxid,
@@ -57,18 +57,19 @@ pub struct ReadContext<'a> {
     pub database: &'a Database,
     pub watches: &'a mut WatchTable,
     pub children_numbers: &'a mut ChildrenNumbers,
-    /// How long the answer may be, bytes.
-    pub room: usize,
+    /// The maximum size of the response, in bytes.
+    pub capacity: usize,
     pub conn: ConnId,
     pub session: SessionId,
     pub identities: &'a Identities,
-    /// `/zookeeper/config` reads as empty: on a standalone server, as in ZooKeeper, and while it may hold the
-    /// addresses of the ensemble from which this server's data was copied.
+    /// Makes `/zookeeper/config` read as empty. This is set on a standalone server, as in
+    /// ZooKeeper, and while the node may hold the addresses of the ensemble from which this
+    /// server's data was copied.
     pub hides_config: bool,
 }
 
-/// Registers the next part of a reconnected client's watches. Returns the events that it has missed;
-/// `None` once nothing is left.
+/// Registers the next batch of a reconnected client's watches. Returns the events that the client
+/// has missed, or `None` once no watches are left.
 pub fn set_watches(
     watches: &mut WatchTable,
     tree: &DataTree,
@@ -88,47 +89,47 @@ pub fn set_watches(
     })
 }
 
-/// Why there is no answer to a read.
-enum Unanswered {
-    NoRoom,
+/// Why a read produced no result.
+enum ReadError {
+    NoCapacity,
     Error(ErrorCode),
 }
 
-impl From<ErrorCode> for Unanswered {
-    fn from(code: ErrorCode) -> Unanswered {
-        Unanswered::Error(code)
+impl From<ErrorCode> for ReadError {
+    fn from(code: ErrorCode) -> ReadError {
+        ReadError::Error(code)
     }
 }
 
-/// Answers a read. `None` if there is no room for the answer.
-pub fn answer(
+/// Evaluates a read. Returns `None` if the response exceeds the available capacity.
+pub fn respond(
     context: &mut ReadContext<'_>,
     xid: i32,
     request: &ReadRequest,
     outbox: &mut Outbox,
 ) -> Option<Bytes> {
     let zxid = context.database.last_zxid();
-    let mut reply = Writer::with_capacity(SHORT_ANSWER_BYTES);
+    let mut reply = Writer::with_capacity(SMALL_RESPONSE_BYTES);
     ReplyHeader::new(xid, zxid, ErrorCode::Ok).write(&mut reply);
     match read(context, request, &mut reply) {
         Ok(()) => Some(reply.finish()),
-        Err(Unanswered::Error(code)) => {
+        Err(ReadError::Error(code)) => {
             if code == ErrorCode::QuotaExceeded {
-                let notice = Notice::WatchRefused(context.session);
+                let notice = Notice::WatchRejected(context.session);
                 outbox.push(Output::Event(Event::Notice(notice)));
             }
             Some(reply::header(xid, zxid, code))
         }
-        Err(Unanswered::NoRoom) => None,
+        Err(ReadError::NoCapacity) => None,
     }
 }
 
-/// Writes the response behind the header. Data and names of children are copied only there.
+/// Appends the response to the header in `reply`. Data and child names are copied only once.
 fn read(
     context: &mut ReadContext<'_>,
     request: &ReadRequest,
     reply: &mut Writer,
-) -> Result<(), Unanswered> {
+) -> Result<(), ReadError> {
     let tree = context.database.tree();
     let response = match request {
         ReadRequest::Exists(r) => {
@@ -146,7 +147,7 @@ fn read(
         }
         ReadRequest::GetData(r) => {
             let node = readable(tree, &r.path, perms::READ, context.identities)?;
-            context.check_room(node.data().map_or(0, <[u8]>::len))?;
+            context.check_capacity(node.data().map_or(0, <[u8]>::len))?;
             context.watch(r, WatchKind::Data)?;
             reply.buffer(data_of(node, context.hides_config));
             node.stat().write(reply);
@@ -154,11 +155,12 @@ fn read(
         }
         ReadRequest::GetChildren(r) | ReadRequest::GetChildren2(r) => {
             let node = readable(tree, &r.path, perms::READ, context.identities)?;
-            // Each name has a length and a letter. So most long answers are found out at no cost.
-            context.check_room(node.child_count() * 5)?;
+            // Each name takes at least five bytes, so most oversized responses are detected without
+            // listing the children.
+            context.check_capacity(node.child_count() * 5)?;
             let names = tree.child_names(node);
             let bytes = names.iter().map(|name| 4 + name.len()).sum();
-            context.check_room(bytes)?;
+            context.check_capacity(bytes)?;
             context.watch(r, WatchKind::Child)?;
             reply.reserve(bytes);
             reply.strings(&names);
@@ -219,7 +221,7 @@ fn read(
             let paths = tree.ephemerals(context.session).inspect(|_| *visited += 1);
             let paths = paths.filter(|path| path.starts_with(&**prefix)).cloned();
             let paths: Vec<Arc<str>> = paths.collect();
-            context.check_room(paths.iter().map(|path| 4 + path.len()).sum())?;
+            context.check_capacity(paths.iter().map(|path| 4 + path.len()).sum())?;
             Response::GetEphemerals { paths }
         }
         ReadRequest::GetAllChildrenNumber { path } => {
@@ -232,13 +234,14 @@ fn read(
         }
     };
     response.encode(reply);
-    context.check_room(reply.len())
+    context.check_capacity(reply.len())
 }
 
 fn found(is_there: bool) -> Result<Response, ErrorCode> {
-    match is_there {
-        true => Ok(Response::Empty),
-        false => Err(ErrorCode::NoWatcher),
+    if is_there {
+        Ok(Response::Empty)
+    } else {
+        Err(ErrorCode::NoWatcher)
     }
 }
 
@@ -291,11 +294,13 @@ fn readable<'a>(
 }
 
 impl ReadContext<'_> {
-    /// To be called before a watch is registered, because the read is repeated once there is room.
-    fn check_room(&self, bytes: usize) -> Result<(), Unanswered> {
-        match bytes > self.room.max(SHORT_ANSWER_BYTES) {
-            true => Err(Unanswered::NoRoom),
-            false => Ok(()),
+    /// Checks that the response fits. Call this before registering a watch, because the read is
+    /// repeated once there is capacity.
+    fn check_capacity(&self, bytes: usize) -> Result<(), ReadError> {
+        if bytes > self.capacity.max(SMALL_RESPONSE_BYTES) {
+            Err(ReadError::NoCapacity)
+        } else {
+            Ok(())
         }
     }
 

@@ -1,4 +1,4 @@
-//! What a client's reconfig asks for, checked in ZooKeeper's order.
+//! Validates a client's reconfig request, with the checks in ZooKeeper's order.
 //!
 //! In ZooKeeper: `PrepRequestProcessor` (case `OpCode.reconfig`) and `ReconfigCommand`.
 
@@ -8,10 +8,10 @@ use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
 use crate::proto::{ErrorCode, ReconfigRequest};
 use std::collections::BTreeMap;
 
-/// What the operator's configuration says of members.
+/// The membership settings from the server's configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MemberConfig {
-    /// Fewest voters that a `reconfig` may leave: 2, or 1 without `standaloneEnabled`.
+    /// Minimum number of voters after a `reconfig`: 2, or 1 without `standaloneEnabled`.
     pub voters_min: usize,
     /// `reconfigEnabled`. Set by [`Server::new`](crate::server::Server::new), like the next field.
     pub(crate) may_change: bool,
@@ -25,8 +25,8 @@ impl MemberConfig {
     }
 }
 
-/// Drafts the joint configuration that a request asks for. `current` must be committed or differ from the committed
-/// one in addresses only. `synced` are the replicas that are caught up.
+/// Drafts the joint configuration that a request asks for. `current` must be committed or differ
+/// from the committed one in addresses only. `synced` are the replicas that are caught up.
 ///
 /// # Errors
 /// Why the request is rejected.
@@ -50,8 +50,12 @@ pub fn draft(
     }
     let mut joint = current.joint(&roles, synced);
     for (id, line) in &mut given.0 {
-        let seat = joint.members.get_mut(id).expect("it has a role");
-        // A script may copy the line with which a member names itself in its own file.
+        let seat = joint
+            .members
+            .get_mut(id)
+            .expect("every listed server is in the joint configuration");
+        // A script may copy a member's line from that member's own file, where the host is a
+        // wildcard.
         if let Some(old) = seat.line.as_ref().filter(|_| line.is_wildcard()) {
             line.host.clone_from(&old.host);
         }
@@ -78,7 +82,7 @@ pub fn draft(
     Ok(joint)
 }
 
-/// The roles that a request asks for, and the lines that it gives. `None` if it is malformed.
+/// Parses the requested roles and server lines. Returns `None` if the request is malformed.
 fn parse(current: &Configuration, request: &ReconfigRequest) -> Option<(Roles, Members)> {
     fn parts(text: &Option<String>) -> impl Iterator<Item = &str> {
         text.as_deref().unwrap_or_default().split([',', '\n'])

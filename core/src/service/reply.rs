@@ -6,7 +6,8 @@ use crate::jute::{Record, Writer};
 use crate::proto::{ConnectResponse, ErrorCode, Password, ReplyHeader};
 use bytes::Bytes;
 
-/// A reply that consists of a header only. As in ZooKeeper it has no zxid if the request is unknown.
+/// A reply that consists of a header only. As in ZooKeeper, it has no zxid if the operation is
+/// unknown.
 pub fn header(xid: i32, zxid: Zxid, code: ErrorCode) -> Bytes {
     let zxid = match code {
         ErrorCode::Unimplemented => Zxid::from_wire(-1),
@@ -47,6 +48,6 @@ pub fn connected(
 }
 
 /// The response when the session does not exist, or the password is wrong.
-pub fn refused(with_read_only: bool) -> Bytes {
+pub fn rejected(with_read_only: bool) -> Bytes {
     ConnectResponse::expired(with_read_only).to_bytes()
 }

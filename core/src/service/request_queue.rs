@@ -1,8 +1,9 @@
-//! The unanswered requests of one connection, and the rules for their order.
+//! The pending requests of one connection, and the rules that order them.
 //!
-//! Replies leave in the order of the requests, and a read is evaluated when everything before it is answered. A write
-//! is forwarded while earlier reads are unanswered only if those reads can be answered before it is applied: they
-//! must not wait for anything but earlier writes, and their responses must fit into the connection's buffer.
+//! Replies are sent in request order, and a read is evaluated once all earlier requests have
+//! completed. A write is forwarded ahead of pending reads only if those reads are certain to
+//! complete before it is applied: they must wait for nothing but earlier writes, and their
+//! responses must fit into the connection's buffer.
 
 use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
 use crate::base::{Mono, SessionId, Zxid};
@@ -13,46 +14,48 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// An unanswered request.
+/// A request that has not received its reply yet.
 #[derive(Debug)]
 pub struct PendingRequest {
     pub xid: i32,
     pub op: i32,
     pub received_at: Mono,
-    /// Length of its frame, for a write with the identities.
+    /// The length of its frame. For a write, this includes the identities.
     pub bytes: usize,
-    /// The expected length of the response to a read, bytes; 0 for other requests.
+    /// The expected length of the response to a read, in bytes; 0 for other requests.
     pub response_bytes: usize,
     pub waiting: Waiting,
 }
 
-/// What an unanswered request waits for.
+/// What a pending request waits for.
 #[derive(Debug)]
 pub enum Waiting {
-    /// A read: evaluated when everything before it is answered.
+    /// A read, which is evaluated once all earlier requests have completed.
     Read(ReadRequest),
-    /// Watches of a reconnected client, which are registered in parts.
+    /// The watches of a reconnected client, which are registered in batches.
     SetWatches {
         lists: Box<SetWatches>,
         progress: SetWatchesProgress,
     },
-    /// A write without a transaction so far.
+    /// A write whose transaction has not been applied yet.
     Write(Arc<ForwardedWrite>),
-    /// A write whose transaction is applied: the reply.
+    /// The reply to a write whose transaction is applied.
     Written(Bytes),
-    /// A `reconfig` whose joint configuration is applied. It is answered with the final configuration.
+    /// A `reconfig` whose joint configuration is applied. It completes with the final
+    /// configuration.
     Reconfigured,
     Sync {
         id: RequestId,
         path: Arc<str>,
-        /// Once the leader has confirmed it: answered when this zxid is applied here.
+        /// Set when the leader has confirmed the sync, which completes once this zxid is applied
+        /// here.
         upto: Option<Zxid>,
     },
-    /// An error found by this server, or a success without a result. The reply has the zxid of the
-    /// moment at which it leaves.
+    /// An error detected by this server, or a success without a result. The reply carries the last
+    /// zxid applied when it is sent.
     Code(ErrorCode),
-    /// Refused by the leader: the connection is closed once everything before is answered.
-    Refused,
+    /// A rejected request. The connection is closed once all earlier requests have completed.
+    Rejected,
 }
 
 /// What a write to a quota costs in credit and in fair queueing: as much as the largest write. The leader proposes
@@ -77,7 +80,7 @@ fn changes_quota(request: &WriteRequest) -> bool {
 }
 
 impl PendingRequest {
-    /// Can it be answered, if everything before it is and this server has applied so much?
+    /// True if the request can complete at zxid `applied`, provided that all earlier ones have.
     pub fn is_ready(&self, applied: Zxid) -> bool {
         match self.waiting {
             Waiting::Write(_) | Waiting::Reconfigured => false,
@@ -86,7 +89,7 @@ impl PendingRequest {
             | Waiting::SetWatches { .. }
             | Waiting::Written(_)
             | Waiting::Code(_)
-            | Waiting::Refused => true,
+            | Waiting::Rejected => true,
         }
     }
 
@@ -94,8 +97,8 @@ impl PendingRequest {
         matches!(self.waiting, Waiting::Write(_))
     }
 
-    /// True if later writes are not sent to the leader before this is answered. They could be applied
-    /// before, and reads that came earlier could see them.
+    /// True if later writes must not be forwarded until this request has completed. Otherwise they
+    /// could be applied first, and earlier reads could see them.
     fn delays_writes(&self) -> bool {
         let changes_members = match &self.waiting {
             Waiting::Write(write) => matches!(write.request, WriteRequest::Reconfig(_)),
@@ -109,7 +112,8 @@ impl PendingRequest {
             || self.is_long_read()
     }
 
-    /// True for a read whose cost depends on more than one node. It may have to wait for another step.
+    /// True for a read whose cost depends on more than one node. It may have to wait for another
+    /// step.
     pub fn is_long_read(&self) -> bool {
         match &self.waiting {
             Waiting::Read(request) => matches!(
@@ -126,11 +130,11 @@ impl PendingRequest {
             | Waiting::Reconfigured
             | Waiting::Sync { .. }
             | Waiting::Code(_)
-            | Waiting::Refused => false,
+            | Waiting::Rejected => false,
         }
     }
 
-    /// What the leader has to get, if it has not replied yet.
+    /// The message to forward for this request, unless the leader has already decided it.
     fn for_leader(&self, session: SessionId) -> Option<ForwardedRequest> {
         match &self.waiting {
             Waiting::Write(write) => Some(ForwardedRequest::Write(write.clone())),
@@ -143,7 +147,7 @@ impl PendingRequest {
             | Waiting::Written(_)
             | Waiting::Reconfigured
             | Waiting::Code(_)
-            | Waiting::Refused => None,
+            | Waiting::Rejected => None,
         }
     }
 }
@@ -152,22 +156,22 @@ impl PendingRequest {
 pub struct RequestQueue {
     /// Oldest first.
     requests: VecDeque<PendingRequest>,
-    /// How many requests, from the oldest on, were forwarded or need not be.
+    /// The number of requests at the front of the queue that were forwarded or need no forwarding.
     passed: usize,
-    /// How many requests have to be answered before the next write is forwarded.
+    /// The number of requests that must complete before the next write is forwarded.
     barrier: usize,
     /// The sum of [`PendingRequest::bytes`].
     bytes: usize,
-    /// The largest write since the queue was last empty, bytes.
+    /// The largest write since the queue was last empty, in bytes.
     write_bytes_max: usize,
     /// The sum of [`PendingRequest::response_bytes`] of the passed requests.
     reserved_bytes: usize,
-    /// Bytes of read responses since the client was last seen to have room.
+    /// Bytes of read responses sent since the client was last known to have drained its buffer.
     unread_bytes: usize,
     /// The limit for `reserved_bytes` and `unread_bytes` together.
     response_bytes_max: usize,
-    /// The oldest request is a read that waits until there is room for its response.
-    needs_room: bool,
+    /// The oldest request is a read that waits for buffer capacity for its response.
+    needs_capacity: bool,
 }
 
 impl RequestQueue {
@@ -181,7 +185,7 @@ impl RequestQueue {
             reserved_bytes: 0,
             unread_bytes: 0,
             response_bytes_max,
-            needs_room: false,
+            needs_capacity: false,
         }
     }
 
@@ -193,7 +197,7 @@ impl RequestQueue {
         self.requests.is_empty()
     }
 
-    /// The size of all requests, bytes.
+    /// The size of all requests, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -210,7 +214,8 @@ impl RequestQueue {
         self.requests.iter_mut()
     }
 
-    /// Appends a request. A read may return what an earlier request in the queue writes.
+    /// Appends a request. A read's size estimate covers earlier queued writes, whose data it may
+    /// return.
     pub fn push(&mut self, mut request: PendingRequest) {
         if let Waiting::Write(_) = request.waiting {
             self.write_bytes_max = self.write_bytes_max.max(request.bytes);
@@ -221,27 +226,27 @@ impl RequestQueue {
         self.requests.push_back(request);
     }
 
-    /// Removes the oldest request, which is answered.
+    /// Removes the oldest request, which has completed.
     pub fn pop(&mut self) -> Option<PendingRequest> {
-        let answered = self.requests.pop_front()?;
-        self.bytes -= answered.bytes;
+        let completed = self.requests.pop_front()?;
+        self.bytes -= completed.bytes;
         if self.passed > 0 {
             self.passed -= 1;
-            self.reserved_bytes -= answered.response_bytes;
+            self.reserved_bytes -= completed.response_bytes;
         }
         self.barrier = self.barrier.saturating_sub(1);
         if self.requests.is_empty() {
             self.write_bytes_max = 0;
         }
-        Some(answered)
+        Some(completed)
     }
 
-    pub fn needs_room(&self) -> bool {
-        self.needs_room
+    pub fn needs_capacity(&self) -> bool {
+        self.needs_capacity
     }
 
-    pub fn set_needs_room(&mut self, needs_room: bool) {
-        self.needs_room = needs_room;
+    pub fn set_needs_capacity(&mut self, needs_capacity: bool) {
+        self.needs_capacity = needs_capacity;
     }
 
     /// Bytes of read responses that the client may not have read yet.
@@ -253,12 +258,12 @@ impl RequestQueue {
         self.unread_bytes += bytes;
     }
 
-    /// The client has read most of the earlier responses.
-    pub fn record_room(&mut self) {
+    /// Records that the client has drained enough of the earlier responses.
+    pub fn record_drained(&mut self) {
         self.unread_bytes = 0;
     }
 
-    /// Takes the next request for the leader and its size, unless it has to wait.
+    /// Takes the next request to forward, with its size, unless it is blocked.
     pub fn take_next(&mut self, session: SessionId) -> Option<(ForwardedRequest, usize)> {
         let bytes = self.skip_to_next()?;
         let request = self.requests[self.passed].for_leader(session)?;
@@ -266,7 +271,8 @@ impl RequestQueue {
         Some((request, bytes))
     }
 
-    /// Passes the requests that the leader does not need. Returns the size of the next one, unless it has to wait.
+    /// Skips the requests that need no forwarding. Returns the size of the next one, unless it is
+    /// blocked.
     pub fn skip_to_next(&mut self) -> Option<usize> {
         while let Some(next) = self.requests.get(self.passed) {
             match next.waiting {
@@ -281,7 +287,7 @@ impl RequestQueue {
                 | Waiting::Written(_)
                 | Waiting::Reconfigured
                 | Waiting::Code(_)
-                | Waiting::Refused => self.pass(),
+                | Waiting::Rejected => self.pass(),
             }
         }
         None
@@ -290,7 +296,7 @@ impl RequestQueue {
     fn is_write_blocked(&self) -> bool {
         let may_overflow = self.reserved_bytes > 0
             && self.reserved_bytes + self.unread_bytes > self.response_bytes_max;
-        self.barrier > 0 || self.needs_room || may_overflow
+        self.barrier > 0 || self.needs_capacity || may_overflow
     }
 
     fn pass(&mut self) {
@@ -302,7 +308,7 @@ impl RequestQueue {
         }
     }
 
-    /// The requests that were forwarded or need not be, oldest first.
+    /// The requests that were forwarded or need no forwarding, oldest first.
     pub fn passed(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
         self.requests.iter_mut().take(self.passed)
     }
@@ -313,27 +319,27 @@ impl RequestQueue {
         passed.any(PendingRequest::is_write)
     }
 
-    /// There is a new leader: it gets everything that the previous one has not decided.
+    /// Prepares to resend all undecided requests to a new leader.
     pub fn rewind(&mut self) {
         (self.passed, self.barrier, self.reserved_bytes) = (0, 0, 0);
     }
 
-    /// The leader has rejected a write. Later requests must not be resent without it. Returns false if the write is
-    /// not in the queue.
+    /// Marks a write that the leader rejected, and all later requests, as rejected, so that they
+    /// are not resent without it. Returns false if the write is not in the queue.
     pub fn reject_from(&mut self, id: RequestId) -> bool {
         let is_earlier = |request: &&mut PendingRequest| !matches!(&request.waiting, Waiting::Write(write) if write.id == id);
         let rejected = self.requests.iter_mut().skip_while(is_earlier);
         rejected.fold(false, |_, request| {
-            request.waiting = Waiting::Refused;
+            request.waiting = Waiting::Rejected;
             true
         })
     }
 
-    /// The client has hung up. It reads no responses, but its writes still take effect.
+    /// Drops everything but the writes, which still take effect after the client has disconnected.
     pub fn retain_writes(&mut self) {
         let passed = self.requests.iter().take(self.passed);
         self.passed = passed.filter(|request| request.is_write()).count();
-        (self.barrier, self.reserved_bytes, self.needs_room) = (0, 0, false);
+        (self.barrier, self.reserved_bytes, self.needs_capacity) = (0, 0, false);
         self.requests.retain(PendingRequest::is_write);
         self.bytes = self.requests.iter().map(|request| request.bytes).sum();
     }
@@ -392,9 +398,9 @@ mod tests {
     }
 
     #[test]
-    fn a_write_stays_behind_a_read_that_needs_room_after_a_failover() {
+    fn a_write_stays_behind_a_read_that_awaits_capacity_after_a_failover() {
         let mut queue = queue_of([read(10), write(1)]);
-        queue.set_needs_room(true);
+        queue.set_needs_capacity(true);
         queue.rewind();
         assert_eq!(forward_all(&mut queue), 0);
     }
@@ -407,7 +413,7 @@ mod tests {
         queue.pop();
         queue.record_response(600);
         assert_eq!(forward_all(&mut queue), 0, "the first response is unread");
-        queue.record_room();
+        queue.record_drained();
         assert_eq!(forward_all(&mut queue), 1);
     }
 

@@ -1,11 +1,11 @@
 //! The content of a snapshot: writing a database to bytes, and loading it.
 //!
-//! It is a sequence of framed records (`docs/FORMATS.md`): Begin, Lineage, every session, every node, End. A
-//! snapshot on disk and one sent to a learner have the same content; the file and the link add
-//! checksums. A Pad record is written when a step would otherwise return no bytes.
+//! A snapshot is a sequence of framed records (`docs/FORMATS.md`): Begin, Lineage, every session,
+//! every node, End. A snapshot on disk and one sent to a learner have the same content; the file
+//! and the link add checksums. A Pad record is written when a step would otherwise return no bytes.
 //!
-//! What always holds: [`DatabaseLoader`] accepts only a complete snapshot whose records are in order
-//! and match the digests in it. Malformed bytes are a [`SnapshotError`], never a panic. The loader
+//! Invariants: [`DatabaseLoader`] accepts only a complete snapshot whose records are in order and
+//! match the digests in it. Malformed bytes are a [`SnapshotError`], never a panic. The loader
 //! buffers at most one incomplete record.
 
 use super::database::Database;
@@ -38,19 +38,19 @@ pub enum SnapshotError {
     Malformed(#[from] JuteError),
     #[error("not a snapshot")]
     NotASnapshot,
-    #[error("snapshot version {0}")]
+    #[error("unsupported snapshot version {0}")]
     Version(i32),
-    #[error("record of {0} bytes")]
+    #[error("invalid record length: {0} bytes")]
     RecordLength(u32),
     /// A record that is not allowed here.
-    #[error("record {tag} {place}")]
+    #[error("unexpected record with tag {tag} {place}")]
     Unexpected { tag: u8, place: &'static str },
     #[error(transparent)]
     Tree(#[from] LoadError),
     #[error("the sessions do not match their digest")]
     Sessions,
     #[error("the snapshot is incomplete")]
-    Cut,
+    Truncated,
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +62,8 @@ pub(super) struct BodyWriter {
 }
 
 impl BodyWriter {
-    /// Starts a snapshot with all sessions. The caller opens that of the tree in the same step.
+    /// Starts a snapshot and encodes all sessions. The caller opens the tree's snapshot in the same
+    /// step.
     pub fn begin(tree: &DataTree, sessions: &SessionTable, lineage: &Lineage) -> BodyWriter {
         let digest = tree.digest().wrapping_add(sessions.digest());
         let mut out = Writer::new();
@@ -118,7 +119,7 @@ impl BodyWriter {
             }
         }
         if out.is_empty() {
-            // Only numbers without a node were visited.
+            // This step visited only empty slots.
             out.framed(|out| out.byte(TAG_PAD));
         }
         out.split_front(bytes_max)
@@ -155,7 +156,7 @@ pub struct DatabaseLoader {
 }
 
 impl DatabaseLoader {
-    /// `hash_key` is that of the configuration.
+    /// Creates a loader. `hash_key` is the path hashing key from the configuration.
     pub fn new(hash_key: u64) -> DatabaseLoader {
         DatabaseLoader {
             hash_key,
@@ -205,7 +206,7 @@ impl DatabaseLoader {
         };
         match tag {
             TAG_PAD => {}
-            TAG_BEGIN => return Err(unexpected("again")),
+            TAG_BEGIN => return Err(unexpected("after the first Begin record")),
             TAG_LINEAGE => {
                 let ends = from.vector(|from| from.long().map(Zxid::from_wire))?;
                 let configuration = from.bool()?.then(|| Configuration::read(from));
@@ -227,7 +228,7 @@ impl DatabaseLoader {
             TAG_NODE => tree.node(from)?,
             TAG_END => {
                 if from.long()? as u64 != header.digest {
-                    return Err(unexpected("with another digest than Begin"));
+                    return Err(unexpected("whose digest differs from the Begin record's"));
                 }
                 self.ended = true;
             }
@@ -242,10 +243,10 @@ impl DatabaseLoader {
     /// The loaded database.
     pub fn finish(self) -> Result<Database, SnapshotError> {
         let Some((header, tree)) = self.started else {
-            return Err(SnapshotError::Cut);
+            return Err(SnapshotError::Truncated);
         };
         if !self.ended {
-            return Err(SnapshotError::Cut);
+            return Err(SnapshotError::Truncated);
         }
         if !self.pending.is_empty() {
             return Err(SnapshotError::Unexpected {

@@ -8,15 +8,15 @@ use hdrhistogram::Histogram;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Time after which quantiles begin to forget, ms.
+/// Length of one window of the quantile histograms, in ms.
 const RECENT_MS: u64 = 60_000;
 
-/// How long something took each time.
+/// Latency statistics: totals since the start, and histograms for recent quantiles.
 #[derive(Clone)]
 pub struct Durations {
     /// Since the start.
     pub all: Latency,
-    /// µs, of the last minute in which there were any and of the one before.
+    /// Latencies in µs, for the most recent minute that had samples and the one before.
     recent: [Histogram<u64>; 2],
     minute_began: Mono,
 }
@@ -29,7 +29,7 @@ impl fmt::Debug for Durations {
 
 impl Default for Durations {
     fn default() -> Durations {
-        let empty = Histogram::new(2).expect("two digits are possible");
+        let empty = Histogram::new(2).expect("two significant digits are a valid precision");
         Durations {
             all: Latency::default(),
             recent: [empty.clone(), empty],
@@ -51,8 +51,7 @@ impl Durations {
         recorded.expect("the histogram grows with its values");
     }
 
-    /// The duration that this part of the recent ones did not exceed, exact to a hundredth; 0 when
-    /// there are none.
+    /// The quantile `part` of the recent latencies in ms, accurate to 1%; 0 if there are none.
     pub fn quantile_ms(&self, part: f64) -> f64 {
         let [mut recent, before] = self.recent.clone();
         recent
@@ -96,22 +95,22 @@ pub struct Traffic {
 #[derive(Debug, Default)]
 pub struct ServerTraffic {
     pub all: Traffic,
-    /// Without the lengths of frames.
+    /// Excludes the length prefixes of frames.
     pub bytes_received: u64,
     pub connect_requests: u64,
-    /// Of these, the ones for a session that the client had already.
+    /// The connect requests that were for an existing session.
     pub reconnects: u64,
-    /// Connections that clients ended, or that broke.
+    /// Connections that were closed by the client or failed.
     pub dropped: u64,
     /// Requests that needed no transaction.
     pub reads: Durations,
     pub updates: Durations,
-    /// Answered requests by type. Types that this server does not know are not counted.
+    /// Completed requests by type. Unknown types are not counted.
     pub ops: BTreeMap<OpCode, u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LastAnswer {
+pub struct LastResponse {
     /// The type as on the wire.
     pub op: i32,
     pub xid: i32,
@@ -125,7 +124,7 @@ pub struct ConnTraffic {
     /// Unix ms.
     pub opened_ms: i64,
     pub all: Traffic,
-    pub last: Option<LastAnswer>,
+    pub last: Option<LastResponse>,
 }
 
 impl ConnTraffic {
@@ -137,14 +136,15 @@ impl ConnTraffic {
         }
     }
 
-    /// Counts an answered request, also in `server`, the counts of the whole server.
-    pub fn answered(&mut self, last: LastAnswer, was_write: bool, server: &mut ServerTraffic) {
+    /// Counts a completed request, both for this connection and in the totals of `server`.
+    pub fn completed(&mut self, last: LastResponse, was_write: bool, server: &mut ServerTraffic) {
         self.all.latency.add(last.latency_ns);
         server.all.latency.add(last.latency_ns);
         let received_at = Mono(last.at.0 - last.latency_ns);
-        match was_write {
-            true => server.updates.add(received_at, last.at),
-            false => server.reads.add(received_at, last.at),
+        if was_write {
+            server.updates.add(received_at, last.at)
+        } else {
+            server.reads.add(received_at, last.at)
         }
         if let Some(op) = OpCode::from_wire(last.op) {
             *server.ops.entry(op).or_default() += 1;
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_those_of_the_durations() {
+    fn quantiles_match_the_recorded_durations() {
         let mut durations = Durations::default();
         assert_eq!(durations.quantile_ms(0.5), 0.0);
         for ms in 1..=100 {
@@ -176,7 +176,7 @@ mod tests {
             let now = Mono(0).plus_ms(minute * RECENT_MS);
             durations.add(now, now);
         }
-        assert_eq!(durations.quantile_ms(1.0), 0.0, "what is old is forgotten");
+        assert_eq!(durations.quantile_ms(1.0), 0.0, "old samples are discarded");
         durations.add(Mono(0), Mono(u64::MAX));
     }
 }

@@ -1,11 +1,11 @@
 //! Transaction records: what is proposed, logged and applied.
 //!
-//! The layout is ZooKeeper's (`docs/FORMATS.md`), so that logs can be converted. A record holds
-//! results, not the request: versions are the new ones, paths include sequence numbers, and a
-//! failed write is an [`Txn::Error`].
+//! The layout is ZooKeeper's (`docs/FORMATS.md`), so that logs can be converted. A record holds the
+//! result of a request rather than the request: versions are the new ones, paths include sequence
+//! numbers, and a failed write is a [`Txn::Error`].
 //!
-//! What always holds: [`decode`] returns what [`encode`] was given; malformed bytes are an error
-//! value; a multi contains no multi.
+//! Invariants: [`decode`] is the inverse of [`encode`]; malformed bytes yield an error, never a
+//! panic; a multi contains no multi.
 //!
 //! In ZooKeeper: `SerializeUtils`, `TxnHeader` and the records of `org.apache.zookeeper.txn`.
 
@@ -26,7 +26,7 @@ pub enum TxnError {
     Unsupported(i32),
 }
 
-/// The type of the transaction is in [`Txn`].
+/// The header of a transaction. The transaction's type is in [`Txn`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TxnHeader {
     /// [`SessionId::NONE`] for transactions of the server itself.
@@ -56,9 +56,11 @@ pub struct CreateTxn {
 pub enum Txn {
     CreateSession {
         timeout_ms: i32,
-        /// `None` in older logs and those of ZooKeeper: it is computed.
+        /// `None` in older logs and in ZooKeeper's, where the password is computed from the session
+        /// id.
         password: Option<Password>,
-        /// Where its client is from now on; `None` in older logs and those of ZooKeeper.
+        /// The connection to which the session is now attached; `None` in older logs and in
+        /// ZooKeeper's.
         owner: Option<SessionOwner>,
     },
     CloseSession {
@@ -74,7 +76,7 @@ pub enum Txn {
     Delete {
         path: Arc<str>,
     },
-    /// The leader removes a container, or a node whose time to live is over.
+    /// The leader removes a container, or a node whose TTL has expired.
     DeleteContainer {
         path: Arc<str>,
     },
@@ -95,7 +97,7 @@ pub enum Txn {
         path: Arc<str>,
         version: i32,
     },
-    /// If the multi failed, every part is an [`Txn::Error`].
+    /// If the multi failed, every part is a [`Txn::Error`].
     Multi(Vec<Txn>),
     /// A configuration entry. The header names a session only if a `reconfig` request caused it.
     Configuration(Arc<Configuration>),
@@ -246,7 +248,7 @@ impl Txn {
         Ok(match known {
             OpCode::CreateSession => Txn::CreateSession {
                 timeout_ms: from.int()?,
-                // ZooKeeper's digest of 12 bytes is taken for neither of these.
+                // ZooKeeper's trailing 12-byte digest is not mistaken for either of these fields.
                 password: Password::read(from),
                 owner: read_owner(from),
             },
@@ -371,7 +373,8 @@ pub fn decode_configuration(bytes: &[u8]) -> Result<Option<Arc<Configuration>>, 
     }
 }
 
-/// Trailing bytes are ignored: ZooKeeper appends a digest of its tree.
+/// Decodes a transaction. Trailing bytes are ignored, because ZooKeeper appends a digest of its
+/// tree.
 pub fn decode(bytes: &[u8]) -> Result<(TxnHeader, Txn), TxnError> {
     let mut from = Reader::new(bytes);
     let header = TxnHeader {

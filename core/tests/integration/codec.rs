@@ -1,4 +1,4 @@
-//! Codecs: everything comes back as written, and malformed bytes are error values.
+//! Tests the codecs: values round-trip, and malformed bytes produce errors instead of panics.
 
 use bytes::Bytes;
 use gamekeeper_core::base::{ConnId, ServerId, SessionId, SessionOwner, Zxid};
@@ -75,7 +75,7 @@ fn set_data() -> impl Strategy<Value = SetDataRequest> {
     })
 }
 
-/// Within a multi the flags and the operation say the same.
+/// Generates a create whose flags agree with its opcode, as they must in a multi.
 fn create_in_multi() -> impl Strategy<Value = CreateRequest> {
     (create(0..4), any::<bool>()).prop_map(|(create, sequential)| CreateRequest {
         flags: match create.op {
@@ -144,9 +144,10 @@ fn request() -> impl Strategy<Value = Request> {
         (path(), watcher_type())
             .prop_map(|(path, kind)| Request::Read(ReadRequest::RemoveWatches { path, kind })),
         vec(
-            (path(), any::<bool>()).prop_map(|(path, data)| match data {
-                true => ReadOp::GetData { path },
-                false => ReadOp::GetChildren { path },
+            (path(), any::<bool>()).prop_map(|(path, data)| if data {
+                ReadOp::GetData { path }
+            } else {
+                ReadOp::GetChildren { path }
             }),
             0..4
         )
@@ -260,7 +261,7 @@ fn header() -> impl Strategy<Value = TxnHeader> {
 
 proptest! {
     #[test]
-    fn requests_come_back_as_written(request in request(), xid: i32) {
+    fn requests_round_trip(request in request(), xid: i32) {
         let frame = request.frame(xid);
         let (header, body) = RequestHeader::split(&frame).unwrap();
         prop_assert_eq!(header.xid, xid);
@@ -268,7 +269,7 @@ proptest! {
     }
 
     #[test]
-    fn every_cut_request_is_an_error(request in request(), at in any::<prop::sample::Index>()) {
+    fn every_truncated_request_is_an_error(request in request(), at in any::<prop::sample::Index>()) {
         let frame = request.frame(1);
         let (header, body) = RequestHeader::split(&frame).unwrap();
         if !body.is_empty() {
@@ -289,7 +290,7 @@ proptest! {
     }
 
     #[test]
-    fn responses_come_back_as_written((op, response) in response(), xid: i32, zxid: u64) {
+    fn responses_round_trip((op, response) in response(), xid: i32, zxid: u64) {
         let frame = response.frame(xid, Zxid(zxid));
         let (header, body) = ReplyHeader::split(&frame).unwrap();
         prop_assert_eq!(header, ReplyHeader::new(xid, Zxid(zxid), ErrorCode::Ok));
@@ -297,14 +298,14 @@ proptest! {
     }
 
     #[test]
-    fn transactions_come_back_as_written(header in header(), txn in any_txn()) {
+    fn transactions_round_trip(header in header(), txn in any_txn()) {
         let bytes = txn::encode(&header, &txn);
         prop_assert_eq!(txn::HEADER_BYTES + txn.encoded_len(), bytes.len());
         prop_assert_eq!(txn::decode(&bytes), Ok((header, txn)));
     }
 
     #[test]
-    fn handshakes_come_back_as_written(
+    fn handshakes_round_trip(
         zxid: i64, timeout_ms: i32, session: i64, password in data(), read_only: Option<bool>,
     ) {
         let request = ConnectRequest {
@@ -399,7 +400,7 @@ fn a_multi_with_a_malformed_operation_fails_as_a_whole() {
         flags,
     };
     assert!(part(create(3, Some(Vec::new()))).is_ok());
-    // A time to live needs an operation that has one.
+    // TTL flags require the createTTL opcode.
     for flags in [-1, 5, 6, 7] {
         let got = part(create(flags, Some(Acl::open())));
         assert!(matches!(got, Err(DecodeError::Marshalling(_))), "{flags}");
@@ -407,7 +408,7 @@ fn a_multi_with_a_malformed_operation_fails_as_a_whole() {
     let got = part(create(0, None));
     assert!(matches!(got, Err(DecodeError::Marshalling(_))));
     let Ok(Request::Write(WriteRequest::Multi(ops))) = part(create(4, Some(Acl::open()))) else {
-        panic!("a create with the flags of a container is one");
+        panic!("a create with container flags must decode");
     };
     assert_eq!(ops[0].op(), OpCode::CreateContainer);
     // A read within a multi: getData of "/a" without a watch.
@@ -419,7 +420,7 @@ fn a_multi_with_a_malformed_operation_fails_as_a_whole() {
 }
 
 #[test]
-fn what_a_client_must_not_send_is_unimplemented() {
+fn server_only_and_unknown_opcodes_are_unimplemented() {
     for op in [0, 10, 13, 20, 99, 102, 9999, -1, -2, -10, -12] {
         assert_eq!(
             Request::decode(op, b""),
@@ -502,7 +503,7 @@ fn records_of_older_and_newer_logs_are_read() {
     let mut with_digest = bytes.to_vec();
     with_digest.extend_from_slice(&[0, 0, 0, 2, 1, 2, 3, 4, 5, 6, 7, 8]);
     assert_eq!(txn::decode(&with_digest), Ok((header, create)));
-    // It is not taken for the password or the owner of a session.
+    // The digest is not mistaken for the password or the owner of a session.
     let open = Txn::CreateSession {
         timeout_ms: 4000,
         password: None,

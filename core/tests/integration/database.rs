@@ -1,5 +1,5 @@
-//! Compares tree and database with a simple model written from the documentation of the stat fields,
-//! and takes snapshots in small steps while writes go on.
+//! Compares tree and database with a simple model written from the documentation of the stat
+//! fields, and takes snapshots in small steps while writes continue.
 
 use bytes::Bytes;
 use gamekeeper_core::base::{Epoch, SessionId, Zxid};
@@ -406,7 +406,7 @@ fn take(database: &mut Database, id: SnapshotId, bytes_max: usize) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn the_tree_does_what_the_model_does(steps in prop::collection::vec(step(), 0..80)) {
+    fn the_tree_matches_the_model(steps in prop::collection::vec(step(), 0..80)) {
         let mut pair = Pair::new();
         for step in &steps {
             pair.run(step);
@@ -414,8 +414,8 @@ proptest! {
         }
     }
 
-    /// Equal states have equal digests, also when one was loaded from a snapshot or had changed
-    /// meanwhile.
+    /// Equal states have equal digests, even if one was loaded from a snapshot or was reached
+    /// through different changes.
     #[test]
     fn digests_depend_on_the_state_alone(steps in prop::collection::vec(step(), 0..60)) {
         let mut pair = Pair::new();
@@ -435,7 +435,7 @@ proptest! {
     /// Several open snapshots, steps of a few bytes, writes in between, and some snapshots
     /// cancelled.
     #[test]
-    fn a_snapshot_holds_the_state_of_its_beginning(
+    fn a_snapshot_holds_the_state_at_its_start(
         steps in prop::collection::vec((step(), 0u8..8, 1usize..300), 0..80),
     ) {
         let mut pair = Pair::new();
@@ -476,7 +476,7 @@ proptest! {
     }
 
     #[test]
-    fn a_body_may_come_in_pieces_of_any_size(
+    fn a_body_may_arrive_in_chunks_of_any_size(
         steps in prop::collection::vec(step(), 0..40), piece in 1usize..60,
     ) {
         let mut pair = Pair::new();
@@ -491,9 +491,9 @@ proptest! {
     }
 
     /// After one flipped byte, a truncation or trailing bytes, loading must neither panic nor
-    /// return another state.
+    /// return a different state.
     #[test]
-    fn a_damaged_body_is_refused(
+    fn a_corrupt_body_is_rejected(
         steps in prop::collection::vec(step(), 0..40),
         at in any::<prop::sample::Index>(), flip in 1u8.., cut in any::<prop::sample::Index>(),
     ) {
@@ -507,7 +507,8 @@ proptest! {
         body.pop();
         let at = at.index(body.len());
         body[at] ^= flip;
-        // The digest covers neither the zxid nor the lineage; the checksums of the snapshot file do.
+        // The digest covers neither the zxid nor the lineage; the checksums of the snapshot file
+        // do.
         match Database::load(&body) {
             Err(_) => {}
             Ok(loaded) if loaded.last_zxid() == pair.database.last_zxid() => {
@@ -552,7 +553,7 @@ fn apply(database: &mut Database, session: i64, txn: &Txn) -> Result<(), Databas
 }
 
 #[test]
-fn the_first_nodes_look_as_in_zookeeper() {
+fn the_initial_nodes_match_zookeeper() {
     let database = Database::new();
     let stat = |path: &str| database.tree().get(path).unwrap().stat();
     assert_eq!(stat("/").cversion, -1);
@@ -564,7 +565,7 @@ fn the_first_nodes_look_as_in_zookeeper() {
 }
 
 #[test]
-fn a_failed_multi_answers_with_its_results_and_changes_nothing() {
+fn a_failed_multi_returns_its_results_and_changes_nothing() {
     let mut database = Database::new();
     let digest = database.digest();
     let header = header(1, 1);
@@ -589,7 +590,7 @@ fn a_failed_multi_answers_with_its_results_and_changes_nothing() {
 }
 
 #[test]
-fn a_transaction_that_does_not_fit_is_an_error() {
+fn an_inconsistent_transaction_is_an_error() {
     let misfits = [
         create("/a/b"),
         create("/zookeeper"),
@@ -628,7 +629,7 @@ fn a_transaction_that_does_not_fit_is_an_error() {
 }
 
 #[test]
-fn a_payload_with_another_zxid_or_malformed_is_an_error() {
+fn a_wrong_zxid_or_a_malformed_payload_is_an_error() {
     let mut database = Database::new();
     let header = header(2, 1);
     let payload = txn::encode(&header, &create("/a"));
@@ -640,7 +641,7 @@ fn a_payload_with_another_zxid_or_malformed_is_an_error() {
 
 #[test]
 #[should_panic(expected = "was applied after")]
-fn a_gap_in_the_order_is_a_broken_invariant() {
+fn a_gap_in_zxids_panics() {
     let header = header(2, 1);
     let payload = txn::encode(&header, &create("/a"));
     let _ = Database::new().apply(header.zxid, &payload);
@@ -732,7 +733,7 @@ fn other_snapshot_versions_are_errors() {
     assert_eq!(Database::load(&body), Err(SnapshotError::Version(9)));
     body[5] = 0;
     assert_eq!(Database::load(&body), Err(SnapshotError::NotASnapshot));
-    assert_eq!(Database::load(b""), Err(SnapshotError::Cut));
+    assert_eq!(Database::load(b""), Err(SnapshotError::Truncated));
     let huge = [0x7f, 0xff, 0xff, 0xff, 1];
     assert_eq!(
         Database::load(&huge),

@@ -1,4 +1,4 @@
-//! Legal but large or unusual requests. They must neither stop a server nor get a wrong answer.
+//! Legal but large or unusual requests. They must neither crash a server nor get a wrong response.
 
 use crate::testbed::Cluster;
 use bytes::Bytes;
@@ -57,7 +57,7 @@ fn other_clients_are_served(c: &mut Cluster) {
 }
 
 #[test]
-fn identities_have_a_bound_in_bytes() {
+fn identities_are_limited_in_bytes() {
     for server in (1..=3).map(ServerId) {
         let mut c = ensemble();
         let (conn, _, _) = c.connect(server);
@@ -72,7 +72,7 @@ fn identities_have_a_bound_in_bytes() {
         let request = Request::Write(WriteRequest::Create(create("/one", Acl::creator_all())));
         c.send(server, conn, 1, &request);
         c.run_until_idle();
-        let (header, _) = c.reply(conn).expect("an answer to the first");
+        let (header, _) = c.reply(conn).expect("a response to the first auth packet");
         assert_eq!(header.err, ErrorCode::AuthFailed.to_wire());
         assert!(c.reply(conn).is_none(), "then the connection is closed");
         other_clients_are_served(&mut c);
@@ -80,20 +80,20 @@ fn identities_have_a_bound_in_bytes() {
 }
 
 #[test]
-fn a_transaction_too_large_for_the_log_is_refused() {
+fn a_transaction_too_large_for_the_log_is_rejected() {
     for server in (1..=3).map(ServerId) {
         let mut c = ensemble();
         let (conn, _, _) = c.connect(server);
         for i in 0..IDENTITIES_MAX - 4 {
             add_identity(&mut c, server, conn, format!("u{i}:p"));
             c.run_until_idle();
-            assert_eq!(c.reply(conn).expect("an answer").0.err, 0);
+            assert_eq!(c.reply(conn).expect("a response").0.err, 0);
         }
         let ops = (0..7000).map(|i| create(&format!("/x{i}"), Acl::creator_all()));
         let request = Request::Write(WriteRequest::Multi(ops.map(MultiOp::Create).collect()));
         c.send(server, conn, 1, &request);
         c.run_until_idle();
-        let (header, body) = c.reply(conn).expect("an answer");
+        let (header, body) = c.reply(conn).expect("a response");
         assert_eq!(header.err, 0, "the failure is in the body");
         let code = ErrorCode::MarshallingError.to_wire().to_be_bytes();
         assert!(body.windows(4).any(|bytes| bytes == code));
@@ -103,7 +103,7 @@ fn a_transaction_too_large_for_the_log_is_refused() {
 }
 
 #[test]
-fn the_cost_of_an_acl_grows_with_its_length_only() {
+fn the_cost_of_an_acl_is_linear_in_its_length() {
     // If every entry were compared with every other, this would take minutes.
     let entry = |i: u32| {
         Acl::new(
@@ -123,7 +123,7 @@ fn the_cost_of_an_acl_grows_with_its_length_only() {
 }
 
 #[test]
-fn a_multi_with_too_many_acl_comparisons_is_refused() {
+fn a_multi_with_too_many_acl_comparisons_is_rejected() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ServerId(1));
     let acl = (0..190).map(|i| Acl::new(perms::ALL, Id::new("digest", format!("u{i}:x"))));
@@ -133,8 +133,8 @@ fn a_multi_with_too_many_acl_comparisons_is_refused() {
         path: "/closed".into(),
         version: 0,
     });
-    // Every check is denied, but a multi ends with the first failure. So it starts with a node that
-    // can be read by an identity at the end of its ACL.
+    // A check of that node is denied, and a multi stops at its first failure. The expensive multi
+    // therefore checks a node that is readable through the last entry of its ACL.
     let (conn, _, _) = c.connect(ServerId(1));
     add_identity(&mut c, ServerId(1), conn, "me:p".into());
     c.run_until_idle();
@@ -154,11 +154,15 @@ fn a_multi_with_too_many_acl_comparisons_is_refused() {
     });
     let (few, many) = (vec![mine.clone(); 100], vec![mine; 30_000]);
     let code = ErrorCode::MarshallingError.to_wire().to_be_bytes();
-    for (xid, ops, refused) in [(2, few, false), (3, many, true), (4, vec![check], false)] {
+    for (xid, ops, rejected) in [(2, few, false), (3, many, true), (4, vec![check], false)] {
         let request = Request::Write(WriteRequest::Multi(ops));
         assert!(request.frame(xid).len() <= FRAME_BYTES_MAX);
         let (_, body) = c.ask(ServerId(1), conn, xid, &request);
-        assert_eq!(body.windows(4).any(|bytes| bytes == code), refused, "{xid}");
+        assert_eq!(
+            body.windows(4).any(|bytes| bytes == code),
+            rejected,
+            "{xid}"
+        );
     }
 }
 
@@ -180,13 +184,13 @@ fn the_zxid_of_an_error_includes_earlier_writes() {
     let newest = (1..=5)
         .map(|_| c.reply(conn).expect("created").0.zxid)
         .max();
-    let (header, _) = c.reply(conn).expect("an answer");
+    let (header, _) = c.reply(conn).expect("a response");
     assert_eq!(header.err, ErrorCode::MarshallingError.to_wire());
     assert_eq!(Some(header.zxid), newest);
 }
 
 #[test]
-fn an_unknown_operation_is_answered_and_ends_the_connection() {
+fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
     let mut c = ensemble();
     for op in [0, 13, 9999] {
         let (conn, _, _) = c.connect(ServerId(1));
@@ -195,8 +199,8 @@ fn an_unknown_operation_is_answered_and_ends_the_connection() {
         let write = Request::Write(WriteRequest::Create(create("/never", Acl::open())));
         c.send(ServerId(1), conn, 3, &write);
         c.run_until_idle();
-        assert_eq!(c.reply(conn).expect("an answer").0.xid, 1);
-        let (header, _) = c.reply(conn).expect("an answer");
+        assert_eq!(c.reply(conn).expect("a response").0.xid, 1);
+        let (header, _) = c.reply(conn).expect("a response");
         let expected = (2, -1, ErrorCode::Unimplemented.to_wire());
         assert_eq!((header.xid, header.zxid, header.err), expected);
         assert!(c.reply(conn).is_none(), "closed");
@@ -207,11 +211,11 @@ fn an_unknown_operation_is_answered_and_ends_the_connection() {
 }
 
 #[test]
-fn a_stranger_may_only_authenticate_itself() {
+fn an_unauthenticated_client_may_only_authenticate() {
     let mut c = Cluster::configured(1, |config| {
         config.service.accounts.required_schemes = vec!["digest".to_string()];
     });
-    let (server, refused) = (ServerId(1), ErrorCode::SessionClosedRequireSaslAuth);
+    let (server, rejected) = (ServerId(1), ErrorCode::SessionClosedRequireSaslAuth);
     let write = || Request::Write(WriteRequest::Create(create("/a", Acl::open())));
     for request in [
         write(),
@@ -223,14 +227,14 @@ fn a_stranger_may_only_authenticate_itself() {
         c.send(server, conn, 2, &request);
         c.send(server, conn, 3, &write());
         c.run_until_idle();
-        let (header, _) = c.reply(conn).expect("an answer");
-        assert_eq!((header.xid, header.err), (2, refused.to_wire()));
+        let (header, _) = c.reply(conn).expect("a response");
+        assert_eq!((header.xid, header.err), (2, rejected.to_wire()));
         assert!(c.reply(conn).is_none(), "closed");
     }
     let (conn, _, _) = c.connect(server);
     add_identity(&mut c, server, conn, "u:p".to_string());
     c.run_until_idle();
-    assert_eq!(c.reply(conn).expect("an answer").0.err, 0);
+    assert_eq!(c.reply(conn).expect("a response").0.err, 0);
     assert_eq!(c.ask(server, conn, 1, &write()).0.err, 0);
 }
 
@@ -241,16 +245,16 @@ fn an_unsupported_operation_leaves_the_connection_open() {
     c.send_raw(ServerId(1), conn, 1, OpCode::Sasl.to_wire(), b"");
     c.send(ServerId(1), conn, 2, &exists("/", false));
     c.run_until_idle();
-    let (header, _) = c.reply(conn).expect("an answer");
+    let (header, _) = c.reply(conn).expect("a response");
     assert_eq!(
         (header.xid, header.err),
         (1, ErrorCode::Unimplemented.to_wire())
     );
-    assert_eq!(c.reply(conn).expect("an answer").0.xid, 2);
+    assert_eq!(c.reply(conn).expect("a response").0.xid, 2);
 }
 
 #[test]
-fn a_read_after_close_session_is_not_answered() {
+fn a_read_after_close_session_gets_no_response() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ServerId(1));
     c.send(
@@ -261,12 +265,12 @@ fn a_read_after_close_session_is_not_answered() {
     );
     c.send(ServerId(1), conn, 2, &exists("/", false));
     c.run_until_idle();
-    assert_eq!(c.reply(conn).expect("an answer").0.xid, 1);
+    assert_eq!(c.reply(conn).expect("a response").0.xid, 1);
     assert!(c.reply(conn).is_none(), "closed");
 }
 
 #[test]
-fn exists_of_a_path_with_a_zero_byte_is_refused_and_leaves_no_watch() {
+fn exists_of_a_path_with_a_zero_byte_is_rejected_and_leaves_no_watch() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ServerId(1));
     let (header, _) = c.ask(ServerId(1), conn, 1, &exists("/a\0b", true));
@@ -274,7 +278,7 @@ fn exists_of_a_path_with_a_zero_byte_is_refused_and_leaves_no_watch() {
 }
 
 #[test]
-fn malformed_text_that_grows_when_it_is_replaced_is_forwarded() {
+fn invalid_utf8_that_grows_when_replaced_is_still_forwarded() {
     let mut c = ensemble();
     for server in (1..=3).map(ServerId) {
         let (conn, _, _) = c.connect(server);
@@ -282,13 +286,13 @@ fn malformed_text_that_grows_when_it_is_replaced_is_forwarded() {
         let body = [&(path.len() as i32).to_be_bytes(), &path[..], &[0; 4]].concat();
         c.send_raw(server, conn, 1, OpCode::Delete.to_wire(), &body);
         c.run_until_idle();
-        let (header, _) = c.reply(conn).expect("an answer");
+        let (header, _) = c.reply(conn).expect("a response");
         assert_eq!(header.err, ErrorCode::BadArguments.to_wire());
     }
 }
 
 #[test]
-fn the_names_in_the_answer_to_a_multi_read_have_a_bound() {
+fn the_child_names_in_a_multi_read_response_are_limited() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ServerId(1));
     let child = Request::Write(WriteRequest::Create(create(
@@ -305,7 +309,7 @@ fn the_names_in_the_answer_to_a_multi_read_have_a_bound() {
 }
 
 #[test]
-fn long_answers_to_one_client_take_several_steps() {
+fn large_responses_to_one_client_take_several_steps() {
     let mut c = ensemble();
     let server = ServerId(1);
     let (conn, _, _) = c.connect(server);
@@ -323,15 +327,19 @@ fn long_answers_to_one_client_take_several_steps() {
             &Request::Read(ReadRequest::MultiRead(vec![read.clone(); 500])),
         );
     }
-    // The reads must not see it.
+    // The reads must not see this write.
     let later = Request::Write(WriteRequest::Create(create("/later", Acl::open())));
     c.send(server, conn, 11, &later);
-    c.most_answers = 0;
+    c.responses_per_step_max = 0;
     c.run_until_idle();
-    assert!(c.most_answers < 5, "{} in one step", c.most_answers);
+    assert!(
+        c.responses_per_step_max < 5,
+        "{} in one step",
+        c.responses_per_step_max
+    );
     let zxids: Vec<i64> = (0..=11)
         .map(|xid| {
-            let (header, _) = c.reply(conn).expect("an answer");
+            let (header, _) = c.reply(conn).expect("a response");
             assert_eq!((header.xid, header.err), (xid, 0));
             header.zxid
         })
@@ -339,7 +347,7 @@ fn long_answers_to_one_client_take_several_steps() {
     assert!(zxids[..11].iter().all(|zxid| *zxid == zxids[0]) && zxids[0] < zxids[11]);
 }
 
-/// Sends writes and long reads at once, and what each read has returned.
+/// Pipelines writes and large reads, and returns the result of each read.
 fn values_read(limits: Limits, steps: &str) -> Vec<Result<u8, i32>> {
     let mut c = Cluster::with_limits(1, limits);
     c.run(5_000);
@@ -373,7 +381,7 @@ fn values_read(limits: Limits, steps: &str) -> Vec<Result<u8, i32>> {
 }
 
 #[test]
-fn long_answers_that_wait_for_room_show_the_writes_before_them_and_no_others() {
+fn reads_that_await_capacity_see_exactly_the_earlier_writes() {
     let mut limits = Limits {
         client_backlog_bytes: 256_000,
         ..Limits::default()
@@ -387,10 +395,10 @@ fn long_answers_that_wait_for_room_show_the_writes_before_them_and_no_others() {
 }
 
 #[test]
-fn an_answer_that_is_too_long_is_an_error() {
+fn an_oversized_response_is_an_error() {
     let limits = Limits {
         client_backlog_bytes: 256_000,
-        answer_bytes_max: 9000,
+        response_bytes_max: 9000,
         ..Limits::default()
     };
     let error = Err(ErrorCode::MarshallingError.to_wire());
@@ -418,10 +426,10 @@ fn identities_count_as_bytes_of_each_write() {
     assert!(is_paused(&c));
 }
 
-/// However much a client sends, nobody is refused. The others wait for a few of its writes, wherever it is
-/// connected and with however many connections.
+/// However many writes one client sends, no request is rejected. Other clients wait for only a few
+/// of those writes, whichever server the flood arrives at and however many connections it uses.
 #[test]
-fn a_flood_of_writes_delays_others_by_a_few() {
+fn a_flood_of_writes_barely_delays_other_clients() {
     const FLOOD: i32 = 1000;
     let limits = Limits {
         proposals: 4,
@@ -457,7 +465,7 @@ fn a_flood_of_writes_delays_others_by_a_few() {
         }
         c.run_until_idle();
         for (server, conn) in others {
-            let (header, _) = c.reply(conn).expect("an answer");
+            let (header, _) = c.reply(conn).expect("a response");
             let earlier = header.zxid as u32 - before - 1;
             assert_eq!(header.err, 0);
             assert!(
@@ -468,16 +476,16 @@ fn a_flood_of_writes_delays_others_by_a_few() {
         for xid in 0..FLOOD {
             let (header, _) = c
                 .reply(flood[xid as usize % flood.len()])
-                .expect("an answer");
+                .expect("a response");
             assert_eq!((header.xid, header.err), (xid, 0), "in their order");
         }
     }
 }
 
-/// The client may have been at another server in between, where the first of several waiting writes
-/// was refused: the others must not take effect without it.
+/// The client may have been connected to another server in between, where the first of several
+/// queued writes was rejected. The others must not take effect without it.
 #[test]
-fn what_waits_at_the_leader_is_void_once_the_client_reconnects() {
+fn writes_queued_at_the_leader_are_dropped_when_the_client_reconnects() {
     let limits = Limits {
         proposals: 1,
         ..Limits::default()
@@ -510,9 +518,9 @@ fn what_waits_at_the_leader_is_void_once_the_client_reconnects() {
 /// Nodes that one request can create.
 const PART: usize = 5000;
 
-/// ZooKeeper ends a session with one transaction. For so many nodes that takes seconds.
+/// ZooKeeper closes a session in one transaction, which takes seconds with this many nodes.
 #[test]
-fn a_session_with_very_many_nodes_ends_in_parts() {
+fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
     let mut c = ensemble();
     let leader = c.leader().expect("a leader");
     let (conn, session, password) = c.connect(leader);
@@ -536,14 +544,20 @@ fn a_session_with_very_many_nodes_ends_in_parts() {
     let write = Request::Write(WriteRequest::Create(create("/other", Acl::open())));
     c.send(leader, other, 1, &write);
     assert!(c.run_until(|c| c.inbox[&other].len() == 1));
-    assert!(left(&c, leader) > 0, "others do not wait for the last part");
-    assert!(c.inbox[&conn].is_empty(), "it is answered after the last");
-    // Nobody gets back what is left when the leader crashes.
+    assert!(
+        left(&c, leader) > 0,
+        "others do not wait for the last batch"
+    );
+    assert!(
+        c.inbox[&conn].is_empty(),
+        "the reply follows the last batch"
+    );
+    // After a leader crash, the client cannot reattach to the partially deleted session.
     c.crash(leader);
     while c.leader().is_none() {
         c.run(1);
     }
-    let next = c.leader().expect("just seen");
+    let next = c.leader().expect("a new leader");
     assert!(left(&c, next) > 0);
     let again = ConnectRequest {
         session,
@@ -558,7 +572,7 @@ fn a_session_with_very_many_nodes_ends_in_parts() {
     assert!(c.agrees());
 }
 
-/// A node that only `ann:p` may read and write, and a stranger's connection.
+/// Creates a node that only `ann:p` may read and write. Returns an unauthenticated connection.
 fn guarded_node(c: &mut Cluster) -> (ServerId, ConnId) {
     let server = c.leader().expect("a leader");
     let (owner, _, _) = c.connect(server);
@@ -573,7 +587,7 @@ fn guarded_node(c: &mut Cluster) -> (ServerId, ConnId) {
 }
 
 #[test]
-fn quotas_need_the_right_to_write_what_they_limit() {
+fn quotas_require_write_permission_on_the_limited_node() {
     let mut c = ensemble();
     let (server, stranger) = guarded_node(&mut c);
     let mut create = |xid, path: &str| {
@@ -581,15 +595,18 @@ fn quotas_need_the_right_to_write_what_they_limit() {
         c.ask(server, stranger, xid, &request).0.err
     };
     assert_eq!(create(1, "/zookeeper/quota/mine"), 0);
-    let refused = ErrorCode::NoAuth.to_wire();
-    assert_eq!(create(2, "/zookeeper/quota/mine/zookeeper_limits"), refused);
-    assert_eq!(create(3, "/zookeeper/quota/mine/zookeeper_stats"), refused);
+    let rejected = ErrorCode::NoAuth.to_wire();
+    assert_eq!(
+        create(2, "/zookeeper/quota/mine/zookeeper_limits"),
+        rejected
+    );
+    assert_eq!(create(3, "/zookeeper/quota/mine/zookeeper_stats"), rejected);
     assert_eq!(create(4, "/zookeeper/quota/open"), 0);
     assert_eq!(create(5, "/zookeeper/quota/open/zookeeper_limits"), 0);
 }
 
 #[test]
-fn watches_of_a_reconnected_client_tell_nothing_of_what_it_may_not_read() {
+fn set_watches_reveals_nothing_about_unreadable_nodes() {
     let mut c = ensemble();
     let (server, stranger) = guarded_node(&mut c);
     let lists = SetWatches {
@@ -601,6 +618,6 @@ fn watches_of_a_reconnected_client_tell_nothing_of_what_it_may_not_read() {
     };
     c.send(server, stranger, -8, &Request::SetWatches(lists));
     c.run_until_idle();
-    let (header, _) = c.reply(stranger).expect("an answer");
+    let (header, _) = c.reply(stranger).expect("a response");
     assert_eq!((header.xid, header.err), (-8, 0));
 }

@@ -1,4 +1,4 @@
-//! Complete servers, from client frames to client frames.
+//! End-to-end tests of complete servers, driven through client frames.
 
 use crate::testbed::{Cluster, config};
 use gamekeeper_core::base::event::Notice;
@@ -75,12 +75,12 @@ fn a_single_server_starts_and_serves() {
         3,
         &Request::Write(WriteRequest::Create(create("/a", 0))),
     );
-    assert_eq!(header.err, -110, "a refused write has its own zxid");
+    assert_eq!(header.err, -110, "a failed write has its own zxid");
     assert_eq!(header.zxid & 0xffff_ffff, 3);
 }
 
 #[test]
-fn snapshots_become_rarer_as_they_become_longer_but_not_rare() {
+fn snapshots_become_less_frequent_as_they_grow_but_within_a_bound() {
     let mut c = Cluster::configured(1, |config| config.snapshot_txns = 1);
     let (conn, _, _) = c.connect(ONE);
     let mut taken = |nodes: std::ops::Range<i32>, data: usize| {
@@ -166,7 +166,7 @@ fn a_crashed_leader_is_replaced_and_nothing_is_lost() {
         read_only: Some(false),
         ..ConnectRequest::default()
     };
-    let (conn, again, _) = c.handshake(next, &request).expect("the session lives on");
+    let (conn, again, _) = c.handshake(next, &request).expect("the session survives");
     assert_eq!(again, session);
     assert_eq!(c.ask(next, conn, 3, &get("/kept", false)).0.err, 0);
     assert_eq!(c.ask(next, conn, 4, &get("/mine", false)).0.err, 0);
@@ -176,9 +176,9 @@ fn a_crashed_leader_is_replaced_and_nothing_is_lost() {
     assert!(c.agrees(), "the old leader has caught up");
 }
 
-/// Whether the leader dies, or only stands still and comes back with what it was sent before.
+/// Covers a leader that crashes, and one that is paused and then resumes with its queued messages.
 #[test]
-fn clients_of_other_servers_do_not_notice_a_change_of_leader() {
+fn clients_of_other_servers_do_not_notice_a_failover() {
     for comes_back in [false, true] {
         let mut c = Cluster::new(3);
         c.run(2000);
@@ -188,7 +188,7 @@ fn clients_of_other_servers_do_not_notice_a_change_of_leader() {
         let (leaving, _, _) = c.connect(follower);
         let sequential = Request::Write(WriteRequest::Create(create("/s-", 2)));
         c.ask(follower, conn, 1, &sequential);
-        // It takes the next number.
+        // This create consumes the next sequence number.
         let own = Request::Write(WriteRequest::Create(create("/own", 1)));
         c.ask(follower, leaving, 1, &own);
         c.pause(leader);
@@ -209,14 +209,14 @@ fn clients_of_other_servers_do_not_notice_a_change_of_leader() {
             c.run(1_500);
         }
         for xid in 2..=9 {
-            let (header, body) = c.reply(conn).expect("an answer, however late");
+            let (header, body) = c.reply(conn).expect("a response, however late");
             assert_eq!((header.xid, header.err), (xid, 0));
             let path = format!("/s-{xid:010}").into();
             let created = Response::decode(OpCode::Create, &body);
             assert_eq!(
                 created,
                 Ok(Response::Create { path }),
-                "done once, in order"
+                "applied once, in order"
             );
         }
         assert_eq!(c.reply(conn).expect("the read").0.xid, 10);
@@ -227,14 +227,14 @@ fn clients_of_other_servers_do_not_notice_a_change_of_leader() {
         assert_eq!(
             gone.0.err,
             ErrorCode::NoNode.to_wire(),
-            "its farewell was heard"
+            "the closeSession of the disconnected client took effect"
         );
         assert!(c.agrees());
     }
 }
 
 #[test]
-fn a_leader_takes_no_new_clients_if_it_does_not_serve() {
+fn a_leader_accepts_no_new_clients_if_it_does_not_serve() {
     let mut c = Cluster::configured(3, |config| config.service.leader_serves = false);
     c.run(2000);
     let leader = c.leader().expect("a leader");
@@ -246,7 +246,7 @@ fn a_leader_takes_no_new_clients_if_it_does_not_serve() {
 }
 
 #[test]
-fn one_server_audits_the_end_of_an_ephemeral_node_with_who_ended_it() {
+fn exactly_one_server_audits_the_deletion_of_an_ephemeral_node() {
     let mut c = Cluster::new(3);
     c.run(2000);
     for server in (1..=3).map(ServerId) {
@@ -335,7 +335,7 @@ fn a_notification_precedes_the_data_that_fired_it() {
 }
 
 #[test]
-fn a_write_after_a_sync_waits_for_the_syncs_answer() {
+fn a_write_after_a_sync_waits_for_the_sync_response() {
     let database = Database::default();
     let config = config(ONE, Members::default()).service;
     let mut clients = ClientConnections::new(ONE, 10_000, Limits::default(), &config);
@@ -411,7 +411,7 @@ fn a_write_after_a_sync_waits_for_the_syncs_answer() {
 }
 
 #[test]
-fn a_stopped_server_answers_first_and_is_replaced_at_once() {
+fn a_stopping_server_drains_its_requests_and_is_replaced_immediately() {
     for stopped in 1..=3 {
         let mut c = Cluster::new(3);
         c.run(2000);
@@ -431,11 +431,11 @@ fn a_stopped_server_answers_first_and_is_replaced_at_once() {
         c.run_until_idle();
         assert_eq!(c.halted, [(stopped, None)], "leader {leader}");
         for xid in 1..=20 {
-            assert_eq!(c.reply(conn).expect("an answer").0.xid, xid);
+            assert_eq!(c.reply(conn).expect("a response").0.xid, xid);
         }
         assert!(c.reply(conn).is_none() && c.reply(idle).is_none(), "closed");
         c.crash(stopped);
-        // The election needs no timeout, because all remaining servers agree at once.
+        // The election needs no timeout, because all remaining servers agree immediately.
         c.run(10);
         let next = c.leader().expect("a successor");
         let (conn, _, _) = c.connect(next);
@@ -500,7 +500,7 @@ fn a_failed_multi_changes_nothing() {
 }
 
 #[test]
-fn containers_and_nodes_with_a_time_to_live_are_deleted_by_the_leader() {
+fn container_and_ttl_nodes_are_deleted_by_the_leader() {
     let mut c = Cluster::new(3);
     c.run(5_000);
     let leader = c.leader().unwrap();
@@ -525,9 +525,9 @@ fn containers_and_nodes_with_a_time_to_live_are_deleted_by_the_leader() {
     assert_eq!(make(&mut c, CreateOp::CreateContainer, "/unused", 4), 0);
     assert_eq!(make(&mut c, ttl(100_000), "/long", 5), 0);
     assert_eq!(make(&mut c, ttl(10), "/short", 5), 0);
-    let refused = ErrorCode::BadArguments.to_wire();
-    assert_eq!(make(&mut c, ttl(0), "/never", 5), refused);
-    assert_eq!(make(&mut c, ttl(10), "/never", 0), refused);
+    let rejected = ErrorCode::BadArguments.to_wire();
+    assert_eq!(make(&mut c, ttl(0), "/never", 5), rejected);
+    assert_eq!(make(&mut c, ttl(10), "/never", 0), rejected);
     let exists = |c: &Cluster, path: &str| c.server(ONE).database().tree().get(path).is_some();
     c.run(130_000);
     assert!(!exists(&c, "/short") && exists(&c, "/long"));
@@ -555,7 +555,7 @@ fn containers_and_nodes_with_a_time_to_live_are_deleted_by_the_leader() {
 }
 
 #[test]
-fn reads_without_a_watch_of_their_own() {
+fn reads_without_a_watch_flag() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
     for (path, flags) in [("/a", 0), ("/a/b", 1), ("/a/bc", 1), ("/a/d", 0)] {
@@ -629,10 +629,10 @@ fn reads_without_a_watch_of_their_own() {
     );
 }
 
-/// ZooKeeper compares with the applied tree alone, so pipelined writes and the parts of a multi can
-/// exceed a limit.
+/// ZooKeeper checks only against the applied tree, so pipelined writes and the operations of a
+/// multi can exceed a limit there.
 #[test]
-fn a_hard_limit_holds_for_requests_that_overtake_each_other() {
+fn a_hard_limit_holds_for_pipelined_requests() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
     let quota = "/zookeeper/quota/app";

@@ -1,4 +1,4 @@
-//! How clients get, keep and lose their sessions, also while there is no leader.
+//! How clients open, keep and lose their sessions, including while there is no leader.
 
 use crate::server::{ONE, create, get, set};
 use crate::testbed::Cluster;
@@ -27,16 +27,16 @@ fn only_a_leader_with_a_quorum_reports_a_session_as_expired() {
         ..ConnectRequest::default()
     };
     assert!(c.handshake(leader, &request).is_none());
-    let refused = c.inbox.len() as u64;
+    let rejected = c.inbox.len() as u64;
     assert_eq!(
-        c.inbox[&ConnId(refused)],
+        c.inbox[&ConnId(rejected)],
         [Bytes::new()],
         "the response, then the connection is closed"
     );
     c.mute(leader);
     assert!(c.handshake(leader, &request).is_none());
     assert!(
-        !c.inbox.contains_key(&ConnId(refused + 1)),
+        !c.inbox.contains_key(&ConnId(rejected + 1)),
         "a successor may have opened it"
     );
 }
@@ -51,7 +51,7 @@ fn again(session: SessionId, password: &[u8]) -> ConnectRequest {
 }
 
 #[test]
-fn only_who_has_the_password_can_take_over_a_session() {
+fn taking_over_a_session_requires_its_password() {
     let mut c = Cluster::new(3);
     c.run(2000);
     let leader = c.leader().expect("a leader");
@@ -73,20 +73,20 @@ fn only_who_has_the_password_can_take_over_a_session() {
         let (header, _) = c.ask(here, conn, xid, &write);
         assert_eq!((header.xid, header.err), (xid, 0), "still open");
     }
-    // Its request leaves before this server applies the creation.
+    // The attach request is forwarded before this server has applied the session's creation.
     assert_eq!(c.handshake(behind, &again(session, &password)), None);
     assert!(!c.server(behind).database().sessions().contains(session));
     c.resume(behind);
     c.run_until_idle();
-    let (_, frames) = c.inbox.last_key_value().expect("an answer");
-    let response = ConnectResponse::from_slice(&frames[0]).expect("an answer");
+    let (_, frames) = c.inbox.last_key_value().expect("a response");
+    let response = ConnectResponse::from_slice(&frames[0]).expect("a response");
     assert_eq!((response.session, response.timeout_ms), (session, 9_000));
     assert_eq!(response.password, password);
 }
 
 /// The older connection stays open until the leader has confirmed the new one.
 #[test]
-fn what_an_older_connection_sends_after_the_attachment_is_refused() {
+fn requests_on_an_older_connection_are_rejected_after_a_reattach() {
     let mut c = Cluster::new(3);
     c.run(2000);
     let leader = c.leader().expect("a leader");
@@ -150,7 +150,7 @@ fn a_client_of_the_leader_that_only_reads_keeps_its_session() {
 }
 
 #[test]
-fn a_leader_that_stood_still_expires_no_session_that_pinged() {
+fn a_paused_leader_expires_no_session_that_pinged() {
     for pause_ms in [1_500, 3_000, 4_500] {
         let mut c = Cluster::new(3);
         c.run(5_000);
@@ -226,12 +226,14 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
         c.handshake(ONE, &reader)
     })
     .take(100);
-    let (reader, _, _) = attempts.find_map(|answer| answer).expect("it may read");
+    let (reader, _, _) = attempts
+        .find_map(|answer| answer)
+        .expect("a read-only session");
     c.run(20_000);
     assert_eq!(
         c.ask(ONE, reader, 1, &get("/a", false)).0.err,
         0,
-        "it is not disconnected when others no longer wait for a leader"
+        "the reader stays connected when the wait for a leader times out"
     );
     let connect = |session: SessionId, password: &Bytes, read_only| ConnectRequest {
         session,
@@ -242,12 +244,12 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     let old = connect(session, &password, true);
     let new = connect(SessionId::NONE, &Bytes::new(), true);
     let stranger = connect(session, &Bytes::from_static(&[7; 16]), true);
-    for refused in [stranger, connect(session, &password, false)] {
-        assert!(c.handshake(ONE, &refused).is_none());
+    for rejected in [stranger, connect(session, &password, false)] {
+        assert!(c.handshake(ONE, &rejected).is_none());
     }
     let mut conns = Vec::new();
     for request in [old, new] {
-        let (conn, _, _) = c.handshake(ONE, &request).expect("it may read");
+        let (conn, _, _) = c.handshake(ONE, &request).expect("a read-only session");
         let (header, _) = c.ask(ONE, conn, 1, &get("/a", true));
         assert_eq!(header.err, 0);
         for write in [set("/a", "2"), Request::Sync { path: "/a".into() }] {
@@ -256,7 +258,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
         }
         conns.push(conn);
     }
-    // Only the new session is known to this server alone.
+    // Only the new session is local to this server, so only it can be closed.
     for (conn, expected) in conns.into_iter().zip([ErrorCode::NotReadOnly.to_wire(), 0]) {
         assert_eq!(
             c.ask(ONE, conn, 3, &Request::Write(WriteRequest::CloseSession))
@@ -269,14 +271,14 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     c.run(20_000);
     let (conn, _, _) = c
         .handshake(ONE, &connect(session, &password, false))
-        .expect("it goes on");
+        .expect("the session survives");
     let (header, _) = c.ask(ONE, conn, 1, &set("/a", "3"));
     assert_eq!(header.err, 0);
 }
 
-/// ZooKeeper's next leader has only the timeout with which the session was created.
+/// In ZooKeeper, a new leader knows only the timeout with which the session was created.
 #[test]
-fn a_new_leader_grants_the_timeout_that_the_client_has_now() {
+fn a_new_leader_uses_the_most_recently_negotiated_timeout() {
     let mut c = Cluster::new(3);
     c.run(2000);
     let short = ConnectRequest {
@@ -295,7 +297,10 @@ fn a_new_leader_grants_the_timeout_that_the_client_has_now() {
     c.crash(leader);
     c.run(20_000);
     let next = c.leader().expect("a new leader");
-    assert!(c.handshake(next, &longer).is_some(), "it had 30 seconds");
+    assert!(
+        c.handshake(next, &longer).is_some(),
+        "the timeout is 30 seconds"
+    );
 }
 
 #[test]

@@ -19,7 +19,7 @@ const C3: ConnId = ConnId(3);
 struct WatchedTree {
     tree: DataTree,
     watches: WatchTable,
-    told: Vec<(u64, EventType, String)>,
+    notified: Vec<(u64, EventType, String)>,
 }
 
 impl WatchedTree {
@@ -31,7 +31,7 @@ impl WatchedTree {
         WatchedTree {
             tree: DataTree::new(),
             watches,
-            told: Vec::new(),
+            notified: Vec::new(),
         }
     }
 
@@ -44,17 +44,20 @@ impl WatchedTree {
         };
         for event in self.tree.apply(&header, &txn).unwrap().events {
             for conn in self.watches.trigger(event.kind, &event.path) {
-                self.told.push((conn.0, event.kind, event.path.to_string()));
+                self.notified
+                    .push((conn.0, event.kind, event.path.to_string()));
             }
         }
     }
 
     fn notifications(&mut self) -> Vec<(u64, EventType, String)> {
-        std::mem::take(&mut self.told)
+        std::mem::take(&mut self.notified)
     }
 
     fn watch(&mut self, conn: ConnId, kind: WatchKind, path: &str) {
-        self.watches.add(conn, path, kind).expect("there is room");
+        self.watches
+            .add(conn, path, kind)
+            .expect("the watch is within the limits");
     }
 }
 
@@ -216,7 +219,7 @@ fn every_event_has_the_acl_that_decides_who_gets_it() {
             time_ms: 0,
         };
         let events = tree.apply(&header, &txn).unwrap().events;
-        let told: Vec<_> = events
+        let notified: Vec<_> = events
             .iter()
             .map(|e| (e.kind, &*e.path, e.acl.to_vec()))
             .collect();
@@ -224,6 +227,6 @@ fn every_event_has_the_acl_that_decides_who_gets_it() {
             (kind, "/s", secret.clone()),
             (NodeChildrenChanged, "/", Acl::open()),
         ];
-        assert_eq!(told, expected);
+        assert_eq!(notified, expected);
     }
 }

@@ -1,16 +1,17 @@
-//! Disk operations as data: a server emits them as numbered outputs, and each completion is an input.
+//! Disk operations as data: a server emits them as numbered outputs, and each completion is an
+//! input.
 //!
 //! Every server has one flat directory. Operations on the same lane take effect and complete in the
 //! order in which they were submitted. There is no order between lanes.
 //!
-//! | operation | what is true when it has completed with `Ok` |
+//! | operation | guarantee after `Ok` |
 //! |---|---|
 //! | `Create` | the file exists and is empty; neither the file nor its name is durable yet |
 //! | `Write`, `Truncate` | reads see it; it may not be durable yet |
 //! | `Sync` | every write and truncation of that file submitted before is durable |
 //! | `Rename`, `Delete` | reads see it; it may not be durable yet |
 //! | `SyncDir` | every create, rename and delete submitted before is durable |
-//! | `Read`, `List` | the value is what was visible at that moment |
+//! | `Read`, `List` | the result reflects the state at the time of the operation |
 //!
 //! After an `Err` of `Sync` or `Write` the bytes on disk are unknown. The caller must not retry the
 //! sync and must not acknowledge the record (rows D5 and D6 of the fault model).
@@ -21,7 +22,8 @@ use thiserror::Error;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct DiskToken(pub u64);
 
-/// A queue of operations. There are several, so that neither a snapshot nor the high-water mark delays the log.
+/// A queue of operations. There are several, so that neither a snapshot nor the high-water mark
+/// delays the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum DiskLane {
     /// The write-ahead log and the epoch files.
@@ -39,7 +41,7 @@ impl DiskLane {
 /// File names are relative to the server's directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskOp {
-    /// Creates an empty file; [`DiskError::Exists`] when the name is taken.
+    /// Creates an empty file, or fails with [`DiskError::Exists`].
     Create {
         file: String,
     },
@@ -62,7 +64,7 @@ pub enum DiskOp {
         from: String,
         to: String,
     },
-    /// Removes a file; [`DiskError::NotFound`] when there is none.
+    /// Removes a file, or fails with [`DiskError::NotFound`].
     Delete {
         file: String,
     },
@@ -104,7 +106,8 @@ pub enum DiskError {
     NotFound,
     #[error("file exists")]
     Exists,
-    /// EACCES, EMFILE, ENFILE or ENOMEM. The bytes may be intact, so they must not be treated as corrupt.
+    /// EACCES, EMFILE, ENFILE or ENOMEM. The bytes may be intact, so they must not be treated as
+    /// corrupt.
     #[error("permission denied, or out of file descriptors or memory")]
     Denied,
 }

@@ -1,4 +1,4 @@
-//! Disk operations and times as values: what a state machine asks for, and what it is told.
+//! Disk operations and time as plain values: the outputs and inputs of a sans-I/O state machine.
 
 pub mod disk;
 pub mod time;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Add;
 
-/// Monotonic nanoseconds since some start chosen by the host. Meaningless after a restart.
+/// Monotonic nanoseconds since an origin chosen by the host. Meaningless after a restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct Mono(pub u64);
 
@@ -44,8 +44,8 @@ impl fmt::Debug for Mono {
     }
 }
 
-/// Both clocks at one step. The wall clock may jump in either direction, so it only goes into
-/// timestamps and never decides anything.
+/// Both clocks at one step. The wall clock may jump in either direction, so it is used only for
+/// timestamps, never for decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Now {
     pub mono: Mono,

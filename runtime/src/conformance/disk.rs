@@ -1,5 +1,4 @@
-//! The operations on a server's directory, row by row of the table in
-//! `gamekeeper_io::disk`.
+//! Disk conformance tests, one for each row of the table in `gamekeeper_io::disk`.
 //!
 //! Every test has its own directory, named after `dir`, which must not exist.
 
@@ -13,7 +12,7 @@ pub async fn all<R: Runtime>(runtime: &R, dir: &str) {
     create_makes_an_empty_file_once(runtime, dir).await;
     write_lands_at_its_offset(runtime, dir).await;
     read_is_short_at_the_end(runtime, dir).await;
-    truncate_cuts_and_extends(runtime, dir).await;
+    truncate_shrinks_and_extends(runtime, dir).await;
     rename_replaces(runtime, dir).await;
     delete_removes(runtime, dir).await;
     list_is_sorted_with_lengths(runtime, dir).await;
@@ -137,8 +136,7 @@ pub async fn write_lands_at_its_offset<R: Runtime>(runtime: &R, dir: &str) {
     disk.holds("a", "hello there, you\0\0!").await;
 }
 
-/// `Read` returns what exists, nothing past the end, and does not allocate a length that was only
-/// asked for.
+/// `Read` stops at the end of the file, and does not allocate the full requested length.
 pub async fn read_is_short_at_the_end<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "read");
     disk.file("a", "0123456789").await;
@@ -157,8 +155,8 @@ pub async fn read_is_short_at_the_end<R: Runtime>(runtime: &R, dir: &str) {
     }
 }
 
-/// `Truncate` to a shorter length loses the rest; to a longer one it adds zeroes.
-pub async fn truncate_cuts_and_extends<R: Runtime>(runtime: &R, dir: &str) {
+/// `Truncate` to a shorter length discards the rest; to a longer one it appends zeroes.
+pub async fn truncate_shrinks_and_extends<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "truncate");
     disk.file("a", "0123456789").await;
     disk.ok(truncate("a", 4)).await;
@@ -223,8 +221,8 @@ pub async fn missing_files_are_errors<R: Runtime>(runtime: &R, dir: &str) {
     disk.lists(&[]).await;
 }
 
-/// When an operation of one lane is complete, the other lane sees its effect, also when a name now
-/// belongs to another file.
+/// Once an operation on one lane completes, the other lane sees its effect, even if a name now
+/// refers to a different file.
 pub async fn name_means_the_same_file_to_both_lanes<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "lanes");
     disk.file("a", "of the log lane").await;
@@ -238,7 +236,7 @@ pub async fn name_means_the_same_file_to_both_lanes<R: Runtime>(runtime: &R, dir
     disk.holds("a", "third").await;
 }
 
-/// Operations take effect and complete in the order of their lane, also when some fail.
+/// Operations take effect and complete in lane order, even if some fail.
 pub async fn lane_completes_in_order<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "order");
     let (mut log, mut snapshot) = (Vec::new(), Vec::new());
@@ -259,9 +257,10 @@ pub async fn lane_completes_in_order<R: Runtime>(runtime: &R, dir: &str) {
     let mut lengths = Vec::new();
     while log.peek().is_some() || snapshot.peek().is_some() {
         let done = disk.done().await;
-        let lane = match log.peek() == Some(&done.token) {
-            true => &mut log,
-            false => &mut snapshot,
+        let lane = if log.peek() == Some(&done.token) {
+            &mut log
+        } else {
+            &mut snapshot
         };
         assert_eq!(lane.next(), Some(done.token), "out of its lane's order");
         match done.result {

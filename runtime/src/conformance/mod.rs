@@ -1,8 +1,8 @@
 //! Tests that every [`Runtime`](crate::Runtime) must pass.
 //!
-//! `runtime/tokio` runs them on tokio, `sim` in the simulator. Not tested, because
-//! not guaranteed: speed, the pieces in which bytes arrive, and how a crashed machine looks from
-//! the other side. The functions panic when something is wrong.
+//! `runtime/tokio` runs them on tokio, and `sim` in the simulator. They do not test what the trait
+//! does not guarantee: speed, the fragmentation of received bytes, and how a crashed host appears
+//! to its peer. The functions panic on failure.
 
 pub mod disk;
 pub mod network;

@@ -1,5 +1,5 @@
-//! Connections. `listener` and `dialler` may be the same runtime or two hosts of one simulation.
-//! `addr` belongs to the listener and may have port 0.
+//! Network conformance tests. `listener` and `dialler` may be the same runtime or two hosts of one
+//! simulation. `addr` belongs to the listener and may have port 0.
 
 use super::both;
 use crate::{Listener, Runtime};
@@ -9,25 +9,25 @@ use std::pin::Pin;
 use std::task::Poll;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Most bytes that a connection may accept while nobody reads: more than the largest socket buffers
-/// in use.
+/// Upper bound on the bytes that a connection may buffer while the receiver does not read. It
+/// exceeds the largest socket buffers in use.
 const SWALLOWED_BYTES_MAX: usize = 256 << 20;
 
 /// Runs all tests of this module, each with its own listener on the same address.
 pub async fn all<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
-    what_is_sent_comes_back(listener, dialler, addr).await;
-    connections_are_apart(listener, dialler, addr).await;
+    echo_round_trips(listener, dialler, addr).await;
+    connections_are_independent(listener, dialler, addr).await;
     bytes_written_before_a_close_arrive(listener, dialler, addr).await;
-    waiting_reader_learns_of_a_close(listener, dialler, addr).await;
-    writer_learns_of_a_close(listener, dialler, addr).await;
-    unread_bytes_hold_the_writer_back(listener, dialler, addr).await;
-    nobody_listening_is_an_error(listener, dialler, addr).await;
-    address_is_taken_once(listener, addr).await;
+    pending_read_sees_eof_after_a_close(listener, dialler, addr).await;
+    write_fails_after_a_close(listener, dialler, addr).await;
+    unread_bytes_apply_backpressure(listener, dialler, addr).await;
+    connect_without_a_listener_fails(listener, dialler, addr).await;
+    address_is_bound_only_once(listener, addr).await;
 }
 
 type Halves<R> = (<R as Runtime>::Read, <R as Runtime>::Write);
 
-/// A connection: the halves at the accepting side, then those at the dialling side.
+/// Opens a connection. Returns the halves of the accepting side, then those of the dialling side.
 async fn pair<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) -> (Halves<R>, Halves<R>) {
     let mut listening = listener.listen(addr).await.expect("listens");
     let addr = listening.local_addr().expect("has an address");
@@ -41,8 +41,8 @@ fn pattern(len: usize) -> Vec<u8> {
     (0..len).map(|i| (i % 251) as u8).collect()
 }
 
-/// Messages of all sizes come back complete and in order.
-pub async fn what_is_sent_comes_back<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
+/// Messages of all sizes are echoed complete and in order.
+pub async fn echo_round_trips<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
     let ((mut read, mut write), (mut back, mut out)) = pair(listener, dialler, addr).await;
     let echo = async move {
         let mut buffer = vec![0; 4096];
@@ -56,19 +56,18 @@ pub async fn what_is_sent_comes_back<R: Runtime>(listener: &R, dialler: &R, addr
     let talk = async move {
         for len in [1, 7, 1000, 300_000] {
             let message = pattern(len);
-            let mut answer = vec![0; len];
-            let (sent, received) =
-                both(out.write_all(&message), back.read_exact(&mut answer)).await;
+            let mut reply = vec![0; len];
+            let (sent, received) = both(out.write_all(&message), back.read_exact(&mut reply)).await;
             sent.expect("sends");
             received.expect("reads");
-            assert!(message == answer, "{len} bytes came back changed");
+            assert!(message == reply, "{len} bytes came back changed");
         }
     };
     both(echo, talk).await;
 }
 
 /// Two connections of one listener are independent.
-pub async fn connections_are_apart<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
+pub async fn connections_are_independent<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
     let mut listening = listener.listen(addr).await.expect("listens");
     let addr = listening.local_addr().expect("has an address");
     for message in [*b"one", *b"two"] {
@@ -99,7 +98,7 @@ pub async fn bytes_written_before_a_close_arrive<R: Runtime>(
         let mut arrived = Vec::new();
         back.read_to_end(&mut arrived)
             .await
-            .expect("ends, not breaks");
+            .expect("ends with EOF, not an error");
         arrived
     };
     let ((), arrived) = both(speak, listen).await;
@@ -112,7 +111,7 @@ pub async fn bytes_written_before_a_close_arrive<R: Runtime>(
 }
 
 /// A pending read returns 0 bytes when the other side drops its halves.
-pub async fn waiting_reader_learns_of_a_close<R: Runtime>(
+pub async fn pending_read_sees_eof_after_a_close<R: Runtime>(
     listener: &R,
     dialler: &R,
     addr: SocketAddr,
@@ -124,11 +123,11 @@ pub async fn waiting_reader_learns_of_a_close<R: Runtime>(
     };
     let mut buffer = [0; 16];
     let (count, ()) = both(back.read(&mut buffer), leave).await;
-    assert_eq!(count.expect("ends, not breaks"), 0);
+    assert_eq!(count.expect("ends with EOF, not an error"), 0);
 }
 
-/// Writing to a connection that the other side has dropped fails sooner or later.
-pub async fn writer_learns_of_a_close<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
+/// Writing to a connection that the other side has dropped eventually fails.
+pub async fn write_fails_after_a_close<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
     let (accepted, (_back, mut out)) = pair(listener, dialler, addr).await;
     drop(accepted);
     while out.write_all(b"anybody there?").await.is_ok() {
@@ -137,7 +136,7 @@ pub async fn writer_learns_of_a_close<R: Runtime>(listener: &R, dialler: &R, add
 }
 
 /// When the reader does not read, the writer must wait. When it reads again, everything arrives.
-pub async fn unread_bytes_hold_the_writer_back<R: Runtime>(
+pub async fn unread_bytes_apply_backpressure<R: Runtime>(
     listener: &R,
     dialler: &R,
     addr: SocketAddr,
@@ -147,7 +146,7 @@ pub async fn unread_bytes_hold_the_writer_back<R: Runtime>(
     loop {
         let before = swallowed;
         swallowed += write_until_full(&mut out, swallowed).await;
-        // Bytes under way may still fit into the other side's buffers.
+        // Bytes in flight may still fit into the receiver's buffers.
         dialler.sleep_until(dialler.now().mono.plus_ms(30)).await;
         if swallowed == before {
             break;
@@ -155,7 +154,7 @@ pub async fn unread_bytes_hold_the_writer_back<R: Runtime>(
     }
     let finish = async {
         let last = pattern(100_000);
-        out.write_all(&last).await.expect("goes on");
+        out.write_all(&last).await.expect("resumes");
         drop((out, _back));
     };
     let listen = async {
@@ -167,7 +166,7 @@ pub async fn unread_bytes_hold_the_writer_back<R: Runtime>(
     assert_eq!(arrived.len(), swallowed + 100_000);
     let (first, last) = arrived.split_at(swallowed);
     let in_order = |bytes: &[u8]| bytes.iter().zip(0..).all(|(&b, i)| b == (i % 251) as u8);
-    assert!(in_order(first) && in_order(last), "changed on the way");
+    assert!(in_order(first) && in_order(last), "corrupted in transit");
 }
 
 /// Writes the pattern from `from` on until the socket accepts no more.
@@ -177,7 +176,7 @@ async fn write_until_full(out: &mut (impl AsyncWrite + Unpin), from: usize) -> u
     loop {
         assert!(
             from + written < SWALLOWED_BYTES_MAX,
-            "the writer never has to wait"
+            "the writer never saw backpressure"
         );
         let at = (from + written) % 251;
         let count = poll_fn(|cx| {
@@ -196,15 +195,19 @@ async fn write_until_full(out: &mut (impl AsyncWrite + Unpin), from: usize) -> u
 }
 
 /// Connecting fails without a listener, and after a listener was dropped.
-pub async fn nobody_listening_is_an_error<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
+pub async fn connect_without_a_listener_fails<R: Runtime>(
+    listener: &R,
+    dialler: &R,
+    addr: SocketAddr,
+) {
     let listening = listener.listen(addr).await.expect("listens");
     let addr = listening.local_addr().expect("has an address");
     drop(listening);
-    assert!(dialler.connect(addr).await.is_err(), "somebody answered");
+    assert!(dialler.connect(addr).await.is_err(), "connect succeeded");
 }
 
 /// Two listeners cannot have the same address. Once the first is dropped, the address is free.
-pub async fn address_is_taken_once<R: Runtime>(listener: &R, addr: SocketAddr) {
+pub async fn address_is_bound_only_once<R: Runtime>(listener: &R, addr: SocketAddr) {
     let first = listener.listen(addr).await.expect("listens");
     let addr = first.local_addr().expect("has an address");
     assert!(listener.listen(addr).await.is_err(), "two at one address");

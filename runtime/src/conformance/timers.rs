@@ -10,7 +10,7 @@ pub async fn all<R: Runtime>(runtime: &R) {
     clock_goes_forward(runtime).await;
     sleep_is_never_early(runtime).await;
     unset_timer_does_not_fire(runtime).await;
-    timer_in_the_past_fires_at_once(runtime).await;
+    timer_in_the_past_fires_immediately(runtime).await;
     timer_fires_once_and_not_early(runtime).await;
     timer_fires_at_the_earliest_time_set(runtime).await;
 }
@@ -23,7 +23,7 @@ pub async fn clock_goes_forward<R: Runtime>(runtime: &R) {
     assert!(runtime.now().mono > before);
 }
 
-/// A sleep lasts until its time, and returns at once if that has passed.
+/// A sleep lasts until its deadline, and returns immediately if that has passed.
 pub async fn sleep_is_never_early<R: Runtime>(runtime: &R) {
     let until = runtime.now().mono.plus_ms(20);
     runtime.sleep_until(until).await;
@@ -36,8 +36,8 @@ pub async fn unset_timer_does_not_fire<R: Runtime>(runtime: &R) {
     assert_eq!(look(&mut runtime.timer()), Poll::Pending);
 }
 
-/// A timer set to a time in the past fires at once, also when that is the clock's zero.
-pub async fn timer_in_the_past_fires_at_once<R: Runtime>(runtime: &R) {
+/// A timer set to a past time fires immediately, even if that time is zero.
+pub async fn timer_in_the_past_fires_immediately<R: Runtime>(runtime: &R) {
     let mut timer = runtime.timer();
     for past in [runtime.now().mono, Mono(0)] {
         timer.arm(past);
@@ -56,7 +56,7 @@ pub async fn timer_fires_once_and_not_early<R: Runtime>(runtime: &R) {
     assert_eq!(look(&mut timer), Poll::Pending, "it fired twice");
 }
 
-/// Whether the earliest time is set last or first.
+/// A timer fires at the earliest time that was set, whether that was set first or last.
 pub async fn timer_fires_at_the_earliest_time_set<R: Runtime>(runtime: &R) {
     let mut timer = runtime.timer();
     let (soon, late) = (20, 3_600_000);

@@ -1,7 +1,6 @@
-//! What a certificate says of its owner: the hosts that it names, what it may be used for, and
-//! whether it may sign others.
+//! Reads X.509 certificate fields: host names, extended key usage and the CA flag.
 //!
-//! Every certificate was read by webpki before, so nothing here is malformed.
+//! webpki has already parsed every certificate, so the input is well-formed.
 
 use crate::subject::{Element, elements};
 use rustls::pki_types::CertificateDer;
@@ -20,7 +19,7 @@ const EXTENSIONS: u8 = 0xa3;
 const DNS_NAME: u8 = 0x82;
 const IP_ADDRESS: u8 = 0x87;
 
-/// The fields that are signed.
+/// The fields of the signed part (`tbsCertificate`).
 fn fields<'a>(certificate: &'a CertificateDer<'_>) -> Vec<Element<'a>> {
     let whole = elements(certificate).next();
     let signed = whole.and_then(|whole| elements(whole.content).next());
@@ -33,7 +32,7 @@ fn extension<'a>(certificate: &'a CertificateDer<'_>, id: &[u8]) -> Option<Vec<E
     let extensions = fields.iter().find(|field| field.tag == EXTENSIONS)?;
     let all = elements(extensions.content).next()?;
     let mut all = elements(all.content).map(|extension| elements(extension.content));
-    // Between id and value may stand whether it is critical.
+    // An optional `critical` flag may come between the id and the value.
     let value = all.find_map(|mut parts| {
         parts
             .next()
@@ -44,7 +43,7 @@ fn extension<'a>(certificate: &'a CertificateDer<'_>, id: &[u8]) -> Option<Vec<E
     Some(elements(value.content).collect())
 }
 
-/// The alternative names, or without any the common name. ZooKeeper takes the same.
+/// The subject alternative names or, if there are none, the common name, as in ZooKeeper.
 pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
     let text = |name: &Element<'_>| String::from_utf8_lossy(name.content).into_owned();
     let alternatives = extension(certificate, ALTERNATIVE_NAMES).unwrap_or_default();
@@ -57,7 +56,7 @@ pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
         return alternatives.iter().filter_map(host).collect();
     }
     let fields = fields(certificate);
-    // Version, serial number, algorithm, issuer and validity stand before the subject.
+    // Version, serial number, algorithm, issuer and validity precede the subject.
     let parts = fields
         .get(5)
         .into_iter()
@@ -79,7 +78,7 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     v4.or_else(|_| v6()).ok()
 }
 
-/// Whether a name of a certificate is that of this host. A `*` in it stands for anything but dots.
+/// Whether a name in a certificate matches this host. A `*` matches any characters except dots.
 pub(crate) fn is_host(name: &str, host: &str) -> bool {
     let (name, host) = (name.to_lowercase(), host.trim_matches(['[', ']']));
     if let Ok(ip) = host.parse::<IpAddr>() {
@@ -96,13 +95,13 @@ pub(crate) fn is_host(name: &str, host: &str) -> bool {
     }
 }
 
-/// Whether it may be used for this. Without a list it may be used for everything.
+/// Whether the extended key usage allows `usage`. Without the extension, every usage is allowed.
 pub(crate) fn allows(certificate: &CertificateDer<'_>, usage: &[u8]) -> bool {
     let allowed = extension(certificate, EXTENDED_KEY_USAGE);
     allowed.is_none_or(|allowed| allowed.iter().any(|allowed| allowed.content == usage))
 }
 
-/// Whether it may sign others. Those of version 1 do not say.
+/// Whether this is a CA certificate. Version 1 certificates have no such flag and count as CAs.
 pub(crate) fn is_authority(certificate: &CertificateDer<'_>) -> bool {
     let constraints = extension(certificate, BASIC_CONSTRAINTS).unwrap_or_default();
     let old = || fields(certificate).iter().all(|field| field.tag != VERSION);

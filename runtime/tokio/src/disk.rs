@@ -1,12 +1,11 @@
 //! A server's directory as files, with one thread per lane.
 //!
-//! The threads block so that no other task does. Operations are queued and carried out in the order
-//! of their lane; a completion wakes the driver. There is no cache, no batching and no retry: a
-//! failed sync is reported (row D5 of the fault model).
+//! Blocking I/O runs on these threads, so it never blocks a task. Operations are queued and
+//! executed in lane order, and a completion wakes the driver. There is no caching, batching or
+//! retrying: a failed sync is reported (row D5 of the fault model).
 //!
-//! What always holds: only one process uses a directory (a lock file ensures it); once the disk is
-//! dropped, nothing touches the directory, so a server can be started on it again in the same
-//! process.
+//! Invariants: a lock file ensures that only one process uses a directory. Once the disk is
+//! dropped, nothing touches the directory, so the same process can start another server on it.
 
 use bytes::Bytes;
 use gamekeeper_core::base::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
@@ -25,20 +24,20 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::mpsc;
 
-/// Most files kept open without unsynced writes.
+/// Maximum number of open files. Files with unsynced writes stay open beyond this limit.
 const FILES_OPEN_MAX: usize = 16;
 
 /// How much of a deleted file is freed at a time.
 const FREED_BYTES: u64 = 2 << 20;
 
-/// Says where the log lies if not in the same directory, so that a changed configuration is
-/// noticed before the server starts without its log.
+/// Records the location of a separate log directory, so that a changed configuration is detected
+/// before the server starts without its log.
 const LOG_DIR_FILE: &str = ".log-dir";
 
 /// Holds the same random number in a data directory and in its log directory.
 const PAIR_FILE: &str = ".pair";
 
-/// A sync that takes longer is reported (`fsync.warningthresholdms`).
+/// A sync that takes longer than this is logged (`fsync.warningthresholdms`).
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
 /// Locked by the process that uses the directory. `List` does not return names that begin with a
@@ -47,7 +46,7 @@ const LOCK_FILE: &str = ".lock";
 
 /// A directory and its threads.
 ///
-/// The queues hold the server's outstanding operations, whose number it limits.
+/// The queues are unbounded, because the server limits its outstanding operations.
 #[derive(Debug)]
 pub struct TokioDisk {
     lanes: Vec<Lane>,
@@ -72,7 +71,8 @@ impl TokioDisk {
             }
             locks.push(lock(dir)?);
             if let Err(error) = close_to_others(dir) {
-                tracing::warn!("other users may be able to read {}: {error}", dir.display());
+                let dir = dir.display();
+                tracing::warn!(%dir, %error, "cannot make the data unreadable to other users");
             }
         }
         let directory = Arc::new(Directory::open(dir, log_dir)?);
@@ -93,8 +93,8 @@ impl TokioDisk {
         })
     }
 
-    /// Checks that a log directory belongs to a data directory. With another log, a voter would have forgotten what
-    /// it has acknowledged without noticing.
+    /// Checks that a log directory belongs to a data directory. With the wrong log, a voter would
+    /// lose acknowledged transactions undetected.
     ///
     /// # Errors
     /// If the two were not created together.
@@ -128,14 +128,15 @@ impl Disk for TokioDisk {
 }
 
 impl Drop for TokioDisk {
-    /// Waits for the operation that each lane is carrying out, and drops the rest.
+    /// Waits for the operation that each lane is executing, and drops the rest.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.lanes.iter_mut().for_each(Lane::join);
     }
 }
 
-/// The log holds passwords of sessions, and earlier versions left it readable by everybody.
+/// Restricts access to the owner. The log contains session passwords, and earlier versions left it
+/// world-readable.
 fn close_to_others(dir: &Path) -> io::Result<()> {
     fs::set_permissions(dir, Permissions::from_mode(0o700))?;
     for (name, _) in files_of(dir)? {
@@ -201,7 +202,8 @@ impl Lane {
         let (directory, stop, done) = (directory.clone(), stop.clone(), done.clone());
         let work = move || {
             while let Ok(request) = requests.recv() {
-                // A write and what follows it, mostly its sync, wake the driver once.
+                // A write and the next operation, usually its sync, share one wake-up of the
+                // driver.
                 let next = match request.op {
                     DiskOp::Write { .. } => requests.try_recv().ok(),
                     _ => None,
@@ -211,7 +213,7 @@ impl Lane {
                     if stop.load(Ordering::Relaxed) {
                         return;
                     }
-                    let result = directory.carry_out(&op);
+                    let result = directory.execute(&op);
                     completed.push(DiskDone { token, result });
                 }
                 for completed in completed {
@@ -277,15 +279,16 @@ impl Directory {
             open: Mutex::new(Vec::new()),
         };
         let note = path.join(LOG_DIR_FILE);
-        let current = match files.iter().any(|(name, _)| is_log(name)) {
-            true => Some(path.to_path_buf()),
-            false => fs::read_to_string(&note).ok().map(PathBuf::from),
+        let current = if files.iter().any(|(name, _)| is_log(name)) {
+            Some(path.to_path_buf())
+        } else {
+            fs::read_to_string(&note).ok().map(PathBuf::from)
         };
         let wanted = log.unwrap_or(path);
         if let Some(current) = current.filter(|current| current != wanted) {
             let (from, to, note) = (current.display(), wanted.display(), note.display());
             return Err(io::Error::other(format!(
-                "the log lies in {from}: set dataLogDir accordingly, or move log.* and mark to {to} \
+                "the log is in {from}: set dataLogDir accordingly, or move log.* and mark to {to} \
                  and delete {note} if it exists"
             )));
         }
@@ -294,11 +297,12 @@ impl Directory {
             if has_data && !files_of(log)?.iter().any(|(name, _)| is_log(name)) {
                 let (log, path) = (log.display(), path.display());
                 return Err(io::Error::other(format!(
-                    "{log} has lost the log: is its disk mounted? If it was replaced, and other servers \
-                     have the data, move {path} away; else save what is left with `gamekeeper export --accept-loss`"
+                    "the log is missing from {log}: is its disk mounted? If the disk was replaced \
+                     and other servers have the data, move {path} away; otherwise save what is \
+                     left with `gamekeeper export --accept-loss`"
                 )));
             }
-            // Recovery would take such a log for corrupt, and replace it.
+            // Recovery would treat such a log as corrupt and replace it.
             let has_state = |name: &str| name.starts_with("epoch.") || name.starts_with("snap.");
             if !note.exists()
                 && !files.iter().any(|(name, _)| has_state(name))
@@ -339,7 +343,7 @@ impl Directory {
         Ok(DiskValue::Done)
     }
 
-    fn carry_out(&self, op: &DiskOp) -> Result<DiskValue, DiskError> {
+    fn execute(&self, op: &DiskOp) -> Result<DiskValue, DiskError> {
         let result = match op {
             DiskOp::Create { file } => self.create(file),
             DiskOp::Write { file, offset, data } => self.write(file, *offset, data),
@@ -353,7 +357,7 @@ impl Directory {
         };
         result.map_err(|error| {
             let known = disk_error(&error);
-            // A full disk is reported once, by the server, and tried again and again.
+            // A full disk is not logged here: the server reports it once and keeps retrying.
             if matches!(known, DiskError::Io | DiskError::Denied) {
                 let files = names_of(op).join(", ");
                 tracing::warn!(dir = %self.path.display(), files, %error, "a disk operation failed");
@@ -391,10 +395,8 @@ impl Directory {
         file.sync_data()?;
         let took = begun.elapsed();
         if took >= SLOW_SYNC {
-            tracing::warn!(
-                "the disk is slow: syncing {name} took {} ms",
-                took.as_millis()
-            );
+            let elapsed_ms = took.as_millis() as u64;
+            tracing::warn!(file = %name, elapsed_ms, "slow fsync");
         }
         let mut open = self.files();
         if let Some(kept) = open.iter_mut().find(|f| Arc::ptr_eq(&f.file, &file)) {
@@ -405,7 +407,7 @@ impl Directory {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<DiskValue> {
         fs::rename(self.path_of(from), self.path_of(to))?;
-        // This removes also a handle that the other lane has opened meanwhile under the old name.
+        // This also drops a handle that another lane has meanwhile opened under the old name.
         let mut open = self.files();
         forget(&mut open, to);
         if let Some(moved) = open.iter_mut().find(|f| f.name == from) {
@@ -419,8 +421,8 @@ impl Directory {
         let file = OpenOptions::new().write(true).open(&path)?;
         fs::remove_file(path)?;
         let closed = forget(&mut self.files(), name);
-        // For an old log segment it takes tens of milliseconds to free the blocks. Syncs of the other
-        // lane would wait so long if it were done at once, when the last handle is closed.
+        // Free the blocks incrementally. Freeing an old log segment in one step, when its last
+        // handle is closed, would stall syncs on other lanes for tens of milliseconds.
         let mut len = file.metadata()?.len();
         while len > FREED_BYTES {
             len -= FREED_BYTES;
@@ -458,8 +460,8 @@ impl Directory {
         Ok(DiskValue::Listing(listing))
     }
 
-    /// The open file of a name. It is opened under the lock, so that no handle of a renamed or
-    /// deleted file is kept.
+    /// Returns the open file with this name. It is opened under the lock, so that no handle of a
+    /// renamed or deleted file is cached.
     fn file(&self, name: &str, dirty: bool) -> io::Result<Arc<File>> {
         let mut open = self.files();
         if let Some(at) = open.iter().position(|f| f.name == name) {
@@ -530,7 +532,8 @@ fn forget(open: &mut Vec<OpenFile>, name: &str) -> Vec<OpenFile> {
 }
 
 fn disk_error(error: &io::Error) -> DiskError {
-    // `ErrorKind` has no variant for these. Their numbers are the same on Linux, macOS and the BSDs.
+    // `ErrorKind` has no variant for these. Their numbers are the same on Linux, macOS and the
+    // BSDs.
     const ENFILE: i32 = 23;
     const EMFILE: i32 = 24;
     match error.kind() {

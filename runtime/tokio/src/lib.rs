@@ -1,9 +1,8 @@
-//! The runtime for production: tokio's executor, sockets and timers, the machine's clocks and
-//! files.
+//! The production runtime: tokio's executor, sockets and timers, and the host's clocks and files.
 //!
-//! Sockets have TCP_NODELAY set, as in ZooKeeper, because every frame is small and somebody waits
-//! for it. Timers have tokio's resolution of one millisecond and never fire early. `disk`
-//! implements the directory of a server.
+//! Sockets have TCP_NODELAY set, as in ZooKeeper, because frames are small and latency-sensitive.
+//! Timers have tokio's resolution of one millisecond and never fire early. `disk` implements a
+//! server's data directory.
 
 mod certificate;
 pub mod disk;
@@ -30,10 +29,10 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep};
 
-/// Longest wait passed to tokio. Beyond it its clock would overflow.
+/// Longest sleep passed to tokio, whose clock could otherwise overflow.
 const WAIT_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
-/// Who may connect to a socket without TLS.
+/// Whether a listening socket accepts plaintext, TLS or both.
 #[derive(Clone, Debug)]
 pub enum Encryption {
     Plain,
@@ -45,15 +44,15 @@ pub enum Encryption {
 /// Which sockets use TLS.
 #[derive(Clone, Debug, Default)]
 pub struct Encrypted {
-    /// The sockets to open instead of one. An address that is not listed is opened as it is, without
-    /// TLS.
+    /// For each listen address, the sockets to open in its place. An address that is not listed is
+    /// opened as a single plaintext socket.
     pub listen: BTreeMap<SocketAddr, Vec<(SocketAddr, Encryption)>>,
-    /// For every connection that is made.
+    /// The TLS settings for all outgoing connections.
     pub connect: Option<Arc<Tls>>,
     /// The host that the certificate of the server at an address has to name. For others, callers
     /// use [`Runtime::check_host`].
     pub hosts: BTreeMap<SocketAddr, String>,
-    /// Where handshakes run, so that the connections that are open do not wait for them.
+    /// The runtime for TLS handshakes, so that they do not delay established connections.
     pub handshakes: Option<Handle>,
 }
 
@@ -130,7 +129,7 @@ impl Runtime for TokioRuntime {
         }
     }
 
-    /// `[::]` accepts IPv4 as well. Without IPv6 on this machine it stands for `0.0.0.0`.
+    /// `[::]` accepts IPv4 as well. On a host without IPv6 it falls back to `0.0.0.0`.
     async fn listen(&self, addr: SocketAddr) -> io::Result<TokioListener> {
         let plain = [(addr, Encryption::Plain)];
         let listed = self.encrypted.listen.get(&addr);
@@ -248,7 +247,7 @@ impl AsyncRead for TokioRead {
 
 pub enum TokioWrite {
     Plain(OwnedWriteHalf),
-    /// And whom the other side's certificate names.
+    /// The write half, and the identity in the peer's certificate.
     Tls(WriteHalf<Connection>, Arc<OnceLock<Identity>>),
 }
 
@@ -279,11 +278,11 @@ impl AsyncWrite for TokioWrite {
     }
 }
 
-/// One or more sockets. Connections are accepted from each in turn.
+/// One or more listening sockets, which are polled round-robin.
 #[derive(Debug)]
 pub struct TokioListener {
     sockets: Vec<(TcpListener, Encryption)>,
-    /// Is asked first the next time.
+    /// The index of the socket to poll first.
     first: usize,
     handshakes: Handle,
 }

@@ -1,7 +1,7 @@
-//! The name of a certificate's owner as text.
+//! Formats a certificate's subject as text.
 //!
-//! ACLs of the scheme `x509` hold this text, so it must be the one that Java's
-//! `X500Principal.getName()` returns: RFC 2253, with Java's choices where that leaves any.
+//! ACLs of the scheme `x509` contain this text, so it must match what Java's
+//! `X500Principal.getName()` returns: RFC 2253, with Java's choices where the RFC leaves any.
 
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
@@ -19,8 +19,8 @@ const TYPES: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The tags of UTF8String, PrintableString, TeletexString, IA5String, GeneralString, UniversalString
-/// and BMPString. Java reads them all as UTF-8.
+/// The tags of UTF8String, PrintableString, TeletexString, IA5String, GeneralString,
+/// UniversalString and BMPString. Java reads them all as UTF-8.
 const TEXTS: [u8; 7] = [0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1c, 0x1e];
 
 /// `None` if the certificate is malformed.
@@ -28,7 +28,7 @@ pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     text(EndEntityCert::try_from(certificate).ok()?.subject())
 }
 
-/// The last part of a name comes first.
+/// Formats a DER-encoded name. RFC 2253 lists its components in reverse order.
 fn text(mut name: &[u8]) -> Option<String> {
     let mut parts = Vec::new();
     while !name.is_empty() {
@@ -81,7 +81,7 @@ fn escaped(value: &str) -> String {
     out
 }
 
-/// An object identifier, with dots.
+/// Formats an object identifier in dotted notation.
 fn numbers(der: &[u8]) -> Option<String> {
     let mut numbers = Vec::new();
     let mut number = 0_u128;
@@ -91,7 +91,7 @@ fn numbers(der: &[u8]) -> Option<String> {
             numbers.push(std::mem::take(&mut number));
         }
     }
-    // The first two share one number.
+    // The first two arcs are encoded as one number.
     let first = numbers.first_mut()?;
     let top = (*first / 40).min(2);
     *first -= top * 40;
@@ -145,7 +145,7 @@ mod tests {
         [&[tag], long, &[length], content].concat()
     }
 
-    /// A name of one part: type, tag of the value, value.
+    /// Encodes one name component from its attributes: type, value tag and value.
     fn part(attributes: &[(&[u8], u8, &str)]) -> Vec<u8> {
         let attributes = attributes.iter().map(|(kind, tag, value)| {
             der(0x30, &[der(6, kind), der(*tag, value.as_bytes())].concat())
@@ -155,7 +155,7 @@ mod tests {
 
     /// The texts are those that Java 17 prints.
     #[test]
-    fn names_are_written_as_java_does() {
+    fn names_are_formatted_as_in_java() {
         let (cn, o, title): (&[u8], &[u8], &[u8]) = (&[85, 4, 3], &[85, 4, 10], &[85, 4, 12]);
         let email: &[u8] = &[42, 134, 72, 134, 247, 13, 1, 9, 1];
         let uid: &[u8] = &[9, 146, 38, 137, 147, 242, 44, 100, 1, 1];
@@ -186,7 +186,7 @@ mod tests {
         ] {
             assert_eq!(text(&name).as_deref(), Some(expected));
             for end in 1..name.len() {
-                // Whatever is missing: no panic.
+                // Truncated input must not cause a panic.
                 text(&name[..end]);
             }
         }

@@ -1,10 +1,10 @@
 //! TLS for the sockets: certificates from PEM files, and connections.
 //!
-//! `trust` says which certificates are accepted. Changed files are read again for the next
+//! `trust` decides which certificates are accepted. Changed files are reloaded for the next
 //! connection.
 //!
-//! A handshake takes as long as a thousand requests, and anybody can ask for one. So it runs on threads
-//! that do nothing else.
+//! A handshake costs as much as a thousand requests, and any host can start one, so handshakes run
+//! on dedicated threads.
 
 use crate::trust::{Identity, Trust, explained};
 use rustls::client::Resumption;
@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tracing::warn;
 
-/// What the other side must present.
+/// Whether the peer must present a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerCertificate {
     Needed,
@@ -37,23 +37,23 @@ pub enum PeerCertificate {
     Ignored,
 }
 
-/// Where the certificates are, and what that of the other side must say.
+/// The certificate files, and the requirements on the peer's certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsFiles {
     /// Private key and certificate chain, in one PEM file. A client may have none.
     pub keys: Option<PathBuf>,
-    /// Certificates of the other side, or of the authorities that sign for it, in one PEM file.
+    /// Trusted peer certificates or CA certificates, in one PEM file.
     pub trust: Option<PathBuf>,
     /// Only for the accepting side.
     pub peer: PeerCertificate,
-    /// The other side is a server of the same ensemble: its certificate must allow both to accept
-    /// connections and to make them.
+    /// The peer is a member of the same ensemble, so its certificate must allow both server and
+    /// client authentication.
     pub members: bool,
-    /// It must name the host that the other side claims to be.
+    /// Hostname verification: the certificate must name the host that the peer claims to be.
     pub names: bool,
 }
 
-/// The content of [`TlsFiles`], read again when they change.
+/// The content of [`TlsFiles`], reloaded when the files change.
 #[derive(Debug)]
 pub struct Tls {
     files: TlsFiles,
@@ -70,8 +70,10 @@ struct Loaded {
 }
 
 impl Tls {
+    /// Loads the certificate files.
+    ///
     /// # Errors
-    /// One line that names the file.
+    /// A one-line message that names the file.
     pub fn load(files: TlsFiles) -> Result<Tls, String> {
         let loaded = Mutex::new(load(&files)?);
         Ok(Tls { files, loaded })
@@ -84,7 +86,7 @@ impl Tls {
             match load(&self.files) {
                 Ok(new) => *loaded = new,
                 Err(error) => {
-                    warn!("still using the certificates read before: {error}");
+                    warn!(%error, "cannot reload the certificates; keeping the previous ones");
                     loaded.changed = changed;
                 }
             }
@@ -108,7 +110,7 @@ impl Tls {
     }
 }
 
-/// A connection after the handshake, and whom the other side's certificate names.
+/// A connection after the handshake, and the identity in the peer's certificate.
 type Secured = (Box<TlsStream<TcpStream>>, Option<Identity>);
 
 fn identified(stream: TlsStream<TcpStream>, trust: &Trust) -> Secured {
@@ -116,7 +118,7 @@ fn identified(stream: TlsStream<TcpStream>, trust: &Trust) -> Secured {
     (Box::new(stream), identity)
 }
 
-/// Ends when it is dropped.
+/// A handshake task, which is aborted when this is dropped.
 struct Handshake(JoinHandle<io::Result<Secured>>);
 
 impl Future for Handshake {
@@ -148,7 +150,7 @@ fn load(files: &TlsFiles) -> Result<Loaded, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let algorithms = provider.signature_verification_algorithms;
     let trust = match &files.trust {
-        None => Trust::new(Vec::new(), files, algorithms).expect("nothing can be wrong in it"),
+        None => Trust::new(Vec::new(), files, algorithms).expect("an empty store is valid"),
         Some(path) => {
             Trust::new(certificates(path)?, files, algorithms).map_err(|error| at(path, &error))?
         }
@@ -158,7 +160,7 @@ fn load(files: &TlsFiles) -> Result<Loaded, String> {
         None => None,
         Some(path) => {
             let key = PrivateKeyDer::from_pem_file(path).map_err(|error| match error {
-                pem::Error::NoItemsFound => at(path, &"there is no private key without a password"),
+                pem::Error::NoItemsFound => at(path, &"no unencrypted private key found"),
                 error => at(path, &error),
             })?;
             Some((path, certificates(path)?, key))
@@ -173,7 +175,8 @@ fn load(files: &TlsFiles) -> Result<Loaded, String> {
             let builder = builder.with_client_cert_verifier(trust.clone());
             let config = builder.with_single_cert(chain.clone(), key.clone_key());
             let mut config = config.map_err(|error| at(path, &error))?;
-            // A resumed session would not check the certificate again, for ever.
+            // Disable resumption, because a resumed session skips certificate verification
+            // indefinitely.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
             Some(Arc::new(config))
@@ -201,16 +204,17 @@ fn load(files: &TlsFiles) -> Result<Loaded, String> {
 }
 
 fn at(path: &Path, error: &dyn std::fmt::Display) -> String {
-    let cure = "expected PEM with X.509 certificates of version 3";
-    format!("{}: {error} ({cure})", path.display())
+    let hint = "expected PEM with X.509 v3 certificates";
+    format!("{}: {error} ({hint})", path.display())
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
     let found: Vec<_> = found.map_err(|error| at(path, &error))?;
-    match found.is_empty() {
-        true => Err(at(path, &"there is no certificate")),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(at(path, &"no certificate found"))
+    } else {
+        Ok(found)
     }
 }
 
@@ -223,12 +227,12 @@ pub struct Connection {
     state: State,
     /// Set after the handshake, if the other side has a certificate.
     pub(crate) identity: Arc<OnceLock<Identity>>,
-    /// Waits for the handshake, which only reading advances.
+    /// The waker of a writer that waits for the handshake, which only reading advances.
     writer: Option<Waker>,
 }
 
 enum State {
-    /// Nothing has come yet.
+    /// No bytes have been received yet.
     Accepted(Accepted),
     Handshake(Handshake),
     Tls(Box<TlsStream<TcpStream>>),
@@ -341,8 +345,8 @@ impl AsyncRead for Connection {
         ready!(self.poll_handshake(cx))?;
         match &mut self.state {
             State::Tls(stream) => match ready!(Pin::new(stream).poll_read(cx, buf)) {
-                // Many programs close without saying so; frames have lengths, so none can be cut
-                // unnoticed.
+                // Many clients close without a TLS `close_notify`. That is safe to accept, because
+                // frames are length-prefixed and truncation is detected.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 read => Poll::Ready(read.map_err(explained)),
             },

@@ -1,8 +1,7 @@
-//! Which certificates are accepted: those that an authority of the trust store has signed, and, as in
-//! Java, each that stands there itself.
+//! Certificate verification. A certificate is accepted if a CA in the trust store has signed it or,
+//! as in Java, if it is in the trust store itself.
 //!
-//! Whether a certificate names the right host is checked later, when the other side has said who it
-//! is.
+//! The host name is verified later, once the peer has identified itself.
 
 use crate::certificate::{CLIENT_AUTH, SERVER_AUTH, allows, hosts, is_authority, is_host};
 use crate::subject::subject;
@@ -23,9 +22,9 @@ use webpki::{EndEntityCert, KeyUsage};
 #[derive(Debug)]
 pub(crate) struct Trust {
     listed: Vec<CertificateDer<'static>>,
-    /// Those that may sign others.
+    /// The listed certificates that are CAs.
     authorities: RootCertStore,
-    /// Tells clients which of their certificates to use.
+    /// Hints that let a client choose among its certificates.
     subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
     peer: PeerCertificate,
@@ -33,15 +32,17 @@ pub(crate) struct Trust {
     names: bool,
 }
 
-/// Whom the certificate of the other side names.
+/// The names in the peer's certificate.
 #[derive(Debug)]
 pub struct Identity {
     pub(crate) subject: Option<String>,
-    /// `None` if the certificate is good for every host.
+    /// `None` if the certificate is valid for every host.
     hosts: Option<Vec<String>>,
 }
 
 impl Identity {
+    /// Checks that the certificate names one of the `wanted` hosts.
+    ///
     /// # Errors
     /// The hosts that it names instead.
     pub(crate) fn check(&self, wanted: &[&str]) -> Result<(), String> {
@@ -83,7 +84,7 @@ impl Trust {
         })
     }
 
-    /// `chain` is what the other side has presented.
+    /// Extracts the identity from the certificate chain that the peer presented.
     pub(crate) fn identity(&self, chain: Option<&[CertificateDer<'static>]>) -> Option<Identity> {
         let certificate = chain?.first()?;
         let any_host = !self.names || self.listed.contains(certificate);
@@ -100,12 +101,13 @@ impl Trust {
         now: UnixTime,
         usage: &'static [u8],
     ) -> Result<(), Error> {
-        let parsed = EndEntityCert::try_from(certificate).map_err(refused)?;
+        let parsed = EndEntityCert::try_from(certificate).map_err(rejected)?;
         let listed = self.listed.contains(certificate);
-        // Members accept connections and make them, each with the same certificate.
-        let usages: &[&'static [u8]] = match self.members {
-            true => &[SERVER_AUTH, CLIENT_AUTH],
-            false => &[usage],
+        // A member uses the same certificate to accept and to make connections.
+        let usages: &[&'static [u8]] = if self.members {
+            &[SERVER_AUTH, CLIENT_AUTH]
+        } else {
+            &[usage]
         };
         for usage in usages {
             if !listed {
@@ -118,7 +120,7 @@ impl Trust {
                     None,
                     None,
                 );
-                verified.map_err(refused)?;
+                verified.map_err(rejected)?;
             } else if !allows(certificate, usage) {
                 return Err(CertificateError::InvalidPurpose.into());
             }
@@ -209,7 +211,7 @@ impl ServerCertVerifier for Trust {
     }
 }
 
-fn refused(error: webpki::Error) -> Error {
+fn rejected(error: webpki::Error) -> Error {
     Error::InvalidCertificate(match error {
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
         webpki::Error::CertExpired { .. } => CertificateError::Expired,
@@ -219,20 +221,24 @@ fn refused(error: webpki::Error) -> Error {
     })
 }
 
-/// The same error in words that say what to do, if they are known.
+/// Replaces a known TLS error with an actionable message.
 pub(crate) fn explained(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     let text = match cause {
-        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => "it does not use TLS",
-        Some(Error::AlertReceived(_)) => "it has refused the TLS connection; its log may say why",
-        Some(Error::NoCertificatesPresented) => "it has no certificate",
-        Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "the trust store has neither its certificate nor an authority (CA:TRUE) that has signed it"
+        Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => {
+            "the peer does not use TLS"
         }
-        Some(Error::InvalidCertificate(CertificateError::Expired)) => "its certificate has expired",
+        Some(Error::AlertReceived(_)) => "the peer rejected the TLS connection; check its log",
+        Some(Error::NoCertificatesPresented) => "the peer presented no certificate",
+        Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+            "the trust store has neither the peer's certificate nor a CA (CA:TRUE) that signed it"
+        }
+        Some(Error::InvalidCertificate(CertificateError::Expired)) => {
+            "the peer's certificate has expired"
+        }
         Some(Error::InvalidCertificate(CertificateError::InvalidPurpose)) => {
-            "the extendedKeyUsage of its certificate forbids this: clients need clientAuth, servers \
-             serverAuth, and members of an ensemble both"
+            "the extendedKeyUsage of the peer's certificate does not allow this use: clients need \
+             clientAuth, servers need serverAuth, and ensemble members need both"
         }
         _ => return error,
     };

@@ -81,7 +81,7 @@ async fn a_log_directory_contains_the_log() {
         .zip([dir.dir(), log_dir.clone(), log_dir, dir.dir()])
     {
         assert!(
-            fs::exists(format!("{dir}/{name}")).expect("can be asked"),
+            fs::exists(format!("{dir}/{name}")).expect("is accessible"),
             "{name}"
         );
     }
@@ -91,7 +91,7 @@ async fn a_log_directory_contains_the_log() {
     let error = runtime
         .disk(&dir.dir(), Some(&log_dir))
         .expect_err("both directories contain a log");
-    assert!(error.to_string().contains("the log lies in"), "{error}");
+    assert!(error.to_string().contains("the log is in"), "{error}");
 }
 
 #[tokio::test]

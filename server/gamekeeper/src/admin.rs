@@ -1,15 +1,15 @@
-//! HTTP for operators and their tools.
+//! HTTP endpoints for operators and their tools.
 //!
-//! | path | answer |
+//! | path | response |
 //! |---|---|
 //! | `/commands`, `/commands/NAME` | the commands of ZooKeeper's admin server, as JSON |
-//! | `/commands/snapshot` | all data, in a file of Apache ZooKeeper |
-//! | `/metrics` | for Prometheus |
-//! | `/healthz` | 200 as long as the process answers |
-//! | `/readyz` | 200 while this server serves clients, which needs a quorum, and has its vote; else 503 |
+//! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot |
+//! | `/metrics` | Prometheus metrics |
+//! | `/healthz` | 200 as long as the process responds |
+//! | `/readyz` | 200 while this server serves clients (which needs a quorum) and has its vote, otherwise 503 |
 //!
-//! The answers are computed by the driver, between two steps of the machine; a snapshot is read from
-//! the disk.
+//! The driver computes the responses between two steps of the state machine. A snapshot is read
+//! from disk.
 
 use crate::server_stats::readiness;
 use crate::zoo_cfg::{HttpPort, ZooCfg};
@@ -37,17 +37,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-/// Most connections of one port. For a further one the oldest is closed.
+/// Maximum number of connections per port. A further connection evicts the oldest.
 const CONNECTIONS_MAX: usize = 128;
 
-/// Longest wait for a request.
+/// Timeout for reading the request headers.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Longest time for a connection, which carries one request. A snapshot takes time.
+/// Maximum lifetime of a connection, which carries one request. It allows for a snapshot download.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Longest wait for the driver.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+/// Timeout for the driver's response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct Admin {
@@ -81,11 +81,11 @@ impl Admin {
         })?;
         let admin = self.clone();
         tokio::spawn(async move {
-            // Oldest first, without downloads.
+            // Oldest first. Snapshot downloads are exempt from eviction.
             let mut open = VecDeque::<(AbortHandle, Download)>::new();
             loop {
                 let Ok((stream, _)) = listener.accept().await else {
-                    // Mostly out of file descriptors.
+                    // Usually the process is out of file descriptors.
                     sleep(Duration::from_millis(50)).await;
                     continue;
                 };
@@ -130,7 +130,7 @@ impl Admin {
             .timer(TokioTimer::new())
             .header_read_timeout(REQUEST_TIME_MAX)
             .serve_connection(TokioIo::new(stream), service);
-        // The client's errors concern nobody else.
+        // An error affects only this client.
         let _ = served.await;
     }
 
@@ -148,7 +148,7 @@ impl Admin {
             "/readyz" => match self.ask(|server, now| (readiness(server, now), None)).await {
                 Some(Ok(())) => (StatusCode::OK, TEXT, "ok\n".to_string()),
                 Some(Err(why)) => unavailable(&why),
-                None => unavailable("this server does not answer"),
+                None => unavailable("the server is not responding"),
             },
             "/metrics" => {
                 let text = self
@@ -156,18 +156,14 @@ impl Admin {
                     .await;
                 let kind = "text/plain; version=0.0.4; charset=utf-8";
                 text.map_or_else(
-                    || unavailable("this server does not answer"),
+                    || unavailable("the server is not responding"),
                     |text| (StatusCode::OK, kind, text),
                 )
             }
             "/commands" if commands => (StatusCode::OK, "text/html; charset=utf-8", links()),
             _ => match path.strip_prefix("/commands/").filter(|_| commands) {
                 Some(name) => self.command(name.to_string()).await,
-                None => (
-                    StatusCode::NOT_FOUND,
-                    TEXT,
-                    format!("there is no page {path}\n"),
-                ),
+                None => (StatusCode::NOT_FOUND, TEXT, format!("not found: {path}\n")),
             },
         }
     }
@@ -177,23 +173,23 @@ impl Admin {
         request: &Request<Incoming>,
         download: &Download,
     ) -> Result<Response<Full<Bytes>>, Page> {
-        let refused = |status, why: &str| Err((status, TEXT, format!("{why}\n")));
+        let rejected = |status, why: &str| Err((status, TEXT, format!("{why}\n")));
         let Some(credential) = request.headers().get(AUTHORIZATION) else {
-            let cure = "add the header Authorization: digest super:PASSWORD";
-            return refused(StatusCode::UNAUTHORIZED, cure);
+            let hint = "add the header Authorization: digest super:PASSWORD";
+            return rejected(StatusCode::UNAUTHORIZED, hint);
         };
         let user = credential
             .as_bytes()
             .strip_prefix(b"digest ")
             .map(digest_id);
         if user.is_none() || user != self.cfg.accounts.super_digest {
-            let why = "this is for the super user, whom DigestAuthenticationProvider.superDigest \
-                       in zoo.cfg names";
-            return refused(StatusCode::FORBIDDEN, why);
+            let why = "only the super user may download a snapshot: see \
+                       DigestAuthenticationProvider.superDigest in zoo.cfg";
+            return rejected(StatusCode::FORBIDDEN, why);
         }
         let Ok(permit) = Arc::clone(&self.snapshots).try_acquire_owned() else {
-            let why = "another snapshot is being taken";
-            return refused(StatusCode::TOO_MANY_REQUESTS, why);
+            let why = "another snapshot is in progress: retry later";
+            return rejected(StatusCode::TOO_MANY_REQUESTS, why);
         };
         let _first = download.set(permit);
         let (cfg, store, runtime) = (Arc::clone(&self.cfg), self.store, Handle::current());
@@ -209,38 +205,45 @@ impl Admin {
                 .header("snapshot_size", bytes.len())
                 .body(Full::new(bytes))
                 .expect("the headers are valid")),
-            Ok(Err(error)) => refused(StatusCode::INTERNAL_SERVER_ERROR, &error),
-            Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+            Ok(Err(error)) => rejected(StatusCode::INTERNAL_SERVER_ERROR, &error),
+            Err(error) => rejected(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
         }
     }
 
     async fn command(&self, name: String) -> Page {
         let cfg = Arc::clone(&self.cfg);
-        let answer = self
-            .ask(move |server, now| admin_commands::answer(&name, &cfg, server, now))
+        let response = self
+            .ask(move |server, now| admin_commands::respond(&name, &cfg, server, now))
             .await;
-        answer.map_or_else(
-            || unavailable("this server does not answer"),
-            |answer| (StatusCode::OK, "application/json", format!("{answer:#}\n")),
+        response.map_or_else(
+            || unavailable("the server is not responding"),
+            |response| {
+                (
+                    StatusCode::OK,
+                    "application/json",
+                    format!("{response:#}\n"),
+                )
+            },
         )
     }
 
-    /// `None` when the driver does not answer: it still opens the data directory, or has ended.
+    /// Runs a query on the driver. Returns `None` if the driver does not respond, because it is
+    /// still opening the data directory or has ended.
     async fn ask<T: Send + 'static>(
         &self,
         question: impl FnOnce(&Server, Now) -> (T, Option<Input>) + Send + 'static,
     ) -> Option<T> {
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let question: Question = Box::new(move |server, now| {
             let (value, input) = question(server, now);
-            let _ = answer.send(value);
+            let _ = sender.send(value);
             input
         });
         let asked = async {
             self.questions.send(question).await.ok()?;
-            answered.await.ok()
+            receiver.await.ok()
         };
-        timeout(ANSWER_TIME_MAX, asked).await.ok()?
+        timeout(RESPONSE_TIMEOUT, asked).await.ok()?
     }
 }
 

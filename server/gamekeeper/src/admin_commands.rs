@@ -1,4 +1,4 @@
-//! The commands of the admin server, answered as JSON.
+//! The admin server's commands, which respond in JSON.
 //!
 //! Names, aliases and keys are ZooKeeper's (`org.apache.zookeeper.server.admin.Commands`).
 
@@ -18,7 +18,7 @@ use gamekeeper_core::service::conn::Conn;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Each with its aliases.
+/// The command names, each followed by its aliases.
 pub const COMMANDS: &[&[&str]] = &[
     &["configuration", "conf", "config"],
     &["connection_stat_reset", "crst"],
@@ -45,9 +45,9 @@ pub const COMMANDS: &[&[&str]] = &[
     &["zabstate"],
 ];
 
-/// The answer, and what the machine must be told. As in ZooKeeper a command that fails is answered
-/// with the key `error`.
-pub fn answer(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Value, Option<Input>) {
+/// Returns the response and an optional input for the state machine. As in ZooKeeper, a failed
+/// command reports its error under the key `error`.
+pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Value, Option<Input>) {
     let known = COMMANDS.iter().find(|names| names.contains(&name));
     let Some(command) = known.map(|names| names[0]) else {
         let error = format!("Unknown command: {name}");
@@ -63,10 +63,10 @@ pub fn answer(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Value, Op
         "stat_reset" => Some(Input::ResetServerStats),
         _ => None,
     };
-    let mut answer = result(command, &cfg.now(server), server, now);
-    answer["command"] = json!(command);
-    answer["error"] = Value::Null;
-    (answer, input)
+    let mut response = result(command, &cfg.now(server), server, now);
+    response["command"] = json!(command);
+    response["error"] = Value::Null;
+    (response, input)
 }
 
 fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
@@ -201,7 +201,7 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
     }
 }
 
-/// Splits `key=value`; a value that is a number becomes one.
+/// Splits `key=value`. A numeric value becomes a JSON number.
 fn setting(line: &str, name: impl Fn(&str) -> String) -> Option<(String, Value)> {
     let (key, value) = line.split_once('=')?;
     let value = value

@@ -1,7 +1,7 @@
-//! Where the audit log goes. `gamekeeper_core::service::audit` makes its lines.
+//! Writes the audit log. `gamekeeper_core::service::audit` formats its records.
 //!
-//! Every write that succeeded is listed, or counted as lost if the disk is full. Nobody needs a right to be
-//! refused, so refused writes take little space, however many there are.
+//! Every successful write is recorded, or counted as lost if the disk is full. Any client can cause
+//! rejected writes without needing a permission, so their records are rate-limited and truncated.
 
 use crate::environment::user;
 use crate::zoo_cfg::{AuditTarget, ZooCfg};
@@ -16,26 +16,27 @@ use tracing::{error, info, warn};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-/// So many refused writes of an address are listed in each [`PERIOD`]; then the 128th, the 256th, ….
-const REFUSED_LISTED: u64 = 100;
+/// Rejected writes that are recorded per address and [`PERIOD`]. After that, only the 128th, the
+/// 256th and so on are recorded.
+const REJECTED_RECORDS_MAX: u64 = 100;
 const PERIOD: Duration = Duration::from_secs(60);
-/// All other addresses are counted together.
+/// Maximum number of addresses tracked individually. Further addresses share one counter.
 const ADDRESSES_MAX: usize = 100;
-/// Of a refused write. Its path can be as long as a request.
-const REFUSED_BYTES_MAX: usize = 1000;
+/// Maximum length of the record of a rejected write, whose path can be as long as a request.
+const REJECTED_BYTES_MAX: usize = 1000;
 
-/// Holds `None` without an audit log.
+/// A shared handle to the audit log. Holds `None` if auditing is disabled.
 #[derive(Clone)]
 pub struct AuditLog(Arc<Mutex<Option<Log>>>);
 
 struct Log {
-    /// `None`: the server's log.
+    /// `None` if records go to the server's log.
     file: Option<File>,
-    /// Records since the last one that could be written.
+    /// Records lost since the last successful write.
     lost: u64,
     period: Instant,
-    /// The refused writes of this period, by address.
-    refused: BTreeMap<String, u64>,
+    /// The number of rejected writes in this period, by address.
+    rejected: BTreeMap<String, u64>,
 }
 
 impl AuditLog {
@@ -47,12 +48,12 @@ impl AuditLog {
         Ok(AuditLog(Arc::new(Mutex::new(log))))
     }
 
-    /// Opens the file anew: somebody may have renamed it.
+    /// Reopens the file, for log rotation.
     pub fn reopen(&self, cfg: &ZooCfg) {
         if let (Some(log), Some(target)) = (&mut *self.log(), &cfg.audit) {
             match open(target) {
                 Ok(file) => log.file = file,
-                Err(error) => warn!("the audit log goes on in the old file: {error}"),
+                Err(error) => warn!(%error, "cannot reopen the audit log; keeping the old file"),
             }
         }
     }
@@ -69,7 +70,7 @@ impl AuditLog {
         }
     }
 
-    /// Of the server itself.
+    /// Records an operation of the server itself, such as its start.
     pub fn server(&self, operation: &str, result: &str) {
         let user = user();
         self.write(&format!(
@@ -87,7 +88,7 @@ fn open(target: &AuditTarget) -> Result<Option<File>, String> {
     file.map(Some).map_err(error)
 }
 
-/// A line as `tracing` writes it.
+/// Formats a record as `tracing` would.
 fn record(line: &str) -> String {
     let mut time = String::new();
     let written = SystemTime.format_time(&mut Writer::new(&mut time));
@@ -101,11 +102,11 @@ impl Log {
             file,
             lost: 0,
             period: Instant::now(),
-            refused: BTreeMap::new(),
+            rejected: BTreeMap::new(),
         }
     }
 
-    /// What is written of a line, if anything.
+    /// Applies rate limiting and truncation. Returns the line to write, if any.
     fn listed<'a>(&mut self, line: &'a str) -> Option<Cow<'a, str>> {
         let end = "\tresult=failure";
         let Some(what) = line.strip_suffix(end) else {
@@ -113,17 +114,17 @@ impl Log {
         };
         if self.period.elapsed() >= PERIOD {
             self.period = Instant::now();
-            self.refused.clear();
+            self.rejected.clear();
         }
         let mut address = what.split('\t').find(|field| field.starts_with("ip="));
-        if self.refused.len() >= ADDRESSES_MAX {
-            address = address.filter(|address| self.refused.contains_key(*address));
+        if self.rejected.len() >= ADDRESSES_MAX {
+            address = address.filter(|address| self.rejected.contains_key(*address));
         }
-        let count = self.refused.entry(address.unwrap_or("").to_string());
+        let count = self.rejected.entry(address.unwrap_or("").to_string());
         let count = count.and_modify(|count| *count += 1).or_insert(1);
-        let what = &what[..what.floor_char_boundary(REFUSED_BYTES_MAX)];
+        let what = &what[..what.floor_char_boundary(REJECTED_BYTES_MAX)];
         match *count {
-            ..=REFUSED_LISTED => Some(format!("{what}{end}").into()),
+            ..=REJECTED_RECORDS_MAX => Some(format!("{what}{end}").into()),
             count if count.is_power_of_two() => Some(format!("{what}{end}\tcount={count}").into()),
             _ => None,
         }
@@ -136,19 +137,19 @@ impl Log {
         };
         let mut text = record(line);
         if self.lost > 0 {
-            // A part of the last one may have been written.
+            // The last record may have been written partially.
             let gap = format!("operation=auditLog\tresult=failure\tlost={}", self.lost);
             text = format!("\n{}{text}", record(&gap));
         }
         match file.write_all(text.as_bytes()) {
             Ok(()) if self.lost > 0 => {
                 let lost = take(&mut self.lost);
-                warn!("the audit log is written again, without {lost} records");
+                warn!(lost, "audit log writes have resumed; records were lost");
             }
             Ok(()) => {}
             Err(error) => {
                 if self.lost == 0 {
-                    error!("the audit log loses records: {error}");
+                    error!(%error, "cannot write the audit log; records are being lost");
                 }
                 self.lost += 1;
             }
@@ -162,7 +163,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn records_that_a_full_disk_has_refused_are_counted_in_the_next_one() {
+    fn records_lost_to_a_full_disk_are_counted_in_the_next_record() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("audit");
         let full = File::options().append(true).open("/dev/full");
@@ -180,25 +181,25 @@ mod tests {
     }
 
     #[test]
-    fn refused_writes_take_little_space_and_hide_none_of_others() {
+    fn rejected_writes_are_rate_limited_per_address() {
         let mut log = Log::new(None);
         let long = "x".repeat(1 << 20);
-        let refused = |ip: &str| format!("user=a\tip={ip}\tznode=/{long}\tresult=failure");
+        let rejected = |ip: &str| format!("user=a\tip={ip}\tznode=/{long}\tresult=failure");
         let mut bytes = 0;
         let mut last = None;
         for _ in 0..1 << 10 {
-            last = log.listed(&refused("10.0.0.1")).map(Cow::into_owned);
+            last = log.listed(&rejected("10.0.0.1")).map(Cow::into_owned);
             bytes += last.as_ref().map_or(0, String::len);
         }
         assert!(bytes < 200_000, "{bytes}");
         let last = last.expect("a power of two");
         assert!(last.ends_with("\tresult=failure\tcount=1024"), "{last}");
-        assert!(log.listed(&refused("10.0.0.2")).is_some());
+        assert!(log.listed(&rejected("10.0.0.2")).is_some());
         let done = "user=a\tip=10.0.0.1\tznode=/a\tresult=success";
         assert_eq!(log.listed(done).as_deref(), Some(done));
         for ip in 0..100_000 {
             log.listed(&format!("ip={ip}\tresult=failure"));
         }
-        assert!(log.refused.len() <= ADDRESSES_MAX + 1);
+        assert!(log.rejected.len() <= ADDRESSES_MAX + 1);
     }
 }

@@ -1,4 +1,4 @@
-//! The machine and the account that this process runs on.
+//! The host and the user account of this process.
 
 use crate::server_stats::VERSION;
 use nix::sys::utsname::{UtsName, uname};
@@ -13,13 +13,13 @@ fn account() -> Option<User> {
     User::from_uid(Uid::effective()).ok().flatten()
 }
 
-/// A container may run as a user without a name.
+/// The user name, or the numeric uid if the user has no name, as may be the case in a container.
 pub fn user() -> String {
     account().map_or_else(|| Uid::effective().to_string(), |account| account.name)
 }
 
-/// The answer to `envi`. Tools look for ZooKeeper's names, also for those of a JVM, which is not there. Made at
-/// the start, because clients wait while an account is looked up.
+/// The response to `envi`. It has all of ZooKeeper's keys, including the JVM's, because tools
+/// expect them. It is computed at startup, because an account lookup would block clients.
 pub static ENVIRONMENT: LazyLock<String> = LazyLock::new(|| {
     let kernel = uname().ok();
     let kernel = |name: fn(&UtsName) -> &OsStr| {

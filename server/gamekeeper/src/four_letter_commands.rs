@@ -1,7 +1,8 @@
-//! The four-letter commands. A client that sends one of them instead of a frame gets a text, and its
-//! connection is closed.
+//! The four-letter commands. A client that sends one instead of a frame gets a text response, and
+//! its connection is closed.
 //!
-//! The texts are ZooKeeper's (`org.apache.zookeeper.server.command`), so that tools can parse them.
+//! The responses match ZooKeeper's (`org.apache.zookeeper.server.command`), so that tools can parse
+//! them.
 
 use crate::environment::ENVIRONMENT;
 use crate::metrics;
@@ -21,8 +22,9 @@ use std::time::{Duration, UNIX_EPOCH};
 /// The prefix of the lines at the end of `srvr` that report a membership problem.
 pub const PROBLEM: &str = "Warning: ";
 
-/// The answer, and what the machine must be told. `None` for an unknown word.
-pub fn answer(
+/// Returns the response and an optional input for the state machine, or `None` for an unknown
+/// command.
+pub fn respond(
     word: [u8; 4],
     cfg: &ZooCfg,
     server: &Server,
@@ -31,8 +33,8 @@ pub fn answer(
     let mut known = FOUR_LETTER_COMMANDS.into_iter();
     let word = known.find(|known| known.as_bytes() == word)?;
     if !cfg.four_letter_commands.contains(word) {
-        let refusal = "is not executed because it is not in the whitelist.";
-        return Some((format!("{word} {refusal}\n"), None));
+        let rejection = "is not executed because it is not in the whitelist.";
+        return Some((format!("{word} {rejection}\n"), None));
     }
     let read_only = server.clients().is_read_only();
     let serves = read_only || server.role().serves();
@@ -73,7 +75,7 @@ pub fn answer(
             input = Some(Input::ResetConnectionStats);
             writeln!(out, "Connection stats reset.")
         }
-        _ => unreachable!("every word is above"),
+        _ => unreachable!("every known command is handled above"),
     };
     written.expect("writing to a string succeeds");
     if word == "srvr" {
@@ -254,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_written_as_java_does() {
+    fn dates_are_formatted_as_in_java() {
         let now = Now {
             mono: Mono(5_000_000_000),
             wall_ms: 784_111_777_000,

@@ -1,4 +1,4 @@
-//! `gamekeeper`: the server as a program.
+//! `gamekeeper`: the server binary.
 //!
 //! Reads the configuration, opens the log, and runs a [`Server`] until it is asked to stop.
 
@@ -46,22 +46,23 @@ use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
 use zoo_cfg::{AuditTarget, Notes, ZooCfg};
 
-/// A write allocates a few dozen times, and takes a sixth less time with this one than with glibc's.
+/// A write allocates a few dozen times, and takes a sixth less time with mimalloc than with glibc's
+/// allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Most questions of operators that wait for the driver.
+/// Maximum number of operator queries that wait for the driver.
 const QUESTIONS_MAX: usize = 16;
 
-/// A server that finds no leader for so long waits for others to be started.
+/// After this long without a leader, the server assumes that its peers have not been started yet.
 const ELECTION_TIME_USUAL: Duration = Duration::from_secs(3);
 
 /// A ZooKeeper-compatible coordination server.
 ///
-/// Without a file it serves clients on 127.0.0.1:2181 from ./data.
+/// Without ZOO.CFG, serve clients on 127.0.0.1:2181 and store data in ./data.
 ///
-/// For operators, in ZOO.CFG: admin.enableServer=true opens http://127.0.0.1:8080 with /commands,
-/// /metrics, /healthz and /readyz. 4lw.commands.whitelist=* allows all four-letter words.
+/// In ZOO.CFG, admin.enableServer=true serves /commands, /metrics, /healthz and /readyz at
+/// http://127.0.0.1:8080, and 4lw.commands.whitelist=* enables all four-letter commands.
 #[derive(Parser)]
 #[command(name = "gamekeeper", version, args_conflicts_with_subcommands = true)]
 struct Arguments {
@@ -80,57 +81,59 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Say which lines of a configuration file have no effect, and whether the server starts with it
+    /// Validate a configuration file and list the settings that have no effect
     Check {
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
     },
-    /// Take over the data of Apache ZooKeeper: its snapshots and logs become this server's
+    /// Import the snapshots and transaction logs of Apache ZooKeeper
     Import {
-        /// The configuration file; its dataDir gets the data
+        /// The configuration file whose dataDir receives the data
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
-        /// The dataDir of Apache ZooKeeper, or one snapshot [default: the same]
+        /// The dataDir of Apache ZooKeeper, or a snapshot file [default: the dataDir in ZOO.CFG]
         #[arg(long, value_name = "PATH")]
         from: Option<PathBuf>,
-        /// Its dataLogDir [default: the same as the other]
+        /// The dataLogDir of Apache ZooKeeper [default: --from if given, else as in ZOO.CFG]
         #[arg(long, value_name = "DIR")]
         from_logs: Option<PathBuf>,
-        /// End all sessions. Use this to restore a backup, which lacks the locks that clients took since
+        /// Close all sessions. Use this to restore a backup, which lacks the locks acquired since
+        /// it was taken
         #[arg(long)]
         end_sessions: bool,
     },
-    /// Write a snapshot from which Apache ZooKeeper starts, also while this server runs
+    /// Export a snapshot in Apache ZooKeeper's format; the server may be running
     ///
-    /// Import reads it again, so this is a backup too.
+    /// `gamekeeper import` can read the snapshot, so it also serves as a backup.
     Export {
         /// The configuration file of the server
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
-        /// Directory for version-2 [default: the dataDir]
+        /// The directory in which to create version-2 [default: the dataDir]
         #[arg(long, value_name = "DIR")]
         to: Option<PathBuf>,
-        /// Save what can be read of a damaged log, without what followed the damage
+        /// Export a corrupt log up to the first corrupt record, and discard the rest
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Create a new ensemble from this stopped server after a majority is lost for good
+    /// Create a new ensemble from this stopped server after a majority is permanently lost
     ///
     /// Without --accept-loss, only report what would be kept and what may be lost, and exit with 1.
     Recover {
         /// The configuration file of the surviving server
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
-        /// Carry it out: writes that this server lacks are lost, and all sessions end
+        /// Perform the recovery: writes that this server lacks are lost, and all sessions are
+        /// closed
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Print a log or snapshot file as JSON lines, of this server or of Apache ZooKeeper
+    /// Print a Gamekeeper or Apache ZooKeeper log or snapshot file as JSON lines
     Dump { file: PathBuf },
-    /// Ask every member of an ensemble what it does: who leads, who lags, who has no vote
+    /// Show the role, replication lag and voting status of every member of an ensemble
     ///
-    /// The exit code is 1 if one of them does not serve clients, has no vote yet, or reports a problem
-    /// with the membership, such as a zoo.cfg that lists other servers.
+    /// The exit code is 1 if a member does not serve clients, cannot vote yet, or reports a
+    /// membership problem, such as a zoo.cfg that lists other servers.
     Status {
         /// The configuration file of any member
         #[arg(value_name = "ZOO.CFG")]
@@ -145,12 +148,12 @@ enum LogFormat {
 }
 
 fn main() -> ExitCode {
-    // Data, logs and exports hold passwords of sessions.
+    // Data files, logs and exports contain session passwords.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
     let arguments = Arguments::parse();
     open_log(&arguments);
     let ended = match &arguments.command {
-        Some(command) => carry_out(command),
+        Some(command) => execute(command),
         None => start(&arguments),
     };
     match ended {
@@ -163,7 +166,7 @@ fn main() -> ExitCode {
 }
 
 #[tokio::main(flavor = "current_thread")]
-async fn carry_out(command: &Command) -> Result<ExitCode, String> {
+async fn execute(command: &Command) -> Result<ExitCode, String> {
     let read = |path: &PathBuf| {
         ZooCfg::read(path, &mut Notes::default()).map_err(|error| error.to_string())
     };
@@ -178,8 +181,8 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
         } => {
             let cfg = read(config)?;
             if from.is_none() && cfg.servers.len() > 1 {
-                let cure = "copy that of one to the others, and name it with --from";
-                return Err(format!("all servers must begin with the same data: {cure}"));
+                let hint = "copy one server's data to the others and specify it with --from";
+                return Err(format!("all servers must start from the same data: {hint}"));
             }
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
@@ -214,7 +217,7 @@ async fn carry_out(command: &Command) -> Result<ExitCode, String> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Says what this server makes of the file.
+/// Validates a configuration file and prints its warnings.
 fn check(path: &Path) -> Result<(), String> {
     let shown = path.display();
     let mut notes = Notes::default();
@@ -222,19 +225,21 @@ fn check(path: &Path) -> Result<(), String> {
     for warning in &notes.warnings {
         say(&format!("{shown}: {warning}"));
     }
-    if !notes.no_matter.is_empty() {
-        let keys = notes.no_matter.join(", ");
-        say(&format!("{shown}: not needed here: {keys}"));
+    if !notes.irrelevant.is_empty() {
+        let keys = notes.irrelevant.join(", ");
+        say(&format!(
+            "{shown}: ignored, not needed by Gamekeeper: {keys}"
+        ));
     }
     let java = path.with_file_name("java.env");
     if java.exists() {
         let java = java.display();
         say(&format!(
-            "{java} is not read: -Dzookeeper.KEY=VALUE there becomes KEY=VALUE in {shown}"
+            "{java} is not read: move each -Dzookeeper.KEY=VALUE to {shown} as KEY=VALUE"
         ));
     }
     encrypted(&cfg.map_err(|error| error.to_string())?)?;
-    say(&format!("{shown}: the server starts with this file"));
+    say(&format!("{shown}: the configuration is valid"));
     Ok(())
 }
 
@@ -250,11 +255,11 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     };
     let cfg = cfg?;
     for warning in notes.warnings {
-        warn!("zoo.cfg: {warning}");
+        warn!(%warning, "configuration warning");
     }
     if cfg.audit == Some(AuditTarget::ServerLog) && arguments.log_level < LevelFilter::INFO {
-        let cure = "name a file for the audit log with gamekeeper.auditFile";
-        return Err(format!("audit.enable needs --log-level info: {cure}"));
+        let hint = "raise the log level, or set gamekeeper.auditFile";
+        return Err(format!("audit.enable needs --log-level info: {hint}"));
     }
     check_data_dir(&cfg)?;
     data::become_owner(&cfg)?;
@@ -262,9 +267,10 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
         let started = kind.enable_all().build();
         started.map_err(|error| format!("cannot start a thread: {error}"))
     };
-    // One thread serves all sockets: to pass a request to another takes longer than to answer it.
+    // One thread serves all sockets, because handing a request to another thread takes longer than
+    // handling it.
     let serving = threads(&mut Builder::new_current_thread())?;
-    // Operators get an answer also while the server loads its data.
+    // A separate thread keeps the HTTP endpoints responsive while the server loads its data.
     let operators = threads(Builder::new_multi_thread().worker_threads(1))?;
     let handshakes = threads(Builder::new_multi_thread().worker_threads(1))?;
     let mut encrypted = encrypted(&cfg)?;
@@ -277,28 +283,30 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
 
 fn open_log(arguments: &Arguments) {
     let terminal = io::stderr().is_terminal();
-    let usual = match terminal {
-        true => LogFormat::Plain,
-        false => LogFormat::Json,
+    let default = if terminal {
+        LogFormat::Plain
+    } else {
+        LogFormat::Json
     };
     let log = tracing_subscriber::fmt()
         .with_writer(io::stderr)
         .with_max_level(arguments.log_level)
         .with_target(false)
-        // A message about a message that could not be written would end the process.
+        // Reporting a failed log write to stderr would panic, because stderr is what failed.
         .log_internal_errors(false);
-    match arguments.log_format.unwrap_or(usual) {
+    match arguments.log_format.unwrap_or(default) {
         LogFormat::Plain => log.with_ansi(terminal).init(),
         LogFormat::Json => log.json().flatten_event(true).init(),
     }
 }
 
-/// The data of an Apache server would look like an empty tree, and so would a disk that is not mounted.
+/// Rejects a directory that would be mistaken for an empty tree: one with only Apache ZooKeeper's
+/// data, or an unmounted disk.
 fn check_data_dir(cfg: &ZooCfg) -> Result<(), String> {
     let apache = cfg.data_dir.join(data::APACHE_DIR);
     if apache.exists() && !data::has_data(cfg) {
         return Err(format!(
-            "{} holds data of Apache ZooKeeper: take it over with `gamekeeper import ZOO.CFG`, \
+            "{} contains Apache ZooKeeper data: import it with `gamekeeper import ZOO.CFG`, \
              or choose another dataDir",
             apache.display()
         ));
@@ -314,14 +322,15 @@ fn check_data_dir(cfg: &ZooCfg) -> Result<(), String> {
     Ok(())
 }
 
-/// Names of members may become known later, so this is no error.
+/// Warns of member host names that do not resolve. This is not an error, because they may resolve
+/// later.
 fn warn_of_unknown_names(cfg: &ZooCfg) {
     let names: Vec<String> = cfg.servers.values().map(Member::name).collect();
-    // A name server that does not answer takes seconds.
+    // An unresponsive name server blocks for seconds.
     tokio::task::spawn_blocking(move || {
         for name in names {
             if let Err(error) = name.to_socket_addrs() {
-                warn!("cannot resolve {name}, which a line server.N names: {error}");
+                warn!(addr = %name, %error, "cannot resolve the address in a server.N line");
             }
         }
     });
@@ -335,7 +344,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         SignalKind::hangup(),
     ];
     let [Ok(mut terminate), Ok(mut interrupt), Ok(mut hangup)] = signals.map(signal) else {
-        return Err("cannot wait for signals".to_string());
+        return Err("cannot install signal handlers".to_string());
     };
     let stop = async {
         gamekeeper_runtime::race(terminate.recv(), interrupt.recv()).await;
@@ -345,14 +354,14 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     LazyLock::force(&ENVIRONMENT);
     // Each client takes a file descriptor, and the soft limit is often 1,024.
     let files = rlimit::increase_nofile_limit(u64::MAX).unwrap_or_else(|error| {
-        warn!("cannot raise the number of open files: {error}");
+        warn!(%error, "cannot raise the open file limit");
         1024
     });
     let runtime = TokioRuntime::with_tls(encrypted);
     let cfg = &without_unusable_line(cfg, &runtime).await;
     let peer = Server::new(peer_config(cfg, runtime.now()));
     let mut config = host_config(cfg);
-    // The log, other servers and operators need some, too.
+    // Reserve half of the file descriptors for the log, peers and operators.
     let for_clients = usize::try_from(files / 2).unwrap_or(usize::MAX);
     config.clients_max = config.clients_max.min(for_clients);
     let (questions, asked) = mpsc::channel(QUESTIONS_MAX);
@@ -397,7 +406,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     }
 }
 
-/// Rewrites the files whenever the server asks for it, and tells the server about each success.
+/// Rewrites the configuration files on request, and reports each success to the server.
 async fn rewrite_files(
     cfg: ZooCfg,
     mut wanted: watch::Receiver<Option<(Members, Zxid)>>,
@@ -429,8 +438,8 @@ async fn rewrite_files(
     }
 }
 
-/// Fails if a line makes this server listen on an address that its host does not have. A file with that line would
-/// prevent the next start.
+/// Fails if a line makes this server listen on an address that its host does not have. A file with
+/// that line would prevent the next start.
 fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     let client = line.client.as_ref().and_then(|(host, _)| host.as_ref());
     // For a host name, the quorum port listens on all interfaces.
@@ -449,9 +458,10 @@ fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
         let tls = Arc::new(Tls::load(clients.files.clone())?);
         let mut ports = Vec::new();
         if clients.addr != Some(cfg.client_addr) {
-            let encryption = match clients.plain_port_too {
-                true => Encryption::Both(Arc::clone(&tls)),
-                false => Encryption::Plain,
+            let encryption = if clients.plain_port_too {
+                Encryption::Both(Arc::clone(&tls))
+            } else {
+                Encryption::Plain
             };
             ports.push((cfg.client_addr, encryption));
         }
@@ -460,9 +470,10 @@ fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
     }
     if let Some(servers) = &cfg.peer_tls {
         let tls = Arc::new(Tls::load(servers.files.clone())?);
-        let encryption = match servers.plain_too {
-            true => Encryption::Both(Arc::clone(&tls)),
-            false => Encryption::Tls(Arc::clone(&tls)),
+        let encryption = if servers.plain_too {
+            Encryption::Both(Arc::clone(&tls))
+        } else {
+            Encryption::Tls(Arc::clone(&tls))
         };
         let ports = vec![(cfg.peer_addr, encryption)];
         encrypted.listen.insert(cfg.peer_addr, ports);
@@ -472,8 +483,8 @@ fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
 }
 
 fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
-    // Ids do not repeat, because a later start has a later time. Servers whose numbers end in the same
-    // byte start at different moments.
+    // Session ids do not repeat, because a later start has a later timestamp. Servers whose ids
+    // have the same low byte are distinguished by their start times.
     let session_seed = (now.wall_ms as u64) << 16 | u64::from(rand::random::<u16>());
     let mut config = ServerConfig::new(cfg.me, cfg.members(), cfg.tick_ms, session_seed);
     config.service.hash_key = rand::random();
@@ -490,7 +501,7 @@ fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.zab.limits.watches = cfg.watches;
     config.service.expiry_check_ms = cfg.expiry_check_ms;
     config.service.enforces_quotas = cfg.enforces_quotas;
-    // With one server there is no other for the clients.
+    // A single server must serve clients, because no other server can.
     config.service.leader_serves = cfg.leader_serves || cfg.servers.len() < 2;
     let wait_ms = u64::from(cfg.tick_ms).max(2000);
     config.service.read_only_wait_ms = cfg.read_only_mode.then_some(wait_ms);
@@ -504,8 +515,8 @@ fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config
 }
 
-/// A standalone server with a line opens its quorum port, so that new servers can join it. ZooKeeper ignores that
-/// line, so an address that cannot be bound must not prevent the start.
+/// A standalone server with a line opens its quorum port, so that new servers can join it.
+/// ZooKeeper ignores that line, so an address that cannot be bound must not prevent the start.
 async fn without_unusable_line(cfg: &ZooCfg, runtime: &TokioRuntime) -> ZooCfg {
     let mut cfg = cfg.clone();
     if cfg.is_standalone()
@@ -513,8 +524,9 @@ async fn without_unusable_line(cfg: &ZooCfg, runtime: &TokioRuntime) -> ZooCfg {
         && let Err(error) = runtime.listen(cfg.peer_addr).await
     {
         warn!(
-            "cannot open the quorum port {}, so no server can join this one: {error}",
-            cfg.peer_addr
+            addr = %cfg.peer_addr,
+            %error,
+            "cannot open the quorum port; no server can join this one"
         );
         cfg.servers.clear();
     }
@@ -527,7 +539,7 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
     let mut config = HostConfig::new(cfg.me, cfg.client_addr, peer_addr, dir(&cfg.data_dir));
     config.log_dir = cfg.log_dir.as_ref().map(dir);
     config.client_frame_bytes_max = cfg.frame_bytes_max;
-    // Others may have, or may have had, a greater `jute.maxbuffer`.
+    // Peers may have, or may have had, a larger `jute.maxbuffer`.
     config.peer_frame_bytes_max = peer_frame_bytes_max(FRAME_BYTES_CEILING);
     config.clients_max = cfg.clients_max.min(CLIENTS_MAX);
     config.clients_per_addr_max = cfg.clients_per_addr_max;
@@ -535,16 +547,16 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
     config
 }
 
-/// Tells systemd. The first server of an ensemble counts as started while it waits for the others, which
-/// may be started only after it.
+/// Notifies systemd that the server has started. The first server of an ensemble counts as started
+/// while it waits for its peers, because they may be started only after it.
 fn started() {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-        warn!("cannot tell systemd that this server has started: {error}");
+        warn!(%error, "cannot notify systemd of the start");
     }
 }
 
-/// Logs how to connect once the server accepts clients, writes the audit log, answers four-letter
-/// commands and passes on the questions of [`Admin`].
+/// The production monitor. It logs how to connect once the server accepts clients, writes the audit
+/// log, handles four-letter commands and forwards the queries of [`Admin`].
 struct Operator {
     cfg: Arc<ZooCfg>,
     clients: Option<SocketAddr>,
@@ -567,7 +579,7 @@ impl Monitor for Operator {
         peer: &Server,
         now: Now,
     ) -> Option<(String, Option<Input>)> {
-        four_letter_commands::answer(word, &self.cfg, peer, now)
+        four_letter_commands::respond(word, &self.cfg, peer, now)
     }
 
     fn listening(&mut self, clients: SocketAddr, _servers: Option<SocketAddr>) {
@@ -596,18 +608,21 @@ impl Monitor for Operator {
             let data_dir = path::absolute(&self.cfg.data_dir).unwrap_or_default();
             started();
             let (ip, port) = (clients.ip(), clients.port());
-            let host = match ip.is_unspecified() {
-                true => [127, 0, 0, 1].into(),
-                false => ip,
+            let host = if ip.is_unspecified() {
+                [127, 0, 0, 1].into()
+            } else {
+                ip
             };
             let reach = SocketAddr::new(host, port);
-            info!("serving clients on {clients}");
-            info!("data directory: {}", data_dir.display());
+            info!(addr = %clients, data_dir = %data_dir.display(), "serving clients");
             for port in &self.cfg.http {
                 let page = if port.commands { "commands" } else { "metrics" };
-                info!("for operators: http://{}/{page}", port.addr);
+                let url = format!("http://{}/{page}", port.addr);
+                info!(%url, "serving HTTP");
             }
-            info!("to connect: zkCli.sh -server {reach}, to ask: echo srvr | nc {host} {port}");
+            let shell = format!("zkCli.sh -server {reach}");
+            let stats = format!("echo srvr | nc {host} {port}");
+            info!(shell, stats, "ready for connections");
         }
     }
 }

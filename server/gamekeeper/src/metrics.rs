@@ -1,5 +1,5 @@
-//! The server's metrics, by ZooKeeper's names. `mntr`, the admin server's `monitor` and `/metrics`
-//! all print the list that [`metrics`] makes.
+//! The server's metrics, under ZooKeeper's names. `mntr`, the admin server's `monitor` and
+//! `/metrics` all print the list that [`metrics`] returns.
 //!
 //! In ZooKeeper: `ZooKeeperServer.registerMetrics`, `ServerMetrics`, `PrometheusMetricsProvider`.
 
@@ -17,59 +17,59 @@ use std::fs;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 
-/// What the metrics mean; all others are `op_count_*`.
+/// The help text of each metric, except for the per-operation `op_count_*`.
 const HELP: &str = "\
 approximate_data_size: bytes of paths and data
-avg_latency: mean ms from a request's arrival to its answer
-bytes_received_count: bytes from clients
+avg_latency: mean request latency, ms
+bytes_received_count: bytes received from clients
 commit_count: transactions applied
-connection_drop_count: connections that clients ended, or that broke
-connection_rejected: connections refused because of a limit
-connection_request_count: requests for a session, new or not
-connection_revalidate_count: requests for a session that the client had already
-dbinittime: ms to read the data at the start
-diff_count: servers that this leader brought up to date from its log
-election_time: ms without a leader
+connection_drop_count: connections that failed or were closed by the client
+connection_rejected: connections rejected because of a limit
+connection_request_count: connect requests, for new and existing sessions
+connection_revalidate_count: connect requests for an existing session
+dbinittime: time to load the data at startup, ms
+diff_count: learners that this leader synchronized from its log
+election_time: time without a leader, ms
 ephemerals_count: ephemeral nodes
-fsynctime: ms until written transactions are durable
-global_sessions: sessions of the ensemble
-last_proposal_size: bytes of this leader's last transaction
-leader_unavailable_time: ms without service before this server led
-leader_uptime: ms since this server leads
+fsynctime: time until written transactions are durable, ms
+global_sessions: sessions in the ensemble
+last_proposal_size: size of this leader's last proposal, bytes
+leader_unavailable_time: unavailability before this server became leader, ms
+leader_uptime: time since this server became leader, ms
 learners: servers that follow this leader
 local_sessions: always 0
-looking_count: how often this server looked for a leader
-max_file_descriptor_count: most files and sockets that this process may open
-max_latency: longest ms from a request's arrival to its answer
-max_proposal_size: bytes of this leader's largest transaction
+looking_count: elections that this server has entered
+max_file_descriptor_count: file descriptor limit of this process
+max_latency: maximum request latency, ms
+max_proposal_size: size of this leader's largest proposal, bytes
 membership_problems: membership conditions that need an operator; `gamekeeper status` lists them
-min_latency: shortest ms from a request's arrival to its answer
-min_proposal_size: bytes of this leader's smallest transaction
-num_alive_connections: clients connected
-open_file_descriptor_count: files and sockets that this process has open
-op_count_total: requests answered
-outstanding_requests: requests that wait for their answer
-packets_received: frames from clients
-packets_sent: frames to clients
-pending_syncs: syncs that this leader has not answered
+min_latency: minimum request latency, ms
+min_proposal_size: size of this leader's smallest proposal, bytes
+num_alive_connections: open client connections
+open_file_descriptor_count: open file descriptors of this process
+op_count_total: requests completed
+outstanding_requests: requests in flight
+packets_received: frames received from clients
+packets_sent: frames sent to clients
+pending_syncs: sync requests pending on this leader
 proposal_count: transactions proposed by this leader
-quorum_ack_latency: ms until a quorum has a proposal of this leader
+quorum_ack_latency: time until a quorum acknowledges a proposal of this leader, ms
 quorum_size: voters in the configuration
-readlatency: ms from the arrival of a read to its answer
+readlatency: read latency, ms
 revalidate_count: sessions that moved to followers of this leader
-snap_count: servers that this leader brought up to date with a snapshot
-snapshottime: ms to write a snapshot
-stale_sessions_expired: sessions that this leader ended because their clients were silent
-synced_followers: servers that follow this leader and vote
-synced_non_voting_followers: voters that follow this leader and have lost their vote
+snap_count: learners that this leader synchronized with a snapshot
+snapshottime: time to write a snapshot, ms
+stale_sessions_expired: sessions that this leader expired
+synced_followers: voting followers of this leader
+synced_non_voting_followers: voters that follow this leader but cannot currently vote
 synced_observers: observers that follow this leader
-unavailable_time: ms without service
-updatelatency: ms from the arrival of a write to its answer
-uptime: ms since the start
-watch_bytes: bytes that the watches take
-watch_count: watches of this server's clients
-watch_rejected: watches refused because of a limit in bytes
-znode_count: nodes";
+unavailable_time: time for which this server was unavailable, ms
+updatelatency: write latency, ms
+uptime: time since startup, ms
+watch_bytes: memory used by watches, bytes
+watch_count: watches set by this server's clients
+watch_rejected: watches rejected because of a memory limit
+znode_count: znodes in the tree";
 
 pub enum Metric<'a> {
     /// A value that goes up and down.
@@ -140,7 +140,7 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("connection_revalidate_count", traffic.reconnects),
         ("connection_drop_count", traffic.dropped),
         ("connection_rejected", rejected),
-        ("watch_rejected", clients.watches().refused()),
+        ("watch_rejected", clients.watches().rejected()),
         ("bytes_received_count", traffic.bytes_received),
         ("op_count_total", traffic.ops.values().sum()),
     ];
@@ -187,8 +187,8 @@ pub fn snake_case(name: &str) -> String {
     snake
 }
 
-/// How many files and sockets this process has open, and may have. Clients wait while they are counted,
-/// so that is done once a second.
+/// Returns the number of open file descriptors and the limit. Counting blocks clients, so the count
+/// is cached for a second.
 fn file_descriptors(now: Now) -> Option<(usize, u64)> {
     static COUNTED: Mutex<Option<(Mono, usize)>> = Mutex::new(None);
     let mut counted = COUNTED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -239,7 +239,7 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
     rows
 }
 
-/// The text that Prometheus reads.
+/// Formats the metrics in the Prometheus text format.
 pub fn prometheus(server: &Server, now: Now) -> String {
     let mut out = String::new();
     for (name, metric) in metrics(server, now) {
@@ -256,7 +256,8 @@ pub fn prometheus(server: &Server, now: Now) -> String {
                 ("summary", quantiles.concat() + &sums)
             }
         };
-        // The names are ZooKeeper's. Some are not allowed for their type, but all are without one.
+        // Some of ZooKeeper's names violate the Prometheus naming rules for their type, so they are
+        // exported as untyped.
         let kind = match kind {
             "counter" if !name.ends_with("_total") => "untyped",
             "gauge" if name.ends_with("_count") => "untyped",

@@ -8,20 +8,21 @@ use gamekeeper_core::members::Configuration;
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
 use gamekeeper_core::replication::zab::{BootError, ServerFile};
-use gamekeeper_core::server::recover::{RecoverError, found_ensemble};
+use gamekeeper_core::server::recover::{RecoverError, force_new_ensemble};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::probe;
 use gamekeeper_tokio::TokioRuntime;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The status of each server that could be asked, or why there is none.
+/// The status of each queried server, or the error.
 type Survey = BTreeMap<ServerId, Result<Arc<Status>, String>>;
 
-/// Reports what a recovery keeps and loses, and carries it out if the loss is accepted.
+/// Reports what a recovery keeps and loses, and performs it if the loss is accepted.
 ///
 /// # Errors
-/// If the server runs, has no data, or a quorum of its ensemble is reachable. Nothing is changed then.
+/// If the server is running, has no data, or can reach a quorum of its ensemble. Nothing is changed
+/// in these cases.
 pub async fn recover(
     cfg: &ZooCfg,
     store: StoreConfig,
@@ -51,7 +52,7 @@ pub async fn recover(
     let epochs = members.map(|status| status.state.epoch());
     let accepted = epochs.fold(data.accepted, Epoch::max);
     let id = EnsembleId::new(rand::random());
-    let record = found_ensemble(&mut data.database, me, accepted, id, now_ms);
+    let record = force_new_ensemble(&mut data.database, me, accepted, id, now_ms);
     let record = record.map_err(|error| error.to_string())?;
     drop(lock);
     data::replace(cfg, store, data.database, record).await?;
@@ -66,7 +67,7 @@ pub async fn recover(
     Ok(())
 }
 
-/// Asks every server in the file, and every member whose stored address this server may use.
+/// Queries every server in the file, and every member whose stored address this server may use.
 async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Survey {
     let mut file = ServerFile::new(cfg.me, cfg.members());
     file.reconfig_enabled = cfg.may_reconfigure;
@@ -151,7 +152,7 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     let statuses = || survey.values().flatten();
     if let Some(status) = statuses().find(|status| status.retired.contains(&old.ensemble)) {
         return Err(format!(
-            "server {} was recovered already: move this server's data away and start it, so that it joins",
+            "server {} has already been recovered: move this server's data away and start it, so that it joins",
             status.replica.server
         ));
     }
@@ -172,11 +173,11 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         .flatten()
         .filter_map(|(id, seat)| seat.incarnation.and(Some(*id)));
     let voters: Vec<ServerId> = voters.collect();
-    let knows_more = |status: &&Arc<Status>| {
+    let has_newer_membership = |status: &&Arc<Status>| {
         status.voters != voters
             && matches!(status.state, PeerState::Looking { position, .. } if position > own)
     };
-    if let Some(status) = members().find(knows_more) {
+    if let Some(status) = members().find(has_newer_membership) {
         return Err(format!(
             "server {} has a more recent membership, which may still have a quorum: start this server, and run \
              the command there if no leader is elected. Nothing was changed",

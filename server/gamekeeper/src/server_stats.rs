@@ -1,4 +1,4 @@
-//! What the four-letter commands, the admin server and the metrics say of this server.
+//! Server statistics shared by the four-letter commands, the admin server and the metrics.
 
 use crate::data::own_dir;
 use crate::zoo_cfg::ZooCfg;
@@ -38,8 +38,8 @@ pub fn mode(server: &Server) -> &'static str {
     }
 }
 
-/// What this server does in the ensemble, and the phase of the protocol. A voter whose disk is a new
-/// one observes at first.
+/// This server's role and protocol phase. A voter with a new incarnation observes until it is
+/// admitted.
 ///
 /// In ZooKeeper: `QuorumPeer.getDetailedPeerState`.
 pub fn peer_state(server: &Server) -> &'static str {
@@ -55,35 +55,36 @@ pub fn peer_state(server: &Server) -> &'static str {
     }
 }
 
-/// False for observers, and for voters whose disk is a new one until the leader has admitted it.
+/// Whether this server votes. False for observers, and for a voter with a new incarnation until the
+/// leader has admitted it.
 pub fn votes(server: &Server) -> bool {
     matches!(server.role(), Role::Leading { .. } | Role::Following { .. })
 }
 
-/// When this server is ready, the next one may be restarted.
+/// Checks readiness. In a rolling restart, the next server may be restarted once this one is ready.
 ///
 /// # Errors
 ///
-/// The reason why it is not. A leader without a quorum still serves until it gives up, but its
-/// clients get no answers.
+/// Why the server is not ready. A leader without a quorum is not ready, although it keeps its role
+/// until it steps down, because its clients get no responses.
 pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
     let measured = server.statistics();
     let zab = server.zab().filter(|_| server.role().serves());
     let is_fatal = |problem: &Problem| zab.is_none() || *problem == Problem::Removed;
     let why = if measured.disk_full {
-        "the disk is full: this server waits until there is space"
+        "the disk is full: this server is waiting for free space"
     } else if server.role() == Role::Recovering {
-        "this server is reading its data"
+        "this server is loading its data"
     } else if let Some(problem) = server
         .problems(now)
         .iter()
         .find(|problem| is_fatal(problem))
     {
         return Err(problem.to_string());
-    } else if !zab.is_some_and(|zab| zab.hears_quorum(now)) {
+    } else if !zab.is_some_and(|zab| zab.has_quorum_contact(now)) {
         "this server is not in contact with a quorum"
     } else if mode(server) == "follower" && !votes(server) {
-        "this server serves clients, but has no vote yet: its data is new, and the leader has to admit it"
+        "this server serves clients, but cannot vote until the leader admits its new incarnation"
     } else {
         return Ok(());
     };
@@ -160,7 +161,7 @@ pub fn watches_by_session(server: &Server) -> BTreeMap<SessionId, Vec<&str>> {
     watched
 }
 
-/// Bytes of the files for data and for the log.
+/// The sizes of the data directory and the log directory, bytes.
 pub fn dir_sizes(cfg: &ZooCfg) -> [u64; 2] {
     let size = |dir: &PathBuf| {
         let files = fs::read_dir(own_dir(dir)).into_iter().flatten().flatten();
@@ -183,7 +184,7 @@ mod tests {
     use gamekeeper_core::server::{Machine, Outbox, Output, ServerConfig};
 
     #[test]
-    fn a_server_with_a_full_disk_says_so_instead_of_being_ready() {
+    fn server_with_a_full_disk_is_not_ready_and_reports_why() {
         let members = Members::default();
         let mut server = Server::new(ServerConfig::new(ServerId(1), members, 1000, 1));
         let (now, mut out) = (Now::default(), Outbox::new());

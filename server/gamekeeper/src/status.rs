@@ -1,4 +1,4 @@
-//! `gamekeeper status`: who leads, who lags and who has no vote, as every member says of itself.
+//! `gamekeeper status`: the role, replication lag and voting status that each member reports.
 
 use crate::four_letter_commands::PROBLEM;
 use crate::zoo_cfg::{MEMBERSHIP, ZooCfg};
@@ -8,20 +8,21 @@ use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// Longest wait for a member.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+/// Timeout for connecting to a member and for reading its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// One line for each member, and whether all of them serve clients, have their vote and report no problem.
+/// Returns one line per member, and whether all members serve clients, can vote if they are voters,
+/// and report no problem.
 ///
-/// The members are those that a server names (`conf`), or else those of `zoo.cfg`.
+/// The membership comes from the first server that responds to `conf`, or else from `zoo.cfg`.
 ///
 /// # Errors
-/// Without a port for four-letter words.
+/// If there is no plaintext client port for four-letter commands.
 pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     let tls = cfg.client_tls.as_ref().and_then(|tls| tls.addr);
     if tls == Some(cfg.client_addr) {
-        let cure = "ask each server's /readyz, or its admin server";
-        return Err(format!("status needs a clientPort without TLS: {cure}"));
+        let hint = "query each server's /readyz or admin server instead";
+        return Err(format!("status needs a clientPort without TLS: {hint}"));
     }
     let present = cfg.servers.iter().find_map(|(id, line)| {
         let conf = ask(&client_address(*id, line, cfg), "conf").ok()?;
@@ -46,49 +47,50 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     let mut members: Vec<_> = members.collect();
     if members.is_empty() {
         let (ip, port) = (cfg.client_addr.ip(), cfg.client_addr.port());
-        let host = match ip.is_unspecified() {
-            true => "localhost".to_string(),
-            false => ip.to_string(),
+        let host = if ip.is_unspecified() {
+            "localhost".to_string()
+        } else {
+            ip.to_string()
         };
         members.push((cfg.me.to_string(), (host, port)));
     }
-    let answers = members.into_iter().map(|(id, at)| {
-        let answer = ask(&at, "srvr").and_then(|srvr| {
+    let responses = members.into_iter().map(|(id, at)| {
+        let response = ask(&at, "srvr").and_then(|srvr| {
             let reported = srvr.lines().filter_map(|line| line.strip_prefix(PROBLEM));
             problems.extend(reported.map(|problem| (format!("server {id}"), problem.to_string())));
             state(&srvr, &ask(&at, "mntr")?)
         });
-        (id, at, answer)
+        (id, at, response)
     });
-    let answers: Vec<_> = answers.collect();
-    let states = answers
+    let responses: Vec<_> = responses.collect();
+    let states = responses
         .iter()
         .filter_map(|(_, _, state)| state.as_ref().ok());
     let newest = states.map(|(_, zxid)| *zxid).max().unwrap_or(Zxid::ZERO);
     let mut text = String::new();
-    for (id, (host, port), answer) in &answers {
-        let state = match answer {
+    for (id, (host, port), response) in &responses {
+        let state = match response {
             Ok((role, zxid)) if *zxid == newest => format!("{role}, {zxid}"),
             Ok((role, zxid)) if zxid.epoch() == newest.epoch() => {
                 let behind = newest.counter() - zxid.counter();
                 format!("{role}, {zxid}, {behind} transactions behind")
             }
             Ok((role, zxid)) => format!("{role}, {zxid}, behind"),
-            Err(error) => format!("does not serve: {error}"),
+            Err(error) => format!("not serving: {error}"),
         };
         text += &format!("server {id} at {host}:{port}: {state}\n");
     }
     for (who, problem) in &problems {
         text += &format!("warning: {who}: {problem}\n");
     }
-    let sound = |(role, _): &(String, Zxid)| !role.ends_with("without a vote");
-    let all = answers
+    let sound = |(role, _): &(String, Zxid)| !role.ends_with("(non-voting)");
+    let all = responses
         .iter()
         .all(|(_, _, state)| state.as_ref().is_ok_and(sound));
     Ok((text, all && problems.is_empty()))
 }
 
-/// Where a member serves clients: on the same port as this server, unless its line says another one.
+/// The client address of a member. The port defaults to this server's client port.
 fn client_address(id: ServerId, member: &Member, cfg: &ZooCfg) -> (String, u16) {
     let in_file = cfg.servers.get(&id).and_then(|line| line.client.as_ref());
     let port = member.client.as_ref().or(in_file).map(|(_, port)| *port);
@@ -96,22 +98,23 @@ fn client_address(id: ServerId, member: &Member, cfg: &ZooCfg) -> (String, u16) 
     (member.host.clone(), port)
 }
 
-/// The answer to a four-letter word.
+/// Sends a four-letter command and returns the response.
 fn ask(at: &(String, u16), word: &str) -> io::Result<String> {
-    let unknown = || io::Error::other("its name has no address");
+    let unknown = || io::Error::other("the host name resolves to no address");
     let addr = (at.0.as_str(), at.1)
         .to_socket_addrs()?
         .next()
         .ok_or_else(unknown)?;
-    let mut stream = TcpStream::connect_timeout(&addr, ANSWER_TIME_MAX)?;
-    stream.set_read_timeout(Some(ANSWER_TIME_MAX))?;
+    let mut stream = TcpStream::connect_timeout(&addr, RESPONSE_TIMEOUT)?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(word.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
-/// Role and last zxid. Only `mntr` tells that a voter has no vote yet, if it is allowed.
+/// Parses the role and the last zxid. Only `mntr`, if it is whitelisted, shows that a voter cannot
+/// vote yet.
 fn state(srvr: &str, mntr: &str) -> io::Result<(String, Zxid)> {
     let value = |key| srvr.lines().find_map(|line| line.strip_prefix(key));
     let zxid = value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok());
@@ -119,6 +122,6 @@ fn state(srvr: &str, mntr: &str) -> io::Result<(String, Zxid)> {
         return Err(io::Error::other(srvr.lines().next().unwrap_or_default()));
     };
     let lost = mode == "follower" && mntr.contains("\tobserving - ");
-    let vote = if lost { " without a vote" } else { "" };
+    let vote = if lost { " (non-voting)" } else { "" };
     Ok((format!("{mode}{vote}"), Zxid(zxid)))
 }

@@ -1,8 +1,8 @@
 //! ZooKeeper's configuration file, `zoo.cfg`.
 //!
-//! A file with which ZooKeeper starts is accepted. A line has the effect that it has there, or stands in
-//! [`Notes::warnings`], or makes no difference without a JVM. Only if the operator relies on something
-//! that is not there, the start stops.
+//! A file that ZooKeeper accepts is accepted here too. Each setting has the same effect as in
+//! ZooKeeper, produces an entry in [`Notes::warnings`], or is irrelevant without a JVM. The
+//! exception is an unsupported feature that the operator relies on, which fails the start.
 //!
 //! In ZooKeeper: `QuorumPeerConfig`.
 
@@ -43,7 +43,7 @@ fn wrong<T>(what: impl Into<String>) -> Result<T> {
     Err(ConfigError(what.into()))
 }
 
-/// How the port between servers is encrypted.
+/// TLS settings of the quorum port.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerTls {
     pub files: TlsFiles,
@@ -53,13 +53,13 @@ pub struct PeerTls {
     pub plain_too: bool,
 }
 
-/// How clients connect with TLS.
+/// TLS settings for clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ClientTls {
     pub files: TlsFiles,
     /// `secureClientPort`.
     pub addr: Option<SocketAddr>,
-    /// `client.portUnification`: `clientPort` accepts both.
+    /// `client.portUnification`: `clientPort` accepts both TLS and plaintext.
     pub plain_port_too: bool,
 }
 
@@ -70,7 +70,7 @@ pub enum AuditTarget {
     File(PathBuf),
 }
 
-/// A port for operators.
+/// An HTTP port for operators.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HttpPort {
     pub addr: SocketAddr,
@@ -80,16 +80,16 @@ pub struct HttpPort {
     pub commands: bool,
 }
 
-/// What else is to be said of a file, also if it is wrong.
+/// Diagnostics about a file, collected even if it is invalid.
 #[derive(Default, Debug)]
 pub struct Notes {
-    /// Lines that have another effect than in ZooKeeper, or none.
+    /// Settings that have no effect, or a different one than in ZooKeeper.
     pub warnings: Vec<String>,
-    /// Keys that make no difference here.
-    pub no_matter: Vec<String>,
+    /// Keys that are irrelevant to Gamekeeper.
+    pub irrelevant: Vec<String>,
 }
 
-/// The line of the answer to `conf` after which the members follow.
+/// The line that precedes the members in the response to `conf`.
 pub const MEMBERSHIP: &str = "membership: \n";
 
 /// The configuration, with ZooKeeper's defaults.
@@ -133,11 +133,11 @@ pub struct ZooCfg {
     pub enforces_quotas: bool,
     /// `readonlymode.enabled`.
     pub read_only_mode: bool,
-    /// Clients may change the members (`reconfigEnabled`).
+    /// `reconfigEnabled`: clients may reconfigure the ensemble.
     pub may_reconfigure: bool,
     /// `gamekeeper.bootstrap`: empty servers may create a new ensemble.
     pub may_bootstrap: bool,
-    /// A single member needs no others, and gets none (`standaloneEnabled`).
+    /// `standaloneEnabled`: a single listed server runs in standalone mode.
     pub standalone: bool,
     pub snapshots_kept: usize,
     pub frame_bytes_max: usize,
@@ -178,7 +178,7 @@ impl ZooCfg {
         let settings = file.settings();
         let tick_ms: u32 = file.number("tickTime", 3000, 1..=3_600_000)?;
         let Some(data_dir) = file.text("dataDir") else {
-            return wrong("dataDir is missing: name the directory for the server's data");
+            return wrong("dataDir is missing: set it to the directory for the server's data");
         };
         let data_dir = PathBuf::from(data_dir);
         let servers = file.servers()?;
@@ -186,7 +186,8 @@ impl ZooCfg {
         let standalone = standalone.is_none_or(|text| !text.eq_ignore_ascii_case("false"));
         let me = match servers.len() {
             0 => standalone_id(&data_dir),
-            // A new pod with a stale file must not take the identity of the one server that the file lists.
+            // A new pod with a stale file must not take the identity of the one server that the
+            // file lists.
             1 if !data_dir.join("myid").exists() => *servers.keys().next().expect("one"),
             1 if standalone => standalone_id(&data_dir),
             _ => my_id(&data_dir, &servers)?,
@@ -196,7 +197,7 @@ impl ZooCfg {
             .next()
             .filter(|_| standalone && servers.len() == 1));
         let mut timeout_ms = |key, ticks| {
-            // −1 stands for the usual one.
+            // −1 selects the default.
             let ms = file.number(key, -1, -1..=i32::MAX)?;
             Ok(u32::try_from(ms).unwrap_or(tick_ms.saturating_mul(ticks)))
         };
@@ -214,8 +215,8 @@ impl ZooCfg {
         let passwords = file.passwords()?;
         let required_schemes = file.required_schemes(&passwords, client_tls.as_ref())?;
         let read_only_mode = file.switch("readonlymode.enabled");
-        let mut limit = |key, usual| match file.number(key, 0, 0..=i32::MAX)? {
-            0 => Ok(usual),
+        let mut limit = |key, default| match file.number(key, 0, 0..=i32::MAX)? {
+            0 => Ok(default),
             ticks => Ok(ticks.min(1_000_000) as u64),
         };
         let (init_limit, sync_limit) = (limit("initLimit", 10)?, limit("syncLimit", 5)?);
@@ -290,7 +291,7 @@ impl ZooCfg {
         Ok(cfg)
     }
 
-    /// The server lines that count. A standalone server ignores a single line with another id.
+    /// The effective server lines. A standalone server ignores a single line with another id.
     pub fn members(&self) -> Members {
         if !self.servers.contains_key(&self.me) && self.is_standalone() {
             return Members::default();
@@ -322,7 +323,7 @@ impl ZooCfg {
         self.servers.get(&id).filter(|_| !self.is_standalone())
     }
 
-    /// The answer to `conf`, with the bytes in the directories for data and for the log.
+    /// The response to `conf`, given the sizes of the data and log directories.
     pub fn conf(&self, [data_bytes, log_bytes]: [u64; 2]) -> String {
         let dir = |dir: &Path| {
             let dir = own_dir(dir);
@@ -406,15 +407,15 @@ fn my_id(data_dir: &Path, servers: &BTreeMap<ServerId, Member>) -> Result<Server
     let path = data_dir.join("myid");
     let shown = path.display();
     let text = fs::read_to_string(&path).map_err(|error| {
-        let cure = "it must hold this server's number, the N of its line server.N";
-        ConfigError(format!("cannot read {shown}: {error}; {cure}"))
+        let hint = "it must contain this server's id, the N of its server.N line";
+        ConfigError(format!("cannot read {shown}: {error}; {hint}"))
     })?;
     let first = text.lines().next().unwrap_or_default().trim();
     let known = |id: &ServerId| servers.contains_key(id);
     match first.parse().ok().map(ServerId).filter(known) {
         Some(id) => Ok(id),
         None => wrong(format!(
-            "{shown} says {first:?}, but there is no line server.{first}"
+            "{shown} contains {first:?}, but there is no server.{first} line"
         )),
     }
 }
@@ -442,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_of_zookeeper_is_a_single_server() {
+    fn zookeepers_sample_configuration_is_standalone() {
         let cfg = parse(
             "# The number of milliseconds of each tick\ntickTime=2000\ninitLimit=10\n\
              syncLimit=5\ndataDir=/tmp/zookeeper\nclientPort=2181\n#maxClientCnxns=60\n",
@@ -462,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_are_written_in_many_ways() {
+    fn server_line_syntax_variants() {
         let line =
             |host: &str, port, observes, client| Some((host.to_string(), port, observes, client));
         for (text, expected) in [
@@ -501,7 +502,10 @@ mod tests {
             ),
             ("server.1=a", "host:port:electionPort"),
             ("server.70000=a:1:2", "from 0 to 32767"),
-            ("server.1=a:1:2:observer", "nobody can lead"),
+            (
+                "server.1=a:1:2:observer",
+                "at least one must be a participant",
+            ),
             ("server.1=a:1:2\nserver.2=b:1:2", "/tmp/d/myid"),
             (
                 "minSessionTimeout=9\nmaxSessionTimeout=8",
@@ -509,7 +513,7 @@ mod tests {
             ),
             (
                 "dynamicConfigFile=/nothing",
-                "put its lines server.N into this file",
+                "put its server.N lines into this file",
             ),
             ("enforce.auth.enabled=true", "sasl, x509, digest or ip"),
             (
@@ -527,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn operators_get_the_ports_they_ask_for() {
+    fn http_ports_follow_the_configuration() {
         let prometheus = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
         let ports = |lines: &str| {
             let cfg = parse(format!("{ONE}{lines}")).expect("good");
@@ -553,7 +557,7 @@ mod tests {
     }
 
     #[test]
-    fn the_users_of_clients_are_not_those_of_servers() {
+    fn client_sasl_users_exclude_the_quorum_section() {
         let path = std::env::temp_dir().join(format!("jaas-{}.conf", std::process::id()));
         let line = format!("java.security.auth.login.config={}\n", path.display());
         let quorum = "QuorumServer { DigestLoginModule required user_a=\"1\"; };\n";
@@ -569,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_of_sessions_are_random_unless_they_shall_be_computed() {
+    fn session_passwords_are_random_unless_set_to_computed() {
         let key = "gamekeeper.sessionPasswords";
         let cfg = |line: &str| parse(format!("{ONE}{line}")).expect("good");
         assert!(!cfg("").accounts.computed_passwords);
@@ -577,9 +581,9 @@ mod tests {
         assert!(error(&format!("{key}=random")).contains("must be computed"));
     }
 
-    /// Each value that asks for nothing stands behind the one that does.
+    /// Each row has a key, a value that requests the feature, and a value that does not.
     #[test]
-    fn a_protection_that_is_not_there_stops_the_start() {
+    fn unsupported_security_setting_fails_the_start() {
         for (key, asks, harmless) in [
             ("quorum.auth.enableSasl", "true", "false"),
             ("admin.needClientAuth", "true", "false"),
@@ -603,9 +607,9 @@ mod tests {
         assert!(parse(&text).is_ok());
     }
 
-    /// With each of these lines ZooKeeper starts.
+    /// ZooKeeper starts with each of these lines.
     #[test]
-    fn whatever_starts_zookeeper_starts_this_server() {
+    fn configuration_accepted_by_zookeeper_is_accepted() {
         for (line, warning) in [
             ("maxTimeToWaitForEpoch=2000", ""),
             (
@@ -625,11 +629,11 @@ mod tests {
             ("initLimit=0", ""),
             ("jute.maxbuffer=0x3fffff", ""),
             ("jute.maxbuffer=4m", "it must be a number from 0"),
-            ("jute.maxbuffer=218766093", "the greatest is 67108864"),
+            ("jute.maxbuffer=218766093", "the maximum is 67108864"),
             ("4lw.commands.whitelist=srvr,ruok,", ""),
             (
                 "4lw.commands.whitelist=srvr,what",
-                "no four-letter word \"what\"",
+                "unknown four-letter command \"what\"",
             ),
             ("enforceQuota=yes", "false is used"),
             (
@@ -641,8 +645,11 @@ mod tests {
                 "tickTime=2000\ntickTime=3000",
                 "line 3: tickTime is set again in line 4",
             ),
-            ("nonsense", "there is no key nonsense"),
-            ("metricsProvider.className=a.B", "there is only"),
+            ("nonsense", "unknown key nonsense"),
+            (
+                "metricsProvider.className=a.B",
+                "the only supported provider",
+            ),
             (
                 "DigestAuthenticationProvider.superDigest=super:secret",
                 "openssl sha1",
@@ -663,7 +670,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_of_members_must_name_them_unless_that_is_switched_off() {
+    fn quorum_hostname_verification_is_on_by_default() {
         let tls =
             "sslQuorum=true\nssl.quorum.keyStore.location=k\nssl.quorum.trustStore.location=t";
         for (line, names) in [("", true), ("=", true), ("=true", true), ("=False", false)] {
@@ -674,7 +681,7 @@ mod tests {
     }
 
     #[test]
-    fn members_may_stand_in_a_file_of_their_own() {
+    fn members_can_be_in_a_dynamic_configuration_file() {
         let path = std::env::temp_dir().join(format!("zoo.cfg.dynamic.{}", std::process::id()));
         fs::write(
             &path,

@@ -17,7 +17,7 @@ async fn pass_ms(ms: u64) {
 }
 
 #[tokio::test]
-async fn pipelined_frames_come_back_in_order() {
+async fn pipelined_frames_are_echoed_in_order() {
     for drain_max in [1, 4, 256] {
         let dir = TempDir::new();
         let mut config = config(1, &dir);
@@ -42,7 +42,7 @@ async fn pipelined_frames_come_back_in_order() {
 }
 
 #[tokio::test]
-async fn frames_arrive_whole_however_the_bytes_are_cut() {
+async fn frames_are_reassembled_from_any_fragmentation() {
     let dir = TempDir::new();
     let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
@@ -93,13 +93,13 @@ async fn frames_after_a_close_are_dropped() {
     client.expect_text("echo 1").await;
     client.expect_text("bye").await;
     client.is_over().await;
-    // The machine closed the connection itself, so it is not told. The next note is about the next
-    // client.
+    // The state machine closed the connection itself, so it is not notified. The next note is about
+    // the next client.
     server.client(2).await;
 }
 
 #[tokio::test]
-async fn pause_stops_frames_and_reaches_the_clients_socket() {
+async fn pause_stops_frames_and_applies_backpressure_to_the_client() {
     let dir = TempDir::new();
     let mut server = Server::start(config(1, &dir)).await;
     let mut paused = server.client(1).await;
@@ -108,7 +108,7 @@ async fn pause_stops_frames_and_reaches_the_clients_socket() {
     bytes.extend(framed("echo held in the same read"));
     paused.send(&bytes).await;
 
-    // From here on the machine asserts that it gets no frame.
+    // From here on the state machine asserts that it receives no frame from this client.
     let ignored = framed(&format!("ignore {}", "x".repeat(10_000)));
     let mut swallowed = 0;
     while swallowed < 1000 << 20 {
@@ -118,7 +118,7 @@ async fn pause_stops_frames_and_reaches_the_clients_socket() {
         }
         swallowed += ignored.len();
     }
-    assert!(swallowed < 1000 << 20, "the client was never slowed down");
+    assert!(swallowed < 1000 << 20, "the client never saw backpressure");
     other.send_text("ignored").await;
     other.expect_text("0").await;
 
@@ -133,7 +133,7 @@ async fn pause_stops_frames_and_reaches_the_clients_socket() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_does_not_wait_for_all_the_work_of_another() {
+async fn busy_client_does_not_starve_another() {
     let dir = TempDir::new();
     let mut server = Server::start(config(1, &dir)).await;
     let mut busy = server.client(1).await;
@@ -141,13 +141,13 @@ async fn a_client_does_not_wait_for_all_the_work_of_another() {
     busy.send(&framed("work").repeat(500)).await;
     busy.send_text("echo done").await;
     while other_asks(&mut other).await == 0 {}
-    assert!(other_asks(&mut other).await < 400, "it had its turn");
+    assert!(other_asks(&mut other).await < 400, "the client was starved");
     busy.expect_text("echo done").await;
 }
 
 async fn other_asks(other: &mut TestConnection) -> usize {
     other.send_text("worked").await;
-    let worked = other.receive().await.expect("an answer");
+    let worked = other.receive().await.expect("a response");
     worked.parse().expect("a number")
 }
 
@@ -200,7 +200,7 @@ async fn replies_before_a_close_arrive_at_a_slow_reader() {
 }
 
 #[tokio::test]
-async fn too_many_clients_are_closed_at_once() {
+async fn clients_over_the_limit_are_closed_immediately() {
     let dir = TempDir::new();
     let mut config = config(1, &dir);
     config.clients_max = 2;
@@ -218,7 +218,7 @@ async fn too_many_clients_are_closed_at_once() {
 }
 
 #[tokio::test]
-async fn all_answers_to_many_large_reads_arrive() {
+async fn all_responses_to_many_large_reads_arrive() {
     let dir = TempDir::new();
     let mut config = config(1, &dir);
     config.client_backlog_bytes_max = 4 << 20;
@@ -232,7 +232,7 @@ async fn all_answers_to_many_large_reads_arrive() {
 }
 
 #[tokio::test]
-async fn disk_and_timer_answer() {
+async fn disk_completions_and_timers_are_delivered() {
     let dir = TempDir::new();
     let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
@@ -286,7 +286,7 @@ async fn a_dropped_server_closes_its_sockets() {
 }
 
 #[tokio::test]
-async fn a_stop_between_two_outputs_keeps_the_first_only() {
+async fn crash_between_two_outputs_executes_only_the_first() {
     let dir = TempDir::new();
     let at_sync = |output: &Output| {
         matches!(
@@ -307,7 +307,7 @@ async fn a_stop_between_two_outputs_keeps_the_first_only() {
     .concat();
     client.send(&bytes).await;
     client.expect_text("echo before").await;
-    // Neither answered nor closed, like a crashed machine.
+    // The server neither replies nor closes the connection, like a crashed host.
     let silence = race(client.receive(), pass_ms(100)).await;
     assert_eq!(silence, Either::Second(()));
     assert!(!server.end.is_finished());
@@ -362,7 +362,7 @@ async fn connections_per_address_are_limited() {
 }
 
 #[tokio::test]
-async fn a_client_that_only_stops_sending_keeps_its_place_until_it_has_read_everything() {
+async fn half_closed_client_keeps_its_slot_until_it_has_read_all_responses() {
     let dir = TempDir::new();
     let mut config = config(1, &dir);
     (config.clients_per_addr_max, config.linger_ms_max) = (2, 3_600_000);
@@ -387,7 +387,7 @@ async fn a_client_that_only_stops_sending_keeps_its_place_until_it_has_read_ever
     }
 }
 
-/// A connection from another address of this machine.
+/// Connects from another loopback address.
 async fn connect_from(addr: [u8; 4], to: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("opens");
     socket.bind((addr, 0).into()).expect("has the address");
@@ -395,7 +395,7 @@ async fn connect_from(addr: [u8; 4], to: SocketAddr) -> TcpStream {
 }
 
 #[tokio::test]
-async fn long_answers_wait_until_their_address_has_read_others() {
+async fn large_responses_wait_until_their_address_has_read_earlier_ones() {
     let dir = TempDir::new();
     let mut config = config(1, &dir);
     config.clients_backlog_bytes_max = 40_000_000;
@@ -405,15 +405,15 @@ async fn long_answers_wait_until_their_address_has_read_others() {
     let mut other = connect_from([127, 0, 0, 2], server.client_addr).await;
     server.notes("opened 3 127.0.0.2").await;
     first.send_text("long 30000000").await;
-    server.notes("room 1").await;
+    server.notes("granted 1").await;
     second.send_text("long 30000000").await;
-    // What is short does not wait.
+    // Small responses are not delayed.
     second.send_text("echo and I?").await;
     second.expect_text("echo and I?").await;
     other.write_all(&framed("long 1000")).await.expect("sends");
-    server.notes("room 3").await;
+    server.notes("granted 3").await;
     first.receive().await.expect("reads");
-    server.notes("room 2").await;
+    server.notes("granted 2").await;
     assert_eq!(
         second.receive().await.map(|text| text.len()),
         Some(30_000_000)
@@ -421,20 +421,20 @@ async fn long_answers_wait_until_their_address_has_read_others() {
 }
 
 #[tokio::test]
-async fn the_machine_knows_that_a_slow_reader_is_alive() {
+async fn read_progress_of_a_slow_client_is_reported() {
     let dir = TempDir::new();
     let mut server = Server::start(config(1, &dir)).await;
     let mut client = server.client(1).await;
     client.send_text("flood 30000000").await;
     client.send_text("echo waits").await;
-    let length = client.read.read_i32().await.expect("is answered");
+    let length = client.read.read_i32().await.expect("gets a response");
     let mut part = vec![0; length as usize / 2];
     client.read.read_exact(&mut part).await.expect("reads");
     server.notes("reads 1").await;
 }
 
 #[tokio::test]
-async fn a_server_is_asked_to_stop() {
+async fn server_stops_on_request() {
     let dir = TempDir::new();
     let config = config(1, &dir);
     let asks = std::future::ready(());

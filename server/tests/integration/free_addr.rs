@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// An address that nobody listens on, another one each time. The port is below those that the kernel
-/// gives to outgoing connections, which could take it before the server does.
+/// Returns an unused address, a different one on each call. The port is below the ephemeral range,
+/// so no outgoing connection can take it before the server binds it.
 #[allow(clippy::disallowed_types, reason = "it probes the real network")]
 pub fn free_addr() -> SocketAddr {
     static GIVEN: AtomicU32 = AtomicU32::new(0);

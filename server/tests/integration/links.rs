@@ -44,14 +44,17 @@ async fn imitate_server_2(server: &mut Server) -> TestConnection {
     let mut wire = TestConnection::connect(server.peer_addr.expect("it has a peer")).await;
     wire.send(&hello().encode()).await;
     let mut bytes = [0; HELLO_BYTES];
-    wire.read.read_exact(&mut bytes).await.expect("is answered");
-    assert_eq!(Hello::decode(&bytes), Ok(hello().answer()));
+    wire.read
+        .read_exact(&mut bytes)
+        .await
+        .expect("gets a reply");
+    assert_eq!(Hello::decode(&bytes), Ok(hello().reply()));
     server.notes("up s2 Election").await;
     wire
 }
 
 #[tokio::test]
-async fn two_servers_exchange_messages_and_notice_a_kill() {
+async fn two_servers_exchange_messages_and_detect_a_crash() {
     let (place_one, place_two) = (TempDir::new(), TempDir::new());
     let mut one = server_1(&place_one).await;
     let mut two = Server::start_with_peers(
@@ -65,12 +68,12 @@ async fn two_servers_exchange_messages_and_notice_a_kill() {
     two.notes("up s1 Learner").await;
     one.notes("up s2 Learner").await;
     for i in 0..100 {
-        at_two.send_text(&format!("tell from two {i}")).await;
-        at_one.send_text(&format!("tell from one {i}")).await;
+        at_two.send_text(&format!("send from two {i}")).await;
+        at_one.send_text(&format!("send from one {i}")).await;
     }
     for i in 0..100 {
-        one.notes(&format!("told from two {i}")).await;
-        two.notes(&format!("told from one {i}")).await;
+        one.notes(&format!("received from two {i}")).await;
+        two.notes(&format!("received from one {i}")).await;
     }
     two.end.abort();
     one.notes("down s2").await;
@@ -89,36 +92,36 @@ async fn messages_before_a_close_arrive() {
         two.notes("up s1 Learner").await;
         one.notes("up s2 Learner").await;
         at_two
-            .send_text(&format!("tell {}", "x".repeat(900_000)))
+            .send_text(&format!("send {}", "x".repeat(900_000)))
             .await;
-        at_two.send_text("tell goodbye").await;
+        at_two.send_text("send goodbye").await;
         at_two.send_text("hangup").await;
-        one.notes("told 900000 bytes").await;
-        one.notes("told goodbye").await;
+        one.notes("received 900000 bytes").await;
+        one.notes("received goodbye").await;
         one.notes("down s2").await;
     }
-    // The side that closed the link is not told that it ended.
+    // The side that closed the link is not notified.
     two.client(2).await;
 }
 
 #[tokio::test]
-async fn a_damaged_stream_ends_the_link() {
+async fn corrupt_stream_closes_the_link() {
     let dir = TempDir::new();
     let mut server = server_1(&dir).await;
     let mut changed = frame(1, "two");
     changed[9] ^= 0x20;
     let too_long = (PEER_FRAME_BYTES_MAX as u32 + 1).to_be_bytes();
-    let damages = [
+    let corruptions = [
         ("a changed byte", changed),
         ("a frame repeated", frame(0, "one")),
         ("a frame lost", frame(2, "three")),
         ("a length out of bounds", [&too_long[..], &[0; 4]].concat()),
     ];
-    for (what, damage) in damages {
+    for (what, corruption) in corruptions {
         let mut wire = imitate_server_2(&mut server).await;
-        let bytes = [frame(0, "one"), damage, frame(2, "three")].concat();
+        let bytes = [frame(0, "one"), corruption, frame(2, "three")].concat();
         wire.send(&bytes).await;
-        server.notes("told one").await;
+        server.notes("received one").await;
         server.notes("down s2").await;
         let closed = wire.read.read_u8().await;
         assert!(closed.is_err(), "after {what}");
@@ -133,32 +136,32 @@ async fn an_incomplete_frame_is_dropped() {
     let bytes = [frame(0, "one"), frame(1, "two")].concat();
     wire.send(&bytes[..bytes.len() - 1]).await;
     drop(wire);
-    server.notes("told one").await;
+    server.notes("received one").await;
     server.notes("down s2").await;
 }
 
 #[tokio::test]
-async fn longest_and_empty_messages_pass() {
+async fn largest_and_empty_messages_are_delivered() {
     let dir = TempDir::new();
     let mut server = server_1(&dir).await;
     let mut wire = imitate_server_2(&mut server).await;
     wire.send(&frame(0, "")).await;
-    server.notes("told ").await;
+    server.notes("received ").await;
     wire.send(&frame(1, &"x".repeat(PEER_FRAME_BYTES_MAX)))
         .await;
     server
-        .notes(&format!("told {PEER_FRAME_BYTES_MAX} bytes"))
+        .notes(&format!("received {PEER_FRAME_BYTES_MAX} bytes"))
         .await;
 }
 
 #[tokio::test]
-async fn wrong_hello_is_closed_without_an_answer() {
+async fn invalid_hello_is_closed_without_a_reply() {
     let dir = TempDir::new();
     let mut server = server_1(&dir).await;
     let mut next_version = hello().encode();
     next_version[5] += 1;
-    let mut damaged = hello().encode();
-    damaged[23] ^= 1;
+    let mut corrupt = hello().encode();
+    corrupt[23] ^= 1;
     let (me, stranger) = (ServerId(1), ServerId(3));
     for (what, bytes) in [
         (
@@ -177,15 +180,15 @@ async fn wrong_hello_is_closed_without_an_answer() {
             }
             .encode(),
         ),
-        ("an answer", hello().answer().encode()),
+        ("a reply", hello().reply().encode()),
         ("another version", next_version),
-        ("a damaged hello", damaged),
+        ("a corrupt hello", corrupt),
         ("not a peer at all", *b"GET / HTTP/1.1\r\nHost: zk"),
     ] {
         let mut wire = TestConnection::connect(server.peer_addr.expect("it has a peer")).await;
         wire.send(&bytes).await;
-        let answer = wire.read.read_u8().await;
-        assert!(answer.is_err(), "{what} was answered");
+        let reply = wire.read.read_u8().await;
+        assert!(reply.is_err(), "{what} got a reply");
     }
     imitate_server_2(&mut server).await;
 }
@@ -196,21 +199,18 @@ async fn a_connection_without_a_hello_is_closed() {
     let mut server = server_1(&dir).await;
     let mut wire = TestConnection::connect(server.peer_addr.expect("it has a peer")).await;
     wire.send(&hello().encode()[..HELLO_BYTES - 1]).await;
-    assert!(
-        wire.read.read_u8().await.is_err(),
-        "closed by the time limit"
-    );
+    assert!(wire.read.read_u8().await.is_err(), "closed by the timeout");
     imitate_server_2(&mut server).await;
 }
 
 #[tokio::test]
-async fn silent_connections_do_not_keep_a_member_out() {
+async fn idle_connections_do_not_lock_out_a_member() {
     let dir = TempDir::new();
     let mut server = Server::start_with_peers(config(1, &dir), &[(2, loopback(1))]).await;
     let addr = server.peer_addr.expect("it has a peer");
-    let mut silent = Vec::new();
+    let mut idle = Vec::new();
     for _ in 0..300 {
-        silent.push(TestConnection::connect(addr).await);
+        idle.push(TestConnection::connect(addr).await);
     }
     imitate_server_2(&mut server).await;
 }
@@ -231,7 +231,7 @@ async fn a_failed_dial_is_reported_as_link_down() {
     let mut fake = runtime.listen(loopback(0)).await.expect("listens");
     let addr = fake.local_addr().expect("has an address");
 
-    // First there is no answer, then one from the wrong server.
+    // First there is no reply, then a reply from the wrong server.
     let dir = TempDir::new();
     let (mut server, mut client) = dials(&dir, addr).await;
     let mute = fake.accept().await.expect("is dialled");
@@ -241,13 +241,13 @@ async fn a_failed_dial_is_reported_as_link_down() {
     client.send_text("dial 2").await;
     let (mut read, mut write, _) = fake.accept().await.expect("is dialled");
     let mut bytes = [0; HELLO_BYTES];
-    read.read_exact(&mut bytes).await.expect("hears a hello");
+    read.read_exact(&mut bytes).await.expect("receives a hello");
     let dialled = Hello::decode(&bytes).expect("it is one");
     let other = Hello {
         from: ServerId(3),
-        ..dialled.answer()
+        ..dialled.reply()
     };
-    write.write_all(&other.encode()).await.expect("answers");
+    write.write_all(&other.encode()).await.expect("replies");
     server.notes("down").await;
 
     // No process listens at the address.
@@ -265,10 +265,10 @@ async fn a_link_closed_while_it_is_dialled_is_not_reported() {
     let (mut server, mut client) = dials(&dir, addr).await;
     let (mut read, _write, _) = fake.accept().await.expect("is dialled");
     client.send_text("hangup").await;
-    let mut heard = Vec::new();
-    read.read_to_end(&mut heard).await.expect("is closed");
-    assert_eq!(heard.len(), HELLO_BYTES);
-    pass_ms(150).await; // past the bound of the hello
+    let mut received = Vec::new();
+    read.read_to_end(&mut received).await.expect("is closed");
+    assert_eq!(received.len(), HELLO_BYTES);
+    pass_ms(150).await; // past the hello timeout
     server.client(2).await;
 }
 
@@ -280,7 +280,7 @@ async fn a_server_that_does_not_read_loses_its_link_only() {
     let mut server = Server::start_with_peers(config, &[(2, loopback(1))]).await;
     let _deaf = imitate_server_2(&mut server).await;
     let mut client = server.client(1).await;
-    let text = format!("tell {}", "x".repeat(500_000));
+    let text = format!("send {}", "x".repeat(500_000));
     let talk = async {
         loop {
             client.send_text(&text).await;
@@ -300,11 +300,11 @@ async fn a_link_lost_and_closed_in_one_step_is_not_reported() {
     let mut server = Server::start_with_peers(config, &[(2, loopback(1))]).await;
     let mut deaf = imitate_server_2(&mut server).await;
     let mut client = server.client(1).await;
-    // The third of ten messages exceeds the limit. The machine asserts that it is not told
-    // afterwards.
+    // The third of ten messages exceeds the backlog limit. The state machine asserts that it gets
+    // no `LinkDown` afterwards.
     client.send_text("shout-and-hangup").await;
-    let mut heard = Vec::new();
-    let _ = deaf.read.read_to_end(&mut heard).await;
+    let mut received = Vec::new();
+    let _ = deaf.read.read_to_end(&mut received).await;
     client.send_text("dial 2").await;
     server.notes("down").await;
 }

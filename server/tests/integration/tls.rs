@@ -1,4 +1,4 @@
-//! Whose certificate lets a server into an ensemble.
+//! Certificate verification between peers.
 
 use crate::common::{Server, TempDir, config, loopback};
 use crate::free_addr::free_addr;
@@ -24,7 +24,7 @@ fn certificate(
     usages: &[ExtendedKeyUsagePurpose],
 ) -> CertificateParams {
     let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();
-    let mut certificate = CertificateParams::new(hosts).expect("names of hosts");
+    let mut certificate = CertificateParams::new(hosts).expect("valid host names");
     certificate
         .distinguished_name
         .push(DnType::CommonName, owner);
@@ -37,7 +37,7 @@ fn with_authority(mut certificate: CertificateParams) -> CertificateParams {
     certificate
 }
 
-/// A trust store with an authority.
+/// A trust store with a certificate authority (CA).
 struct Authority {
     dir: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -54,7 +54,7 @@ impl Authority {
         Authority { dir, issuer }
     }
 
-    /// A key store with a certificate that the authority has signed.
+    /// Creates a key store with a certificate signed by the CA.
     fn sign(&self, certificate: CertificateParams) -> String {
         self.sign_with(&self.issuer, certificate)
     }
@@ -65,7 +65,8 @@ impl Authority {
         self.store(&(key.serialize_pem() + &signed.pem()))
     }
 
-    /// A key store with a certificate that stands in the trust store itself, and what signs with it.
+    /// Creates a key store whose self-signed certificate is in the trust store. Also returns an
+    /// issuer that signs with it.
     fn list(&self, certificate: CertificateParams) -> (String, Issuer<'static, KeyPair>) {
         let key = key();
         let signed = certificate.self_signed(&key).expect("signs").pem();
@@ -95,7 +96,7 @@ impl Authority {
         Arc::new(tls.expect("loads"))
     }
 
-    /// What is presented as the certificate of server 2 at 127.0.0.1, and whether it is.
+    /// Certificates presented as those of server 2 at 127.0.0.1, and whether each must be accepted.
     fn certificates(&self) -> Vec<(&'static str, Arc<Tls>, bool)> {
         let (two, both) = (&["server.2"], &[ClientAuth, ServerAuth]);
         let sign =
@@ -105,10 +106,10 @@ impl Authority {
         let listed_for_clients = self.list(certificate("x", &[], &[ClientAuth])).0;
         let signed_by_listed = self.sign_with(&signer, certificate("x", two, both));
         let cases = [
-            ("its number", sign("x", two, both), true),
+            ("its server id", sign("x", two, both), true),
             ("its host", sign("x", &["zk", "127.0.0.1"], both), true),
             ("all usages", sign("x", two, &[]), true),
-            ("its number as CN", sign("server.2", &[], both), true),
+            ("its server id as CN", sign("server.2", &[], both), true),
             ("a client", sign("client", &[], &[ClientAuth]), false),
             (
                 "another member",
@@ -122,8 +123,8 @@ impl Authority {
             ),
             ("only for clients", sign("x", two, &[ClientAuth]), false),
             ("only for servers", sign("x", two, &[ServerAuth]), false),
-            ("an authority", self.sign(authority()), false),
-            ("a listed authority", self.list(authority()).0, true),
+            ("a CA", self.sign(authority()), false),
+            ("a listed CA", self.list(authority()).0, true),
             ("listed with another name", listed, true),
             ("listed for clients", listed_for_clients, false),
             ("signed by a listed one", signed_by_listed, false),
@@ -156,7 +157,7 @@ async fn server_1(authority: &Authority, dir: &TempDir, two: SocketAddr) -> Serv
 }
 
 #[tokio::test]
-async fn only_its_own_certificate_lets_a_member_in() {
+async fn member_is_accepted_only_with_its_own_certificate() {
     let (authority, dir) = (Authority::new(), TempDir::new());
     let mut server = server_1(&authority, &dir, loopback(1)).await;
     let addr = server.peer_addr.expect("it has a peer");
@@ -170,8 +171,8 @@ async fn only_its_own_certificate_lets_a_member_in() {
             kind: LinkKind::Election,
         };
         let _ = write.write_all(&hello.encode()).await;
-        let answered = read.read_exact(&mut [0; HELLO_BYTES]).await.is_ok();
-        assert_eq!(answered, good, "{what}");
+        let replied = read.read_exact(&mut [0; HELLO_BYTES]).await.is_ok();
+        assert_eq!(replied, good, "{what}");
         if good {
             server.notes("up s2 Election").await;
             drop((read, write));
@@ -181,7 +182,7 @@ async fn only_its_own_certificate_lets_a_member_in() {
 }
 
 #[tokio::test]
-async fn a_member_introduces_itself_only_to_the_one_that_it_has_dialled() {
+async fn member_sends_its_hello_only_to_the_verified_peer() {
     let (authority, dir) = (Authority::new(), TempDir::new());
     let addr = free_addr();
     let mut server = server_1(&authority, &dir, addr).await;
@@ -198,7 +199,7 @@ async fn a_member_introduces_itself_only_to_the_one_that_it_has_dialled() {
 }
 
 #[tokio::test]
-async fn a_client_connects_only_to_the_host_that_it_wants() {
+async fn client_verifies_the_server_host_name() {
     let authority = Authority::new();
     let tls = authority.load(authority.sign(certificate("x", &["zk1", "127.0.0.1"], &[])));
     let addr = free_addr();

@@ -1,8 +1,8 @@
-//! Random numbers that depend on what they are for, not on the order in which they are drawn.
+//! Keyed random numbers, which depend on their purpose and not on the order of generation.
 //!
-//! Each is a hash of the seed and a name: this route, that connection, its n-th chunk. Removing one
-//! connection or one disk operation from a run therefore changes no other random choice. Only
-//! integer arithmetic, which gives the same numbers in every build.
+//! Each number is a hash of the seed and a key, such as a route, a connection and the index of a
+//! chunk. Removing one connection or one disk operation from a run therefore changes no other
+//! random choice. Only integer arithmetic is used, so every build generates the same numbers.
 
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -14,19 +14,19 @@ pub fn mix(word: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The name of a random number.
+/// The key that identifies a random number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Key(u64);
 
 impl Key {
-    /// The common prefix of all names of one consumer.
+    /// Creates the common prefix of all keys of one consumer.
     pub fn new(seed: u64, label: &str) -> Key {
         label
             .bytes()
             .fold(Key(mix(seed ^ GOLDEN)), |key, byte| key.and(byte.into()))
     }
 
-    /// This name, extended by one word.
+    /// Extends this key by one word.
     pub fn and(self, word: u64) -> Key {
         Key(mix(
             self.0.wrapping_add(GOLDEN) ^ mix(word.wrapping_add(GOLDEN))
@@ -39,7 +39,7 @@ impl Key {
 
     /// A number below `bound`, which must be positive.
     pub fn below(self, bound: u64) -> u64 {
-        assert!(bound > 0, "a draw needs at least one outcome");
+        assert!(bound > 0, "the bound must be positive");
         ((u128::from(self.word()) * u128::from(bound)) >> 64) as u64
     }
 
@@ -51,7 +51,7 @@ impl Key {
         }
     }
 
-    /// True with a probability of `permille` in a thousand.
+    /// True with probability `permille` / 1000.
     pub fn chance(self, permille: u64) -> bool {
         permille > 0 && self.below(1000) < permille
     }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn random_number_depends_on_its_name() {
+    fn random_number_depends_on_its_key() {
         let key = Key::new(7, "network").and(1).and(2);
         assert_eq!(key.word(), Key::new(7, "network").and(1).and(2).word());
         assert_ne!(key.word(), Key::new(7, "network").and(2).and(1).word());

@@ -1,8 +1,8 @@
-//! The files of a simulated disk, and what is left of them when the machine loses power.
+//! The files of a simulated disk, and their state after a power loss.
 //!
-//! A [`Store`] keeps what programs see apart from what is durable. It has no clock and makes no
-//! random choice of its own: whoever uses it decides when an operation takes effect or fails, and
-//! names the random numbers with a [`Key`].
+//! A [`Store`] tracks visible and durable content separately. It has no clock and makes no random
+//! choice of its own: the caller decides when an operation takes effect or fails, and supplies a
+//! [`Key`] for the random numbers.
 
 mod key;
 mod power_loss;

@@ -1,15 +1,15 @@
-//! What is left of unsynced data after a power cut (rows D2, D3, D4, D9).
+//! The effect of a power loss on unsynced data (rows D2, D3, D4, D9).
 //!
-//! Each pending write is kept, dropped, or kept in some of its sectors. A dropped write may still
-//! have extended the file, with zeros or random bytes. Truncations are kept or dropped. Changes of
-//! names are kept or dropped one by one, or only the first ones are kept, as with a journal. Synced
-//! data is never changed. Everything that is left is durable.
+//! Each pending write is kept, dropped, or torn at sector boundaries. A dropped write may still
+//! have extended the file, with zeros or random bytes. Truncations are kept or dropped. Directory
+//! changes are either kept or dropped individually, or a prefix of them is kept, as with a journal.
+//! Synced data never changes. Everything that survives is durable.
 
 use crate::key::Key;
 use crate::store::{Change, Error, Inode, SECTOR_BYTES, Store, put};
 use std::ops::Range;
 
-/// One in so many sectors that were added but never written has random bytes.
+/// One in this many sectors that were allocated but never written contains random bytes.
 const GARBAGE_IN: u64 = 8;
 
 /// What happens to a pending change.
@@ -32,7 +32,7 @@ fn survival(key: Key) -> Survival {
 }
 
 impl Store {
-    /// The machine loses power. Returns what is lost with it, in words.
+    /// Simulates a power loss. Returns a description of each lost change.
     pub fn lose_power(&mut self, key: Key) -> Vec<String> {
         let mut lost = self.lose_names(key.and(1));
         for (number, file) in &mut self.inodes {
@@ -48,7 +48,7 @@ impl Store {
         lost
     }
 
-    /// The machine loses power after the disk has written everything.
+    /// Simulates a power loss after the disk has persisted all pending changes.
     pub fn keep_unsynced(&mut self) {
         for file in self.inodes.values_mut() {
             file.sync();
@@ -57,7 +57,7 @@ impl Store {
         self.restart();
     }
 
-    /// The machine loses power, and everything that was not synced.
+    /// Simulates a power loss that drops all unsynced changes.
     pub fn lose_unsynced(&mut self) {
         self.name_changes.clear();
         for file in self.inodes.values_mut() {
@@ -66,14 +66,14 @@ impl Store {
         self.restart();
     }
 
-    /// A failed sync (row D5) that has written some sectors. No change is pending any more, and the
-    /// visible bytes are the same.
+    /// Simulates a failed sync (row D5) that has persisted only some sectors. Afterwards no change
+    /// is pending, and the visible bytes are unchanged.
     pub fn sync_torn(&mut self, name: &str, key: Key) -> Result<(), Error> {
         self.file_mut(name)?.lose_changes(key);
         Ok(())
     }
 
-    /// Only what is durable is left.
+    /// Resets the visible state to the durable state.
     fn restart(&mut self) {
         for file in self.inodes.values_mut() {
             file.live.clone_from(&file.durable);
@@ -87,13 +87,15 @@ impl Store {
         let as_journal = key.chance(500);
         let kept_first = key.and(1).upto(self.name_changes.len() as u64);
         for (nth, change) in (0..).zip(self.name_changes.drain(..)) {
-            let kept = match as_journal {
-                true => nth < kept_first,
-                false => key.and(2).and(nth).chance(500),
+            let kept = if as_journal {
+                nth < kept_first
+            } else {
+                key.and(2).and(nth).chance(500)
             };
-            match kept {
-                true => change.apply(&mut self.durable_names),
-                false => lost.push(change.to_string()),
+            if kept {
+                change.apply(&mut self.durable_names)
+            } else {
+                lost.push(change.to_string())
             }
         }
         lost
@@ -101,7 +103,7 @@ impl Store {
 }
 
 impl Inode {
-    /// Each pending change is kept, dropped or torn. Returns how many are not kept.
+    /// Keeps, drops or tears each pending change. Returns the number of changes not fully kept.
     fn lose_changes(&mut self, key: Key) -> usize {
         let durable = &mut self.durable;
         let mut lost = 0;
@@ -160,7 +162,7 @@ fn extend(durable: &mut Vec<u8>, len: u64, key: Key) {
     }
 }
 
-/// Fills with random bytes.
+/// Fills `bytes` with random data.
 pub fn garbage(bytes: &mut [u8], key: Key) {
     for (nth, part) in (0..).zip(bytes.chunks_mut(8)) {
         let word = key.and(nth).word().to_le_bytes();

@@ -1,15 +1,15 @@
-//! The files of one directory, with visible and durable content kept apart.
+//! The files of one directory, with visible and durable content tracked separately.
 //!
-//! Each file is an inode with live bytes, durable bytes, and the ordered changes between them; the
-//! directory has live names, durable names, and the ordered changes between those. A successful
-//! sync leaves no change pending.
+//! Each file is an inode with live bytes, durable bytes, and the ordered changes between them. The
+//! directory likewise has live names, durable names, and the ordered changes between them. A
+//! successful sync leaves no change pending.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
 
-/// The unit that a disk writes completely or not at all.
+/// The unit that a disk writes atomically.
 pub const SECTOR_BYTES: u64 = 512;
 
 /// Why an operation failed.
@@ -127,7 +127,7 @@ impl fmt::Display for NameChange {
         match self {
             NameChange::Link { name, .. } => write!(f, "the creation of `{name}`"),
             NameChange::Unlink { name } => write!(f, "the removal of `{name}`"),
-            NameChange::Rename { from, to, .. } => write!(f, "the renaming of `{from}` to `{to}`"),
+            NameChange::Rename { from, to, .. } => write!(f, "the rename of `{from}` to `{to}`"),
         }
     }
 }
@@ -145,7 +145,7 @@ impl Store {
     pub(crate) fn file_mut(&mut self, name: &str) -> Result<&mut Inode, Error> {
         let inode = self.names.get(name).ok_or(Error::NotFound)?;
         let file = self.inodes.get_mut(inode);
-        Ok(file.expect("a name means an inode that exists"))
+        Ok(file.expect("every name refers to an inode"))
     }
 
     fn file(&self, name: &str) -> Result<&Inode, Error> {
@@ -153,7 +153,7 @@ impl Store {
         Ok(&self.inodes[inode])
     }
 
-    /// The content as programs see it, including unreadable sectors.
+    /// The content visible to processes, including unreadable sectors.
     pub fn visible(&self, name: &str) -> Result<&[u8], Error> {
         self.file(name).map(|file| &file.live[..])
     }
@@ -190,8 +190,8 @@ impl Store {
         Ok(())
     }
 
-    /// A failed sync (row D5): each pending change is kept or dropped as `keeps` says, and none is
-    /// pending any more. The live bytes do not change.
+    /// Simulates a failed sync (row D5): `keeps` decides whether each pending change is kept or
+    /// dropped. Afterwards no change is pending, and the live bytes are unchanged.
     pub fn sync_badly(
         &mut self,
         name: &str,
@@ -238,8 +238,8 @@ impl Store {
         self.collect();
     }
 
-    /// A failed sync of the directory: each pending change of names is kept or dropped as `keeps`
-    /// says.
+    /// Simulates a failed directory sync: `keeps` decides whether each pending directory change is
+    /// kept or dropped.
     pub fn sync_dir_badly(&mut self, mut keeps: impl FnMut(u64) -> bool) {
         for (nth, change) in (0..).zip(self.name_changes.drain(..)) {
             if keeps(nth) {
@@ -290,7 +290,8 @@ impl Store {
         Some(&self.inodes[inode].durable)
     }
 
-    /// True if a power cut would leave these bytes as programs see them, or if the file was deleted.
+    /// True if the visible bytes in this range would survive a power loss, or if the file was
+    /// deleted.
     pub fn is_durable(&self, name: &str, range: Range<u64>) -> bool {
         let Some(inode) = self.names.get(name) else {
             return true;
@@ -303,8 +304,8 @@ impl Store {
             && live == file.durable.get(range)
     }
 
-    /// Damages durable bytes, and the same bytes as programs read them, as if they were not cached.
-    /// False if the range has no durable bytes.
+    /// Corrupts durable bytes and the corresponding visible bytes, as if there were no page cache.
+    /// Returns false if the range has no durable bytes.
     pub fn damage(
         &mut self,
         name: &str,
@@ -314,7 +315,10 @@ impl Store {
         let Some(inode) = self.durable_names.get(name) else {
             return false;
         };
-        let file = self.inodes.get_mut(inode).expect("a name means an inode");
+        let file = self
+            .inodes
+            .get_mut(inode)
+            .expect("every name refers to an inode");
         let start = range.start as usize;
         let end = (range.end as usize).min(file.durable.len());
         if start >= end {
@@ -329,12 +333,15 @@ impl Store {
         true
     }
 
-    /// False if the range has no durable bytes.
+    /// Makes the sectors of a range unreadable. Returns false if the range has no durable bytes.
     pub fn make_unreadable(&mut self, name: &str, range: Range<u64>) -> bool {
         let Some(inode) = self.durable_names.get(name) else {
             return false;
         };
-        let file = self.inodes.get_mut(inode).expect("a name means an inode");
+        let file = self
+            .inodes
+            .get_mut(inode)
+            .expect("every name refers to an inode");
         let end = range.end.min(file.durable.len() as u64);
         if range.start >= end {
             return false;
@@ -381,7 +388,7 @@ mod tests {
         store.write("a", 1, Bytes::from_static(b"XX")).unwrap();
         assert_eq!(store.durable("a"), Some(&b"one"[..]));
         assert!(store.is_durable("a", 0..1) && !store.is_durable("a", 0..2));
-        assert!(!store.is_durable("a", 3..4), "it was never written");
+        assert!(!store.is_durable("a", 3..4), "this range was never written");
         assert_eq!(store.read("a", 0, 9), Ok(Bytes::from_static(b"oXX")));
     }
 
@@ -394,7 +401,11 @@ mod tests {
         assert!(!store.is_durable("a", 0..3));
         assert_eq!(store.read("a", 0, 9), Ok(Bytes::from_static(b"one")));
         store.sync("a").unwrap();
-        assert_eq!(store.durable("a"), Some(&b""[..]), "clean is not dirty");
+        assert_eq!(
+            store.durable("a"),
+            Some(&b""[..]),
+            "a second sync does not write clean pages"
+        );
     }
 
     #[test]

@@ -1,15 +1,15 @@
-//! `events.jsonl`: what servers reported about themselves.
+//! `events.jsonl`: the events that servers reported.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// An event with its time and place.
+/// An event with its time and origin.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServerEvent {
     /// Nanoseconds since the start of the run.
     pub time: u64,
     pub server: u16,
-    /// Number of the process on this server, from 1.
+    /// The number of the process on this server, starting at 1.
     pub process: u32,
     #[serde(flatten)]
     pub event: Event,
@@ -18,7 +18,7 @@ pub struct ServerEvent {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub enum Event {
-    /// The process has read its disk.
+    /// The process has recovered its state from disk.
     Recovered {
         /// The snapshot that recovery started from.
         snapshot: Zxid,
@@ -38,7 +38,7 @@ pub enum Event {
     EpochCurrent {
         epoch: u32,
     },
-    /// The log ends with other members: more than half of each of these lists are a quorum.
+    /// The log has a new last configuration. A quorum is a majority of each of these voter lists.
     Members {
         since: Zxid,
         majorities: Vec<Vec<u16>>,
@@ -46,7 +46,7 @@ pub enum Event {
     /// A quorum follows this leader.
     Established {
         epoch: u32,
-        /// The last transaction in its history.
+        /// The last zxid in the leader's history.
         last: Zxid,
     },
     Proposed {
@@ -54,11 +54,11 @@ pub enum Event {
         #[serde(with = "digits")]
         hash: u32,
     },
-    /// A write of the log up to this zxid was given to the disk.
+    /// A log write up to this zxid was submitted to the disk.
     Logged {
         zxid: Zxid,
     },
-    /// The log is durable up to this zxid, and the leader was told so.
+    /// The log is durable up to this zxid, and the server acknowledged it to the leader.
     Acked {
         zxid: Zxid,
     },
@@ -71,15 +71,15 @@ pub enum Event {
     },
     Applied {
         zxid: Zxid,
-        /// Of tree and sessions afterwards.
+        /// The digest of the tree and sessions after the transaction.
         #[serde(with = "digits")]
         digest: u64,
     },
-    /// The log ends with this zxid now.
+    /// The log was truncated and now ends at this zxid.
     Truncated {
         zxid: Zxid,
     },
-    /// Received from the leader.
+    /// The server installed a snapshot from the leader.
     SnapshotInstalled {
         zxid: Zxid,
         #[serde(with = "digits")]
@@ -100,12 +100,12 @@ pub enum Event {
     Halted {
         reason: String,
     },
-    /// A message from another server. Heartbeats and parts of snapshots are not recorded.
+    /// A message from another server. Heartbeats and snapshot chunks are not recorded.
     Received {
         from: u16,
         /// Nanoseconds since the start of the run.
         sent: u64,
-        /// Its kind, then its content.
+        /// The message type, followed by its content.
         message: String,
     },
     /// A message to another server that had not arrived at the end of the run.
@@ -113,12 +113,13 @@ pub enum Event {
         to: u16,
         message: String,
     },
-    /// The disk did not carry out an operation.
+    /// A disk operation failed.
     DiskFailed {
         operation: String,
         error: String,
     },
-    /// An event of an unknown kind: servers may report new ones without a new version of the layout.
+    /// An event of an unknown kind. Servers may add new kinds without a change of the layout
+    /// version.
     #[serde(other)]
     Other,
 }
@@ -126,7 +127,7 @@ pub enum Event {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "kebab-case")]
 pub enum Role {
-    /// Of a system that says no more about itself.
+    /// The only role of a system that does not report roles.
     Running,
     Recovering,
     /// Without a leader.
@@ -153,10 +154,12 @@ pub enum Role {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskCondition {
-    Whole,
+    #[serde(rename = "whole")]
+    Intact,
     Empty,
-    /// Transactions are missing that were durable.
-    Damaged,
+    /// Transactions that were durable are missing.
+    #[serde(rename = "damaged")]
+    Corrupt,
     /// Both epoch records are lost.
     #[serde(rename = "without_promises", alias = "amnesiac")]
     PromisesLost,
@@ -183,7 +186,7 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// Numbers as `0x1f`.
+/// Serializes numbers as `0x1f`.
 mod prefixed {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
@@ -195,11 +198,11 @@ mod prefixed {
         let text = String::deserialize(from)?;
         let digits = text.strip_prefix("0x");
         let number = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        number.ok_or_else(|| D::Error::custom(format!("not a number like 0x1f: {text:?}")))
+        number.ok_or_else(|| D::Error::custom(format!("expected a number like 0x1f: {text:?}")))
     }
 }
 
-/// Numbers as all their hexadecimal digits.
+/// Serializes numbers as fixed-width hexadecimal.
 mod digits {
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
     use std::fmt::LowerHex;
@@ -225,9 +228,9 @@ mod digits {
 mod tests {
     use super::*;
 
-    /// The text is what directories have had since their first version.
+    /// The serialized form must not change: run directories have used it since version 1.
     #[test]
-    fn event_is_one_json_object_that_reads_back() {
+    fn event_round_trips_as_one_json_object() {
         let zxid = Zxid(0x1_0000_0002);
         let (epoch, leader, digest, hash) = (1, 2, 3, 4);
         let recovered = Event::Recovered {
@@ -287,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn line_of_an_older_program_is_read_and_a_wrong_one_is_an_error() {
+    fn old_lines_are_read_and_malformed_lines_are_errors() {
         let read = |rest: &str| {
             let line = format!(r#"{{"time":1,"server":1,"process":1,"event":{rest}}}"#);
             serde_json::from_str::<ServerEvent>(&line).map(|line| line.event)
@@ -304,7 +307,10 @@ mod tests {
         for (rest, reason) in [
             (r#""role","role":"king""#, "unknown variant `king`"),
             (r#""role","role":"leading""#, "missing field `epoch`"),
-            (r#""acked","zxid":"7""#, "not a number like 0x1f: \"7\""),
+            (
+                r#""acked","zxid":"7""#,
+                "expected a number like 0x1f: \"7\"",
+            ),
         ] {
             let error = read(rest).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");

@@ -1,23 +1,23 @@
-//! The run directory: everything needed to repeat a run, to check it again and to report it.
+//! The run directory: everything needed to replay a run, check it again and report on it.
 //!
 //! | file | content | type |
 //! |---|---|---|
 //! | `version` | the version of this layout | |
 //! | `scenario.toml` | the complete scenario with its plan | [`Cluster`], [`Timing`], [`Phases`]; the rest is known to the simulator only |
 //! | `outcome.json` | the outcome, one JSON object | [`Outcome`] |
-//! | `revision` | the commit and a hash of the program that wrote the directory | |
+//! | `revision` | the commit and a hash of the binary that wrote the directory | |
 //! | `history.jsonl` | what clients observed; `zkcheck` reads it | [`History`] |
 //! | `events.jsonl` | what servers reported, one JSON object per line | [`ServerEvent`] |
 //! | `trace.log` | the event log of the simulator, in fixed columns | [`TraceEvent`] |
 //! | `explanation.txt` | only for an invalid history: the violation in detail | |
 //! | `reduced.jsonl` | only for an invalid history: a smaller history with the same violation | |
 //!
-//! Directories that older programs wrote stay readable: a new field has a default, a renamed one an
-//! alias, and an event of an unknown kind is [`Event::Other`]. Any other change needs a new
-//! [`VERSION`].
+//! Directories written by older versions remain readable: a new field has a default, a renamed
+//! field has an alias, and an event of an unknown kind becomes [`Event::Other`]. Any other change
+//! requires a new [`VERSION`].
 //!
-//! An error is one line that names the file, and the line in it if there is one. Truncated files are
-//! errors.
+//! An error is one line with the file name and, if applicable, the line number. A truncated file is
+//! an error.
 
 mod event;
 mod outcome;
@@ -57,7 +57,7 @@ pub const FILES: [&str; 9] = [
     REDUCED,
 ];
 
-/// Larger files are refused.
+/// Larger files are rejected.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +67,7 @@ pub enum Error {
     #[error("{}: line {line}: {reason}", path.display())]
     Line {
         path: PathBuf,
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
         reason: String,
     },
@@ -82,7 +82,7 @@ impl Error {
     }
 }
 
-/// A directory of this [`VERSION`]. Its files are read when they are asked for.
+/// A run directory of the current [`VERSION`]. Its files are read on demand.
 #[derive(Clone, Debug)]
 pub struct RunDir(PathBuf);
 
@@ -93,7 +93,8 @@ impl RunDir {
         let found = String::from_utf8_lossy(&file.bytes);
         if found.trim() != VERSION.to_string() {
             let shown: String = found.trim().chars().take(20).collect();
-            let reason = format!("version {shown:?}, this tool reads {VERSION}");
+            let reason =
+                format!("version {shown:?} is not supported; this tool reads version {VERSION}");
             return Err(file.malformed(1, reason));
         }
         Ok(dir)
@@ -110,7 +111,7 @@ impl RunDir {
         Ok(File { path, bytes })
     }
 
-    /// The part of the scenario that `T` has fields for.
+    /// Reads the part of the scenario that `T` has fields for.
     pub fn scenario<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let file = self.file(SCENARIO)?;
         let text = file.text()?;
@@ -126,7 +127,7 @@ impl RunDir {
         outcome.map_err(|error| file.malformed(error.line().max(1), plain(&error)))
     }
 
-    /// `unknown` for old directories, which have no such file.
+    /// Returns the revision, or `unknown` for an old directory without that file.
     pub fn revision(&self) -> String {
         let file = self.file(REVISION);
         file.map_or("unknown".into(), |file| {
@@ -150,13 +151,13 @@ impl RunDir {
         })
     }
 
-    /// What servers reported, one event a line.
+    /// Reads the events that servers reported, one per line.
     pub fn events(&self) -> Result<Vec<ServerEvent>, Error> {
         self.file(EVENTS)?
             .parse_lines(|line| serde_json::from_str(line).map_err(|error| plain(&error)))
     }
 
-    /// The log of the simulated world, without the comment about older lines that it may begin with.
+    /// Reads the trace of the simulated world, skipping the optional comment about dropped lines.
     pub fn trace(&self) -> Result<Vec<TraceEvent>, Error> {
         let lines = self.file(TRACE)?.parse_lines(|line| {
             let comment = line.starts_with('#');
@@ -165,14 +166,14 @@ impl RunDir {
         Ok(lines.into_iter().flatten().collect())
     }
 
-    /// Why the history is invalid, if it is.
+    /// Returns the checker's explanation if the history is invalid.
     pub fn explanation(&self) -> Option<String> {
         let file = self.file(EXPLANATION).ok()?;
         Some(String::from_utf8_lossy(&file.bytes).into_owned())
     }
 }
 
-/// A file that was read.
+/// The path and contents of a file.
 #[derive(Debug)]
 pub struct File {
     pub path: PathBuf,
@@ -199,7 +200,7 @@ impl File {
         let text = self.text()?;
         let lines = text.split_inclusive('\n').enumerate().map(|(index, line)| {
             let whole = line.strip_suffix('\n');
-            let whole = whole.ok_or_else(|| "cut off: the last line does not end".to_string());
+            let whole = whole.ok_or_else(|| "truncated: the last line has no newline".to_string());
             whole
                 .and_then(&parse)
                 .map_err(|reason| self.malformed(index + 1, reason))

@@ -1,6 +1,6 @@
 //! `outcome.json`: the result of a run, with verdict, counts and fingerprint.
 //!
-//! Everything but `cpu_ns` and `checker_ns` is a function of the scenario.
+//! Every field except `cpu_ns` and `checker_ns` is a function of the scenario.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub enum Verdict {
     },
     /// The checker exceeded its budget.
     Unknown { why: String },
-    /// The run tested nothing: a failure of the simulator, not a pass.
+    /// The run tested nothing. This counts as a failure of the simulator, not as a pass.
     Vacuous { why: String },
 }
 
@@ -53,8 +53,8 @@ impl Verdict {
         }
     }
 
-    /// Equal for two failures that are probably the same bug: the property with the location, or
-    /// with the first record without its numbers.
+    /// Returns a string that is equal for failures that are probably the same bug: the property
+    /// with either the panic location or the first record with its numbers masked.
     pub fn signature(&self) -> String {
         match self {
             Verdict::Valid => "valid".into(),
@@ -63,7 +63,7 @@ impl Verdict {
                 records,
                 place,
             } => match place {
-                // Whose task it was does not matter.
+                // Ignore which host's task panicked.
                 Some(place) => {
                     let location = place.split(" (").next().unwrap_or_default();
                     format!("{property} at {location}")
@@ -86,7 +86,7 @@ impl Default for Verdict {
     }
 }
 
-/// In one line, without the records.
+/// Formats the verdict as one line, without the records.
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.name();
@@ -103,16 +103,19 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// In the status of a server, precedes why its process halted before.
+/// Separates a server's status from the reason for which its previous process halted.
 pub const HALTED: &str = "; halted before: ";
 
-/// Replaces every word that contains a digit by `#`, and keeps the first words only.
+/// Keeps the first 20 words, and replaces every word that contains a digit with `#`.
 pub fn mask_numbers(text: &str) -> String {
     const WORDS_MAX: usize = 20;
     let words = text.split_whitespace().take(WORDS_MAX);
-    let masked = words.map(|word| match word.contains(|c: char| c.is_ascii_digit()) {
-        true => "#",
-        false => word,
+    let masked = words.map(|word| {
+        if word.contains(|c: char| c.is_ascii_digit()) {
+            "#"
+        } else {
+            word
+        }
     });
     masked.collect::<Vec<&str>>().join(" ")
 }
@@ -120,9 +123,9 @@ pub fn mask_numbers(text: &str) -> String {
 /// Client operations by result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Ops {
-    /// Answered without an error.
+    /// Completed without an error.
     pub ok: u64,
-    /// Answered with an error.
+    /// Completed with an error.
     pub failed: u64,
     pub unknown: u64,
 }
@@ -161,7 +164,7 @@ pub struct Outcome {
     pub faults: BTreeMap<String, u64>,
     /// Faults that were not injected, by kind and reason.
     pub skipped: BTreeMap<String, u64>,
-    /// Operator actions that were carried out, by kind.
+    /// Executed operator actions, by kind.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub actions: BTreeMap<String, u64>,
     /// For each liveness check, the virtual time in which it was armed.
@@ -173,7 +176,7 @@ pub struct Outcome {
     /// Messages delivered to servers, by type.
     #[serde(default)]
     pub messages: BTreeMap<String, u64>,
-    /// Only this simulator can repeat the run. Empty in old directories.
+    /// The simulator binary that can replay the run. Empty in old directories.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub program: String,
     /// CPU time of the run; not a function of the scenario.
@@ -193,7 +196,7 @@ impl Outcome {
     }
 
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("an outcome is made of names and numbers")
+        serde_json::to_string(self).expect("an outcome always serializes")
     }
 
     /// The records that show a violation.
@@ -208,32 +211,40 @@ impl Outcome {
         let (elections, crashes) = (self.elections, self.crashes);
         let text = format!("{elections} elections, {crashes} crashes");
         match self.commits {
-            // Not every system counts them.
+            // Not every system counts commits and recoveries.
             0 if self.ops == Ops::default() => text,
             commits => format!("{text}, {} recoveries, {commits} commits", self.recoveries),
         }
     }
 
-    /// `replay` is the command that repeats the run.
+    /// Formats the summary of the run. `replay` is the command that replays it.
     pub fn print(&self, replay: &str) -> String {
         let mut out = String::new();
         let mut line = |name: &str, text: &str| {
-            writeln!(out, "{name:<10} {text}").expect("a string takes everything");
+            writeln!(out, "{name:<10} {text}").expect("writing to a String cannot fail");
         };
+        line("verdict", &self.verdict.to_string());
+        for record in self.records() {
+            line("", &format!("- {record}"));
+        }
         line("happened", &self.happened());
         line("faults", &counts(&self.faults));
         if !self.skipped.is_empty() {
             line("skipped", &counts(&self.skipped));
         }
-        // Not every system counts them.
+        // Not every system counts operations.
         if self.ops != Ops::default() {
             line("operations", &self.ops.to_string());
+            line(
+                "",
+                "Failed operations are expected: clients provoke errors such as NoNode and BadVersion.",
+            );
+            line(
+                "",
+                "Unknown operations lost their connection. The checker validates all three kinds.",
+            );
         }
         line("time", &self.time());
-        line("verdict", &self.verdict.to_string());
-        for record in self.records() {
-            line("", &format!("- {record}"));
-        }
         line("fingerprint", &self.fingerprint);
         line("replay", replay);
         out
@@ -249,13 +260,13 @@ impl Outcome {
         if let Some(speed) = self.virtual_ns.checked_div(self.cpu_ns) {
             let cpu_ms = self.cpu_ns / 1_000_000;
             write!(text, ", {cpu_ms} ms of CPU time, {speed} times real time")
-                .expect("a string takes everything");
+                .expect("writing to a String cannot fail");
         }
         text
     }
 }
 
-/// `1 server`, `3 servers`.
+/// Formats a count with its noun: `1 server`, `3 servers`.
 pub fn counted(number: impl Into<u64>, thing: &str) -> String {
     match number.into() {
         1 => format!("1 {thing}"),
@@ -276,7 +287,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_one_object_that_reads_back() {
+    fn outcome_round_trips_as_one_json_object() {
         let mut outcome = Outcome::new(7);
         outcome.verdict = Verdict::invalid("P5", vec!["session 2 read /a=1 after /a=2".into()]);
         let text = outcome.to_json();
@@ -299,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn signature_forgets_numbers_and_keeps_places() {
+    fn signature_ignores_numbers_but_not_words() {
         let verdict = |record: &str| Verdict::invalid("Agreement", vec![record.into()]);
         assert_eq!(
             verdict("session 0x3a12 of /lock/1-11 read 12").signature(),

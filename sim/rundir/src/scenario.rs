@@ -1,31 +1,31 @@
-//! The sections of `scenario.toml` that say how to read the other files.
+//! The sections of `scenario.toml` that are needed to interpret the other files.
 
 use serde::{Deserialize, Serialize};
 
-/// Voters are servers 1 to `voters`; observers have the ids after them, and spares the last ones.
+/// The size of the cluster. Voters have server ids 1 to `voters`, followed by observers and spares.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Cluster {
     /// 1 to 9.
     pub voters: u16,
     /// 0 to 9.
     pub observers: u16,
-    /// Machines that are stopped at first and belong to no ensemble; 0 to 9.
+    /// Machines that are initially stopped and belong to no ensemble; 0 to 9.
     #[serde(default)]
     pub spares: u16,
 }
 
 impl Cluster {
-    /// All machines, including spares.
+    /// Returns the number of machines, including spares.
     pub fn servers(&self) -> u16 {
         self.members().saturating_add(self.spares)
     }
 
-    /// The initial members.
+    /// Returns the number of initial members.
     pub fn members(&self) -> u16 {
         self.voters.saturating_add(self.observers)
     }
 
-    /// `f`: how many voters may fail while the others form a quorum.
+    /// Returns `f`, the number of voters that may fail while the others still form a quorum.
     pub fn tolerated(&self) -> u16 {
         self.voters.saturating_sub(1) / 2
     }
@@ -39,17 +39,18 @@ pub struct Timing {
     pub init_limit: u64,
     /// `syncLimit`, ticks.
     pub sync_limit: u64,
-    /// What clients ask for.
+    /// The session timeout that clients request.
     pub session_timeout_ms: u64,
     /// How long a candidate with a quorum of votes waits for a better vote.
     pub finalize_wait_ms: u64,
-    /// First wait between notifications.
+    /// Initial interval between election notifications.
     pub notify_wait_ms_min: u64,
-    /// Longest wait between notifications.
+    /// Maximum interval between election notifications.
     pub notify_wait_ms_max: u64,
-    /// How long after a server halted itself it is started again.
+    /// Delay before a server that halted itself is restarted.
     pub restart_ms: u64,
-    /// Longest time that a server computes while it reads its data at the start. It answers nobody then.
+    /// Maximum CPU time that a server spends loading its data at startup. It is unresponsive
+    /// meanwhile.
     #[serde(default)]
     pub recovery_ms_max: u64,
 }
@@ -61,8 +62,8 @@ pub struct Phases {
     pub warmup_ms: u64,
     /// Time with faults. The times in a plan count from the start of this phase.
     pub chaos_ms: u64,
-    /// How long the cluster may take after the faults end until it commits and all trees are equal.
+    /// Time allowed after the faults end for the cluster to commit and for all trees to converge.
     pub converge_ms_max: u64,
-    /// When the faults end, start only f + 1 voters again and leave the others down.
+    /// When the faults end, restart only f + 1 voters and leave the others down.
     pub heal_core_only: bool,
 }

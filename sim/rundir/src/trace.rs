@@ -19,30 +19,30 @@ pub struct TraceEvent {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TraceDetail {
-    /// [`TraceKind`] says what they mean.
+    /// The meaning of the numbers depends on the [`TraceKind`].
     Numbers([u64; 3]),
     Text(String),
 }
 
 impl TraceEvent {
-    /// The number of the server that it is about.
+    /// Returns the server id if the host is a server.
     pub fn server(&self) -> Option<u16> {
         self.host.strip_prefix('s')?.parse().ok()
     }
 
-    /// The number of the client's machine that it is about.
+    /// Returns the number of the client machine if the host is a client.
     pub fn client(&self) -> Option<u32> {
         self.host.strip_prefix('c')?.parse().ok()
     }
 }
 
-/// The numbers behind a kind are its details; those that it does not need are 0.
+/// The kind of a trace event. Each variant documents its detail numbers; unused numbers are 0.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TraceKind {
     /// Number of the process on this host, from 1.
     Start,
-    /// The program returned. Number of the process.
+    /// The process exited. Number of the process.
     Exit,
     /// Number of the process.
     Crash,
@@ -54,7 +54,7 @@ pub enum TraceKind {
     Dial,
     /// A connection was established, at the listener.
     Connect,
-    /// A connection request was refused. Host, port, time of the answer.
+    /// A connection request was refused (`ECONNREFUSED`). Host, port, time of the reply.
     Refuse,
     /// A connection request was lost. Host, port, number of the attempt.
     Lost,
@@ -91,7 +91,7 @@ impl fmt::Display for TraceEvent {
         write!(f, "{ms:>9}.{ns:06}  {:<10}  {:<10}  ", self.host, self.kind)?;
         match &self.detail {
             TraceDetail::Numbers([a, b, c]) => write!(f, "{a} {b} {c}"),
-            // An event has one line.
+            // An event must fit on one line.
             TraceDetail::Text(text) => write!(f, "{}", text.replace(char::is_control, " ")),
         }
     }
@@ -113,7 +113,7 @@ impl FromStr for TraceEvent {
         let numbers: Option<Vec<u64>> = rest.split_whitespace().map(|n| n.parse().ok()).collect();
         let numbers = numbers.and_then(|numbers| numbers.try_into().ok());
         Ok(TraceEvent {
-            time: millionths(time).ok_or_else(|| format!("no time: {time:?}"))?,
+            time: millionths(time).ok_or_else(|| format!("invalid time: {time:?}"))?,
             host: host.into(),
             kind: TraceKind::deserialize(kind.into_deserializer())
                 .map_err(|error: Error| error.to_string())?,
@@ -125,8 +125,8 @@ impl FromStr for TraceEvent {
     }
 }
 
-/// `12.000345` as millionths: nanoseconds if the text is in milliseconds, microseconds if it is in
-/// seconds.
+/// Parses a decimal such as `12.000345` into millionths: nanoseconds if the text is in
+/// milliseconds, and microseconds if it is in seconds.
 pub fn millionths(text: &str) -> Option<u64> {
     let (whole, part) = text.split_once('.')?;
     let digits = part.len() == 6 && part.bytes().all(|byte| byte.is_ascii_digit());
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn line_has_columns_and_reads_back() {
+    fn line_has_fixed_columns_and_round_trips() {
         let event = |detail| TraceEvent {
             time: 12_000_345,
             host: "s2".into(),

@@ -1,8 +1,8 @@
-//! The command line of a simulator.
+//! The command-line interface of a simulator.
 //!
-//! Exit codes: 0 when every run was valid, 1 for a violation, 2 for wrong usage or broken input
-//! (one line on standard error), 3 when a run was unknown, vacuous or did not take place. Results go to
-//! standard output, progress bars and errors to standard error.
+//! The exit code is 0 if every run was valid, 1 for a violation, 2 for a usage error or invalid
+//! input (with one line on standard error), and 3 if a run was unknown, vacuous or not executed.
+//! Results go to standard output, progress bars and errors to standard error.
 
 use crate::rundir::{self, REVISION, Recorded, first_difference};
 use crate::scenario::{
@@ -33,11 +33,11 @@ macro_rules! outln {
     ($($text:tt)*) => { put(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-/// Writes to standard output. A reader that has seen enough, like `head`, is no error.
+/// Writes to standard output. A broken pipe, as caused by `head`, is not an error.
 fn put(text: std::fmt::Arguments<'_>) {
     match std::io::stdout().write_fmt(text) {
         Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-            panic!("standard output: {error}")
+            panic!("cannot write to standard output: {error}")
         }
         _ => {}
     }
@@ -48,9 +48,9 @@ const SCENARIO_BYTES_MAX: u64 = 4 << 20;
 const RUNS: &str = "runs";
 const EXIT_USAGE: u8 = 2;
 
-/// Runs a system with its clients in a deterministic simulator, and checks the run.
+/// Run a system and its clients in a deterministic simulator, and check the run.
 ///
-/// Exit code: 0 valid, 1 a violation, 2 wrong usage or broken input, 3 unknown or vacuous.
+/// Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.
 #[derive(Parser, Debug)]
 #[command(version, args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -62,54 +62,54 @@ struct Cli {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Runs a range of seeds, each on its own thread, and prints a summary.
+    /// Run a range of seeds, each on its own thread, and print a summary.
     ///
-    /// Every run is written to results.jsonl in the directory of --out as it ends; `report merge` reads that file.
-    /// Ctrl-C starts no new run and prints the summary; the second time the program ends at once.
-    /// Exit code: as for one run, and 3 if runs are missing.
+    /// Each finished run is appended to results.jsonl in the --out directory; `report merge` reads
+    /// that file. Ctrl-C stops starting new runs and prints the summary; a second Ctrl-C exits
+    /// immediately. Exit code: as for a single run, and 3 if runs are missing.
     Sweep(SweepArgs),
-    /// Runs the scenario of a run directory again and compares the fingerprints.
+    /// Rerun the scenario of a run directory and compare the fingerprints.
     Replay {
         /// The run directory.
         dir: PathBuf,
     },
-    /// Removes from a failing run everything it fails without, and writes the rest as a scenario.
+    /// Shrink a failing run to a minimal scenario.
     Shrink(ShrinkArgs),
-    /// Tells what happened in a run directory, as text or as a page.
+    /// Report the events of a run directory, as text or as an HTML page.
     Report(RunArguments),
 }
 
 #[derive(Args, Debug)]
 struct ShrinkArgs {
-    /// A run directory whose scenario is to be shrunk.
+    /// The run directory whose scenario to shrink.
     #[arg(value_name = "DIR", conflicts_with_all = ["seed", "scenario", "intensity"])]
     dir: Option<PathBuf>,
     /// The seed of the failing run.
     #[arg(long)]
     seed: Option<u64>,
-    /// The scenario file it was run with.
+    /// The scenario file of the failing run.
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
-    /// The intensity it was run with.
+    /// The intensity of the failing run.
     #[arg(long, value_name = "X", value_parser = parse_intensity)]
     intensity: Option<u32>,
-    /// Where to write the scenario (default: a file in runs/).
+    /// Write the shrunk scenario to this file (default: a file in runs/).
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Most runs to spend.
+    /// Stop after this many runs.
     #[arg(long, default_value_t = shrink::RUNS_MAX, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     runs: u64,
 }
 
 #[derive(Args, Debug)]
 struct RunArgs {
-    /// Seed of everything that the scenario file does not set (default: the file's seed, or 0).
+    /// Generate unspecified values from this seed (default: the seed in the scenario file, or 0).
     #[arg(long)]
     seed: Option<u64>,
-    /// A scenario file (TOML). What it does not set is drawn from the seed.
+    /// Run this scenario file (TOML). Values that it does not set are generated from the seed.
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
-    /// How many faults to inject: 1 is normal, 0 is none.
+    /// Scale the number of faults: 1 is normal, 0 disables faults.
     #[arg(long, value_name = "X", value_parser = parse_intensity)]
     intensity: Option<u32>,
     /// Write the run directory here (default: under runs/, and only for a failure).
@@ -118,26 +118,29 @@ struct RunArgs {
     /// Print one JSON object instead of text.
     #[arg(long)]
     json: bool,
+    /// Also print the generated parameters: timing, sizes, clients, latencies and the fault plan.
+    #[arg(long, conflicts_with = "json")]
+    verbose: bool,
 }
 
 #[derive(Args, Debug)]
 struct SweepArgs {
-    /// The seeds, half-open: 0..100 is 0 to 99.
+    /// Run this half-open range of seeds: 0..100 is 0 to 99.
     #[arg(long, value_name = "A..B", value_parser = parse_seeds)]
     seeds: (u64, u64),
-    /// Run only this part of the seeds: 0/4 is the first of four parts, 3/4 the last.
+    /// Run only this shard of the seeds: 0/4 is the first of four shards, 3/4 the last.
     #[arg(long, value_name = "I/N", value_parser = parse_shard, default_value = "0/1", hide_default_value = true)]
     shard: (u64, u64),
-    /// A scenario file (TOML), or a directory of them; every seed runs each file.
+    /// Run this scenario file (TOML), or each file in this directory, with every seed.
     #[arg(long, value_name = "FILE|DIR")]
     scenario: Option<PathBuf>,
-    /// How many faults to inject: 1 is normal, 0 is none.
+    /// Scale the number of faults: 1 is normal, 0 disables faults.
     #[arg(long, value_name = "X", value_parser = parse_intensity)]
     intensity: Option<u32>,
-    /// Runs at a time (default: one for each processor).
+    /// Execute this many runs in parallel (default: the number of CPUs).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=1024))]
     jobs: Option<u64>,
-    /// Continue: run only what is missing in the results file. If there is none, begin.
+    /// Skip the runs that are already in the results file, if it exists.
     #[arg(long)]
     resume: bool,
     /// Start no new run after this many minutes.
@@ -146,10 +149,10 @@ struct SweepArgs {
     /// Start no new run after the first violation.
     #[arg(long)]
     stop_at_first: bool,
-    /// Make the scenario of the first failure smaller at once.
+    /// Shrink the first failure after the sweep.
     #[arg(long, conflicts_with = "json")]
     shrink: bool,
-    /// Directory for the results file and the run directories of failures.
+    /// Write the results file and the run directories of failures to this directory.
     #[arg(long, value_name = "DIR", default_value = RUNS)]
     out: PathBuf,
     /// Print one JSON object instead of text.
@@ -187,7 +190,7 @@ fn usage_error(what: &str) -> ExitCode {
     ExitCode::from(EXIT_USAGE)
 }
 
-/// The parser's error message in one line, without the usage text.
+/// Formats the parser's error message as one line, without the usage text.
 fn parse_error_line(text: &str) -> String {
     let complaint: Vec<&str> = text
         .lines()
@@ -203,15 +206,17 @@ fn parse_error_line(text: &str) -> String {
 fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     let file = args.scenario.as_deref();
     if file.is_none() && args.seed.is_none() {
-        return Err("give --seed N or --scenario FILE (see --help)".into());
+        return Err("specify --seed N or --scenario FILE (see --help)".into());
     }
     let parsed = file.map(read_scenario).transpose()?.unwrap_or_default();
     let scenario = complete(system, &parsed, file, args.seed, args.intensity)?;
     if let Some(dir) = &args.out {
         rundir::check_writable(dir).map_err(|e| e.to_string())?;
     }
-    if !args.json {
+    if args.verbose {
         outln!("{scenario}");
+    } else if !args.json {
+        outln!("{}", scenario.headline());
     }
     let keep = match args.out {
         Some(_) => Keep::Everything,
@@ -260,10 +265,11 @@ fn keep_run<S: System>(
     for file in explained {
         outln!("explained  {}", file.display());
     }
-    print_story(dir)
+    print_timeline(dir)
 }
 
-/// The exit code of a failed run or sweep, even if nothing could be kept of it.
+/// Returns the exit code. The code of a failed run or sweep takes precedence over an error in
+/// saving it.
 fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
     match kept {
         Err(what) if code != 0 => {
@@ -274,7 +280,7 @@ fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
     }
 }
 
-/// Shows the verdict of a kept run, and what happened before the violation.
+/// Prints the verdict of a saved run, and the events before the violation.
 fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
     let outcome = rundir::read(system, dir)
         .map_err(|e| e.to_string())?
@@ -284,13 +290,13 @@ fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
     for record in outcome.records() {
         outln!("           - {record}");
     }
-    print_story(dir)
+    print_timeline(dir)
 }
 
-/// Shows what happened before the violation of a kept run, if there is one.
-fn print_story(dir: &Path) -> Result<(), String> {
+/// Prints the events before the violation of a saved run, if it has one.
+fn print_timeline(dir: &Path) -> Result<(), String> {
     let run = gamekeeper_reports::read::read(dir).map_err(|e| e.to_string())?;
-    out!("{}", Summary::of(&run, &Lanes::of(&run)).story_text());
+    out!("{}", Summary::of(&run, &Lanes::of(&run)).timeline_text());
     Ok(())
 }
 
@@ -299,8 +305,8 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
     for path in args.scenario.iter().flat_map(|path| files_of(path)) {
         let path = path?;
         let file = read_scenario(&path)?;
-        // Reports an invalid scenario before the first run; whether it is valid does not depend on the
-        // seed.
+        // Reports an invalid scenario before the first run; whether it is valid does not depend on
+        // the seed.
         complete(
             system,
             &file,
@@ -335,12 +341,13 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         quiet: args.json,
     };
     let summary = sweep::sweep(system, &options)?;
-    match args.json {
-        true => outln!("{}", summary.to_json()),
-        false => out!("{summary}"),
+    if args.json {
+        outln!("{}", summary.to_json())
+    } else {
+        out!("{summary}")
     }
     let code = summary.exit_code();
-    // Of the first failure, the run with the fewest faults.
+    // Show the run with the fewest faults among those saved for the first failure.
     let kept = summary.failures.first().map(|failure| failure.kept.iter());
     let faults = |dir: &&String| {
         let outcome = RunDir::open(Path::new(dir)).and_then(|dir| dir.outcome());
@@ -351,14 +358,14 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         Some(_) if args.json => Ok(()),
         Some(dir) if args.shrink => shrink_kept(system, dir, &args.out),
         Some(dir) => print_failure(system, dir),
-        // Of a valid sweep, the results file.
+        // In a valid sweep, only the results file can have failed to be written.
         None if code == 0 => summary.not_kept.map_or(Ok(()), Err),
         None => Ok(()),
     };
     verdict_or_error(code, shown)
 }
 
-/// Makes the scenario of a run directory smaller.
+/// Shrinks the scenario of a run directory.
 fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), String> {
     let read = rundir::read(system, dir).map_err(|e| e.to_string())?;
     let scenario = read.scenario;
@@ -375,15 +382,18 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
     )
 }
 
+/// Reads a run directory for replay.
+///
 /// # Errors
-/// Also if this program cannot repeat the run.
+///
+/// Fails if the directory is invalid or was written by a different binary.
 fn repeatable<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, String> {
     let outcome = RunDir::open(dir).and_then(|dir| dir.outcome());
     let ran = outcome.map_err(|e| e.to_string())?.program;
     let this = system.name();
     if ran != this && !ran.is_empty() {
         return Err(format!(
-            "{}: a run of the program {ran}, not of {this}",
+            "{}: this run was recorded by the binary {ran}, not by {this}",
             dir.display()
         ));
     }
@@ -398,7 +408,7 @@ fn replay(system: &impl System, dir: &Path) -> Result<u8, String> {
     let again = format!("{} replay {path}", command());
     out!("{}", run.outcome.print(&again));
     if run.outcome.fingerprint == recorded.outcome.fingerprint {
-        outln!("same       the fingerprint is equal to the recorded one");
+        outln!("same       the fingerprint matches the recorded one");
         return Ok(run.outcome.verdict.exit_code());
     }
     outln!(
@@ -406,7 +416,7 @@ fn replay(system: &impl System, dir: &Path) -> Result<u8, String> {
         recorded.outcome.fingerprint
     );
     outln!(
-        "program    recorded by revision {}, this is {}",
+        "binary     recorded by revision {}, replayed by revision {}",
         recorded.revision,
         *REVISION
     );
@@ -414,10 +424,12 @@ fn replay(system: &impl System, dir: &Path) -> Result<u8, String> {
         outln!("first      {difference}");
     }
     if recorded.revision != *REVISION {
-        outln!("           the program has changed since, so this may be as it should");
+        outln!(
+            "           the binary has changed since the recording, so a difference may be expected"
+        );
         return Ok(run.outcome.verdict.exit_code());
     }
-    // A run that does not repeat is a bug of the simulator or a source of nondeterminism.
+    // A run that is not reproducible indicates a simulator bug or a source of nondeterminism.
     Ok(1)
 }
 
@@ -430,7 +442,7 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
         None => {
             let file = args.scenario.as_deref();
             if file.is_none() && args.seed.is_none() {
-                return Err("give DIR or --seed N (see --help)".into());
+                return Err("specify DIR or --seed N (see --help)".into());
             }
             let parsed = file.map(read_scenario).transpose()?.unwrap_or_default();
             let scenario = complete(system, &parsed, file, args.seed, args.intensity)?;
@@ -460,8 +472,8 @@ fn origin_of(dir: &Path) -> String {
     format!("`{}`", dir.display())
 }
 
-/// Makes a failing scenario smaller, writes it to the file `out` and its run to a directory of this name under
-/// `runs`, and prints what happened in it.
+/// Shrinks a failing scenario, writes the result to `out` and its run to the directory `name` under
+/// `runs`, and prints the failure.
 fn shrink_to<S: System>(
     system: &S,
     out: &Path,
@@ -470,17 +482,20 @@ fn shrink_to<S: System>(
     origin: &str,
     runs_max: u64,
 ) -> Result<(), String> {
-    if let Some(folder) = out.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-        fs::create_dir_all(folder).map_err(|e| format!("{}: {e}", folder.display()))?;
+    if let Some(directory) = out
+        .parent()
+        .filter(|directory| !directory.as_os_str().is_empty())
+    {
+        fs::create_dir_all(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
     }
     let named = |e: std::io::Error| format!("{}: {e}", out.display());
     let keep = |text: &str| fs::write(out, text).map_err(named);
-    // It may be the file that the scenario comes from.
+    // `out` may be the file from which the scenario was read.
     let is_new = !out.exists();
     let mut options = fs::OpenOptions::new();
     options.append(true).create(true).open(out).map_err(named)?;
     let shrunk = shrink_with_bar(system, scenario, runs_max, |smaller| {
-        // Whoever stops the program here has this much; the last write reports an error.
+        // Save progress in case the process is interrupted. The final write reports any error.
         let _kept = keep(&shrink::to_file(smaller, origin));
     });
     if shrunk.is_err() && is_new {
@@ -492,9 +507,10 @@ fn shrink_to<S: System>(
     outln!("before     {}", sizes(scenario));
     outln!("after      {}", sizes(&shrunk.scenario));
     outln!("fails      {}", shrunk.verdict.signature());
-    let end = match shrunk.cut_short {
-        true => "; stopped by --runs, the scenario could be smaller",
-        false => "",
+    let end = if shrunk.cut_short {
+        "; stopped by --runs, the scenario could be smaller"
+    } else {
+        ""
     };
     outln!("runs       {}{end}", shrunk.runs);
     outln!("written    {}", out.display());
@@ -510,8 +526,8 @@ fn sizes<S>(scenario: &Scenario<S>) -> String {
     format!("{faults}, {servers}, {} ms", scenario.phases.chaos_ms)
 }
 
-/// Shows a progress bar if standard error is a terminal, else a line for each smaller scenario.
-/// `on_smaller` gets those too.
+/// Shrinks with a progress bar if standard error is a terminal, and otherwise prints a line for
+/// each smaller scenario. Calls `on_smaller` with each smaller scenario.
 fn shrink_with_bar<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
@@ -571,7 +587,7 @@ fn complete<S: System>(
 
 fn read_scenario(path: &Path) -> Result<ScenarioFile, String> {
     let at_path = |what: String| format!("{}: {what}", path.display());
-    let hint = "a scenario is a TOML file; scenario.toml in a run directory is one";
+    let hint = "a scenario is a TOML file, such as scenario.toml in a run directory";
     let meta = fs::metadata(path).map_err(|e| at_path(format!("{e}; {hint}")))?;
     if meta.len() > SCENARIO_BYTES_MAX {
         let long = format!("larger than {SCENARIO_BYTES_MAX} bytes");
@@ -582,7 +598,7 @@ fn read_scenario(path: &Path) -> Result<ScenarioFile, String> {
     if file.is_empty() {
         // An empty file is more likely truncated than intended.
         let hint = "set at least one key, or omit --scenario";
-        return Err(at_path(format!("sets no value; {hint}")));
+        return Err(at_path(format!("the file sets no value; {hint}")));
     }
     Ok(file)
 }
@@ -659,7 +675,7 @@ fn parse_shard(text: &str) -> Result<(u64, u64), String> {
             Ok((shard, shards))
         }
         _ => Err(format!(
-            "`{text}` is not a shard; the four shards of four are 0/4, 1/4, 2/4 and 3/4"
+            "`{text}` is not a shard; use I/N with I below N, such as 0/4 to 3/4"
         )),
     }
 }
@@ -699,7 +715,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_usage_is_one_line() {
+    fn usage_error_is_one_line() {
         for args in [
             vec!["sim", "--sed", "3"],
             vec!["sim", "--seed", "x"],

@@ -1,9 +1,9 @@
-//! Runs a system in the simulated world, and finds out what it does not survive.
+//! Runs a system in the simulated world and searches for faults that it does not tolerate.
 //!
-//! A seed is expanded to a [`scenario`], with a [`plan`] of faults that the [`nemesis`] injects. [`sweep`] runs many
-//! seeds, [`shrink`] makes a failing scenario smaller, [`rundir`] keeps a run, and [`cli`] is the command line for all
-//! of that. Whoever has a system to test implements [`System`]: Gamekeeper's own simulator is one, and `harness` is
-//! another, for programs that are written on tokio.
+//! A seed is expanded to a [`scenario`], with a [`plan`] of faults that the [`nemesis`] injects.
+//! [`sweep`] runs many seeds, [`shrink`] minimizes a failing scenario, [`rundir`] saves a run, and
+//! [`cli`] is the command-line interface. A system under test implements [`System`]. Gamekeeper's
+//! own simulator is one implementation; `harness`, for applications built on tokio, is another.
 
 pub mod cli;
 pub mod nemesis;

@@ -1,4 +1,5 @@
-//! Writes run directories, and reads them to repeat a run. [`gamekeeper_rundir`] describes the files.
+//! Writes run directories, and reads them to replay a run. [`gamekeeper_rundir`] describes the
+//! files.
 
 use crate::scenario::Scenario;
 use crate::{Run, System};
@@ -11,10 +12,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-/// The commit this program was built from, or `unknown` outside of a checkout, and a hash of the program: it may
-/// have been changed since that commit.
+/// The commit from which this binary was built (`unknown` outside a checkout), followed by a hash
+/// of the binary, because the sources may have changed since that commit.
 pub static REVISION: LazyLock<String> = LazyLock::new(|| {
-    // The running program, even if its file has been built again.
+    // Read the running binary, even if its file has since been rebuilt.
     let running = fs::read("/proc/self/exe").or_else(|_| fs::read(std::env::current_exe()?));
     let program = crc32fast::hash(&running.unwrap_or_default());
     format!("{}-{program:08x}", env!("GAMEKEEPER_REVISION"))
@@ -23,7 +24,7 @@ pub static REVISION: LazyLock<String> = LazyLock::new(|| {
 /// Created and removed again to test whether a directory is writable.
 const WRITE_PROBE: &str = ".write-probe";
 
-/// What a run directory says about its run.
+/// A run as recorded in its run directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recorded<S> {
     pub scenario: Scenario<S>,
@@ -31,7 +32,7 @@ pub struct Recorded<S> {
     pub revision: String,
 }
 
-/// Reads a directory and checks every file of it.
+/// Reads a run directory and validates all of its files.
 pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, Error> {
     let dir = RunDir::open(dir)?;
     let scenario = dir.file(SCENARIO)?;
@@ -47,8 +48,8 @@ pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, 
     Ok(recorded)
 }
 
-/// Creates the directory if it is missing and checks that a run can be written to it without the loss of other
-/// files, so that a bad path is reported before a run starts.
+/// Creates the directory if it is missing, and checks that a run can be written there without
+/// overwriting unrelated files. This reports a bad path before the run starts.
 pub fn check_writable(dir: &Path) -> Result<(), Error> {
     fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
     if RunDir::open(dir).and_then(|dir| dir.outcome()).is_err()
@@ -65,8 +66,8 @@ pub fn check_writable(dir: &Path) -> Result<(), Error> {
         .map_err(|error| Error::file(&path, error))
 }
 
-/// The directory for a failing run: `name` under `out`, with a number behind it if that has the run of
-/// another scenario or program.
+/// Chooses the directory for a failing run: `name` under `out`, with a numeric suffix if that
+/// directory holds a run of another scenario or binary.
 pub fn place<S: System>(
     system: &S,
     out: &Path,
@@ -83,12 +84,14 @@ pub fn place<S: System>(
         let outcome = RunDir::open(dir).and_then(|dir| dir.outcome());
         found == text && outcome.map_or(true, |outcome| outcome.program == program)
     };
-    places.find(is_free).expect("there are enough numbers")
+    places
+        .find(is_free)
+        .expect("the sequence of names is infinite")
 }
 
 /// Writes a run into a directory, which is created if it is missing.
 ///
-/// Returns the files that explain an invalid history. Such files of an earlier run are removed.
+/// Returns the files that explain an invalid history. Explanations of an earlier run are removed.
 ///
 /// The version is removed first and written last: a directory without it is incomplete.
 pub fn write<S: System>(
@@ -122,8 +125,8 @@ pub fn write<S: System>(
     Ok(explained)
 }
 
-/// Where a repeated run leaves the recorded one: the first event of a server that differs, else the
-/// first request or answer, else the first line of the simulator's log.
+/// Finds where a replay diverges from the recording: the first differing server event, or else the
+/// first differing request or response, or else the first differing line of the simulator's log.
 pub fn first_difference(dir: &Path, run: &Run) -> Result<Option<String>, Error> {
     let recorded = RunDir::open(dir)?;
     for (name, again) in [
@@ -140,7 +143,7 @@ pub fn first_difference(dir: &Path, run: &Run) -> Result<Option<String>, Error> 
                 break;
             }
             if was != is {
-                let [was, is] = [was, is].map(|line| line.unwrap_or("(nothing more)"));
+                let [was, is] = [was, is].map(|line| line.unwrap_or("(end of file)"));
                 let place = format!("line {number} of {}", file.path.display());
                 return Ok(Some(format!("{place}\n  recorded {was}\n  now      {is}")));
             }
@@ -216,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_are_not_of_a_run_are_not_overwritten() {
+    fn unrelated_files_are_not_overwritten() {
         let dir = fresh("rundir-foreign");
         check_writable(&dir).unwrap();
         fs::write(dir.join("notes.txt"), "").unwrap();
@@ -230,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn first_event_that_differs_is_shown_before_what_follows_from_it() {
+    fn first_differing_event_is_shown_before_its_consequences() {
         let dir = fresh("rundir-differs");
         let scenario = Plain.generate(5, INTENSITY_NORMAL);
         let mut run = Run::new(5);
@@ -242,12 +245,12 @@ mod tests {
         let shown = first_difference(&dir, &run).unwrap().expect("differs");
         let place = format!("line 2 of {}", dir.join(EVENTS).display());
         assert!(shown.starts_with(&place), "{shown}");
-        assert!(shown.ends_with("now      (nothing more)"), "{shown}");
+        assert!(shown.ends_with("now      (end of file)"), "{shown}");
         fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
-    fn damaged_directory_is_one_line_that_names_the_file() {
+    fn corrupt_directory_gives_a_one_line_error_that_names_the_file() {
         let dir = fresh("rundir-cut");
         let scenario = Plain.generate(5, INTENSITY_NORMAL);
         for (name, bytes) in [

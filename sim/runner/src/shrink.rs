@@ -1,11 +1,11 @@
-//! Reduces a failing scenario while it fails in the same way.
+//! Shrinks a failing scenario while preserving its failure.
 //!
-//! Greedy: remove something, run the rest, keep the change if the same property or invariant fails;
-//! repeat until nothing more can be removed. Faults are removed first, by delta debugging (Zeller
-//! and Hildebrandt 2002), then what the system itself can do without, time and servers, and last the
-//! unusual settings of clocks, network and disks.
+//! The algorithm is greedy: remove something, run the rest, and keep the change if the same
+//! property or invariant fails. It repeats until nothing more can be removed. Faults are removed
+//! first, by delta debugging (Zeller and Hildebrandt 2002). System-specific settings, time and
+//! servers follow, and finally unusual settings of clocks, network and disks.
 //!
-//! The result is a function of the scenario. A candidate is only run if it can be written to a file
+//! The result is a function of the scenario. A candidate is run only if it can be written to a file
 //! and read back. The number of runs is bounded.
 
 use crate::System;
@@ -16,16 +16,16 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 
-/// Default for the most runs spent on one scenario.
+/// Default limit on the number of runs for shrinking one scenario.
 pub const RUNS_MAX: u64 = 500;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shrunk<S> {
     pub scenario: Scenario<S>,
     pub verdict: Verdict,
-    /// Including the first one.
+    /// The number of runs, including the initial one.
     pub runs: u64,
-    /// True when the runs were used up while something could still be removed.
+    /// True if the run limit was reached, so the scenario may not be minimal.
     pub cut_short: bool,
 }
 
@@ -34,7 +34,7 @@ pub struct Shrunk<S> {
 ///
 /// # Errors
 ///
-/// If the scenario does not fail, or is vacuous.
+/// Fails if the run of the scenario is valid or vacuous.
 pub fn shrink<S: System>(
     system: &S,
     scenario: &Scenario<S::Settings>,
@@ -47,7 +47,7 @@ pub fn shrink<S: System>(
         Some(failure) => failure,
         None => {
             return Err(format!(
-                "seed {} is {}: only an invalid or unknown run can be made smaller",
+                "seed {} is {}: only an invalid or unknown run can be shrunk",
                 scenario.seed,
                 verdict.name()
             ));
@@ -75,7 +75,7 @@ pub fn shrink<S: System>(
 }
 
 /// Two runs fail in the same way if they violate the same property, or panic at the same location.
-/// The records differ with everything that is removed.
+/// The records are not compared, because they change with every removal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct FailureMode {
     property: String,
@@ -83,7 +83,8 @@ struct FailureMode {
 }
 
 impl FailureMode {
-    /// `None` for a valid run, and for a vacuous one: every part of it would be vacuous as well.
+    /// Returns `None` for a valid run, and for a vacuous run, because every smaller scenario would
+    /// be vacuous as well.
     fn of(verdict: &Verdict) -> Option<FailureMode> {
         match verdict {
             Verdict::Invalid {
@@ -91,8 +92,8 @@ impl FailureMode {
                 records,
                 place,
             } => Some(FailureMode {
-                // There are several liveness failures. Their text tells them apart, and why servers
-                // halted.
+                // Liveness failures are distinguished by their text and by the reasons for which
+                // servers halted.
                 property: match property.as_str() {
                     "liveness" => {
                         let halts = records
@@ -123,7 +124,7 @@ pub struct Shrinker<'a, S: System> {
     best: Shrunk<S::Settings>,
     failure: FailureMode,
     runs_max: u64,
-    /// Scenarios that were run already, as files.
+    /// The scenarios that have already been run, serialized as TOML.
     tried: BTreeSet<String>,
     run_scenario: &'a mut dyn FnMut(&Scenario<S::Settings>) -> Verdict,
     on_progress: &'a mut dyn FnMut(&Shrunk<S::Settings>),
@@ -153,8 +154,8 @@ impl<S: System> Shrinker<'_, S> {
         self.best.runs >= self.runs_max
     }
 
-    /// Changes the smallest scenario and runs the result. True if it fails in the same way, and is
-    /// the smallest one now.
+    /// Applies a change to the smallest scenario and runs the result. If it fails in the same way,
+    /// it becomes the smallest scenario and the method returns true.
     pub fn try_with(&mut self, change: impl FnOnce(&mut Scenario<S::Settings>)) -> bool {
         let mut candidate = self.best.scenario.clone();
         change(&mut candidate);
@@ -180,7 +181,7 @@ impl<S: System> Shrinker<'_, S> {
         same
     }
 
-    /// All faults, then halves, quarters, down to single ones.
+    /// Tries to remove all faults, then halves, quarters, and so on down to single faults.
     fn drop_faults(&mut self) {
         let mut chunk = self.best.scenario.plan.len();
         while chunk > 0 {
@@ -198,7 +199,7 @@ impl<S: System> Shrinker<'_, S> {
         }
     }
 
-    /// The end of the fault phase, the pauses between faults, their durations, the warm-up.
+    /// Shortens the fault phase, the pauses between faults, their durations, and the warm-up.
     fn drop_time(&mut self) {
         for (keep, of) in [(1, 4), (1, 2), (3, 4), (9, 10)] {
             while self.try_with(|s| {
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_commits_and_different_trees_are_different_failures() {
+    fn missing_commits_and_unequal_trees_are_different_failures() {
         let no_write = invalid("liveness", "no write was committed within 60000 ms");
         let sooner = invalid("liveness", "no write was committed within 9 ms");
         let unequal = invalid("liveness", "no equal trees within 60000 ms");

@@ -1,8 +1,8 @@
-//! Runs a range of seeds, or a shard of it, each seed on its own thread. The outcome of a seed does not depend on
-//! the number of parallel jobs.
+//! Runs a range of seeds, or a shard of it, each seed on its own thread. The outcome of a seed does
+//! not depend on the number of parallel jobs.
 //!
-//! Every run is written to a results file when it ends. [`gamekeeper_reports::results`] describes the file,
-//! [`gamekeeper_reports::sweep`] sums it up.
+//! Every run is written to a results file when it ends. [`gamekeeper_reports::results`] describes
+//! the file, [`gamekeeper_reports::sweep`] summarizes it.
 
 use crate::plan::Family;
 use crate::rundir::{self, REVISION};
@@ -22,16 +22,16 @@ use std::time::{Duration, Instant};
 
 #[derive(Clone, Debug)]
 pub struct SweepOptions {
-    /// The command line with what decides which runs there are, but for the shard.
+    /// The command line with the arguments that determine the set of runs, excluding the shard.
     pub command: String,
     pub seeds: (u64, u64),
-    /// The number of the shard to run, from 0, and of all shards.
+    /// The index of the shard to run, from 0, and the number of shards.
     pub shard: (u64, u64),
-    /// Scenario files with their names; if there are none, everything is drawn from the seed.
+    /// Scenario files with their names; if there are none, everything is generated from the seed.
     pub scenarios: Vec<(String, ScenarioFile)>,
     /// Takes precedence over the intensity in the files.
     pub intensity_permille: Option<u32>,
-    /// Parallel runs.
+    /// The number of parallel runs.
     pub jobs: usize,
     /// No run is started after this time.
     pub minutes_max: Option<u64>,
@@ -39,7 +39,7 @@ pub struct SweepOptions {
     pub stop_at_first: bool,
     /// Directory for the results file and the run directories of failures.
     pub out: PathBuf,
-    /// Run only what the results file does not have.
+    /// Skip the runs that are already in the results file.
     pub resume: bool,
     /// Show no progress bar.
     pub quiet: bool,
@@ -74,14 +74,15 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         .minutes_max
         .map(|minutes| Instant::now() + Duration::from_secs(minutes * 60));
     let todo = Mutex::new(runs(options));
-    let interrupted = interruption().map_err(|error| format!("signals: {error}"))?;
+    let interrupted =
+        interruption().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let stopped = AtomicBool::new(false);
-    let goes_on = || {
+    let should_continue = || {
         let is_asked_to_end = [&*interrupted, &stopped].map(|flag| flag.load(Ordering::Relaxed));
         is_asked_to_end == [false; 2] && deadline.is_none_or(|at| Instant::now() < at)
     };
     let work = || {
-        while goes_on() {
+        while should_continue() {
             let next = todo.lock().expect("a worker does not panic").next();
             let Some((seed, named)) = next else {
                 break;
@@ -113,7 +114,8 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     Ok(results.tally.summary())
 }
 
-/// Set by Ctrl-C: no run is started any more, and the summary is printed. The second time the program ends at once.
+/// Returns a flag that SIGINT or SIGTERM sets, so that the sweep stops starting runs and prints its
+/// summary. A second signal exits the process immediately.
 fn interruption() -> std::io::Result<Arc<AtomicBool>> {
     const EXIT_INTERRUPTED: i32 = 130;
     let asked = Arc::new(AtomicBool::new(false));
@@ -131,12 +133,13 @@ type Named = (String, ScenarioFile);
 fn runs(options: &SweepOptions) -> impl Iterator<Item = (u64, Option<&Named>)> {
     let ((first, end), (shard, shards)) = (options.seeds, options.shard);
     let seeds = first.saturating_add(shard)..end;
-    let named: Vec<Option<&Named>> = match options.scenarios.is_empty() {
-        true => vec![None],
-        false => options.scenarios.iter().map(Some).collect(),
+    let named: Vec<Option<&Named>> = if options.scenarios.is_empty() {
+        vec![None]
+    } else {
+        options.scenarios.iter().map(Some).collect()
     };
     seeds
-        .step_by(usize::try_from(shards).expect("there are few shards"))
+        .step_by(usize::try_from(shards).expect("the number of shards is bounded"))
         .flat_map(move |seed| named.clone().into_iter().map(move |named| (seed, named)))
 }
 
@@ -148,7 +151,7 @@ struct SweepResults {
     part: usize,
 }
 
-/// Runs a seed, unless there is a result already. True if it is to be the last one.
+/// Runs a seed unless it already has a result. Returns true if the sweep should stop.
 fn run_one(
     system: &impl System,
     options: &SweepOptions,
@@ -189,7 +192,7 @@ fn run_one(
     let mut results = results();
     let written = results.writer.add(&result);
     let is_last = written.is_err() || is_violation && options.stop_at_first;
-    // Its verdict counts, whether it could be written or not.
+    // The verdict counts even if the result could not be written.
     result.not_kept = written.err().map(|e| e.to_string()).or(result.not_kept);
     let part = results.part;
     results.tally.add(part, result);
@@ -198,7 +201,7 @@ fn run_one(
     Ok(is_last)
 }
 
-/// Which of the things that a sweep should cover happened in a run.
+/// The coverage goals that a run has reached.
 fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     let injected = |family| {
         let mut planned = scenario.plan.iter().map(|planned| &planned.fault);
@@ -215,19 +218,22 @@ fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     happened.map(|(name, _)| name.to_string()).collect()
 }
 
-/// Repeats a failed run and records everything. If the fingerprint differs, that is reported
-/// instead of the first failure: the simulator must be deterministic.
+/// Replays a failed run and records everything. If the fingerprint differs, that is reported
+/// instead of the original failure, because the simulator must be deterministic.
 pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first: Run) -> Run {
     let mut again = system.run(scenario, Keep::Everything);
     let (was, is) = (&first.outcome.fingerprint, &again.outcome.fingerprint);
     if was != is {
         let records = vec![
-            format!("the first time the fingerprint was {was}, the second time {is}"),
+            format!("the first run had fingerprint {was}, the replay {is}"),
             format!(
-                "the first verdict was {}",
+                "the verdict of the first run was {}",
                 first.outcome.verdict.signature()
             ),
-            format!("the second was {}", again.outcome.verdict.signature()),
+            format!(
+                "the verdict of the replay was {}",
+                again.outcome.verdict.signature()
+            ),
         ];
         again.outcome.verdict = Verdict::invalid("determinism", records);
     }
@@ -265,7 +271,7 @@ fn progress_bar(runs: u64, quiet: bool) -> ProgressBar {
     bar
 }
 
-/// What the run directory of a failure is called.
+/// The name of the run directory for a failure.
 pub fn run_name(seed: u64, scenario_file: Option<&str>) -> String {
     let file = scenario_file.map(|path| path.rsplit('/').next().unwrap_or(path));
     let stem = file.map_or_else(String::new, |file| {

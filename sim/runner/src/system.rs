@@ -1,4 +1,4 @@
-//! What the runner asks of the system that it tests.
+//! The interface between the runner and the system under test.
 
 use crate::plan::{CrashPoint, Fault, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, program};
@@ -10,43 +10,46 @@ use serde::de::DeserializeOwned;
 use std::fmt::{Debug, Display};
 
 pub trait System: Sync + Sized {
-    /// What scenarios say of this system alone. A run prints it with the rest of its scenario.
+    /// The scenario settings that are specific to this system. They are printed with the rest of
+    /// the scenario.
     type Settings: Clone + PartialEq + Debug + Display + Serialize + DeserializeOwned + Send + Sync;
 
-    /// Everything that a seed decides, but the faults.
+    /// Generates a scenario from a seed, without the fault plan.
     fn draw(&self, seed: u64) -> Scenario<Self::Settings>;
 
-    /// The smallest ensemble that is drawn: whether a file is valid must not depend on the seed.
+    /// The smallest ensemble that can be generated. Files are validated against it, so that their
+    /// validity does not depend on the seed.
     fn smallest_cluster(&self) -> Cluster;
 
-    /// Changes drawn values so that they fit those that a file sets.
+    /// Adjusts generated values to be consistent with those that a file sets.
     fn adjust(&self, _scenario: &mut Scenario<Self::Settings>, _is_set: &dyn Fn(&str) -> bool) {}
 
-    /// Adds every setting outside of its limits, and those that this ensemble cannot have.
+    /// Reports every setting that is out of range or does not fit this ensemble.
     fn check(&self, scenario: &Scenario<Self::Settings>, cluster: Cluster, problems: &mut Problems);
 
-    /// Adds the values with which a correct system would fail. Scenarios of older run directories may have some.
+    /// Reports values with which even a correct system would fail. Scenarios in older run
+    /// directories may contain such values.
     fn check_sense(&self, _: &Scenario<Self::Settings>, _: Cluster, _: &mut Problems) {}
 
     fn subject(&self, scenario: &Scenario<Self::Settings>) -> Subject;
 
-    /// Whose runs it can repeat.
+    /// The name recorded in run directories. A system replays only runs with its own name.
     fn name(&self) -> String {
         program()
     }
 
-    /// Runs a scenario and judges the run. It must be the same again each time.
+    /// Runs a scenario and checks the run. The result must be deterministic.
     fn run(&self, scenario: &Scenario<Self::Settings>, keep: Keep) -> Run;
 
-    /// Why the history of an invalid run is invalid.
+    /// Explains why the history of a run is invalid.
     fn explain(&self, _run: &Run) -> Option<Explanation> {
         None
     }
 
-    /// Tries smaller settings, by [`Shrinker::try_with`].
+    /// Tries smaller settings with [`Shrinker::try_with`].
     fn shrink(&self, _shrinker: &mut Shrinker<'_, Self>) {}
 
-    /// What a sweep reports as missing if no run had it.
+    /// The coverage goals that a sweep reports as missing if no run reached them.
     fn milestones(&self) -> Milestones {
         Milestones::default()
     }
@@ -56,7 +59,7 @@ pub trait System: Sync + Sized {
         generate::generate(scenario, &self.subject(scenario))
     }
 
-    /// Everything that a seed decides.
+    /// Generates a complete scenario from a seed.
     fn generate(&self, seed: u64, intensity_permille: u32) -> Scenario<Self::Settings> {
         let mut scenario = self.draw(seed);
         scenario.intensity_permille = intensity_permille;
@@ -66,24 +69,24 @@ pub trait System: Sync + Sized {
     }
 }
 
-/// What the nemesis has to know of the system that it disturbs.
+/// The properties of the system under test that the nemesis needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject {
-    /// How many voters may have damaged disks, or stay away in the end.
+    /// How many voters may have corrupt disks, or stay down at the end.
     pub tolerated: u16,
-    /// How long after a program has ended by itself it is started again.
+    /// The delay before a process that has exited by itself is restarted.
     pub restart_ms: u64,
-    /// After this time without an answer from its followers, a leader gives up.
+    /// The time without a response from its followers after which a leader steps down.
     pub leader_timeout_ms: u64,
-    /// After this time without a word from the leader, its followers look for another one.
+    /// The time without a message from the leader after which its followers start an election.
     pub silence_ms: u64,
-    /// True: power failures are most of the faults of machines. They hit crash points, several times in a row, and in
-    /// half of the runs all servers in the end. Of programs that do not let go of their thread nothing else hits the
-    /// middle of their work.
+    /// If true, most machine faults are power losses. They hit crash points, several times in a
+    /// row, and in half of the runs they hit all servers at the end. No other fault can interrupt a
+    /// process that uses blocking I/O in the middle of its work.
     pub loses_power_often: bool,
-    /// Where it can be killed.
+    /// The points at which a server can be killed.
     pub crash_points: &'static [CrashPoint],
-    /// Which faults are drawn for it. A file may plan the others, too.
+    /// Selects the faults that may be generated. A file may also plan the other faults.
     pub is_drawn: fn(&Fault) -> bool,
 }
 
@@ -94,11 +97,11 @@ pub struct Milestones {
     pub messages: Vec<String>,
 }
 
-/// What is kept of a run.
+/// How much of a run is recorded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Keep {
     Outcome,
-    /// Also history, events and log.
+    /// The outcome, the history, the events and the log.
     Everything,
 }
 
@@ -114,7 +117,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// A run in which nothing has happened yet.
+    /// Creates an empty run.
     pub fn new(seed: u64) -> Run {
         Run {
             outcome: Outcome::new(seed),
@@ -133,11 +136,12 @@ pub struct Explanation {
     pub reduced: Option<Vec<u8>>,
 }
 
-/// The verdict of a run that a panic has ended.
+/// The verdict of a run that ended with a panic.
 pub fn panicked(panic: Panic) -> Verdict {
-    let place = match panic.task.is_empty() {
-        true => panic.location,
-        false => format!("{} ({})", panic.location, panic.task),
+    let place = if panic.task.is_empty() {
+        panic.location
+    } else {
+        format!("{} ({})", panic.location, panic.task)
     };
     Verdict::Invalid {
         property: "panic".into(),

@@ -10,7 +10,7 @@ pub struct Agreement {
 }
 
 impl Agreement {
-    /// Distinct delivered transactions.
+    /// The number of distinct delivered transactions.
     pub fn commits(&self) -> u64 {
         self.delivered.count()
     }
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_contents_of_one_zxid_are_a_violation() {
+    fn different_transactions_at_one_zxid_are_a_violation() {
         let events = [
             (1, 1, delivered(z(1, 1), 7)),
             (2, 1, delivered(z(1, 1), 7)),

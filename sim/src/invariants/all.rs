@@ -17,14 +17,15 @@ use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{Event, Incarnation, ServerId};
 use std::collections::BTreeMap;
 
-/// Probes of a server that got what no correct server sends. All servers are of one version, and a
-/// frame that was damaged on the way breaks the link.
+/// Probes that a server reports when it receives a message that no correct server sends. They
+/// cannot occur legitimately, because all servers run the same version and a frame corrupted in
+/// transit closes the link.
 pub const PROTOCOL_ERRORS: &[&str] = &[
     "a gap in the leader's proposals",
-    "a message out of its turn",
-    "learner spoke out of its turn",
+    "unexpected message from the leader",
+    "unexpected message from a learner",
     "forwarded request of another protocol version dropped",
-    "the leader's snapshot was damaged on the way",
+    "the leader's snapshot was corrupted in transit",
 ];
 
 #[derive(Debug, Default)]
@@ -46,16 +47,16 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// A fault within the fault model damaged the disk of this server.
-    pub fn disk_damaged(&mut self, server: ServerId) {
-        self.explained_damage.disk_damaged(server);
+    /// Records that a fault within the fault model has corrupted this server's disk.
+    pub fn disk_corrupted(&mut self, server: ServerId) {
+        self.explained_damage.disk_corrupted(server);
     }
 
     pub fn disk_repaired(&mut self, server: ServerId) {
         self.explained_damage.disk_repaired(server);
     }
 
-    /// The server has an empty disk, and its operator knows.
+    /// Records that the operator has knowingly given this server an empty disk.
     pub fn disk_replaced(&mut self, server: ServerId) {
         self.durable_ack.forget(server);
         self.monotonic.forget(server);
@@ -63,8 +64,8 @@ impl Invariants {
         self.incarnations.remove(&server);
     }
 
-    /// A fault outside the fault model removed durable data, so the invariants
-    /// need not hold any more. What clients observe is still checked.
+    /// Suspends the invariants, because a fault outside the fault model has removed durable data.
+    /// The client history is still checked.
     pub fn suspend(&mut self) {
         self.suspended = true;
     }
@@ -82,13 +83,13 @@ impl Invariant for Invariants {
     fn observe(&mut self, by: EventSource, event: &Event) -> Result<(), Violation> {
         let mut recovered = None;
         if let Event::Recovered { incarnation, .. } = event {
-            // An earlier process can have found the damage, and ended before it could say so.
+            // An earlier process may have detected the corruption and died before reporting it.
             let before = self.incarnations.insert(by.server, *incarnation);
             let is_new = before.is_some_and(|before| before != *incarnation);
             recovered = is_new.then(|| event.clone());
         }
         if let Some(Event::Recovered { condition, .. }) = &mut recovered
-            && *condition == DiskCondition::Whole
+            && *condition == DiskCondition::Intact
         {
             *condition = DiskCondition::PromisesLost;
         }
@@ -110,7 +111,7 @@ impl Invariant for Invariants {
         self.agreement.observe(by, event)?;
         self.integrity.observe(by, event)?;
         self.total_order.observe(by, event)?;
-        // Before `PrefixConsistency`, which cannot tell who of two servers is right.
+        // Checked before `PrefixConsistency`, which cannot determine which of two servers is right.
         // The first configuration is logged before there is a leader.
         if self.elections() > 0 || !matches!(event, Event::Proposed { .. }) {
             self.primary_order.observe(by, event)?;
@@ -132,8 +133,8 @@ mod tests {
     use gamekeeper_core::base::{Epoch, Zxid};
 
     #[test]
-    fn message_out_of_turn_is_a_violation() {
-        let events = [(1, 1, Event::Probe("a message out of its turn"))];
+    fn unexpected_message_is_a_violation() {
+        let events = [(1, 1, Event::Probe("unexpected message from the leader"))];
         let violation = observe_all(&mut Invariants::default(), &events).unwrap_err();
         assert_eq!(violation.invariant, "Protocol");
     }

@@ -58,7 +58,7 @@ impl Configuration {
     }
 }
 
-/// How many of the voters are a majority. A voter counts only once its incarnation is admitted.
+/// The size of a majority of these voters. A voter counts only once its incarnation is admitted.
 pub fn majority(voters: &BTreeSet<Replica>) -> usize {
     voters
         .iter()

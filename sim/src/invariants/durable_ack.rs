@@ -4,8 +4,8 @@
 //! No leader truncates a delivered transaction, so it can only be missing if it was not durable
 //! when it was acknowledged. Transactions that were never delivered may be truncated.
 //!
-//! A server whose recovery reports damage is not checked: it knows that something is missing and
-//! does not vote.
+//! A server whose recovery reports corruption is not checked, because it knows that it has lost
+//! data and does not vote.
 
 use super::zxid_map::ZxidMap;
 use super::{EventSource, Invariant, Recovery, Violation};
@@ -21,7 +21,7 @@ pub struct DurableAck {
 }
 
 impl DurableAck {
-    /// The server's disk was replaced.
+    /// Forgets the acknowledgements of a server whose disk was replaced.
     pub fn forget(&mut self, server: ServerId) {
         self.acked.remove(&server);
     }
@@ -61,7 +61,7 @@ impl Invariant for DurableAck {
         };
         self.acked.insert(by.server, (last, by));
         match condition {
-            DiskCondition::Whole => {}
+            DiskCondition::Intact => {}
             DiskCondition::Empty => {
                 return Err(Violation::new(
                     "DurableAck",
@@ -71,8 +71,8 @@ impl Invariant for DurableAck {
                     ],
                 ));
             }
-            // The server knows that something is missing.
-            DiskCondition::Damaged { .. } | DiskCondition::PromisesLost => return Ok(()),
+            // The server knows that it has lost data.
+            DiskCondition::Corrupt { .. } | DiskCondition::PromisesLost => return Ok(()),
         }
         if acked <= last {
             return Ok(());
@@ -82,7 +82,9 @@ impl Invariant for DurableAck {
                 "DurableAck",
                 vec![
                     format!("{when} acknowledged everything up to zxid {acked} as durable"),
-                    format!("{by} recovered a log that ends at zxid {last} and reports no damage"),
+                    format!(
+                        "{by} recovered a log that ends at zxid {last} and reports no corruption"
+                    ),
                     format!("zxid {lost} was delivered and is missing"),
                 ],
             )),
@@ -126,10 +128,10 @@ mod tests {
     }
 
     #[test]
-    fn server_that_reports_damage_is_not_checked() {
+    fn server_that_reports_corruption_is_not_checked() {
         let mut event = recovered(z(0, 0), z(1, 2), 1);
         if let Event::Recovered { condition, .. } = &mut event {
-            *condition = DiskCondition::Damaged { mark: z(1, 3) };
+            *condition = DiskCondition::Corrupt { mark: z(1, 3) };
         }
         let events = [
             (1, 1, acked(z(1, 3))),

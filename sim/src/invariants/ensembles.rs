@@ -1,8 +1,8 @@
-//! Keeps the invariants of each ensemble apart, and checks those between ensembles.
+//! Tracks the invariants of each ensemble separately, and checks the invariants between ensembles.
 //!
 //! * `EnsembleIsolation`: a replica accepts no epoch and no data from a leader of another ensemble.
-//! * `SingleEnsemble`: only the ensemble that clients use elects a leader, unless the operator has allowed a
-//!   server to bootstrap another one.
+//! * `SingleEnsemble`: only the ensemble that clients use elects a leader, unless the operator has
+//!   allowed a server to bootstrap another one.
 
 use super::all::Invariants;
 use super::{EventSource, Invariant, Violation};
@@ -13,14 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub struct Ensembles {
     by_id: BTreeMap<EnsembleId, Invariants>,
-    /// The ensemble that clients use comes last, after those that `recover` has replaced. Empty until a leader
-    /// is established.
+    /// The ensembles that `recover` has replaced, followed by the one that clients use. Empty until
+    /// a leader is established.
     lineage: Vec<EnsembleId>,
     directories: BTreeMap<ServerId, Directory>,
     /// Servers that may bootstrap an ensemble of their own.
     may_bootstrap: BTreeSet<ServerId>,
-    /// Servers whose disks a fault has damaged.
-    damaged: BTreeSet<ServerId>,
+    /// Servers whose disks a fault has corrupted.
+    corrupted: BTreeSet<ServerId>,
     suspended: bool,
 }
 
@@ -28,7 +28,7 @@ pub struct Ensembles {
 struct Directory {
     /// `None` while the directory is empty.
     ensemble: Option<EnsembleId>,
-    /// The events of an empty server since its start, for the ensemble that it joins.
+    /// The events of an empty server since its start, buffered until it joins an ensemble.
     pending: Vec<(EventSource, Event)>,
     /// The ensemble of the leader with which the server synchronises.
     leader_ensemble: Option<EnsembleId>,
@@ -51,7 +51,7 @@ impl Ensembles {
     }
 
     /// True if the server's directory belongs to an ensemble that clients do not use.
-    pub fn is_foreign(&self, server: ServerId) -> bool {
+    pub fn is_in_other_ensemble(&self, server: ServerId) -> bool {
         self.id_of(server)
             .is_some_and(|id| self.lineage.last().is_some_and(|main| id != *main))
     }
@@ -60,7 +60,7 @@ impl Ensembles {
         self.lineage.iter().filter_map(|id| self.by_id.get(id))
     }
 
-    /// `recover` has replaced the ensemble that clients use.
+    /// Records that `recover` has replaced the ensemble that clients use.
     pub fn replace_main(&mut self, id: EnsembleId) {
         self.lineage.push(id);
     }
@@ -89,17 +89,17 @@ impl Ensembles {
         }
     }
 
-    /// A fault within the fault model damaged the disk of this server.
-    pub fn disk_damaged(&mut self, server: ServerId) {
-        self.damaged.insert(server);
+    /// Records that a fault within the fault model has corrupted this server's disk.
+    pub fn disk_corrupted(&mut self, server: ServerId) {
+        self.corrupted.insert(server);
         self.by_id
             .values_mut()
-            .for_each(|invariants| invariants.disk_damaged(server));
+            .for_each(|invariants| invariants.disk_corrupted(server));
     }
 
-    /// The disk of this server holds no damage any more, and the server has served since.
+    /// Records that this server's disk is no longer corrupt, and that the server has served since.
     pub fn disk_repaired(&mut self, server: ServerId) {
-        self.damaged.remove(&server);
+        self.corrupted.remove(&server);
         let all = self.by_id.values_mut();
         all.for_each(|invariants| invariants.disk_repaired(server));
     }
@@ -127,7 +127,8 @@ impl Ensembles {
         self.by_id.values_mut().for_each(Invariants::suspend);
     }
 
-    /// An ensemble ends when its last directory is emptied and it has committed only its first configuration.
+    /// An ensemble ends when its last directory is emptied and it has committed only its first
+    /// configuration.
     fn end_if_unused(&mut self, id: EnsembleId) {
         let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
         if self.lineage == [id] && !is_held && self.commits() <= 1 {
@@ -138,9 +139,9 @@ impl Ensembles {
     fn join(&mut self, server: ServerId, id: EnsembleId) -> Result<(), Violation> {
         let invariants = self.by_id.entry(id).or_insert_with(|| {
             let mut invariants = Invariants::default();
-            self.damaged
+            self.corrupted
                 .iter()
-                .for_each(|server| invariants.disk_damaged(*server));
+                .for_each(|server| invariants.disk_corrupted(*server));
             if self.suspended {
                 invariants.suspend();
             }
@@ -155,9 +156,11 @@ impl Ensembles {
     fn check(&self, by: EventSource, event: &Event, id: EnsembleId) -> Result<(), Violation> {
         let source = match event {
             Event::Established { .. }
-                if self.is_foreign(by.server) && !self.may_bootstrap.contains(&by.server) =>
+                if self.is_in_other_ensemble(by.server)
+                    && !self.may_bootstrap.contains(&by.server) =>
             {
-                let what = format!("{by} leads ensemble {id} beside the one that clients use");
+                let what =
+                    format!("{by} leads ensemble {id}, which is not the ensemble that clients use");
                 return Err(Violation::new("SingleEnsemble", vec![what]));
             }
             Event::Configuration(configuration) => Some(configuration.ensemble),
@@ -216,7 +219,9 @@ impl Invariant for Ensembles {
         if !self.suspended {
             self.check(by, event, id)?;
         }
-        self.of(server).expect("it has joined").observe(by, event)
+        self.of(server)
+            .expect("the server has joined an ensemble")
+            .observe(by, event)
     }
 }
 
@@ -255,7 +260,7 @@ mod tests {
             Ok(()),
             "each has its own epoch 1"
         );
-        assert!(ensembles.is_foreign(ServerId(2)));
+        assert!(ensembles.is_in_other_ensemble(ServerId(2)));
     }
 
     #[test]

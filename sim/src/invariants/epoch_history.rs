@@ -1,7 +1,9 @@
-//! `EpochHasHistory`: a replica stores a current epoch only when it holds that epoch's history durably.
+//! `EpochHasHistory`: a replica stores a current epoch only when it holds that epoch's history
+//! durably.
 //!
-//! Elections compare current epochs first, so a replica that breaks this rule can win with a short log. This
-//! module knows where each history ends; the server's monitor compares that with the disk.
+//! Elections compare current epochs first, so a replica that breaks this rule can win with a short
+//! log. This module knows where each history ends; the server's monitor compares that with the
+//! disk.
 
 use gamekeeper_core::base::{Epoch, Zxid};
 use std::collections::BTreeMap;
@@ -10,8 +12,9 @@ use std::collections::BTreeMap;
 pub struct EpochHistories(BTreeMap<Epoch, Zxid>);
 
 impl EpochHistories {
-    /// A prospective leader whose log ends at `last` proposes an epoch. Of several servers that propose the
-    /// same epoch at most one succeeds, so the shortest log is a lower bound.
+    /// Records that a prospective leader whose log ends at `last` proposes an epoch. Of several
+    /// servers that propose the same epoch at most one succeeds, so the shortest log is a lower
+    /// bound.
     pub fn propose(&mut self, epoch: Epoch, last: Zxid) {
         let end = self.0.entry(epoch).or_insert(last);
         *end = last.min(*end);

@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_of_different_epochs_are_fine() {
+    fn leaders_of_different_epochs_are_allowed() {
         let events = [(1, 1, established(4)), (2, 1, established(5))];
         assert_eq!(observe_all(&mut Leadership::default(), &events), Ok(()));
     }

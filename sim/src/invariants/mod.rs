@@ -17,11 +17,11 @@
 //! | [`all::PROTOCOL_ERRORS`] | |
 //! | [`monotonic`] | |
 //!
-//! `reports/src/meaning.rs` says what each demands and what usually breaks it.
+//! `reports/src/meaning.rs` describes each invariant and the usual causes of a violation.
 //!
-//! What clients observe is checked by `gamekeeper_checker` instead. Each invariant handles an event in
-//! O(log n) and does not keep it. Deliveries are checked for each process: a restarted server delivers
-//! its log again.
+//! What clients observe is checked by `gamekeeper_checker` instead. Each invariant handles an event
+//! in O(log n) and does not keep it. Deliveries are checked for each process: a restarted server
+//! delivers its log again.
 
 pub mod agreement;
 pub mod all;
@@ -74,7 +74,7 @@ pub struct Violation {
     pub invariant: &'static str,
     /// The events that show the violation.
     pub records: Vec<String>,
-    /// The transaction that it is about; reports say what it did.
+    /// The transaction concerned, which reports describe.
     pub transaction: Option<Zxid>,
 }
 
@@ -99,8 +99,8 @@ pub struct Recovery {
     pub condition: DiskCondition,
 }
 
-/// An invariant implements the methods for the events it needs. Events come in the order in which
-/// they happen.
+/// A safety invariant. An implementation overrides the methods for the events that it needs. Events
+/// arrive in the order in which they happen.
 pub trait Invariant {
     fn recovered(&mut self, _: EventSource, _: Recovery) -> Result<(), Violation> {
         Ok(())
@@ -213,7 +213,7 @@ pub(crate) mod testing {
     use gamekeeper_core::base::{EnsembleId, Epoch, Event, Incarnation, ServerId, Zxid};
     use gamekeeper_core::members::{Configuration, Seat};
 
-    /// Number of the server, number of its process, event.
+    /// A server id, a process number and an event.
     pub type Report = (u16, u32, Event);
 
     pub fn observe_all(invariant: &mut dyn Invariant, events: &[Report]) -> Result<(), Violation> {
@@ -260,7 +260,7 @@ pub(crate) mod testing {
             current: Epoch(epoch),
             incarnation: Incarnation::new(1),
             ensemble: Some(EnsembleId::new(1)),
-            condition: DiskCondition::Whole,
+            condition: DiskCondition::Intact,
         }
     }
 }

@@ -1,7 +1,8 @@
 //! `MonotonicEpochs`: on a disk neither epoch ever decreases, the current epoch is never greater
 //! than the accepted one, and both are still there after recovery.
 //!
-//! A server that finds damage goes on as another one, whose epochs are its own.
+//! A server that detects corruption continues as a new incarnation, whose epochs are tracked from
+//! scratch.
 
 use super::{EventSource, Invariant, Recovery, Violation};
 use gamekeeper_core::base::{Epoch, ServerId};
@@ -20,7 +21,7 @@ struct Promise {
 }
 
 impl Monotonic {
-    /// The server reported that its epochs are lost, or its disk was replaced.
+    /// Forgets the epochs of a server that has reported them lost, or whose disk was replaced.
     pub fn forget(&mut self, server: ServerId) {
         self.promised.remove(&server);
     }
@@ -55,7 +56,7 @@ impl Monotonic {
             return Err(Violation::new(
                 "MonotonicEpochs",
                 vec![format!(
-                    "{by} has current epoch {current} past its accepted epoch {accepted}"
+                    "{by} has current epoch {current}, greater than its accepted epoch {accepted}"
                 )],
             ));
         }

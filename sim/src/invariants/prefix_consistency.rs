@@ -1,7 +1,7 @@
 //! `PrefixConsistency`: of any two delivered sequences, one is a prefix of the other.
 //!
 //! All deliveries form one chain: the first process that delivers b directly after a fixes b as the
-//! successor of a for everybody. A process that delivers something else after a has skipped a
+//! successor of a for all others. A process that delivers something else after a has skipped a
 //! transaction, or delivered one that the others do not have.
 //!
 //! ```text
@@ -24,7 +24,7 @@ pub struct PrefixConsistency {
 
 impl PrefixConsistency {
     /// The last delivered transaction in a snapshot. The zxid of a snapshot may be the start of an
-    /// epoch (counter 0), which is no transaction.
+    /// epoch (counter 0), which is not a transaction.
     fn base(&self, snapshot: Zxid) -> Zxid {
         if snapshot.counter() != 0 {
             return snapshot;
@@ -47,8 +47,8 @@ impl PrefixConsistency {
     }
 }
 
-/// Two processes delivered different transactions after `from`. The one with the greater zxid has left
-/// out the other.
+/// Builds the violation for two processes that delivered different transactions after `from`. The
+/// process that delivered the greater zxid has skipped the other transaction.
 fn skipped(from: Zxid, one: (Zxid, EventSource), other: (Zxid, EventSource)) -> Violation {
     let ((to, wrong), (missing, right)) = if one.0 > other.0 {
         (one, other)

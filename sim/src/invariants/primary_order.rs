@@ -13,7 +13,7 @@ pub struct PrimaryOrder {
     proposers: BTreeMap<Epoch, (EventSource, u32)>,
     /// The last zxid in the history of the leader of each epoch, when it was established.
     histories: BTreeMap<Epoch, (Zxid, EventSource)>,
-    /// The greatest delivered zxid of each epoch, and who delivered it first.
+    /// The greatest delivered zxid of each epoch, and the process that delivered it first.
     delivered: BTreeMap<Epoch, (Zxid, EventSource)>,
 }
 
@@ -65,7 +65,7 @@ impl Invariant for PrimaryOrder {
         if zxid > seen.0 {
             *seen = (zxid, by);
         }
-        // The leader of the next epoch decides what of this one survives.
+        // The leader of the next epoch determines which transactions of this epoch survive.
         let beyond = (
             std::ops::Bound::Excluded(zxid.epoch()),
             std::ops::Bound::Unbounded,

@@ -1,12 +1,14 @@
 //! The invariants that depend on the configuration.
 //!
-//! * `CommittedLogIsDurable`: when a transaction is first delivered, a quorum has acknowledged it as durable.
-//! * `EstablishedQuorum`: when a leader is established, a quorum has stored its epoch as the current epoch.
+//! * `CommittedLogIsDurable`: when a transaction is first delivered, a quorum has acknowledged it
+//!   as durable.
+//! * `EstablishedQuorum`: when a leader is established, a quorum has stored its epoch as the
+//!   current epoch.
 //! * `ConfigurationInLog`: a server uses the last configuration in its own log.
 //! * `CommittedIsKept`: no truncation and no snapshot removes a committed entry from a log.
 //!
-//! A quorum is a set of replicas in the configuration of the deciding leader's log. An acknowledgement of
-//! another incarnation of the same server does not count.
+//! A quorum is a set of replicas in the configuration of the deciding leader's log. An
+//! acknowledgement of another incarnation of the same server does not count.
 
 use super::configuration::{Configuration, LogTree, Replica, list};
 use super::{EventSource, Invariant, Recovery, Violation};
@@ -18,7 +20,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 pub struct Quorums {
     logs: LogTree,
     committed: Zxid,
-    /// The replica that each server is at the moment.
+    /// The current replica of each server.
     replicas: BTreeMap<ServerId, Replica>,
     /// The last durable zxid and the current epoch of every replica that ever existed.
     durable: BTreeMap<Replica, Zxid>,
@@ -29,7 +31,7 @@ pub struct Quorums {
 }
 
 impl Quorums {
-    /// The server no longer has the data directory that it had.
+    /// Forgets the replica of a server that has lost its data directory.
     pub fn forget(&mut self, server: ServerId) {
         self.replicas.remove(&server);
     }
@@ -43,8 +45,8 @@ impl Quorums {
         self.logs.configurations.len()
     }
 
-    /// The configurations that may be in force: the last committed one, and later ones that a leader may
-    /// still commit.
+    /// The configurations that may be in force: the last committed one, and later ones that a
+    /// leader may still commit.
     pub fn in_force(&self) -> impl Iterator<Item = &Configuration> {
         let epoch = self
             .logs
@@ -244,7 +246,7 @@ mod tests {
 
     fn recover(quorums: &mut Quorums, server: u16, incarnation: u64) {
         let (snapshot, last, accepted, current) = (Zxid::ZERO, z(0, 1), Epoch(1), Epoch(1));
-        let condition = DiskCondition::Whole;
+        let condition = DiskCondition::Intact;
         let found = Recovery {
             snapshot,
             last,
@@ -259,7 +261,7 @@ mod tests {
             .unwrap();
     }
 
-    /// Server 1 leads voters 1 to 3 in epoch 1. Server 4 is no voter.
+    /// Server 1 leads voters 1 to 3 in epoch 1. Server 4 is not a voter.
     fn ensemble() -> Quorums {
         let mut quorums = Quorums::default();
         (1..=4).for_each(|server| recover(&mut quorums, server, 1));
@@ -292,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn stale_configuration_is_no_quorum_and_must_not_be_used() {
+    fn stale_configuration_forms_no_quorum_and_must_not_be_used() {
         let reconfigured = |servers: &[u16]| {
             let mut quorums = ensemble();
             quorums.proposed(by(1), z(1, 1), 0).unwrap();

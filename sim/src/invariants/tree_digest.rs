@@ -1,5 +1,5 @@
-//! `TreeDigest`: after the same zxid all trees and session tables are equal, no matter whether a
-//! server got them by transactions or by a snapshot.
+//! `TreeDigest`: after the same zxid all trees and session tables are equal, whether a server built
+//! them from transactions or from a snapshot.
 
 use super::zxid_map::ZxidMap;
 use super::{EventSource, Invariant, Violation};

@@ -8,7 +8,7 @@ use gamekeeper_core::base::{Epoch, Zxid};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-/// Most empty entries that a list gains at once.
+/// Maximum number of empty entries that one insertion adds to a list.
 const GAP_MAX: usize = 1 << 12;
 
 #[derive(Debug)]
@@ -58,15 +58,16 @@ impl<T> ZxidMap<T> {
                 }
             });
         }
-        place.as_ref().expect("just filled")
+        place.as_ref().expect("the entry was just filled")
     }
 
     pub fn get(&self, zxid: Zxid) -> Option<&T> {
         let list = self.epochs.get(&zxid.epoch())?;
         let listed = list.get(zxid.counter() as usize).and_then(Option::as_ref);
-        match self.stray.is_empty() {
-            true => listed,
-            false => listed.or_else(|| self.stray.get(&zxid)),
+        if self.stray.is_empty() {
+            listed
+        } else {
+            listed.or_else(|| self.stray.get(&zxid))
         }
     }
 
@@ -81,13 +82,15 @@ impl<T> ZxidMap<T> {
             .range(first.epoch()..=last.epoch())
             .rev()
             .find_map(|(epoch, list)| {
-                let end = match *epoch == last.epoch() {
-                    true => list.len().min(last.counter() as usize + 1),
-                    false => list.len(),
+                let end = if *epoch == last.epoch() {
+                    list.len().min(last.counter() as usize + 1)
+                } else {
+                    list.len()
                 };
-                let begin = match *epoch == first.epoch() {
-                    true => end.min(first.counter() as usize),
-                    false => 0,
+                let begin = if *epoch == first.epoch() {
+                    end.min(first.counter() as usize)
+                } else {
+                    0
                 };
                 let at = list[begin..end].iter().rposition(Option::is_some)?;
                 Some(Zxid::new(*epoch, (begin + at) as u32))
@@ -124,7 +127,8 @@ mod tests {
         assert_eq!(zxid_map.last_of(Zxid::ZERO..=z(2, 0)), Some(z(1, u32::MAX)));
     }
 
-    /// Mostly close together, so that the ends of ranges often have a value.
+    /// Generates zxids that are mostly close together, so that the ends of ranges often have a
+    /// value.
     fn place() -> impl Strategy<Value = (u32, u32)> {
         (0u32..4, prop_oneof![3 => 0u32..30, 1 => 0u32..20_000])
     }

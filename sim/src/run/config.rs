@@ -1,5 +1,5 @@
-//! Configures everything that runs from a scenario: addresses, servers, clients. Only here are a
-//! scenario's numbers converted to the types of other crates.
+//! Derives the addresses and the server and client configurations from a scenario. This is the only
+//! module that converts a scenario's numbers to the types of other crates.
 
 use super::deployment::{Line, ServerFile};
 use super::start_state::first_zxid;
@@ -22,11 +22,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 pub const CLIENT_PORT: u16 = 2181;
 /// The client port of a server that the workload must not use.
 pub const HIDDEN_CLIENT_PORT: u16 = 2182;
-/// Port between servers; the only one whose bytes may be corrupted.
+/// The quorum port, the only port whose traffic may be corrupted.
 pub const PEER_PORT: u16 = 2888;
-/// Only appears in server lines.
+/// The election port, which appears only in server lines.
 pub const ELECTION_PORT: u16 = 3888;
-/// First wait before a link is dialled again.
+/// Initial delay before a link is redialled.
 const REDIAL_MS_MIN: u64 = 50;
 /// Bound for the clock drift that faults add; several may overlap.
 const DRIFT_FAULTS_PPM: u64 = 2_000;
@@ -39,10 +39,10 @@ pub fn server_config(
     label: &str,
 ) -> ServerConfig {
     let (timing, sizes) = (&scenario.settings.timing, &scenario.settings.sizes);
-    // The scenario's check bounds every number.
-    let size = |number: u64| usize::try_from(number).expect("checked with the scenario");
-    let ms = |number: u64| u32::try_from(number).expect("checked with the scenario");
-    let mut draws = fork(scenario.seed, &format!("process {label}"));
+    // Scenario validation bounds every number.
+    let size = |number: u64| usize::try_from(number).expect("validated with the scenario");
+    let ms = |number: u64| u32::try_from(number).expect("validated with the scenario");
+    let mut rng = fork(scenario.seed, &format!("process {label}"));
     let mut server_file = zab::ServerFile::new(me, members(me, file));
     server_file.reconfig_enabled = file.reconfig_enabled;
     let mut member_config = MemberConfig::default();
@@ -51,8 +51,8 @@ pub fn server_config(
         zab: ZabConfig {
             me,
             file: server_file,
-            process: ProcessId::new(draws.word()),
-            new_ensemble: EnsembleId::new(draws.word()),
+            process: ProcessId::new(rng.word()),
+            new_ensemble: EnsembleId::new(rng.word()),
             tick_ms: timing.tick_ms,
             init_limit: timing.init_limit,
             sync_limit: timing.sync_limit,
@@ -63,7 +63,7 @@ pub fn server_config(
             history_bytes_max: size(sizes.history_bytes_max),
             snapshot_chunk_bytes: size(sizes.snapshot_chunk_bytes),
             limits: Limits {
-                proposals: u32::try_from(sizes.proposals_max).expect("checked with the scenario"),
+                proposals: u32::try_from(sizes.proposals_max).expect("validated with the scenario"),
                 proposal_bytes: size(sizes.proposal_bytes_max),
                 backlog: size(sizes.backlog_max),
                 backlog_bytes: size(sizes.backlog_bytes_max),
@@ -73,7 +73,8 @@ pub fn server_config(
                 client_backlog_bytes: size(sizes.client_backlog_bytes_max),
                 window_bytes: size(sizes.learner_window_bytes),
                 sync_backlog_bytes: size(sizes.sync_backlog_bytes_max),
-                epoch_txns: u32::try_from(sizes.epoch_txns_max).expect("checked with the scenario"),
+                epoch_txns: u32::try_from(sizes.epoch_txns_max)
+                    .expect("validated with the scenario"),
                 watches: WatchLimits {
                     conn_bytes: size(sizes.conn_watch_bytes_max),
                     bytes: size(sizes.watch_bytes_max),
@@ -82,7 +83,7 @@ pub fn server_config(
             },
         },
         store: StoreConfig {
-            new_incarnation: Incarnation::new(draws.word()),
+            new_incarnation: Incarnation::new(rng.word()),
             ..store_config(scenario)
         },
         snapshot_txns: sizes.snapshot_every_txns,
@@ -104,8 +105,8 @@ pub fn server_config(
             read_only_wait_ms: (scenario.settings.has(Feature::ReadOnlyMode))
                 .then_some(timing.tick_ms),
             audit: None,
-            session_seed: draws.word(),
-            hash_key: draws.word(),
+            session_seed: rng.word(),
+            hash_key: rng.word(),
         },
     }
 }
@@ -135,7 +136,7 @@ fn members(me: ServerId, file: &ServerFile) -> Members {
 
 pub fn store_config(scenario: &Scenario) -> StoreConfig {
     let sizes = &scenario.settings.sizes;
-    let size = |number: u64| usize::try_from(number).expect("checked with the scenario");
+    let size = |number: u64| usize::try_from(number).expect("validated with the scenario");
     StoreConfig {
         segment_bytes: sizes.segment_bytes,
         batch_bytes_max: size(sizes.batch_bytes_max),
@@ -194,9 +195,9 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
 pub struct ClientSetup {
     pub spec: WorkloadSpec,
     pub servers: Vec<Server>,
-    /// The server that it is near, if not all.
+    /// The server that the client is near; `None` if it is equally near all servers.
     pub near: Option<u16>,
-    /// Number among the clients of the same kind.
+    /// The index among the clients of the same kind.
     pub index: u32,
     /// Key of the random stream of its workload.
     pub key: [u8; 32],
@@ -207,8 +208,8 @@ pub fn clients_of(scenario: &Scenario) -> Vec<ClientSetup> {
     let mut clients = Vec::new();
     for (group, workload) in scenario.settings.workloads.iter().enumerate() {
         let spec = spec_of(scenario, workload);
-        let mut draws = fork(scenario.seed, &format!("clients {group}"));
-        let key = key_of(&mut draws);
+        let mut rng = fork(scenario.seed, &format!("clients {group}"));
+        let key = key_of(&mut rng);
         // Two workloads of the same kind use the same names, so their clients need different
         // numbers.
         let first = clients
@@ -233,17 +234,17 @@ pub fn clients_of(scenario: &Scenario) -> Vec<ClientSetup> {
     clients
 }
 
-fn key_of(draws: &mut RandomStream) -> [u8; 32] {
+fn key_of(rng: &mut RandomStream) -> [u8; 32] {
     let mut key = [0; 32];
     for word in key.chunks_exact_mut(8) {
-        word.copy_from_slice(&draws.word().to_le_bytes());
+        word.copy_from_slice(&rng.word().to_le_bytes());
     }
     key
 }
 
 fn spec_of(scenario: &Scenario, workload: &Workload) -> WorkloadSpec {
-    // The scenario's check bounds every number far below 2^32.
-    let small = |number: u64| u32::try_from(number).expect("checked with the scenario");
+    // Scenario validation bounds every number far below 2^32.
+    let small = |number: u64| u32::try_from(number).expect("validated with the scenario");
     WorkloadSpec {
         kind: workload.kind,
         clients: small(workload.clients),

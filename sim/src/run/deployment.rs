@@ -1,4 +1,5 @@
-//! What the operator controls: the servers' configuration files, their host names, and the desired membership.
+//! What the operator controls: the servers' configuration files, their host names, and the desired
+//! membership.
 
 use crate::scenario::Operator;
 use gamekeeper_core::base::ServerId;
@@ -36,7 +37,8 @@ pub struct ServerFile {
     pub lines: BTreeMap<ServerId, Line>,
     pub reconfig_enabled: bool,
     pub standalone_enabled: bool,
-    /// The server listens on a client port that the workload does not know, because it may serve another tree.
+    /// The server listens on a client port that the workload does not know, because it may serve
+    /// another tree.
     pub is_hidden: bool,
 }
 
@@ -59,7 +61,7 @@ pub struct Deployment {
     pub absent: BTreeSet<ServerId>,
     /// A server whose new host name is not in all files yet.
     pub moving: Option<ServerId>,
-    /// The machine that runs `gamekeeper recover` instead of its server when it is started.
+    /// The machine that runs `gamekeeper recover` instead of the server at its next start.
     pub recovering: Option<ServerId>,
 }
 
@@ -92,7 +94,7 @@ impl Deployment {
         deployment
     }
 
-    /// A file for `server` that lists the desired members, and the server itself in any case.
+    /// A file for `server` that lists the desired members, and always the server itself.
     pub fn current_file(&self, server: ServerId) -> ServerFile {
         let line = |id: ServerId| {
             let is_wildcard = id == server && self.settings.wildcard;
@@ -122,7 +124,7 @@ impl Deployment {
         self.files.insert(server, self.current_file(server));
     }
 
-    /// A server rewrites its file after a `reconfig`. Returns false if the file is not writable.
+    /// Rewrites a server's file after a `reconfig`. Returns false if the file is not writable.
     pub fn rewrite_file(&mut self, server: ServerId, members: &Members) -> bool {
         if self.settings.files_writable {
             let line = |member: &Member| Line {
@@ -142,8 +144,9 @@ impl Deployment {
         self.settings.files_writable
     }
 
-    /// A server got an empty disk. If its file names no other current voter, the file is updated too: empty
-    /// servers that know only each other may bootstrap an ensemble, which is a documented limit.
+    /// Records that a server has an empty disk. If its file lists no other current voter, the file
+    /// is updated too, because empty servers that know only each other may bootstrap an ensemble,
+    /// which is a documented limitation.
     pub fn disk_replaced(&mut self, server: ServerId) {
         let file = &self.files[&server];
         let is_peer = |id| id != server && self.desired.voters.contains(&id);

@@ -1,21 +1,21 @@
-//! What a server keeps on its disk does not grow without a limit.
+//! `BoundedDisk`: the disk usage of a server does not grow without bound.
 //!
 //! Checked once at the end of a run, when the servers have recovered from all faults.
 
-use super::disk_damage::{LOG_PREFIX, SNAPSHOT_PREFIX, Segment, UNFINISHED_SUFFIX};
+use super::disk_corruption::{LOG_PREFIX, SNAPSHOT_PREFIX, Segment, UNFINISHED_SUFFIX};
 use crate::invariants::Violation;
 use crate::scenario::Scenario;
 use gamekeeper_core::base::{ServerId, Zxid};
 use gamekeeper_world::DiskControl;
 
-/// Unfinished files that may exist at any time: a snapshot, a snapshot from the leader, a segment, an
-/// epoch record and the high-water mark.
+/// Unfinished files that may exist at any time: a snapshot, a snapshot from the leader, a segment,
+/// an epoch record and the high-water mark.
 const UNFINISHED_MAX: usize = 5;
 
 /// The active segment is not deleted when a snapshot overtakes it.
 const OBSOLETE_SEGMENTS_MAX: usize = 1;
 
-/// Compares the files of a server to what the scenario allows.
+/// Checks the files of a server against the limits of the scenario.
 pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Result<(), Violation> {
     let files = disk.files();
     let sizes = &scenario.settings.sizes;
@@ -34,7 +34,8 @@ pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Resul
     if snapshots > sizes.snapshots_kept + 2 {
         return Err(grew(server, format!("{snapshots} snapshots")));
     }
-    // The log reaches back to the oldest snapshot that is kept. `BoundedLog` limits the distance between snapshots.
+    // The log extends back to the oldest retained snapshot. `BoundedLog` limits the distance
+    // between snapshots.
     let names = files.iter().map(|(name, _)| name);
     let zxid_of = |name: &String| {
         let (_generation, zxid) = name.strip_prefix(SNAPSHOT_PREFIX)?.split_once('.')?;

@@ -20,7 +20,7 @@ use std::mem::take;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LivenessFailure(pub Vec<String>);
 
-/// For a run that ended without a panic.
+/// Computes the verdict of a run that ended without a panic.
 pub fn verdict_of(
     state: &RunState,
     liveness_failure: Option<&LivenessFailure>,
@@ -31,7 +31,7 @@ pub fn verdict_of(
     if let Some(violation) = &state.violation {
         let mut records = violation.records.clone();
         let transaction = violation.transaction;
-        records.extend(transaction.and_then(|zxid| transaction_in_words(history, zxid)));
+        records.extend(transaction.and_then(|zxid| describe_transaction(history, zxid)));
         return Verdict::invalid(violation.invariant, records);
     }
     if !history.log_is_whole() {
@@ -66,14 +66,15 @@ pub fn verdict_of(
     }
 }
 
-/// Servers pass on the writes of a connection in their order, and the leader logs refused ones, too. So of
-/// those that were never answered, the log has the first ones.
+/// Finds a write that overtook an earlier write on its connection. Servers forward the writes of a
+/// connection in order, and the leader also logs rejected writes. The log must therefore contain a
+/// prefix of the writes that received no response.
 fn overtaken(history: &History) -> Option<Vec<String>> {
     let txns = history.txns.iter().map(|txn| (txn.session, txn.xid));
     let logged: BTreeSet<(i64, i32)> = txns.collect();
-    let mut unanswered: BTreeMap<u32, Vec<&Record>> = BTreeMap::new();
+    let mut outstanding: BTreeMap<u32, Vec<&Record>> = BTreeMap::new();
     for record in &history.records {
-        let of_client = unanswered.entry(record.process).or_default();
+        let of_client = outstanding.entry(record.process).or_default();
         match &record.body {
             Body::Invoke { op, .. } if op.is_transaction() => of_client.push(record),
             Body::Return { xid: answered, .. } => {
@@ -91,7 +92,8 @@ fn overtaken(history: &History) -> Option<Vec<String>> {
                 if let Some(missing) = sent.next()
                     && let Some(overtook) = sent.find(is_logged)
                 {
-                    let what = "an unanswered write took effect, but an earlier one of its connection never did";
+                    let what = "an unacknowledged write took effect, but an earlier write on its connection \
+                     never did";
                     let records = [what.into(), describe(missing), describe(overtook)];
                     return Some(records.into());
                 }
@@ -102,11 +104,12 @@ fn overtaken(history: &History) -> Option<Vec<String>> {
     None
 }
 
-/// The final reads come when every session without a client must have ended, and every container without
-/// children and every node whose time to live is over must be deleted.
+/// Finds a node that should have been deleted before the final reads. By then every session without
+/// a client must have expired, and every empty container and every node whose TTL has elapsed must
+/// be deleted.
 fn outlasting(history: &History) -> Option<Vec<String>> {
     let mut asked: BTreeMap<(u32, i32), &Op> = BTreeMap::new();
-    // By the zxid of their creation.
+    // Keyed by creation zxid.
     let mut deleted_by_servers = BTreeMap::new();
     let mut is_over = false;
     for record in &history.records {
@@ -143,7 +146,9 @@ fn outlasting(history: &History) -> Option<Vec<String>> {
                         format!("{path} should have been deleted by the servers long ago")
                     }
                     0 => continue,
-                    session => format!("{path} is there, but nobody has session {session:#x}"),
+                    session => {
+                        format!("{path} still exists, but no client holds its session {session:#x}")
+                    }
                 };
                 return Some(vec![what, describe(record)]);
             }
@@ -153,14 +158,14 @@ fn outlasting(history: &History) -> Option<Vec<String>> {
     None
 }
 
-/// What a transaction did, if the log of the cluster has it.
-fn transaction_in_words(history: &History, zxid: Zxid) -> Option<String> {
+/// Describes a transaction, if it is in the log of the cluster.
+fn describe_transaction(history: &History, zxid: Zxid) -> Option<String> {
     let txn = history.txns.iter().find(|txn| txn.zxid == zxid.to_wire())?;
     let what = match &txn.kind {
         TxnKind::Open => format!("session {:#x} was opened", txn.session),
         TxnKind::Close => format!("session {:#x} ended", txn.session),
         TxnKind::DeleteContainer(path) => format!("the servers removed {path}"),
-        TxnKind::Write | TxnKind::Refused => {
+        TxnKind::Write | TxnKind::Rejected => {
             let mut records = history.records.iter();
             let asked = records.rfind(|record| {
                 matches!(record.body, Body::Invoke { session, xid, .. }
@@ -193,7 +198,7 @@ fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
     } else if outcome.commits == 0 {
         Some("nothing was committed")
     } else if outcome.ops.ok == 0 {
-        Some("no operation was answered")
+        Some("no operation succeeded")
     } else if planned > 0 && outcome.faults.is_empty() {
         Some("no planned fault was injected")
     } else {
@@ -204,13 +209,14 @@ fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
 fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Verdict {
     let mut records = vec![violation.reason.clone()];
     for (index, record_text) in &violation.records {
-        records.push(match record_text.is_empty() {
-            true => history
+        records.push(if record_text.is_empty() {
+            history
                 .records
                 .get(*index)
                 .map(describe)
-                .unwrap_or_default(),
-            false => record_text.clone(),
+                .unwrap_or_default()
+        } else {
+            record_text.clone()
         });
     }
     if !violation.state_before.is_empty() {
@@ -243,8 +249,8 @@ mod tests {
         }];
         let zxid = Zxid::from_wire(zxid);
         assert_eq!(
-            transaction_in_words(&history, zxid).unwrap(),
-            "zxid 0x100000005: process 1 at 0.000000 s: session 0x11 asks delete /a (xid 7)"
+            describe_transaction(&history, zxid).unwrap(),
+            "zxid 0x100000005: process 1 at 0.000000 s: session 0x11 sends delete /a (xid 7)"
         );
     }
 
@@ -256,7 +262,7 @@ mod tests {
         outcome.commits = 5;
         outcome.ops.ok = 5;
         assert_eq!(vacuous(1, &outcome), Some("no planned fault was injected"));
-        assert_eq!(vacuous(0, &outcome), None, "a calm run planned none");
+        assert_eq!(vacuous(0, &outcome), None, "no fault was planned");
         outcome.faults.insert("kill".into(), 1);
         assert_eq!(vacuous(1, &outcome), None);
     }
@@ -280,7 +286,7 @@ mod tests {
                     zxid: 0,
                     session,
                     xid: *xid,
-                    kind: TxnKind::Refused,
+                    kind: TxnKind::Rejected,
                 })
                 .collect();
             overtaken(&history).is_some()
@@ -294,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn what_outlasts_its_session_or_its_time_is_found() {
+    fn node_that_outlives_its_session_or_ttl_is_found() {
         let stat = |czxid, cversion, num_children, ephemeral_owner| history::Stat {
             czxid,
             cversion,
@@ -331,10 +337,13 @@ mod tests {
             ask(3, Op::Get { path, watch }, Answer::Data { data, stat });
             outlasting(&history).is_some()
         };
-        assert!(finds(stat(3, 0, 0, 0x12)), "a session");
+        assert!(
+            finds(stat(3, 0, 0, 0x12)),
+            "the node belongs to an ended session"
+        );
         assert!(finds(stat(1, 2, 0, 0)) && finds(stat(2, 0, 0, 0)));
-        assert!(!finds(stat(1, 0, 0, 0)), "it never had a child");
+        assert!(!finds(stat(1, 0, 0, 0)), "the container never had a child");
         assert!(!finds(stat(1, 1, 1, 0)) && !finds(stat(2, 1, 1, 0)));
-        assert!(!finds(stat(3, 2, 0, 0)), "nobody has to delete it");
+        assert!(!finds(stat(3, 2, 0, 0)), "the node is persistent");
     }
 }

@@ -14,7 +14,8 @@ use gamekeeper_world::{self as world, STACK_BYTES, World};
 use std::collections::BTreeMap;
 use std::thread;
 
-/// Runs a scenario on a new thread: a run is only repeatable on a thread that has not run another one.
+/// Runs a scenario on a new thread, because a run is reproducible only on a thread that has not
+/// executed another run.
 pub fn run(scenario: &Scenario, program: &ClientProgram, keep: Keep) -> Run {
     thread::scope(|scope| {
         let run = thread::Builder::new()
@@ -26,9 +27,9 @@ pub fn run(scenario: &Scenario, program: &ClientProgram, keep: Keep) -> Run {
                 run.outcome.cpu_ns = cpu_ns().saturating_sub(before_ns);
                 run
             })
-            .expect("the system has room for one more thread");
+            .expect("failed to spawn the simulation thread");
         run.join().unwrap_or_else(|_| {
-            // Either the cleanup after a panic panicked, or the checker.
+            // The checker panicked, or the cleanup after an earlier panic did.
             let mut run = Run::new(scenario.seed);
             run.outcome.verdict =
                 Verdict::invalid("panic", vec!["outside of the simulated world".into()]);
@@ -65,7 +66,7 @@ fn run_here(scenario: &Scenario, program: &ClientProgram, keep: Keep) -> Run {
     run
 }
 
-/// What is known of every run, also after a panic.
+/// Collects the results that are available for every run, even after a panic.
 fn recorded_run(
     scenario: &Scenario,
     world: &World,
@@ -91,9 +92,9 @@ fn recorded_run(
     outcome.ops = ops_of(history);
     let probes = state.probes.iter();
     outcome.probes = probes.map(|(name, n)| (name.to_string(), *n)).collect();
-    outcome.probes.extend(refusals(history));
+    outcome.probes.extend(rejections(history));
     if keep == Keep::Everything {
-        write(&mut run.history, history).expect("a vector takes everything");
+        write(&mut run.history, history).expect("writing to a vector cannot fail");
         run.events = state.take_lines();
         run.trace = world.log();
     }
@@ -125,9 +126,9 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
     run
 }
 
-/// Which requests were refused with which errors, as `delete: NotEmpty`.
-fn refusals(history: &History) -> BTreeMap<String, u64> {
-    let mut refusals = BTreeMap::new();
+/// Counts rejected requests by type and error, such as `delete: NotEmpty`.
+fn rejections(history: &History) -> BTreeMap<String, u64> {
+    let mut rejections = BTreeMap::new();
     let mut asked = BTreeMap::new();
     for record in &history.records {
         match &record.body {
@@ -143,16 +144,16 @@ fn refusals(history: &History) -> BTreeMap<String, u64> {
                 };
                 let asked = asked.remove(&(record.process, *xid));
                 if let (Some(name), Some(error)) = (asked, error) {
-                    *refusals.entry(format!("{name}: {error}")).or_default() += 1;
+                    *rejections.entry(format!("{name}: {error}")).or_default() += 1;
                 }
             }
             _ => {}
         }
     }
-    refusals
+    rejections
 }
 
-/// Also those of clients that have not finished.
+/// Counts operations by result, including those of clients that have not finished.
 fn ops_of(history: &History) -> Ops {
     let mut ops = Ops::default();
     for record in &history.records {

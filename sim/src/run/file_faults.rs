@@ -1,26 +1,28 @@
-//! Damages the files of a server: its log, its snapshots, its epoch records. Also stops it at a crash point.
+//! Corrupts a server's log, snapshots and epoch records, and arms its crash points.
 
-use super::disk_damage::{DamageSite, LOG_PREFIX, SNAPSHOT_PREFIX, Segment, UNFINISHED_SUFFIX};
+use super::disk_corruption::{
+    CorruptionSite, LOG_PREFIX, SNAPSHOT_PREFIX, Segment, UNFINISHED_SUFFIX,
+};
 use super::run_state::RunStateHandle;
 use super::server_monitor::Trigger;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_disk::SECTOR_BYTES;
-use gamekeeper_runner::nemesis::{Damage, ServerFaults};
+use gamekeeper_runner::nemesis::{Corruption, ServerFaults};
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_world::{DiskControl, Rot};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Most bytes of a snapshot that are damaged at once.
+/// Maximum number of snapshot bytes that one fault corrupts.
 const SNAPSHOT_ROT_BYTES_MAX: u64 = 64;
-/// Half of the log corruptions hit one of this many last records.
+/// Half of the log corruptions hit one of this many most recent records.
 const RECENT_RECORDS: usize = 4;
 const EPOCH_COPIES: [&str; 2] = ["epoch.a", "epoch.b"];
 
 pub struct FileFaults {
     state: RunStateHandle,
     triggers: Vec<Trigger>,
-    damage_sites: BTreeMap<u16, Vec<DamageSite>>,
+    corruption_sites: BTreeMap<u16, Vec<CorruptionSite>>,
 }
 
 impl FileFaults {
@@ -28,7 +30,7 @@ impl FileFaults {
         FileFaults {
             state,
             triggers,
-            damage_sites: BTreeMap::new(),
+            corruption_sites: BTreeMap::new(),
         }
     }
 
@@ -52,7 +54,7 @@ impl FileFaults {
         }
         let after = disk.durable_bytes(file).unwrap_or_default();
         let left = after.get(range.start as usize..range.end as usize);
-        let site = DamageSite {
+        let site = CorruptionSite {
             file: file.to_string(),
             left: match rot {
                 Rot::Unreadable => None,
@@ -60,7 +62,7 @@ impl FileFaults {
             },
             range,
         };
-        self.damage_sites.entry(server).or_default().push(site);
+        self.corruption_sites.entry(server).or_default().push(site);
         true
     }
 
@@ -108,7 +110,7 @@ impl FileFaults {
         let file = EPOCH_COPIES[(draw >> 8) as usize % 2];
         let len = disk.durable_bytes(file).map_or(0, |b| b.len() as u64);
         let rot = match rot_of(draw) {
-            // It could not be detected whether the server has replaced an unreadable copy.
+            // The simulator could not detect whether the server has replaced an unreadable copy.
             Rot::Unreadable => Rot::Garbage,
             rot @ (Rot::Flip | Rot::Zeroes | Rot::Garbage) => rot,
         };
@@ -139,12 +141,12 @@ impl FileFaults {
         let len = from.end - from.start;
         for range in [from, to..to + len] {
             let left = bytes.get(range.start as usize..range.end as usize);
-            let site = DamageSite {
+            let site = CorruptionSite {
                 file: file.clone(),
                 left: left.map(<[u8]>::to_vec),
                 range,
             };
-            self.damage_sites.entry(server).or_default().push(site);
+            self.corruption_sites.entry(server).or_default().push(site);
         }
         true
     }
@@ -161,14 +163,20 @@ impl ServerFaults for FileFaults {
         self.state.process_ended(ServerId(server));
     }
 
-    fn damage(&mut self, server: u16, disk: &DiskControl, damage: Damage, draw: u64) -> bool {
-        match damage {
-            Damage::RotLog => self.rot_log(server, disk, draw),
-            Damage::RotSnapshot => self.rot_snapshot(server, disk, draw),
-            Damage::RotEpoch => self.rot_epoch(server, disk, draw),
-            Damage::Misdirect => self.misdirect(server, disk, draw),
-            Damage::Remember | Damage::Rollback | Damage::Replace => {
-                unreachable!("{damage:?} concerns the whole disk")
+    fn corrupt(
+        &mut self,
+        server: u16,
+        disk: &DiskControl,
+        corruption: Corruption,
+        draw: u64,
+    ) -> bool {
+        match corruption {
+            Corruption::RotLog => self.rot_log(server, disk, draw),
+            Corruption::RotSnapshot => self.rot_snapshot(server, disk, draw),
+            Corruption::RotEpoch => self.rot_epoch(server, disk, draw),
+            Corruption::Misdirect => self.misdirect(server, disk, draw),
+            Corruption::Remember | Corruption::Rollback | Corruption::Replace => {
+                unreachable!("{corruption:?} affects the whole disk")
             }
         }
     }
@@ -178,22 +186,22 @@ impl ServerFaults for FileFaults {
         true
     }
 
-    fn damaged(&mut self, server: u16, damage: Damage) {
-        if damage == Damage::Replace {
-            self.damage_sites.remove(&server);
+    fn corrupted(&mut self, server: u16, corruption: Corruption) {
+        if corruption == Corruption::Replace {
+            self.corruption_sites.remove(&server);
             self.state.disk_replaced(ServerId(server));
         }
         let mut state = self.state.lock();
-        state.invariants.disk_damaged(ServerId(server));
+        state.invariants.disk_corrupted(ServerId(server));
     }
 
-    fn has_damage(&self, server: u16, disk: &DiskControl) -> bool {
-        let mut damage_sites = self.damage_sites.get(&server).into_iter().flatten();
-        damage_sites.any(|site| site.shows(disk.durable_bytes(&site.file).as_deref()))
+    fn has_corruption(&self, server: u16, disk: &DiskControl) -> bool {
+        let mut corruption_sites = self.corruption_sites.get(&server).into_iter().flatten();
+        corruption_sites.any(|site| site.shows(disk.durable_bytes(&site.file).as_deref()))
     }
 
-    fn is_spared(&self, server: u16, is_damaged: &dyn Fn(u16) -> bool) -> bool {
-        let is_lost = |id: ServerId| id.0 == server || is_damaged(id.0);
+    fn is_spared(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+        let is_lost = |id: ServerId| id.0 == server || is_corrupt(id.0);
         self.state.lock().survives(is_lost)
     }
 

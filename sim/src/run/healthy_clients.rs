@@ -1,15 +1,17 @@
 //! `Liveness` of clients, checked during the whole run.
 //!
-//! A server is **served** while it, its leader and a quorum that follows that leader are healthy and connected.
+//! A server is **served** while it, its leader and a quorum that follows that leader are healthy
+//! and connected.
 //!
-//! * `kept`: a healthy server closes no connection, unless it has not been served for longer than the session's
-//!   lease or `syncLimit` can bridge, it could not reach a quorum, or it has installed a snapshot.
-//! * `answered`: a served server answers pings and requests within a deadline.
+//! * `kept`: a healthy server closes no connection, unless it has not been served for longer than
+//!   the session's lease or `syncLimit` allows, it could not reach a quorum, or it has installed a
+//!   snapshot.
+//! * `answered`: a served server responds to pings and requests within a deadline.
 //! * `stable`: some time after the last fault or reconfiguration, no server leaves its role.
-//! * `expired`: in such a time, the session of an unresponsive client ends.
+//! * `expired`: during such a stable period, the session of an unresponsive client expires.
 
+use super::healthy_quorum::{ClusterHealth, HealthyQuorum};
 use super::run_state::RunState;
-use super::undisturbed_quorum::{Disturbances, UndisturbedQuorum};
 use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{ServerId, SessionId};
@@ -17,20 +19,20 @@ use gamekeeper_workload::{LostConnection, Outstanding};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NS_PER_MS: u64 = 1_000_000;
-/// After a cut, held data is retransmitted within this time.
+/// After a partition, held data is retransmitted within this time.
 const RETRANSMIT_MS: u64 = 500;
 /// How long a busy server may need for a response even if network and disk are fast.
 const RESPONSE_MS_MIN: u64 = 300;
 /// A request may wait behind this many commits, because the generated limits are small.
 const COMMITS_PER_REQUEST_MAX: u64 = 8;
 
-/// A time in which a server was not served, ns.
+/// An interval in which a server was not served, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Outage {
     start: u64,
-    /// `None` while it lasts.
+    /// `None` while the outage lasts.
     end: Option<u64>,
-    /// The server was in a healthy quorum all the time, and installed no snapshot.
+    /// The server was in a healthy quorum throughout the outage, and installed no snapshot.
     has_to_hold: bool,
 }
 
@@ -38,7 +40,8 @@ struct Outage {
 struct ServerHistory {
     breaks: u64,
     snapshots: u64,
-    /// Since when no fault has affected the server, and neither the way to its clients.
+    /// Since when the server has been healthy, and since when it has also been reachable by all
+    /// clients.
     healthy_since: Option<u64>,
     reachable_since: Option<u64>,
     outage: Outage,
@@ -46,7 +49,7 @@ struct ServerHistory {
 
 /// What the conductor has observed since the last check.
 pub(super) struct Observed<'a> {
-    pub disturbances: &'a Disturbances,
+    pub cluster_health: &'a ClusterHealth,
     /// The operator is in the middle of an action.
     pub is_operated: bool,
     pub lost: Vec<LostConnection>,
@@ -63,8 +66,8 @@ pub struct HealthyClients {
     servers: BTreeMap<ServerId, ServerHistory>,
     /// When each pair of servers last had a link fault.
     link_fault_ns: BTreeMap<(ServerId, ServerId), u64>,
-    before: Disturbances,
-    /// The counts of events after which servers may change their roles, and of such changes.
+    before: ClusterHealth,
+    /// The number of events that justify a role change, and the number of role changes.
     causes: u64,
     role_losses: u64,
     calm_since_ns: u64,
@@ -81,18 +84,19 @@ impl HealthyClients {
             meets_conditions: meets_conditions(scenario),
             servers: BTreeMap::new(),
             link_fault_ns: BTreeMap::new(),
-            before: Disturbances::new(),
+            before: ClusterHealth::new(),
             causes: 0,
             role_losses: 0,
             calm_since_ns: 0,
         }
     }
 
-    /// To be called after [`UndisturbedQuorum::check`]. Returns what is wrong.
+    /// Runs the checks and returns the violation, if any. Call this after
+    /// [`HealthyQuorum::check`].
     pub(super) fn check(
         &mut self,
         now_ns: u64,
-        quorum: &UndisturbedQuorum,
+        quorum: &HealthyQuorum,
         observed: &Observed<'_>,
         state: &RunState,
     ) -> Option<Vec<String>> {
@@ -145,40 +149,40 @@ impl HealthyClients {
     }
 
     fn update_health(&mut self, now_ns: u64, observed: &Observed<'_>, state: &RunState) {
-        let mut is_calm = !observed.is_operated && self.before == *observed.disturbances;
-        for (id, disturbance) in observed.disturbances {
+        let mut is_calm = !observed.is_operated && self.before == *observed.cluster_health;
+        for (id, health) in observed.cluster_health {
             let (server, deployment) = (ServerId(*id), &state.deployment);
             let history = self.servers.entry(server).or_default();
-            let is_broken =
-                std::mem::replace(&mut history.breaks, disturbance.breaks) != disturbance.breaks;
-            let is_healthy = disturbance.works
+            let is_broken = std::mem::replace(&mut history.breaks, health.breaks) != health.breaks;
+            let is_healthy = health.works
                 && !is_broken
                 && deployment.moving != Some(server)
                 && !deployment.files[&server].is_hidden;
             let since = |before: Option<u64>, holds: bool| holds.then(|| before.unwrap_or(now_ns));
             history.healthy_since = since(history.healthy_since, is_healthy);
-            let is_reachable = is_healthy && disturbance.reaches_clients;
+            let is_reachable = is_healthy && health.reaches_clients;
             history.reachable_since = since(history.reachable_since, is_reachable);
-            // A fault that has just ended was there until now.
+            // A fault that has just ended counts as active until now.
             let before = self.before.get(id).into_iter().flat_map(|d| &d.links);
-            for (other, _) in disturbance.links.iter().chain(before) {
+            for (other, _) in health.links.iter().chain(before) {
                 self.link_fault_ns
                     .insert((server, ServerId(*other)), now_ns);
             }
             let is_down = state.statuses[&server].role.is_none();
-            is_calm &= is_down || is_reachable && disturbance.links.is_empty();
+            is_calm &= is_down || is_reachable && health.links.is_empty();
         }
-        self.before.clone_from(observed.disturbances);
+        self.before.clone_from(observed.cluster_health);
         let probe = |name| state.probes.get(name).copied().unwrap_or_default();
         let causes =
-            state.invariants.configuration_count() as u64 + probe("the epoch's counter is used up");
+            state.invariants.configuration_count() as u64 + probe("zxid counter exhausted");
         if std::mem::replace(&mut self.causes, causes) != causes || !is_calm {
             self.calm_since_ns = now_ns;
         }
     }
 
-    fn update_outages(&mut self, now_ns: u64, quorum: &UndisturbedQuorum, state: &RunState) {
-        // A fault has consequences after its end: retransmissions, and timeouts that are about to fire.
+    fn update_outages(&mut self, now_ns: u64, quorum: &HealthyQuorum, state: &RunState) {
+        // A fault has consequences after its end: retransmissions, and timeouts that are about to
+        // fire.
         let recovered_ns = (RETRANSMIT_MS + 2 * self.delays.silence_ms) * NS_PER_MS;
         let is_healthy_for = |server: ServerId, ns: u64| {
             let since = self.servers[&server].healthy_since;
@@ -203,7 +207,8 @@ impl HealthyClients {
         let leader = state.leader().filter(|leader| {
             follows(*leader, *leader) && quorum.is_met(|voter| follows(voter, *leader))
         });
-        // While voters still follow a faulty leader that a server has lost, that server releases its clients.
+        // While voters still follow a faulty leader that a server has lost, that server releases
+        // its clients.
         let is_leader_faulty = state.leader().is_some_and(|leader| {
             let mut links = self.before[&leader.0].links.iter();
             !is_healthy_for(leader, recovered_ns) || links.next().is_some()
@@ -246,12 +251,13 @@ impl HealthyClients {
         }
     }
 
-    /// The time in which a served server renews its leases and its freshness.
+    /// The time that a served server needs to renew its leases and its freshness.
     fn renewal_ns(&self) -> u64 {
         (self.delays.renewal_ms() + self.delays.commit_ms()) * NS_PER_MS
     }
 
-    /// Since when a server has been served, unless a fault may have broken a connection that began at `connected`.
+    /// Since when a server has been served, unless a fault may have broken a connection that began
+    /// at `connected`.
     fn served_since(&self, server: u32, connected: u64) -> Option<u64> {
         let history = self.servers.get(&ServerId(server as u16))?;
         let is_intact = history.reachable_since? <= connected;
@@ -268,11 +274,11 @@ impl HealthyClients {
 
     fn had_to_be_kept(&self, lost: &LostConnection) -> bool {
         if lost.since < lost.until {
-            // The client has given up an unresponsive server.
+            // The client has timed out on an unresponsive server.
             let since = self.served_since(lost.server, lost.connected);
             return since.is_some_and(|since| {
-                let silent_since = lost.since.max(since + self.settle_ns / 2);
-                silent_since + self.response_ns_max() <= lost.until
+                let unresponsive_since = lost.since.max(since + self.settle_ns / 2);
+                unresponsive_since + self.response_ns_max() <= lost.until
             });
         }
         let Some(history) = self.servers.get(&ServerId(lost.server as u16)) else {
@@ -295,7 +301,8 @@ impl HealthyClients {
         if end.is_some_and(|end| end + self.renewal_ns() < lost.until) {
             return true;
         }
-        // A client pings after a third of its timeout, and a server checks its freshness eight times per `syncLimit`.
+        // A client pings after a third of its timeout, and a server checks its freshness eight
+        // times per `syncLimit`.
         let bridged_ms = (lost.timeout_ms * 65 / 100).min(self.sync_limit_ms * 7 / 8);
         has_to_hold && lost.until - start + self.renewal_ns() < bridged_ms * NS_PER_MS
     }
@@ -306,7 +313,8 @@ impl HealthyClients {
         since.is_some_and(|since| since.max(request.since) + deadline_ns <= now_ns)
     }
 
-    /// Each leader restarts all timeouts, so this is checked only while there must be no election.
+    /// Finds a session that should have expired. Each new leader restarts all session timeouts, so
+    /// this is checked only while no election is allowed.
     fn find_immortal_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
         // A rollback, which is outside the fault model, leaves no single committed log.
         let leader = state
@@ -333,13 +341,13 @@ fn describe_lost(lost: &LostConnection) -> Vec<String> {
     let (client, server) = (lost.process, lost.server);
     let what = match lost.until - lost.since {
         0 => format!("server {server} closed the connection of client {client}"),
-        silent_ns => format!(
+        unresponsive_ns => format!(
             "client {client} had no response from server {server} for {} ms",
-            silent_ns / NS_PER_MS
+            unresponsive_ns / NS_PER_MS
         ),
     };
     let what = format!("{what}, although no fault explains it");
-    // The report finds what the client did by this sentence.
+    // The report parses this sentence to find the client's operations.
     let (s, us) = (lost.until / 1_000_000_000, lost.until / 1_000 % 1_000_000);
     let when = format!(
         "process {client} at {s}.{us:06} s: lost its connection to server {server}, session {:#x}",
@@ -350,7 +358,7 @@ fn describe_lost(lost: &LostConnection) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::undisturbed_quorum::tests::{bootstrapped, undisturbed};
+    use super::super::healthy_quorum::tests::{all_healthy, bootstrapped};
     use super::*;
     use crate::Gamekeeper;
     use crate::invariants::EventSource;
@@ -359,8 +367,9 @@ mod tests {
 
     const MINUTE_NS: u64 = 60_000 * NS_PER_MS;
 
-    /// Server 1 leads and server 2 follows for ten minutes. Then the conductor observes this.
-    fn finds(change: impl Fn(&mut Disturbances), observe: impl Fn(&mut Observed<'_>)) -> bool {
+    /// Runs the checks with server 1 leading and server 2 following for ten minutes, and then
+    /// applies `observe`. Returns true if they find a violation.
+    fn finds(change: impl Fn(&mut ClusterHealth), observe: impl Fn(&mut Observed<'_>)) -> bool {
         let state = bootstrapped();
         let (leader, epoch) = (ServerId(1), Epoch(1));
         for (id, role) in [
@@ -375,13 +384,13 @@ mod tests {
             state.event(by, &Event::Role(role));
         }
         let scenario = Gamekeeper::default().generate(1, 0);
-        let (mut quorum, state) = (UndisturbedQuorum::new(&scenario), state.lock());
+        let (mut quorum, state) = (HealthyQuorum::new(&scenario), state.lock());
         let mut clients = HealthyClients::new(&scenario);
-        let mut disturbances = undisturbed();
-        change(&mut disturbances);
+        let mut cluster_health = all_healthy();
+        change(&mut cluster_health);
         (0..=10).any(|minute| {
             let mut observed = Observed {
-                disturbances: &disturbances,
+                cluster_health: &cluster_health,
                 is_operated: false,
                 lost: Vec::new(),
                 outstanding: Vec::new(),
@@ -390,7 +399,7 @@ mod tests {
                 observe(&mut observed);
             }
             let now_ns = minute * MINUTE_NS;
-            quorum.check(now_ns, &disturbances, &state);
+            quorum.check(now_ns, &cluster_health, &state);
             clients.check(now_ns, &quorum, &observed, &state).is_some()
         })
     }
@@ -415,19 +424,19 @@ mod tests {
         assert!(finds(|_| (), |seen| seen.lost.push(lost(2, 9))));
         assert!(
             !finds(|_| (), |seen| seen.lost.push(lost(3, 10))),
-            "it does not serve"
+            "server 3 does not serve"
         );
         let cut =
-            |id| move |all: &mut Disturbances| all.get_mut(&id).unwrap().reaches_clients = false;
+            |id| move |all: &mut ClusterHealth| all.get_mut(&id).unwrap().reaches_clients = false;
         assert!(!finds(cut(2), |seen| seen.lost.push(lost(2, 10))));
         assert!(
             finds(cut(1), |seen| seen.lost.push(lost(2, 10))),
-            "another server is cut off"
+            "the partition affects another server"
         );
     }
 
     #[test]
-    fn a_request_that_is_never_answered_is_found() {
+    fn a_request_without_a_response_is_found() {
         let request = |since| Outstanding {
             process: 1,
             server: 2,

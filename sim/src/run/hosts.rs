@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex};
 
 const NS_PER_MS: u64 = 1_000_000;
 
-/// What each client does, as a function of what it may use.
+/// The code that each client runs, as a function of its task context.
 pub type ClientProgram = Arc<
     dyn Fn(ClientTask<SimRuntime>) -> Pin<Box<dyn Future<Output = Stats> + Send>> + Send + Sync,
 >;
@@ -34,7 +34,7 @@ pub type ClientProgram = Arc<
 /// The results of all clients that have finished.
 #[derive(Default)]
 pub struct ClientResults {
-    /// The numbers of their hosts.
+    /// The host numbers of the finished clients.
     pub finished: BTreeSet<usize>,
     pub stats: Stats,
 }

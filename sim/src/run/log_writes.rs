@@ -1,10 +1,11 @@
-//! `AckedLogIsDurable`: what a server acknowledges is on its disk at that moment, and a power cut
-//! would not remove it.
+//! `AckedLogIsDurable`: everything that a server acknowledges is durable on its disk at that
+//! moment.
 //!
 //! [`DurableAck`](crate::invariants::durable_ack) finds a false acknowledgement only if the server
-//! loses power before its next sync. Here the simulated disk is asked at each acknowledgement.
+//! loses power before its next sync. This check inspects the simulated disk at each
+//! acknowledgement.
 
-use super::disk_damage::{LOG_PREFIX, Segment, UNFINISHED_SUFFIX};
+use super::disk_corruption::{LOG_PREFIX, Segment, UNFINISHED_SUFFIX};
 use gamekeeper_core::base::{Event, Zxid};
 use gamekeeper_world::DiskControl;
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ pub struct LogWrites {
 }
 
 impl LogWrites {
-    /// Returns the last zxid of the records, if there are any.
+    /// Records a log write. Returns the last zxid in it, if it contains any record.
     pub fn wrote(&mut self, file: &str, offset: u64, data: &[u8]) -> Option<Zxid> {
         let (first, last) = Segment::read(data).zxids()?;
         // The same records are written again if the disk was full.
@@ -33,7 +34,7 @@ impl LogWrites {
         Some(last)
     }
 
-    /// Returns what is wrong with an acknowledgement.
+    /// Processes an event. Returns a description of the violation if it is a false acknowledgement.
     pub fn check(&mut self, event: &Event, disk: &DiskControl) -> Option<String> {
         match event {
             // What an earlier process wrote may be visible without being durable (row D1). A
@@ -61,7 +62,8 @@ impl LogWrites {
         None
     }
 
-    /// Finds the end of the log on the disk. Older segments were synced before it was begun.
+    /// Finds the end of the log on the disk. Older segments were synced before the last one was
+    /// created.
     fn read(&mut self, last: Zxid, disk: &DiskControl) {
         self.last = last;
         self.unacked.clear();
@@ -135,7 +137,11 @@ mod tests {
             });
             world.start(host);
             world.sleep_ms(1).await;
-            let runtime = runtime.lock().unwrap().take().expect("it has started");
+            let runtime = runtime
+                .lock()
+                .unwrap()
+                .take()
+                .expect("the host has started");
             let mut disk = runtime.disk("data", None).expect("opens");
             let mut log = LogWrites::default();
             let mut found = Vec::new();

@@ -41,7 +41,7 @@ impl MessageCounts {
         }
     }
 
-    /// Without types that were not delivered.
+    /// The counts by type, omitting types that were never delivered.
     pub fn counts(&self) -> BTreeMap<String, u64> {
         let counted = MESSAGES.iter().zip(self.0.iter());
         counted

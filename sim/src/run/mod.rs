@@ -5,16 +5,16 @@
 //! | [`config`] | addresses, servers and clients of a scenario |
 //! | `execute` | a run in the simulated world, and its result |
 //! | `phases` | warm-up, faults, recovery, final reads |
-//! | `hosts` | the programs of servers and clients |
+//! | `hosts` | the processes of servers and clients |
 //! | [`deployment`] | configuration files, host names and the desired membership |
 //! | `operator` | carries out the operator's plan |
 //! | `offline` | import and recovery on the disk of a stopped server |
 //! | `voter_sets` | which servers the ensemble needs |
-//! | `file_faults` | damages the files of a server |
-//! | [`disk_damage`] | which durable bytes may be damaged |
+//! | `file_faults` | corrupts the files of a server |
+//! | [`disk_corruption`] | which durable bytes may be corrupted |
 //! | `disk_use` | what servers may keep on their disks |
 //! | [`start_state`] | disks of servers that do not start empty |
-//! | `undisturbed_quorum`, `healthy_clients` | liveness: there is a leader; clients are kept and answered; the ensemble is stable |
+//! | `healthy_quorum`, `healthy_clients` | liveness: there is a leader; clients stay connected and get responses; the ensemble is stable |
 //! | `service_checks` | leases, staleness, stuck disks and the length of the log, checked at each step |
 //! | [`server_monitor`] | what one server reports and sends; crash points |
 //! | [`log_writes`] | whether acknowledged transactions are durable |
@@ -23,17 +23,18 @@
 //! | [`server_log`] | which transactions were committed, for the checker |
 //! | [`message_counts`] | which messages were delivered |
 //! | `evaluate` | the verdict |
-//! | [`sim_machine`] | a server whose inputs and outputs are watched |
-//! | `processor` | the time that servers compute, and how long clients wait for each other |
+//! | [`sim_machine`] | a server whose inputs and outputs are monitored |
+//! | `processor` | the CPU time of servers, and how long clients wait for each other |
 
 pub mod config;
 pub mod deployment;
-pub mod disk_damage;
+pub mod disk_corruption;
 mod disk_use;
 mod evaluate;
 mod execute;
 mod file_faults;
 mod healthy_clients;
+mod healthy_quorum;
 mod hosts;
 pub mod log_writes;
 pub mod message_counts;
@@ -48,7 +49,6 @@ pub mod server_monitor;
 mod service_checks;
 pub mod sim_machine;
 pub mod start_state;
-mod undisturbed_quorum;
 mod voter_sets;
 
 pub(crate) use evaluate::explain_history;

@@ -1,11 +1,12 @@
-//! Works on the data directory of a stopped server, as `gamekeeper import` and `gamekeeper recover` do.
+//! Operates on the data directory of a stopped server, as `gamekeeper import` and
+//! `gamekeeper recover` do.
 
 use bytes::Bytes;
 use gamekeeper_core::base::{EnsembleId, ReplicaId, ServerId, Zxid};
 use gamekeeper_core::replication::log::{
     EpochRecord, LogCommand, Recovered, Store, StoreCommand, StoreConfig, StoreEvent, StoreOut,
 };
-use gamekeeper_core::server::recover::found_ensemble;
+use gamekeeper_core::server::recover::force_new_ensemble;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_runtime::{Disk, Runtime};
 use gamekeeper_world::{SimDisk, SimRuntime};
@@ -100,7 +101,7 @@ pub async fn recover(
         server,
         incarnation,
     };
-    let record = found_ensemble(
+    let record = force_new_ensemble(
         &mut database,
         survivor,
         found.epochs.accepted,
@@ -110,6 +111,6 @@ pub async fn recover(
     let record = record.expect("the survivor has the data of an ensemble");
     let snapshot = database.snapshot_begin();
     let (body, is_last) = database.snapshot_next(snapshot, usize::MAX);
-    assert!(is_last, "there is no limit");
+    assert!(is_last, "an unlimited chunk holds the whole snapshot");
     store.install(database.last_zxid(), body, record).await;
 }

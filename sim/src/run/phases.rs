@@ -8,13 +8,13 @@ use super::deployment::Deployment;
 use super::evaluate::LivenessFailure;
 use super::file_faults::FileFaults;
 use super::healthy_clients::{HealthyClients, Observed};
+use super::healthy_quorum::{self, ClusterHealth, HealthyQuorum};
 use super::hosts::{ClientProgram, ClientResults, WorldBuilder};
 use super::message_counts::MessageCounts;
 use super::operator::{Controls, Operator};
 use super::run_state::{RunState, RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use super::server_monitor::Trigger;
-use super::undisturbed_quorum::{self, Disturbances, UndisturbedQuorum};
 use super::{config, disk_use};
 use crate::Gamekeeper;
 use crate::scenario::{Delays, Feature, Scenario, TIMEOUT_TICKS_MAX};
@@ -37,7 +37,7 @@ use std::sync::{Arc, Mutex};
 const NS_PER_MS: u64 = 1_000_000;
 /// How often the conductor checks whether all trees are equal.
 const TREE_CHECK_MS: u64 = 20;
-/// Longest time for the final reads of one server.
+/// Timeout for the final reads of one server.
 const READ_MS_MAX: u64 = 30_000;
 /// Two hosts that belong to no workload: one writes after the faults ended, the other does the
 /// final reads.
@@ -58,8 +58,8 @@ pub(super) struct Conductor {
     operator: Operator,
     servers: Vec<HostId>,
     clients: Vec<HostId>,
-    /// Until the operator gives up the ensemble.
-    undisturbed_quorum: Option<UndisturbedQuorum>,
+    /// The quorum liveness check; `None` once the operator has abandoned the ensemble.
+    healthy_quorum: Option<HealthyQuorum>,
     healthy_clients: HealthyClients,
     /// The liveness checks that were armed at the last check, and its time.
     armed: (Vec<&'static str>, u64),
@@ -106,9 +106,9 @@ impl Conductor {
             .collect();
         scenario.set_latencies(&world, &servers, &near);
         let drifts = scenario.set_clocks(&world, &servers);
-        let number = u32::try_from(clients.len()).expect("a few hundred at most");
+        let number = u32::try_from(clients.len()).expect("there are at most a few hundred clients");
         let chaos_ns = scenario.phases.warmup_ms * NS_PER_MS;
-        let undisturbed_quorum = Some(UndisturbedQuorum::new(&scenario));
+        let healthy_quorum = Some(HealthyQuorum::new(&scenario));
         let healthy_clients = HealthyClients::new(&scenario);
         let subject = Gamekeeper::default().subject(&scenario);
         Conductor {
@@ -129,7 +129,7 @@ impl Conductor {
             server_log: builder.server_log,
             servers,
             clients,
-            undisturbed_quorum,
+            healthy_quorum,
             healthy_clients,
             armed: (Vec::new(), 0),
             stop,
@@ -145,7 +145,7 @@ impl Conductor {
         for host in self.servers.iter().chain(&self.clients) {
             self.world.start(*host);
         }
-        // Spares are switched on, so that they refuse connections.
+        // Spares are powered on, so that they refuse connections.
         for spare in &self.servers[self.scenario.cluster.members().into()..] {
             self.world.crash(*spare);
         }
@@ -172,13 +172,14 @@ impl Conductor {
         }
     }
 
-    /// Ends the history, loses a majority, and waits until the recovered ensemble has all members again.
+    /// Ends the history, loses a majority, and waits until the recovered ensemble has all members
+    /// again.
     async fn lose_majority(&mut self, survivors: &[ServerId]) {
         let (writer, path) = self.writer.clone().expect("the ensemble has converged");
         if !self.operator.begin_recovery(survivors, path, &self.nemesis) {
             return;
         }
-        self.undisturbed_quorum = None;
+        self.healthy_quorum = None;
         self.world.crash(writer);
         self.server_log.close();
         if self.await_operator("the majority was lost").await {
@@ -210,8 +211,8 @@ impl Conductor {
         is_done
     }
 
-    /// Ends the faults, and lets the operator finish the current action. Returns the members that have to serve
-    /// from now on; `None` if the run has failed.
+    /// Ends the faults, and lets the operator finish the current action. Returns the members that
+    /// have to serve from now on; `None` if the run has failed.
     async fn heal(&mut self) -> Option<Vec<ServerId>> {
         self.operator.end_plan();
         self.world.note(HostId::CONDUCTOR, format_args!("healed"));
@@ -243,8 +244,8 @@ impl Conductor {
         )
     }
 
-    /// All clients have finished. Waits until nothing may be left that only they kept. Each new leader gives
-    /// it the full time again.
+    /// Waits, after all clients have finished, until their sessions and expiring nodes must be
+    /// gone. The wait restarts with each new leader, because a new leader restarts all timeouts.
     async fn outlast_sessions(&mut self) {
         let scenario = &self.scenario;
         let sessions_ms = (TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
@@ -257,7 +258,7 @@ impl Conductor {
             before = Some(elections(self));
             self.run_until(self.world.now_ns() + wait_ns).await;
         }
-        // Every server hears something within two ticks.
+        // Every server receives some input within two ticks.
         self.state.set_clients_gone(true);
         let ticks_ns = 2 * self.scenario.settings.timing.tick_ms * NS_PER_MS;
         self.run_until(self.world.now_ns() + ticks_ns).await;
@@ -301,8 +302,8 @@ impl Conductor {
             });
             let due = [self.nemesis.next_ns(), self.operator.next_ns()];
             let mut next_ns = due.into_iter().flatten().fold(end_ns, u64::min);
-            if self.undisturbed_quorum.is_some() {
-                next_ns = next_ns.min(now_ns + undisturbed_quorum::CHECK_NS);
+            if self.healthy_quorum.is_some() {
+                next_ns = next_ns.min(now_ns + healthy_quorum::CHECK_NS);
             }
             if let Some(records) = self.check_liveness(now_ns) {
                 self.state.violated("Liveness", records);
@@ -313,25 +314,25 @@ impl Conductor {
     }
 
     fn check_liveness(&mut self, now_ns: u64) -> Option<Vec<String>> {
-        let quorum = self.undisturbed_quorum.as_mut()?;
+        let quorum = self.healthy_quorum.as_mut()?;
         let mut state = self.state.lock();
         let mut lost = self.recorder.take_lost_connections();
-        // A server that the client asked for its session before may pass that on late. The session
-        // then moves there, and its connection here is closed.
+        // A server to which the client sent an earlier connect request may forward it late. The
+        // session then moves to that server, and its current connection is closed.
         lost.retain(|lost| {
             lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
         });
-        let mut disturbances = self.nemesis.disturbances();
+        let mut cluster_health = self.nemesis.cluster_health();
         if self.nemesis.has_name_outage() {
-            add_unresolved(&mut disturbances, &state);
+            add_unresolved(&mut cluster_health, &state);
         }
         let observed = Observed {
-            disturbances: &disturbances,
+            cluster_health: &cluster_health,
             is_operated: self.operator.is_busy(),
             lost,
             outstanding: self.recorder.outstanding(),
         };
-        let wrong = quorum.check(now_ns, &disturbances, &state);
+        let wrong = quorum.check(now_ns, &cluster_health, &state);
         let wrong = wrong.or(self
             .healthy_clients
             .check(now_ns, quorum, &observed, &state));
@@ -354,11 +355,11 @@ impl Conductor {
                         Role::Leading { epoch } => Some(epoch.0.into()),
                         _ => None,
                     };
-                    // The voter sets tell whether a recovered server has its vote again.
+                    // The voter sets track whether a recovered server has its vote again.
                     let is_whole = role.serves();
                     self.nemesis
                         .observe_role(server.0, leading, is_whole, &self.injector);
-                    if is_whole && !self.nemesis.is_damaged(server.0) {
+                    if is_whole && !self.nemesis.is_corrupt(server.0) {
                         self.state.lock().invariants.disk_repaired(server);
                     }
                 }
@@ -416,7 +417,7 @@ impl Conductor {
                 let (_client, path) =
                     write_until_done(&runtime, servers, recorder, timeout_ms).await;
                 *lock(&result) = Some(path);
-                // Its session goes on. That must keep no other one alive.
+                // This session stays open, which must not keep any other session alive.
                 pending().await
             }
         });
@@ -540,7 +541,7 @@ impl Conductor {
         }
     }
 
-    /// Runs a program on a host of its own.
+    /// Runs a client on a host of its own.
     fn run_client<P>(
         &self,
         name: &str,
@@ -562,12 +563,13 @@ impl Conductor {
     }
 
     fn timeout_ms(&self) -> u32 {
-        u32::try_from(self.scenario.settings.timing.session_timeout_ms).expect("a day at most")
+        u32::try_from(self.scenario.settings.timing.session_timeout_ms)
+            .expect("the timeout is at most a day")
     }
 }
 
 /// During a name outage, a process can dial only the peers that it has reached before.
-fn add_unresolved(disturbances: &mut Disturbances, state: &RunState) {
+fn add_unresolved(cluster_health: &mut ClusterHealth, state: &RunState) {
     let knows = |a: u16, b: u16| {
         let name = format!(
             "{}:{}",
@@ -576,17 +578,17 @@ fn add_unresolved(disturbances: &mut Disturbances, state: &RunState) {
         );
         state.statuses[&ServerId(a)].reached.contains(name.as_str())
     };
-    let ids: Vec<u16> = disturbances.keys().copied().collect();
-    for (id, disturbance) in disturbances {
+    let ids: Vec<u16> = cluster_health.keys().copied().collect();
+    for (id, health) in cluster_health {
         let others = ids.iter().filter(|other| *other != id);
         let unresolved = others.filter(|other| !knows(*id, **other) || !knows(**other, *id));
-        disturbance
+        health
             .links
             .extend(unresolved.map(|other| (*other, LinkFault::Unresolved)));
     }
 }
 
-/// Creates a new node, with new sessions until it succeeds.
+/// Creates a new node, retrying with new sessions until it succeeds.
 async fn write_until_done(
     runtime: &SimRuntime,
     servers: Vec<Server>,

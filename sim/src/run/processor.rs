@@ -1,16 +1,18 @@
-//! The processor of a server: computing takes time, and what a server computes for some clients does not
-//! delay the others for long.
+//! The CPU model of a server: processing takes time, and work for some clients must not delay the
+//! others for long.
 //!
-//! Only clients' requests take time, by their length. The driver passes as many of them to the machine as
-//! it likes; then it is not polled until that time is over. The tasks that accept and read connections go
-//! on meanwhile, as on other processors.
+//! Only client requests consume CPU time, in proportion to their length. The driver passes any
+//! number of them to the state machine, and is then not polled until that time has elapsed. The
+//! tasks that accept and read connections continue meanwhile, as if on other CPUs.
 //!
-//! `BoundedDelay`: while a client's next request waits, the server computes for others for 100 ms at most,
-//! or for one turn of each client if there are many. A request waits from when it was received, the one
-//! before it was handled, and the server has stopped pausing the client. Time in which the process is
-//! paused does not count, because it computes nothing then.
+//! `BoundedDelay`: while a client's next request waits, the server spends at most 100 ms on other
+//! clients, or one fair-queueing round if there are many clients. A request starts waiting once it
+//! has been received, its predecessor has been handled, and the server no longer applies
+//! backpressure to the client. Time in which the process is paused does not count, because it uses
+//! no CPU time.
 //!
-//! `NothingLeft`: once clients have gone and their sessions have ended, a server keeps nothing of them.
+//! `NothingLeft`: once clients have disconnected and their sessions have ended, a server retains no
+//! state for them.
 
 use super::run_state::RunStateHandle;
 use gamekeeper_core::base::{ConnId, Mono, ServerId};
@@ -26,39 +28,43 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-/// Time for each byte of a request. A real server needs a third of it for long lists of paths; this way
-/// few requests fill its queue, and runs stay short.
+/// CPU time per request byte. A real server needs a third of this for long lists of paths. The
+/// higher cost lets a few requests fill the queue, which keeps runs short.
 const NS_PER_BYTE: u64 = 100;
-/// Longer requests consist of data that is only copied.
+/// Maximum CPU time per request. Longer requests consist of data that is only copied.
 const REQUEST_NS_MAX: u64 = 10_000_000;
-/// The driver waits once this much has come together, so that small requests cost no events.
+/// The driver waits only once this much CPU time has accumulated, so that small requests cause no
+/// timer events.
 const WAIT_NS_MIN: u64 = 100_000;
 
 const DELAY_NS_MAX: u64 = 100_000_000;
-/// Longest time for one turn of a client: 64 KiB of requests, the last of which may be long.
+/// Maximum CPU time for one client in a round: 64 KiB of requests, the last of which may be long.
 const TURN_NS_MAX: u64 = 20_000_000;
-/// A client that was sent more may have so many unread answers that its requests wait for that.
+/// A client that was sent more than this may have so many unread responses that backpressure delays
+/// its requests.
 const SENT_BYTES_MAX: usize = 512 << 10;
 
-/// Longest description of what a server keeps when it has one client.
+/// Maximum length of the `Debug` output of a server's client state when it has one client.
 const LEFT_BYTES_MAX: usize = 4_200;
 
-/// How long everything that a process was asked for takes, done or not.
+/// The total CPU time of all work submitted to a process, whether completed or not.
 pub type WorkNs = Arc<AtomicU64>;
 
-/// What one process computes, and for whom.
+/// Tracks the CPU time of one process by client.
 pub struct Processor {
     server: ServerId,
     state: RunStateHandle,
     work_ns: WorkNs,
-    /// When work began, and how much was done before. The oldest are dropped.
+    /// The start times of recent work, each with the CPU time completed before it. The oldest
+    /// entries are dropped.
     begun: VecDeque<(Mono, u64)>,
     clients: BTreeMap<ConnId, ClientWork>,
 }
 
 #[derive(Default)]
 struct ClientWork {
-    /// The work before its next request began to wait, unless that was received later.
+    /// The total CPU time at which the client's next request began to wait, unless it was received
+    /// later.
     ready_ns: u64,
     sent_bytes: usize,
 }
@@ -74,7 +80,7 @@ impl Processor {
         }
     }
 
-    /// To be called with each input before the machine gets it.
+    /// Call this with each input before the state machine receives it.
     pub fn input(&mut self, now: Mono, input: &Input) {
         if let Input::ClientFrame {
             conn,
@@ -88,7 +94,8 @@ impl Processor {
         }
     }
 
-    /// To be called after each input. The description shows every table, also those that come later.
+    /// Checks `NothingLeft`; call this after each input. It inspects the `Debug` output, which
+    /// covers every table, including tables added in the future.
     pub fn check_left(&self, machine: &Server) {
         if !self.state.are_clients_gone() {
             return;
@@ -129,7 +136,8 @@ impl Processor {
         client.ready_ns = work_ns + takes_ns;
         if client.sent_bytes <= SENT_BYTES_MAX && delay_ns > self.delay_ns_max() {
             let what = format!(
-                "server {} computed {} ms for others while the next request of {conn:?} waited",
+                "server {} spent {} ms of CPU time on other clients while the next request of \
+                 {conn:?} waited",
                 self.server,
                 delay_ns / 1_000_000
             );
@@ -151,7 +159,7 @@ impl Processor {
         }
     }
 
-    /// How much of the work was done at an earlier time.
+    /// The CPU time that was completed by the earlier time `at`.
     fn done_ns(&self, at: Mono, work_ns: u64) -> u64 {
         let next = self.begun.partition_point(|(begun, _)| *begun <= at);
         let next_ns = self
@@ -164,7 +172,7 @@ impl Processor {
         }
     }
 
-    /// To be called with the outputs for each input.
+    /// Call this with the outputs of each step.
     pub fn outputs(&mut self, outputs: &[Output]) {
         for output in outputs {
             match output {
@@ -179,7 +187,7 @@ impl Processor {
                     }
                 }
                 Output::ClientClose { conn } => drop(self.clients.remove(conn)),
-                Output::ClientNeedsRoom { .. }
+                Output::ClientNeedsCapacity { .. }
                 | Output::Dial { .. }
                 | Output::PeerAddresses(_)
                 | Output::Listen(_)
@@ -193,7 +201,7 @@ impl Processor {
     }
 }
 
-/// The beginnings of the three longest fields in the `Debug` text of structs.
+/// Returns the start of each of the three longest fields in the `Debug` output of structs.
 fn longest_fields(text: &str) -> Vec<String> {
     let (mut fields, mut depth) = (vec![String::new()], 0);
     for c in text.chars() {
@@ -201,7 +209,7 @@ fn longest_fields(text: &str) -> Vec<String> {
         if depth == 0 || depth == 1 && ",{".contains(c) {
             fields.push(String::new());
         } else {
-            fields.last_mut().expect("there is one").push(c);
+            fields.last_mut().expect("the list is never empty").push(c);
         }
     }
     fields.sort_by_key(|field| std::cmp::Reverse(field.len()));
@@ -209,7 +217,7 @@ fn longest_fields(text: &str) -> Vec<String> {
     fields.iter().take(3).map(shorten).collect()
 }
 
-/// Runs a server, which is polled only while nothing is left to compute.
+/// Runs a server, polling it only while it has no CPU time outstanding.
 pub async fn compute<F: Future>(runtime: &SimRuntime, work_ns: WorkNs, server: F) -> F::Output {
     let mut server = pin!(server);
     let mut timer = runtime.timer();
@@ -224,7 +232,7 @@ pub async fn compute<F: Future>(runtime: &SimRuntime, work_ns: WorkNs, server: F
         if is_busy {
             done_ns += left_ns;
             timer.arm(runtime.now().mono + Duration::from_nanos(left_ns));
-            // Whatever happens meanwhile, the server is polled when the time is over.
+            // The timer ensures that the server is polled when the CPU time has elapsed.
             is_busy = timer.poll_due(cx).is_pending();
         }
         polled
@@ -246,8 +254,8 @@ mod tests {
         Mono::default().plus_ms(ms)
     }
 
-    /// The greedy client's requests take 150 ms from the start on. Then the machine gets one of the
-    /// other client that was received after `received_ms`.
+    /// Submits 150 ms of requests from the greedy client at time zero, then one request from the
+    /// other client that was received at `received_ms`. Returns true if `BoundedDelay` is violated.
     fn is_delayed(received_ms: u64, before: impl Fn(&mut Processor)) -> bool {
         let state = RunStateHandle::new(1, 1, false);
         let mut processor = Processor::new(ServerId(1), state.clone(), WorkNs::default());
@@ -260,14 +268,17 @@ mod tests {
         for _ in 0..15 {
             processor.input(at(0), &frame(GREEDY, 200_000, at(0)));
         }
-        assert!(state.lock().violation.is_none(), "its own requests count");
+        assert!(
+            state.lock().violation.is_none(),
+            "a client's own requests are not a delay"
+        );
         before(&mut processor);
         processor.input(at(150), &frame(OTHER, 10, at(received_ms)));
         state.lock().violation.is_some()
     }
 
     #[test]
-    fn only_what_is_computed_for_others_delays_a_client() {
+    fn only_cpu_time_for_other_clients_counts_as_delay() {
         assert!(is_delayed(0, |_| ()));
         assert!(is_delayed(40, |_| ()));
         assert!(!is_delayed(60, |_| ()), "90 ms were left");
@@ -279,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn other_tasks_go_on_while_a_server_computes() {
+    fn other_tasks_continue_while_a_server_is_busy() {
         let times_ms = Arc::new(Mutex::new(Vec::new()));
         let noted = times_ms.clone();
         let ran = world::run(WorldConfig::new(1), async |world: World| {

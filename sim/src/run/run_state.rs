@@ -1,8 +1,7 @@
 //! The shared state of a run: the servers' status, the invariants, counts, and signals for the
 //! conductor.
 //!
-//! Events of a process that has ended are ignored. After the first violation no event is checked
-//! any more.
+//! Events of a process that has ended are ignored. No event is checked after the first violation.
 
 use super::deployment::Deployment;
 use super::service_checks::Ledger;
@@ -20,11 +19,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
-/// Most inputs that a server handles in one virtual second. More means that it is busy without
-/// getting anywhere, for example because a timer is always due.
+/// Maximum number of inputs that a server may handle in one virtual second. More indicates a
+/// livelock, for example a timer that is always due.
 const STEPS_PER_SECOND_MAX: u64 = 200_000;
 
-/// Something that the conductor has to react to at once.
+/// An event to which the conductor must react immediately.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Signal {
     Role(ServerId, Role),
@@ -40,7 +39,7 @@ pub enum Signal {
     InvariantViolated,
 }
 
-/// What is known of the running process of a server.
+/// The status of the running process of a server.
 #[derive(Clone, Debug, Default)]
 pub struct ServerStatus {
     /// Number of the process, from 1; 0 before the first.
@@ -52,16 +51,16 @@ pub struct ServerStatus {
     steps: (u64, u64),
     /// Why a process halted since the server last served clients.
     halted: Option<String>,
-    /// Snapshots that it has received from leaders, in all processes.
+    /// The number of snapshots received from leaders, across all processes of the server.
     pub snapshots_installed: u64,
     /// The addresses that this process has dialled successfully.
     pub reached: BTreeSet<Arc<str>>,
-    /// Where the oldest request of each session was stuck a moment ago.
+    /// Where the oldest request of each session was waiting at the last sample.
     pub waiting: BTreeMap<SessionId, String>,
 }
 
 impl ServerStatus {
-    /// A line for a report.
+    /// Formats the status as a line of a report.
     pub fn line((server, status): (&ServerId, &ServerStatus)) -> String {
         format!("server {server} (process {}): {status}", status.incarnation)
     }
@@ -98,7 +97,8 @@ impl fmt::Display for ServerStatus {
 pub struct RunState {
     pub(super) invariants: Ensembles,
     pub(super) deployment: Deployment,
-    /// Operator actions that were carried out, by kind; and those that were not, by kind and reason.
+    /// Operator actions that were carried out, by kind; and those that were not, by kind and
+    /// reason.
     pub(super) actions: BTreeMap<String, u64>,
     pub(super) skipped_actions: BTreeMap<String, u64>,
     pub(super) violation: Option<Violation>,
@@ -111,28 +111,28 @@ pub struct RunState {
     pub(super) armed_ns: BTreeMap<&'static str, u64>,
     pub(super) steps: u64,
     pub(super) recoveries: u64,
-    /// The last zxid that the present leader proposed or found in its log, and the last one that any
-    /// server delivered.
+    /// The last zxid that the current leader proposed or found in its log, and the last one that
+    /// any server delivered.
     proposed: Zxid,
     delivered: Zxid,
     /// The epoch of that leader.
     epoch: Epoch,
-    /// When something was delivered, or became outstanding.
+    /// The last time at which a transaction was delivered or became outstanding.
     progress_ns: u64,
     signals: VecDeque<Signal>,
     /// Lines of `events.jsonl`, if they are recorded.
     lines: Option<Vec<u8>>,
-    /// Messages between servers that have not arrived, with the time of sending. By sender and
-    /// receiver; recorded with the lines only.
+    /// Messages in flight between servers with their send times, by sender and receiver. Tracked
+    /// only if `lines` is recorded.
     in_flight: BTreeMap<(ServerId, ServerId), Vec<(u64, Bytes)>>,
 }
 
-/// Clones share the state.
+/// A handle to the state of a run. Clones share the state.
 #[derive(Clone)]
 pub struct RunStateHandle {
     state: Arc<Mutex<RunState>>,
     wake: Arc<Notify>,
-    /// All clients but one have gone, and their sessions have ended.
+    /// All clients but one have disconnected, and their sessions have ended.
     clients_gone: Arc<AtomicBool>,
 }
 
@@ -187,7 +187,7 @@ impl RunStateHandle {
         self.clients_gone.load(Ordering::Relaxed)
     }
 
-    /// A panic elsewhere leaves the state readable.
+    /// Locks the state, which remains readable after a panic.
     pub fn lock(&self) -> MutexGuard<'_, RunState> {
         lock(&self.state)
     }
@@ -206,8 +206,8 @@ impl RunStateHandle {
         self.wake.notify_one();
     }
 
-    /// A new process of a server starts; events of earlier ones are ignored from now on. Returns
-    /// its number.
+    /// Registers a new process of a server and returns its number. Events of earlier processes are
+    /// ignored from now on.
     pub fn begin(&self, server: ServerId) -> u32 {
         let mut state = self.lock();
         let status = state.status(server);
@@ -228,14 +228,14 @@ impl RunStateHandle {
         status.reached.clear();
     }
 
-    /// The server has an empty disk.
+    /// Records that the server has an empty disk.
     pub fn disk_replaced(&self, server: ServerId) {
         let mut state = self.lock();
         state.invariants.disk_replaced(server);
         state.deployment.disk_replaced(server);
     }
 
-    /// A server has handled `count` more inputs in this second of virtual time.
+    /// Records that a server has handled `count` more inputs in this second of virtual time.
     pub fn stepped(&self, server: ServerId, second: u64, count: u64) {
         let mut state = self.lock();
         state.steps += count;
@@ -288,8 +288,8 @@ impl RunStateHandle {
         }
     }
 
-    /// A server has sent an acknowledgement. The leader may count it although the server does not know yet that
-    /// it is a voter, and reports no event.
+    /// Records an acknowledgement that a server has sent. The leader may count it even if the
+    /// server does not yet know that it is a voter and therefore reports no event.
     pub fn sent_ack(&self, by: EventSource, zxid: Zxid) {
         self.check(&mut self.lock(), |ensembles| ensembles.sent_ack(by, zxid));
     }
@@ -327,8 +327,8 @@ impl RunState {
         self.statuses[&server].role.is_some_and(Role::serves)
     }
 
-    /// The lines that end a liveness report: where the requests of these sessions are stuck, what each server does,
-    /// and which configuration is in force.
+    /// The lines that end a liveness report: where the requests of these sessions are stuck, what
+    /// each server does, and which configuration is in force.
     pub(super) fn describe(&self, sessions: impl IntoIterator<Item = SessionId>) -> Vec<String> {
         let mut lines = Vec::new();
         for session in sessions {
@@ -365,7 +365,7 @@ impl RunState {
                 process,
                 event,
             };
-            serde_json::to_writer(&mut *lines, &line).expect("a vector takes everything");
+            serde_json::to_writer(&mut *lines, &line).expect("writing to a vector cannot fail");
             lines.push(b'\n');
         }
     }
@@ -375,14 +375,14 @@ impl RunState {
         way.push((now_ns, message.clone()));
     }
 
-    /// When a message that arrives now was sent.
+    /// Returns the send time of a message that has just arrived.
     pub(super) fn arrived(&mut self, from: ServerId, to: ServerId, message: &Bytes) -> Option<u64> {
         let way = self.in_flight.get_mut(&(from, to))?;
         let at = way.iter().rposition(|(_, sent)| sent == message)?;
         Some(way.remove(at).0)
     }
 
-    /// `events.jsonl`; at its end the messages that never arrived.
+    /// Returns the content of `events.jsonl`, with the messages that never arrived at the end.
     pub(super) fn take_lines(&mut self) -> Vec<u8> {
         for ((from, to), way) in std::mem::take(&mut self.in_flight) {
             for (sent, message) in way {
@@ -399,7 +399,8 @@ impl RunState {
         self.lines.take().unwrap_or_default()
     }
 
-    /// Since when no outstanding proposal was delivered; `None` if there is none.
+    /// The time since which no outstanding proposal has been delivered; `None` if none is
+    /// outstanding.
     pub(super) fn outstanding_since_ns(&self) -> Option<u64> {
         (self.delivered < self.proposed).then_some(self.progress_ns)
     }
@@ -422,10 +423,10 @@ impl RunState {
             .expect("only servers of the scenario report events")
     }
 
-    /// Updates status and counts; returns what the conductor has to know.
+    /// Updates the status and the counts. Returns the signal for the conductor, if any.
     fn note(&mut self, by: EventSource, event: &Event) -> Option<Signal> {
-        // What another ensemble elects and commits is no progress for clients.
-        if self.invariants.is_foreign(by.server)
+        // Elections and commits of another ensemble are not progress for the clients.
+        if self.invariants.is_in_other_ensemble(by.server)
             && !matches!(event, Event::Probe(_) | Event::Halted { .. })
         {
             return None;
@@ -497,7 +498,8 @@ impl RunState {
     }
 }
 
-/// An event as the run directory has it; `None` for most notices, which say nothing new.
+/// Converts an event to its run directory form. Returns `None` for most notices, which are
+/// redundant.
 fn recorded(event: &Event) -> Option<rundir::Event> {
     let id = |zxid: &Zxid| rundir::Zxid(zxid.0);
     Some(match event {
@@ -519,9 +521,9 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
             accepted: accepted.0,
             current: current.0,
             condition: match condition {
-                DiskCondition::Whole => rundir::DiskCondition::Whole,
+                DiskCondition::Intact => rundir::DiskCondition::Intact,
                 DiskCondition::Empty => rundir::DiskCondition::Empty,
-                DiskCondition::Damaged { .. } => rundir::DiskCondition::Damaged,
+                DiskCondition::Corrupt { .. } => rundir::DiskCondition::Corrupt,
                 DiskCondition::PromisesLost => rundir::DiskCondition::PromisesLost,
             },
         },
@@ -623,8 +625,8 @@ mod tests {
         state.event(by(first), &looking);
         assert!(state.signals().is_empty());
         state.event(by(second), &looking);
-        let heard: Vec<Signal> = state.signals().into();
-        assert_eq!(heard, [Signal::Role(ServerId(1), Role::Looking)]);
+        let received: Vec<Signal> = state.signals().into();
+        assert_eq!(received, [Signal::Role(ServerId(1), Role::Looking)]);
     }
 
     #[test]

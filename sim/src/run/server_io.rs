@@ -1,8 +1,7 @@
-//! What a server gets from the others and from its disk, in words, for `events.jsonl`.
+//! Describes a server's peer messages and failed disk operations for `events.jsonl`.
 //!
-//! A message is one event, with the times of sending and arrival. Heartbeats, chunks of snapshots and
-//! operations that the disk carried out are left out. Nothing here reaches the server or the
-//! fingerprint.
+//! A message is one event, with its send and arrival times. Heartbeats, snapshot chunks and
+//! successful disk operations are omitted. Nothing here affects the server or the fingerprint.
 
 use super::run_state::RunStateHandle;
 use bytes::Bytes;
@@ -25,7 +24,7 @@ pub struct ServerIo {
     state: RunStateHandle,
     world: World,
     links: BTreeMap<LinkId, ServerId>,
-    /// What the disk was asked for and has not answered.
+    /// Descriptions of the disk operations in flight.
     disk: BTreeMap<DiskToken, String>,
 }
 
@@ -41,7 +40,7 @@ impl ServerIo {
         }
     }
 
-    /// To be called with each input before the machine gets it.
+    /// Call this with each input before the state machine receives it.
     pub fn input(&mut self, input: &Input) {
         let event = match input {
             Input::LinkUp { link, peer, .. } => {
@@ -73,7 +72,7 @@ impl ServerIo {
         (self.state.lock()).record(now_ns, self.server, self.process, event);
     }
 
-    /// To be called with the outputs for each input.
+    /// Call this with the outputs of each step.
     pub fn outputs(&mut self, outputs: &[Output]) {
         for output in outputs {
             match output {
@@ -109,13 +108,13 @@ fn operation(op: &DiskOp) -> String {
     }
 }
 
-/// A message as one line that begins with its kind; `None` if it is only a part of the routine.
+/// Describes a message as one line that begins with its type. Returns `None` for routine messages.
 pub fn words(message: &Bytes) -> Option<String> {
     let history = |zxids: &[Zxid]| zxids.last().copied().unwrap_or_default();
     Some(match wire::decode(message).ok()? {
         Message::Status(status) => match status.state {
             PeerState::Looking { position, vote } => {
-                let vote = vote.map_or("gives no vote".into(), |vote| {
+                let vote = vote.map_or("no vote".into(), |vote| {
                     format!("votes for server {}", vote.server)
                 });
                 format!(
@@ -125,10 +124,10 @@ pub fn words(message: &Bytes) -> Option<String> {
             }
             PeerState::Elected { .. } => "Status Elected".into(),
             PeerState::Unavailable => "Status Unavailable".into(),
-            // They are repeated every tick.
+            // These are resent every tick.
             PeerState::Following { .. } | PeerState::Leading { .. } => return None,
         },
-        Message::Duplicate => "Duplicate another process answers at your address".into(),
+        Message::Duplicate => "Duplicate another process responds at the receiver's address".into(),
         Message::LearnerInfo(info) => format!(
             "LearnerInfo accepted epoch {}, incarnation {}",
             info.accepted, info.incarnation
@@ -146,9 +145,9 @@ pub fn words(message: &Bytes) -> Option<String> {
             )
         }
         Message::Diff { from } => {
-            format!("Diff your log is a prefix of mine, continue after {from}")
+            format!("Diff the learner's log is a prefix of the leader's, continue after {from}")
         }
-        Message::Trunc { after } => format!("Trunc cut your log after {after}"),
+        Message::Trunc { after } => format!("Trunc truncate the log after {after}"),
         Message::SnapBegin { zxid } => format!("SnapBegin a snapshot at {zxid} follows"),
         Message::SnapEnd { .. } => "SnapEnd".into(),
         Message::Propose(entries) => {
@@ -173,8 +172,8 @@ pub fn words(message: &Bytes) -> Option<String> {
         Message::Ack { zxid } => format!("Ack {zxid}"),
         Message::Commit { zxid } => format!("Commit {zxid}"),
         Message::App(bytes) => match LeaderReply::decode(&bytes) {
-            Ok(reply) => reply_words(&reply)?,
-            Err(_) => request_words(&ForwardedRequest::decode(&bytes).ok()?)?,
+            Ok(reply) => describe_reply(&reply)?,
+            Err(_) => describe_request(&ForwardedRequest::decode(&bytes).ok()?)?,
         },
         Message::SnapChunk(_)
         | Message::SnapAck { .. }
@@ -183,9 +182,9 @@ pub fn words(message: &Bytes) -> Option<String> {
     })
 }
 
-fn request_words(request: &ForwardedRequest) -> Option<String> {
+fn describe_request(request: &ForwardedRequest) -> Option<String> {
     Some(match request {
-        ForwardedRequest::Begin { .. } => "Begin drop what you still have of me".into(),
+        ForwardedRequest::Begin { .. } => "Begin discard the sender's earlier requests".into(),
         ForwardedRequest::Write(write) => {
             let (session, xid) = (write.session, write.cxid);
             format!("Request write of session {session} (xid {xid})")
@@ -203,30 +202,30 @@ fn request_words(request: &ForwardedRequest) -> Option<String> {
     })
 }
 
-fn reply_words(reply: &LeaderReply) -> Option<String> {
+fn describe_reply(reply: &LeaderReply) -> Option<String> {
     Some(match reply {
         LeaderReply::Begun { last_proposed, .. } => format!("Begun after {last_proposed}"),
         LeaderReply::Marked | LeaderReply::Touched { .. } => return None,
-        LeaderReply::Refused { .. } => "Reply refused".into(),
-        LeaderReply::SessionUnknown { .. } => "Reply there is no such session".into(),
+        LeaderReply::Rejected { .. } => "Reply rejected".into(),
+        LeaderReply::SessionUnknown { .. } => "Reply unknown session".into(),
         LeaderReply::Synced { upto, .. } => format!("Reply synced up to {upto}"),
     })
 }
 
-/// What a transaction does.
+/// Describes a transaction.
 fn change(payload: &Bytes) -> String {
     let Ok((header, txn)) = txn::decode(payload) else {
-        return "that cannot be decoded".into();
+        return "(cannot be decoded)".into();
     };
     format!(
         "{} (session {}, xid {})",
-        txn_words(&txn),
+        describe_txn(&txn),
         header.session,
         header.cxid
     )
 }
 
-fn txn_words(txn: &Txn) -> String {
+fn describe_txn(txn: &Txn) -> String {
     match txn {
         Txn::CreateSession { timeout_ms, .. } => format!("open session, timeout {timeout_ms} ms"),
         Txn::CloseSession { paths } => {
@@ -248,7 +247,7 @@ fn txn_words(txn: &Txn) -> String {
         }
         Txn::Check { path, .. } => format!("check {path}"),
         Txn::Multi(parts) => {
-            let parts: Vec<String> = parts.iter().map(txn_words).collect();
+            let parts: Vec<String> = parts.iter().map(describe_txn).collect();
             format!("multi [{}]", parts.join(", "))
         }
     }

@@ -1,11 +1,11 @@
 //! The transaction log of the cluster: which request got which zxid.
 //!
-//! It is reconstructed from proposals between the servers, from log writes (a sole voter sends no proposals), and from the events of their delivery.
-//! The checker uses it to find out what happened to requests whose answer was lost, but never as
-//! the only evidence of a violation.
+//! It is reconstructed from proposals between the servers, from log writes (a sole voter sends no
+//! proposals), and from delivery events. The checker uses it to determine the outcome of requests
+//! whose response was lost, but never as the only evidence of a violation.
 //!
-//! It only has transactions that some server delivered. It is marked complete only if all of them
-//! could be decoded.
+//! It contains only transactions that some server delivered. It is marked complete only if all of
+//! them could be decoded.
 
 use bytes::Bytes;
 use gamekeeper_checker::history::{History, Txn, TxnKind};
@@ -24,12 +24,12 @@ struct SeenTxns {
     is_closed: bool,
 }
 
-/// Clones share the log.
+/// The transaction log of the cluster. Clones share the log.
 #[derive(Clone, Debug, Default)]
 pub struct ServerLog(Arc<Mutex<SeenTxns>>);
 
 impl ServerLog {
-    /// A server sent this transaction to another one, or wrote it to its log.
+    /// Records a transaction that a server has sent to a peer or written to its log.
     pub fn propose(&self, zxid: Zxid, payload: Bytes) {
         let mut seen = self.lock();
         if seen.committed.contains_key(&zxid) {
@@ -41,7 +41,8 @@ impl ServerLog {
         }
     }
 
-    /// A server delivered the transaction with this checksum. Returns it if no server did before.
+    /// Records the delivery of the transaction with this checksum. Returns the transaction if this
+    /// is its first delivery.
     pub fn deliver(&self, zxid: Zxid, hash: u32) -> Option<(TxnHeader, Body)> {
         let mut seen = self.lock();
         if seen.is_closed || seen.committed.contains_key(&zxid) {
@@ -56,12 +57,13 @@ impl ServerLog {
         decoded
     }
 
-    /// The history has ended: later transactions are ignored.
+    /// Ends the history. Later transactions are ignored.
     pub fn close(&self) {
         self.lock().is_closed = true;
     }
 
-    /// How often a client got this session, also if it was not told.
+    /// The number of times that a client opened this session, including attempts whose response was
+    /// lost.
     pub fn opened(&self, session: i64) -> usize {
         let seen = self.lock();
         let txns = seen.committed.values().flatten();
@@ -95,12 +97,12 @@ fn kind_of(body: &Body) -> TxnKind {
     match body {
         Body::CreateSession { .. } => TxnKind::Open,
         Body::CloseSession { .. } => TxnKind::Close,
-        Body::Error { .. } => TxnKind::Refused,
-        // To the checker the members are what each server says.
-        Body::Configuration(_) => TxnKind::Refused,
+        Body::Error { .. } => TxnKind::Rejected,
+        // The checker treats the membership as whatever each server reports.
+        Body::Configuration(_) => TxnKind::Rejected,
         // A multi with a failed part changes nothing.
         Body::Multi(parts) if parts.iter().any(|part| matches!(part, Body::Error { .. })) => {
-            TxnKind::Refused
+            TxnKind::Rejected
         }
         Body::DeleteContainer { path } => TxnKind::DeleteContainer(path.clone()),
         Body::Create(_)
@@ -150,13 +152,13 @@ mod tests {
         server_log.deliver(first, crc32fast::hash(&one));
         let history = with_log(&server_log);
         assert!(history.log_is_whole());
-        let refused = Txn {
+        let rejected = Txn {
             zxid: first.to_wire(),
             session: 7,
             xid: 9,
-            kind: TxnKind::Refused,
+            kind: TxnKind::Rejected,
         };
-        assert_eq!(history.txns, [refused]);
+        assert_eq!(history.txns, [rejected]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
-//! Monitors one server: reports its events and what it tells others, and stops the process at the
-//! crash point it is armed for.
+//! Monitors one server: reports its events and outgoing messages, and stops the process at its
+//! armed crash point.
 
-use super::disk_damage::{LOG_PREFIX, Segment};
+use super::disk_corruption::{LOG_PREFIX, Segment};
 use super::log_writes::LogWrites;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
@@ -25,14 +25,15 @@ use tokio::sync::Notify;
 
 /// After this many writes of a snapshot the process is stopped for `CrashPoint::InSnapshot`.
 const SNAPSHOT_WRITES_BEFORE_CRASH: u32 = 2;
-/// Most disk operations before it is stopped for `CrashPoint::AmongDiskOperations`.
+/// Maximum number of disk operations before the process is stopped for
+/// `CrashPoint::AmongDiskOperations`.
 const OPERATIONS_BEFORE_CRASH: u64 = 24;
 
 /// Type bytes on the wire of the messages that the monitor reads.
 const PROPOSE: u8 = 11;
 const ACK: u8 = 15;
 
-/// Where a server can be killed. In another order, every seed would be another run.
+/// The points at which a server can be killed. Changing the order changes the run of every seed.
 pub const CRASH_POINTS: [CrashPoint; 6] = [
     CrashPoint::AfterLogWrite,
     CrashPoint::AfterLogSync,
@@ -42,7 +43,8 @@ pub const CRASH_POINTS: [CrashPoint; 6] = [
     CrashPoint::AmongDiskOperations,
 ];
 
-/// Signals from the nemesis to a server's process: the crash point that it is armed for, and SIGTERM.
+/// Signals from the nemesis to a server's process: the crash point that it is armed for, and
+/// SIGTERM.
 #[derive(Clone, Debug, Default)]
 pub struct Trigger {
     point: Arc<AtomicU8>,
@@ -65,13 +67,13 @@ impl Trigger {
         self.sigterm.notify_waiters();
     }
 
-    /// Ready after the next [`Trigger::terminate`].
+    /// Completes after the next [`Trigger::terminate`].
     pub fn terminated(&self) -> impl Future<Output = ()> {
         self.sigterm.notified()
     }
 }
 
-/// What a monitor needs of the simulated world.
+/// The parts of the simulated world that a monitor needs.
 pub trait MonitorContext: Send + Sync {
     fn now_ns(&self) -> u64;
 
@@ -92,11 +94,11 @@ pub struct ServerMonitor {
     epoch_copy: String,
     snapshot_writes: u32,
     snapshot_renamed: bool,
-    /// So many more disk operations are carried out.
+    /// The number of disk operations that remain before the crash point.
     operations_left: Option<u64>,
-    /// It is elected, and not established yet.
+    /// The server is elected but not yet established.
     is_candidate: bool,
-    /// The lines that were written to the file, until the server is told.
+    /// The members written to the configuration file, held until the server is notified.
     rewritten: Option<Members>,
     waker: Option<Waker>,
     log_writes: LogWrites,
@@ -104,7 +106,7 @@ pub struct ServerMonitor {
 }
 
 impl ServerMonitor {
-    /// A monitor of a process that starts now.
+    /// Creates the monitor of a process that starts now.
     pub fn new(
         server: ServerId,
         state: RunStateHandle,
@@ -191,13 +193,13 @@ impl ServerMonitor {
         }
     }
 
-    /// Most messages need not be decoded.
+    /// Inspects an outgoing message. Most messages need not be decoded.
     fn sent(&mut self, message: &Bytes) {
         if !matches!(message.first(), Some(&(PROPOSE | ACK))) {
             return;
         }
         match wire::decode(message) {
-            // What counts is what others are told, also if no event says so.
+            // An acknowledgement counts once it is sent, even if no event reports it.
             Ok(Message::Ack { zxid }) => {
                 self.check_log(&Event::Acked { zxid });
                 self.state.sent_ack(self.source(), zxid);
@@ -228,7 +230,8 @@ impl ServerMonitor {
                     && matches!(request.op, DiskOp::Sync { .. })
                     && file.starts_with(LOG_PREFIX)
             }
-            // An acknowledgement is no disk operation; the other is for servers that forget a sync.
+            // The first point is not at a disk operation. The second is for servers that omit a
+            // sync.
             CrashPoint::AfterLogSync | CrashPoint::AfterUnsyncedMessage => false,
             CrashPoint::AfterEpochSync => {
                 let Some(copy) = file.get(.."epoch.x".len()) else {
@@ -259,7 +262,7 @@ impl ServerMonitor {
                 false
             }
             CrashPoint::AmongDiskOperations => {
-                // Any number that the moment gives.
+                // Derive an arbitrary number from the current time.
                 let any = self.context.now_ns() / 1000 % OPERATIONS_BEFORE_CRASH;
                 let left = self.operations_left.get_or_insert(any);
                 *left = left.wrapping_sub(1);
@@ -316,7 +319,11 @@ impl Monitor for ServerMonitor {
             self.context.note(numbers);
         }
         if let Event::Delivered { zxid, hash } = event
-            && !self.state.lock().invariants.is_foreign(self.server)
+            && !self
+                .state
+                .lock()
+                .invariants
+                .is_in_other_ensemble(self.server)
             && let Some((header, txn)) = self.server_log.deliver(*zxid, *hash)
         {
             self.state.lock().ledger.committed(by.at_ns, &header, &txn);
@@ -352,7 +359,12 @@ impl Monitor for ServerMonitor {
             && file.starts_with(LOG_PREFIX)
         {
             let segment = Segment::read(data);
-            if !self.state.lock().invariants.is_foreign(self.server) {
+            if !self
+                .state
+                .lock()
+                .invariants
+                .is_in_other_ensemble(self.server)
+            {
                 for (zxid, payload) in segment.payloads() {
                     self.server_log.propose(zxid, data.slice(payload));
                 }

@@ -1,11 +1,12 @@
-//! Invariants on the steps in which a server serves clients. They use only the server's inputs and outputs, and the
-//! simulator's own clock.
+//! Invariants on the steps in which a server serves clients. They use only the server's inputs and
+//! outputs, and the simulator's own clock.
 //!
-//! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a frame to its client,
-//!   and the first such step closes the connection.
-//! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was committed more than
-//!   `syncLimit` ago.
-//! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not serve.
+//! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a frame
+//!   to its client, and the first such step closes the connection.
+//! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
+//!   committed more than `syncLimit` ago.
+//! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
+//!   serve.
 //! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions.
 
 use super::run_state::{RunState, RunStateHandle};
@@ -24,17 +25,17 @@ use std::sync::Arc;
 const NS_PER_MS: u64 = 1_000_000;
 /// How often a server's waiting requests are described for liveness reports.
 const DESCRIBE_NS: u64 = 250 * NS_PER_MS;
-/// See `snapCount` in `docs/OPERATING.md`.
+/// See `snapCount` in `docs/CONFIGURATION.md`.
 const SNAPSHOT_DELAY_MAX: u64 = 10;
 
 #[derive(Clone, Copy, Debug)]
 pub struct OpenSession {
     pub timeout_ms: u64,
-    /// When a server last received something from its client.
+    /// When a server last received a message from the session's client.
     pub active_ns: u64,
 }
 
-/// What the committed log says about time and sessions.
+/// The commit times and sessions, derived from the committed log.
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// When each transaction was first delivered.
@@ -51,7 +52,7 @@ impl Ledger {
         self.expiring.insert(session);
     }
 
-    /// A transaction is delivered for the first time.
+    /// Records the first delivery of a transaction.
     pub fn committed(&mut self, now_ns: u64, header: &TxnHeader, txn: &Txn) {
         self.commits.push((header.zxid, now_ns));
         let session = header.session;
@@ -95,7 +96,8 @@ pub struct ServiceChecks {
     conns: BTreeMap<ConnId, (SessionId, bool)>,
     /// How many entries of [`Ledger::expired`] this process has been checked against.
     expired_seen: usize,
-    /// The outstanding operations on the log, and when the last one completed or the first one began.
+    /// The outstanding operations on the log, and when the last one completed or the first one
+    /// began.
     log_ops: VecDeque<DiskToken>,
     log_progress_ns: u64,
     snapshot_ops: VecDeque<DiskToken>,
@@ -122,7 +124,7 @@ impl ServiceChecks {
         }
     }
 
-    /// To be called with each input before the server gets it.
+    /// Call this with each input before the server receives it.
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
         match input {
@@ -149,7 +151,7 @@ impl ServiceChecks {
         }
     }
 
-    /// To be called with the outputs of each step, before they are carried out.
+    /// Call this with the outputs of each step, before they are carried out.
     pub fn outputs(&mut self, now_ns: u64, now: Mono, server: &Server, outputs: &[Output]) {
         let handle = self.state.clone();
         let mut state = handle.lock();
@@ -179,7 +181,7 @@ impl ServiceChecks {
             let waiting = conns.filter_map(|c| Some((c.session, describe_wait(server, c, now)?)));
             state.status(self.server).waiting = waiting.collect();
         }
-        if state.invariants.is_suspended() || state.invariants.is_foreign(self.server) {
+        if state.invariants.is_suspended() || state.invariants.is_in_other_ensemble(self.server) {
             return;
         }
         let lease = doomed.first().map(|(conn, session)| {
@@ -199,7 +201,7 @@ impl ServiceChecks {
         }
     }
 
-    /// Returns the session that the output serves.
+    /// Processes one output. Returns the session that it serves, if any.
     fn output(&mut self, now_ns: u64, output: &Output) -> Option<SessionId> {
         match output {
             Output::ClientSend { conn, frame } => {
@@ -241,7 +243,7 @@ impl ServiceChecks {
             return Some(("BoundedLog", what));
         }
         let stuck_ms = (now_ns - self.log_progress_ns) / NS_PER_MS;
-        // A server notices at its next tick at the latest.
+        // A server detects the stall by its next tick.
         let bound_ms = (config.zab.sync_limit + 2) * config.zab.tick_ms;
         let is_stuck = !self.log_ops.is_empty() && stuck_ms > bound_ms;
         (is_stuck && self.is_timer && server.role().serves()).then(|| {
@@ -275,13 +277,13 @@ fn check_staleness(
     })
 }
 
-/// Where the oldest request of a connection is stuck, if it has one.
+/// Describes what the oldest request of a connection is waiting for, if there is a request.
 fn describe_wait(server: &Server, c: &Conn, now: Mono) -> Option<String> {
     let request = c.queue.front()?;
     let place = match request.waiting {
-        _ if c.queue.needs_room() => "until the client has read earlier responses",
+        _ if c.queue.needs_capacity() => "until the client has read earlier responses",
         Waiting::Write(_) | Waiting::Sync { .. } if !server.role().serves() => "for a leader",
-        Waiting::Write(_) | Waiting::Sync { .. } if c.waits_for_turn => {
+        Waiting::Write(_) | Waiting::Sync { .. } if c.in_fair_queue => {
             "for credit to be forwarded to the leader"
         }
         Waiting::Write(_) if !c.queue.has_write_in_flight() => "to be forwarded to the leader",

@@ -1,4 +1,4 @@
-//! A server whose inputs and outputs are watched.
+//! A server whose inputs and outputs are monitored.
 
 use super::message_counts::MessageCounts;
 use super::processor::Processor;
@@ -10,14 +10,14 @@ use gamekeeper_world::SimRuntime;
 
 pub struct SimMachine {
     pub server: Box<Server>,
-    /// Messages that it received.
+    /// Counts the messages that the server receives.
     pub message_counts: MessageCounts,
-    /// The time that it computes.
+    /// Models the server's CPU time.
     pub processor: Processor,
     pub checks: ServiceChecks,
-    /// The true time, which the server does not know.
+    /// Provides the true time, which the server does not know.
     pub runtime: SimRuntime,
-    /// Records what it gets and sends, if the run is recorded.
+    /// Records the server's inputs and outputs, if the run is recorded.
     pub server_io: Option<ServerIo>,
 }
 

@@ -1,5 +1,5 @@
-//! Prepares the disk of a server that does not start empty: an empty tree at the start's zxid, written
-//! by the store of the production code as `gamekeeper import` does it.
+//! Prepares the disk of a server that does not start empty: an empty tree at the start's zxid,
+//! written by the production store in the same way as by `gamekeeper import`.
 
 use super::offline::OfflineStore;
 use crate::scenario::Start;
@@ -8,11 +8,11 @@ use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
 use gamekeeper_core::service::database::Database;
 use gamekeeper_world::SimRuntime;
 
-/// Where the first record of a snapshot has its zxid; see `docs/FORMATS.md`.
+/// The offset of the zxid in the first record of a snapshot; see `docs/FORMATS.md`.
 const ZXID_AT: usize = 13;
 
 pub fn first_zxid(start: Start) -> Zxid {
-    let number = |n: u64| u32::try_from(n).expect("checked with the scenario");
+    let number = |n: u64| u32::try_from(n).expect("validated with the scenario");
     Zxid::new(Epoch(number(start.epoch)), number(start.counter))
 }
 
@@ -20,7 +20,7 @@ fn snapshot_at(zxid: Zxid) -> Vec<u8> {
     let mut empty = Database::new();
     let id = empty.snapshot_begin();
     let (body, is_last) = empty.snapshot_next(id, usize::MAX);
-    assert!(is_last, "an empty tree fits in one piece");
+    assert!(is_last, "an empty tree fits in one chunk");
     let mut body = body.to_vec();
     body[ZXID_AT..ZXID_AT + 8].copy_from_slice(&zxid.0.to_be_bytes());
     body

@@ -1,4 +1,4 @@
-//! Which servers an ensemble needs, for the damage budget and for the liveness checks.
+//! Which servers an ensemble needs, for the corruption budget and for the liveness checks.
 
 use super::deployment::Roster;
 use super::run_state::RunState;
@@ -6,7 +6,7 @@ use crate::invariants::configuration::{Configuration, Replica, majority};
 use gamekeeper_core::base::ServerId;
 use std::collections::BTreeSet;
 
-/// A set of voters of which the ensemble needs some.
+/// A set of voters, of which the ensemble needs `needed`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VoterSet {
     /// The voters that still have the incarnation with which they were admitted.
@@ -108,7 +108,8 @@ impl RunState {
         self.invariants.elections() > 0 && self.in_force().all(is_desired)
     }
 
-    /// True if every voter of every configuration that may be in force has its admitted incarnation.
+    /// True if every voter of every configuration that may be in force has its admitted
+    /// incarnation.
     pub(super) fn are_voters_admitted(&self) -> bool {
         let voters = &self.deployment.desired.voters;
         self.voter_sets().iter().all(|set| set.intact == *voters)

@@ -1,30 +1,30 @@
 //! The timing conditions under which an ensemble stays live, as `docs/OPERATING.md` states them.
 
 use super::{Scenario, TIMEOUT_TICKS_MIN};
-use gamekeeper_core::base::limits::LEADER_SILENCE_MS_MIN;
+use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_runner::scenario::Latency;
 
-/// A busy server needs this long for a renewal even if network and disk are fast.
+/// The time that a busy server needs for a lease renewal even if the network and disk are fast.
 const PROCESSING_MS: u64 = 20;
 
-/// The delays of a scenario's network and disks without faults, ms.
+/// The delays of a scenario's network and disks without faults, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Delays {
     /// The longest usual round trip between two servers.
     pub round_trip_ms: u64,
-    /// The same between a client and a server.
+    /// The longest usual round trip between a client and a server.
     pub client_round_trip_ms: u64,
     /// The longest usual write and fsync.
     pub fsync_ms: u64,
-    /// What a rare slow message adds.
+    /// The tail latency of a message.
     pub network_tail_ms: u64,
-    /// What a rare slow disk operation adds.
+    /// The tail latency of a disk operation.
     pub disk_tail_ms: u64,
     /// How long the link between two servers needs for the largest burst of writes.
     pub transfer_ms: u64,
     /// The interval of the leader's pings.
     pub ping_ms: u64,
-    /// The silence after which a follower gives up its leader.
+    /// The timeout after which a follower abandons an unresponsive leader.
     pub silence_ms: u64,
 }
 
@@ -48,7 +48,7 @@ impl Delays {
         // Up to the leader, and down to a follower. A window is refilled when half of it is free.
         let windows = 4 * value_bytes.unwrap_or(0) / network.window_bytes.max(1);
         let silence_ms = (timing.tick_ms / 2)
-            .max(LEADER_SILENCE_MS_MIN)
+            .max(LEADER_TIMEOUT_MS_MIN)
             .min(timing.tick_ms * timing.sync_limit);
         Delays {
             round_trip_ms,
@@ -62,13 +62,14 @@ impl Delays {
         }
     }
 
-    /// From a client's request until its lease is renewed.
+    /// The time from a client's request until its lease is renewed.
     pub fn renewal_ms(&self) -> u64 {
         let network_ms = 2 * (self.round_trip_ms + self.network_tail_ms) + self.transfer_ms;
         2 * self.ping_ms + network_ms + PROCESSING_MS
     }
 
-    /// From a proposal until every healthy server has applied it. It may wait for an earlier batch, or a new segment.
+    /// The time from a proposal until every healthy server has applied it. The proposal may wait
+    /// for an earlier batch or a new segment.
     pub fn commit_ms(&self) -> u64 {
         let network_ms = 2 * self.round_trip_ms + self.network_tail_ms + self.transfer_ms;
         network_ms + 4 * self.fsync_ms + 2 * self.disk_tail_ms
@@ -79,13 +80,13 @@ impl Delays {
         2 * (self.renewal_ms() + self.commit_ms())
     }
 
-    /// The shortest session whose lease is always renewed in time.
+    /// The shortest session timeout for which the lease is always renewed in time.
     pub fn session_ms_min(&self) -> u64 {
         2 * self.renewal_ms() + self.client_round_trip_ms
     }
 
-    /// True if followers suspect no healthy leader.
-    pub fn fit_silence(&self) -> bool {
+    /// True if followers never suspect a healthy leader.
+    pub fn fit_leader_timeout(&self) -> bool {
         2 * (self.round_trip_ms + self.network_tail_ms) <= self.silence_ms
     }
 }
@@ -93,5 +94,5 @@ impl Delays {
 /// True if the ensemble of this scenario has to be stable while there is no fault.
 pub fn meets_conditions(scenario: &Scenario) -> bool {
     let (delays, timing) = (Delays::of(scenario), &scenario.settings.timing);
-    delays.fit_silence() && delays.sync_limit_ms_min() <= timing.tick_ms * timing.sync_limit
+    delays.fit_leader_timeout() && delays.sync_limit_ms_min() <= timing.tick_ms * timing.sync_limit
 }

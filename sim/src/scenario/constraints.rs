@@ -1,28 +1,29 @@
-//! What the values of a scenario demand of each other, so that a correct server can pass.
+//! The constraints between the values of a scenario that a correct server needs in order to pass.
 //!
-//! Drawn values give way to those of the file. If the file's own values do not fit together, the run
-//! would end as a false alarm, or test nothing; so it is refused.
+//! Generated values are adjusted to those of the file. If the file's own values conflict, the run
+//! would raise a false alarm or test nothing, so the file is rejected.
 
 use super::{Scenario, Sizes};
-use gamekeeper_core::base::limits::{SHORT_ANSWER_BYTES, SNAPSHOT_CHUNKS_MAX};
+use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
 use gamekeeper_rundir::{Cluster, Timing};
 use gamekeeper_runner::scenario::{Latency, Problems};
 
-/// Shortest session timeout that a server grants, ticks.
+/// Shortest session timeout that a server grants, in ticks.
 pub const TIMEOUT_TICKS_MIN: u64 = 2;
-/// Longest session timeout that a server grants, ticks.
+/// Longest session timeout that a server grants, in ticks.
 pub const TIMEOUT_TICKS_MAX: u64 = 20;
 /// The shortest tick that is generated for a file.
 const TICK_MS_MIN: u64 = 150;
-/// A follower may need this long for an answer even if network and disk are fast.
-const ANSWER_MS_MIN: u64 = 50;
-/// With slower answers, a run may end before an election does.
-const ANSWER_MS_MAX: u64 = 4_000;
-/// With drawn latencies a session is open within this time. Short sessions are part of the test then.
-const OPEN_MS_DRAWN: u64 = 200;
+/// The time that a follower may need to respond even if the network and disk are fast.
+const FOLLOWER_RESPONSE_MS_MIN: u64 = 50;
+/// With slower responses, a run may end before an election does.
+const FOLLOWER_RESPONSE_MS_MAX: u64 = 4_000;
+/// With generated latencies a session opens within this time. Short session timeouts are then part
+/// of the test.
+const OPEN_MS_GENERATED: u64 = 200;
 /// Longer elections would need very long runs.
 const ELECTION_MS_MAX: u64 = 600_000;
-/// As many clients as a generated scenario may have, and some more.
+/// Slightly more clients than a generated scenario can have.
 const CLIENTS_FEW: u64 = 20;
 /// Shortest time for an election and a write after the faults.
 const CONVERGE_MS_MIN: u64 = 5_000;
@@ -32,25 +33,27 @@ fn usual_us(latency: Latency) -> u64 {
 }
 
 /// How long a leader usually waits for a follower's acknowledgement.
-fn answer_ms(scenario: &Scenario) -> u64 {
+fn follower_response_ms(scenario: &Scenario) -> u64 {
     let (peers, disk) = (scenario.network.peers, scenario.disk);
     let disk_us = usual_us(disk.write).saturating_add(usual_us(disk.sync));
-    // It may have to wait for earlier writes.
+    // The write may queue behind earlier writes.
     let near_us = (usual_us(peers).saturating_mul(2)).saturating_add(disk_us.saturating_mul(3));
     let links = scenario.network.links.iter();
     let far_ms = links.map(|link| link.round_trip_ms).max().unwrap_or(0);
-    (near_us / 1000).saturating_add(far_ms).max(ANSWER_MS_MIN)
+    (near_us / 1000)
+        .saturating_add(far_ms)
+        .max(FOLLOWER_RESPONSE_MS_MIN)
 }
 
-/// The shortest session timeout with which clients can connect: servers grant no less than some ticks,
-/// and a client gives each server an equal part of the timeout to open the session.
+/// The shortest session timeout with which clients can connect. Servers grant a minimum number of
+/// ticks, and a client gives each server an equal share of the timeout to open the session.
 fn session_ms_min(scenario: &Scenario, servers: u16) -> u64 {
-    // To the server, on to the leader, and committed there.
+    // The request travels to the server, is forwarded to the leader, and is committed there.
     let open_ms = (usual_us(scenario.network.clients) / 1000)
         .saturating_mul(4)
-        .saturating_add(answer_ms(scenario).saturating_mul(3));
+        .saturating_add(follower_response_ms(scenario).saturating_mul(3));
     let parts_ms = match open_ms {
-        0..=OPEN_MS_DRAWN => 0,
+        0..=OPEN_MS_GENERATED => 0,
         _ => open_ms.saturating_mul(servers.into()),
     };
     (scenario
@@ -61,8 +64,9 @@ fn session_ms_min(scenario: &Scenario, servers: u16) -> u64 {
     .max(parts_ms)
 }
 
-/// What the other limits let a server send at once: a leader a window of entries and one message more, and the
-/// chunks of a snapshot; a learner the requests of its clients. With less they would never get through.
+/// The largest burst that the other limits allow on a link. A leader sends a window of entries plus
+/// one message, and the chunks of a snapshot; a learner sends the requests of its clients. With a
+/// smaller backlog limit these would never get through.
 pub(super) fn link_bytes_min(sizes: &Sizes) -> u64 {
     let chunks_bytes = (sizes.snapshot_chunk_bytes).saturating_mul(SNAPSHOT_CHUNKS_MAX.into());
     (sizes.learner_window_bytes)
@@ -71,23 +75,24 @@ pub(super) fn link_bytes_min(sizes: &Sizes) -> u64 {
         .saturating_add(sizes.backlog_bytes_max)
 }
 
-/// Short answers to all requests that a client may send at once. With less it would be disconnected again
-/// and again, however fast it reads.
+/// The size of short responses to all requests that a client may have in flight. With a smaller
+/// backlog limit the client would be disconnected repeatedly, however fast it reads.
 pub(super) fn client_bytes_min(sizes: &Sizes) -> u64 {
-    (sizes.conn_requests_max).saturating_mul(2 * SHORT_ANSWER_BYTES as u64)
+    (sizes.conn_requests_max).saturating_mul(2 * SMALL_RESPONSE_BYTES as u64)
 }
 
-/// Changes values that the file does not set so that they fit those that it does.
+/// Adjusts the values that the file does not set to be consistent with those that it does.
 pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    let patience_ms = answer_ms(scenario).saturating_mul(2);
+    let patience_ms = follower_response_ms(scenario).saturating_mul(2);
     let clients = scenario
         .settings
         .workloads
         .iter()
         .map(|workload| workload.clients);
     let clients = clients.fold(0, u64::saturating_add);
-    // Drawn sizes are small. Over long distances, or with many clients, everything would wait for them.
-    if patience_ms > 2 * ANSWER_MS_MIN || clients > CLIENTS_FEW {
+    // Generated limits are small, and would be the bottleneck over long distances or with many
+    // clients.
+    if patience_ms > 2 * FOLLOWER_RESPONSE_MS_MIN || clients > CLIENTS_FEW {
         let (sizes, network) = (&mut scenario.settings.sizes, &mut scenario.network);
         for (key, size, size_min) in [
             ("sizes.batch_bytes_max", &mut sizes.batch_bytes_max, 1 << 16),
@@ -118,8 +123,8 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if !is_set("sizes.link_backlog_bytes_max") {
         sizes.link_backlog_bytes_max = sizes.link_backlog_bytes_max.max(link_bytes_min(sizes));
     }
-    // Clients do not wait for long. If the leader has many requests for sessions, it opens those of clients
-    // that have left.
+    // Clients time out quickly. With a long backlog of session requests, the leader would open
+    // sessions for clients that have already left.
     if !is_set("sizes.backlog_max") {
         sizes.backlog_max = sizes.backlog_max.min(sizes.proposals_max);
     }
@@ -173,7 +178,8 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let phases = &mut scenario.phases;
     if !is_set("phases.converge_ms_max") {
         let elections_ms = election_ms_max(timing).min(ELECTION_MS_MAX) * 3;
-        // A client finishes its pause and its step, and waits up to four timeouts for each response.
+        // A client finishes its pause and its step, and waits up to four timeouts for each
+        // response.
         let think_ms = scenario
             .settings
             .workloads
@@ -189,7 +195,7 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
 }
 
-/// Makes room between two bounds of which one is set.
+/// Moves the unset bound, if only one is set, so that `min <= max`.
 fn order((min, max): (&mut u64, &mut u64), are_set: [bool; 2]) {
     match are_set {
         [false, true] => *min = (*min).min(*max),
@@ -198,7 +204,7 @@ fn order((min, max): (&mut u64, &mut u64), are_set: [bool; 2]) {
     }
 }
 
-/// Everything that a correct server cannot cope with.
+/// Reports every combination of values with which a correct server cannot pass.
 pub(crate) fn check_sense(scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
     let mut wrong = |key: &str, what: String| problems.add(key, what);
     let timing = &scenario.settings.timing;
@@ -210,16 +216,18 @@ pub(crate) fn check_sense(scenario: &Scenario, cluster: Cluster, problems: &mut 
         wrong("timing.session_timeout_ms", what);
     }
     let silence_ms = timing.tick_ms.saturating_mul(timing.sync_limit);
-    let answer_ms = answer_ms(scenario);
-    if silence_ms < answer_ms.saturating_mul(2) {
+    let follower_response_ms = follower_response_ms(scenario);
+    if silence_ms < follower_response_ms.saturating_mul(2) {
         let what = format!(
-            "after `tick_ms` times `sync_limit`, {silence_ms} ms, a leader gives a follower up; that must be at least twice the {answer_ms} ms until one answers"
+            "a leader drops a follower after `tick_ms` times `sync_limit`, {silence_ms} ms; that \
+             must be at least twice the follower's response time of {follower_response_ms} ms"
         );
         wrong("timing.tick_ms", what);
     }
-    if answer_ms > ANSWER_MS_MAX {
+    if follower_response_ms > FOLLOWER_RESPONSE_MS_MAX {
         let what = format!(
-            "with its latencies and those of `disk`, a follower answers after {answer_ms} ms; elections need at most {ANSWER_MS_MAX}"
+            "with these latencies and those of `disk`, a follower responds after {follower_response_ms} ms; \
+             elections require a response within {FOLLOWER_RESPONSE_MS_MAX} ms"
         );
         wrong("network", what);
     }
@@ -238,7 +246,8 @@ pub(crate) fn check_sense(scenario: &Scenario, cluster: Cluster, problems: &mut 
     ] {
         if bytes < bytes_min {
             let what = format!(
-                "must be at least {bytes_min}: the other `sizes` let a server send so much at once"
+                "must be at least {bytes_min}: the other `sizes` allow a server to send a burst \
+                 of this size"
             );
             wrong(key, what);
         }
@@ -255,8 +264,8 @@ pub(crate) fn check_sense(scenario: &Scenario, cluster: Cluster, problems: &mut 
     }
 }
 
-/// How long an election takes at most that fails: a candidate fails, the others notice, and their next
-/// notifications are late.
+/// The maximum duration of a failed election: a candidate fails, the others detect it, and their
+/// next notifications are late.
 pub fn election_ms_max(timing: &Timing) -> u64 {
     let ticks = timing.init_limit.saturating_add(timing.sync_limit);
     (timing.tick_ms.saturating_mul(ticks))

@@ -1,4 +1,4 @@
-//! The limits of the settings, each by itself. [`super::constraints`] has what they demand of each other.
+//! The limits of the individual settings. [`super::constraints`] has the constraints between them.
 
 use super::Scenario;
 use super::draw::{EPOCH_MAX, EPOCH_TXNS_MAX};
@@ -8,10 +8,11 @@ use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
 
 /// Limit for the clients of all workloads together.
 const CLIENTS_MAX: u64 = 256;
-/// With less room for watches, servers refuse some. Of that the checker knows nothing.
+/// With a smaller watch limit, servers reject some watches, which the checker does not model.
 const WATCH_BYTES_MIN: u64 = 64 << 10;
 
-/// Every setting outside of its limits, and every workload at servers that the cluster does not have.
+/// Reports every setting that is out of range, and every workload that names a server outside the
+/// cluster.
 pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
     let settings = &scenario.settings;
     let (day, most) = (MS_MAX, SIZE_MAX);
@@ -108,7 +109,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ],
         );
     }
-    // Numbers outside of their own limits are reported already.
+    // Values that are out of range have already been reported.
     let clients = settings.workloads.iter();
     let clients = clients.map(|workload| workload.clients.clamp(1, CLIENTS_MAX));
     problems.add_beyond("", &[("workloads", clients.sum(), 1, CLIENTS_MAX)]);

@@ -1,4 +1,5 @@
-//! What a scenario of Gamekeeper has besides the network, disks, clocks and faults of every system.
+//! The Gamekeeper-specific parts of a scenario, beyond the network, disks, clocks and faults that
+//! are common to all systems.
 
 mod conditions;
 mod constraints;

@@ -1,7 +1,8 @@
-//! The operator of a scenario: the settings in the servers' configuration files, and a plan of actions.
+//! The operator of a scenario: the settings in the servers' configuration files, and a plan of
+//! actions.
 //!
-//! Actions name their servers relative to the membership at the time when they run, so a plan fits every
-//! cluster, and the shrinker can remove any action.
+//! Actions name their servers relative to the membership at the time when they run, so a plan fits
+//! every cluster, and the shrinker can remove any action.
 
 use super::Scenario;
 use gamekeeper_rundir::Cluster;
@@ -15,16 +16,17 @@ use std::fmt;
 const OPERATED_PERMILLE: u64 = 700;
 /// Share of the operator plans whose run has no warm-up.
 const NO_WARMUP_PERMILLE: u64 = 400;
-/// Most actions in a generated plan. The length of the fault phase is not validated yet when it is generated.
+/// Maximum number of actions in a generated plan. A limit is needed because the plan is generated
+/// before the length of the fault phase is validated.
 const ACTIONS_MAX: usize = 1_000;
-/// Most machines in a generated scenario.
+/// Maximum number of machines in a generated scenario.
 const MACHINES_MAX: u16 = 8;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Operator {
-    /// `reconfigEnabled`. The operator changes the membership with `reconfig` requests if it is set, and by
-    /// editing the files if not.
+    /// `reconfigEnabled`. The operator changes the membership with `reconfig` requests if it is
+    /// set, and by editing the files if not.
     pub reconfig_enabled: bool,
     /// `standaloneEnabled`.
     pub standalone_enabled: bool,
@@ -32,7 +34,8 @@ pub struct Operator {
     pub files_writable: bool,
     /// Each server's file has `0.0.0.0` in the server's own line.
     pub wildcard: bool,
-    /// After the final reads a majority is lost for good, and the operator runs `gamekeeper recover`.
+    /// After the final reads a majority is lost permanently, and the operator runs
+    /// `gamekeeper recover`.
     pub recover: bool,
     /// Actions run one at a time, in this order.
     pub plan: Vec<PlannedAction>,
@@ -88,12 +91,13 @@ pub enum Action {
     },
     /// Restores copies of all disks as a second ensemble with its own files, on the same network.
     RestoreCopy {},
-    /// Pauses a minority during an election. Later corrupts the leader's log and crashes the other voters,
-    /// so that the paused servers meet only the corrupt one.
+    /// Pauses a minority during an election. Later corrupts the leader's log and crashes the other
+    /// voters, so that the paused servers meet only the corrupt one.
     CorruptCandidate {},
 }
 
-/// A fault that hits the next server that creates a configuration entry, before its peers have the entry.
+/// A fault that hits the next server that creates a configuration entry, before its peers have the
+/// entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Aim {
@@ -152,15 +156,15 @@ impl fmt::Display for Operator {
     }
 }
 
-/// The settings of the files, without a plan.
-pub(super) fn draw_files(seed: u64) -> Operator {
-    let mut draws = fork(seed, "files");
-    let reconfig_enabled = draws.chance(550);
+/// Generates the settings of the configuration files, without a plan.
+pub(super) fn generate_files(seed: u64) -> Operator {
+    let mut rng = fork(seed, "files");
+    let reconfig_enabled = rng.chance(550);
     Operator {
         reconfig_enabled,
-        standalone_enabled: draws.chance(if reconfig_enabled { 200 } else { 700 }),
-        files_writable: draws.chance(500),
-        wildcard: draws.chance(200),
+        standalone_enabled: rng.chance(if reconfig_enabled { 200 } else { 700 }),
+        files_writable: rng.chance(500),
+        wildcard: rng.chance(200),
         recover: false,
         plan: Vec::new(),
     }
@@ -171,9 +175,9 @@ pub(super) fn is_operated(seed: u64) -> bool {
 }
 
 /// Generates a plan, and the cluster and warm-up for it unless the scenario file sets them.
-pub(super) fn draw_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    let draws = &mut fork(scenario.seed, "operator");
-    let voters = 1 + draws.weighted(&[5, 4, 8, 3, 3, 1, 1]) as u16;
+pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
+    let rng = &mut fork(scenario.seed, "operator");
+    let voters = 1 + rng.weighted(&[5, 4, 8, 3, 3, 1, 1]) as u16;
     let cluster = &mut scenario.cluster;
     if !is_set("cluster.voters") && !names_servers(is_set) {
         cluster.voters = voters;
@@ -193,14 +197,14 @@ pub(super) fn draw_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) 
     if !is_set("operator.recover") {
         operator.recover = fork(scenario.seed, "recover").chance(250);
     }
-    let mut at_ms = draws.log_range(1, 8_000);
+    let mut at_ms = rng.log_range(1, 8_000);
     // An import takes place at the first start, and must not be interrupted.
     let is_import = scenario.settings.start.epoch > 0;
-    if draws.chance(NO_WARMUP_PERMILLE) && !is_import && !is_set("phases.warmup_ms") {
+    if rng.chance(NO_WARMUP_PERMILLE) && !is_import && !is_set("phases.warmup_ms") {
         scenario.phases.warmup_ms = 1;
-        let aim = draws.chance(600).then(|| Aim {
+        let aim = rng.chance(600).then(|| Aim {
             joint: false,
-            ..draw_aim(draws)
+            ..generate_aim(rng)
         });
         let action = Action::Wait {};
         operator.plan.extend(aim.map(|_| PlannedAction {
@@ -210,12 +214,12 @@ pub(super) fn draw_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) 
         }));
     }
     let chaos_ms = scenario.phases.chaos_ms.min(MS_MAX);
-    let mut actions = opening(draws, cluster).into_iter();
-    let pause_ms = draws.range(4_000, 20_000);
+    let mut actions = opening(rng, cluster).into_iter();
+    let pause_ms = rng.range(4_000, 20_000);
     while at_ms < chaos_ms && operator.plan.len() < ACTIONS_MAX {
         let action = actions
             .next()
-            .unwrap_or_else(|| draw_action(draws, cluster));
+            .unwrap_or_else(|| generate_action(rng, cluster));
         let reconfigures = matches!(
             action,
             Action::Add { .. }
@@ -223,12 +227,12 @@ pub(super) fn draw_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) 
                 | Action::ChangeRole { .. }
                 | Action::ReplaceDisk { .. }
         );
-        let aim = (reconfigures && draws.chance(500)).then(|| draw_aim(draws));
+        let aim = (reconfigures && rng.chance(500)).then(|| generate_aim(rng));
         operator.plan.push(PlannedAction { at_ms, action, aim });
-        at_ms += draws.range(pause_ms / 4, pause_ms * 7 / 4);
+        at_ms += rng.range(pause_ms / 4, pause_ms * 7 / 4);
     }
     // No later fault causes a failover that would hide a server that cannot find the leader.
-    if draws.chance(250) {
+    if rng.chance(250) {
         let at_ms = chaos_ms.saturating_sub(500);
         operator.plan.retain(|planned| planned.at_ms <= at_ms);
         let action = Action::Add {
@@ -250,14 +254,14 @@ pub(super) fn names_servers(is_set: &dyn Fn(&str) -> bool) -> bool {
 }
 
 /// A sequence of actions that is risky for a cluster of this size; may be empty.
-fn opening(draws: &mut RandomStream, cluster: Cluster) -> Vec<Action> {
+fn opening(rng: &mut RandomStream, cluster: Cluster) -> Vec<Action> {
     let remove = |target, stop_first| Action::Remove {
         target,
         count: 1,
         stop_first,
     };
     match cluster.voters {
-        _ if draws.chance(300) => Vec::new(),
+        _ if rng.chance(300) => Vec::new(),
         1 => vec![
             Action::Add {
                 count: 2,
@@ -268,24 +272,24 @@ fn opening(draws: &mut RandomStream, cluster: Cluster) -> Vec<Action> {
             },
         ],
         2 => vec![remove(Target::Leader, false)],
-        _ if draws.chance(500) => vec![Action::CorruptCandidate {}],
+        _ if rng.chance(500) => vec![Action::CorruptCandidate {}],
         _ => vec![remove(Target::Follower(1), true), Action::StartRemoved {}],
     }
 }
 
-fn draw_action(draws: &mut RandomStream, cluster: Cluster) -> Action {
-    let target = match draws.below(3) {
+fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
+    let target = match rng.below(3) {
         0 => Target::Leader,
-        1 => Target::Follower(draws.range(1, 4) as u16),
-        _ => Target::Server(draws.range(1, cluster.servers().max(1).into()) as u16),
+        1 => Target::Follower(rng.range(1, 4) as u16),
+        _ => Target::Server(rng.range(1, cluster.servers().max(1).into()) as u16),
     };
-    let count = draws.pick(&[1, 1, 2]);
+    let count = rng.pick(&[1, 1, 2]);
     let actions = [
         (
             8,
             Action::Add {
                 count,
-                absentee: draws.chance(250),
+                absentee: rng.chance(250),
             },
         ),
         (
@@ -293,7 +297,7 @@ fn draw_action(draws: &mut RandomStream, cluster: Cluster) -> Action {
             Action::Remove {
                 target,
                 count,
-                stop_first: draws.chance(400),
+                stop_first: rng.chance(400),
             },
         ),
         (3, Action::ChangeRole { target }),
@@ -305,20 +309,20 @@ fn draw_action(draws: &mut RandomStream, cluster: Cluster) -> Action {
             4,
             Action::Standalone {
                 target,
-                starts: draws.log_range(1, 12) as u16,
-                wipe: draws.chance(750),
+                starts: rng.log_range(1, 12) as u16,
+                wipe: rng.chance(750),
             },
         ),
         (2, Action::RestoreCopy {}),
         (2, Action::CorruptCandidate {}),
     ];
-    actions[draws.weighted(&actions.map(|(weight, _)| weight))].1
+    actions[rng.weighted(&actions.map(|(weight, _)| weight))].1
 }
 
-fn draw_aim(draws: &mut RandomStream) -> Aim {
+fn generate_aim(rng: &mut RandomStream) -> Aim {
     Aim {
-        joint: draws.chance(350),
-        crash: draws.chance(300),
-        for_ms: draws.log_range(500, 8_000),
+        joint: rng.chance(350),
+        crash: rng.chance(300),
+        for_ms: rng.log_range(500, 8_000),
     }
 }

@@ -1,5 +1,6 @@
-//! Swarm testing of the conditions: a generated run has ordinary values in most dimensions, and extreme ones in at most
-//! two. Then its timeouts are raised until they meet the timing conditions, as an operator would raise them.
+//! Swarm testing of the conditions: a generated run has ordinary values in most dimensions, and
+//! extreme ones in at most two. Then its timeouts are raised until they meet the timing conditions,
+//! as an operator would raise them.
 
 use super::conditions::Delays;
 use super::constraints::{client_bytes_min, link_bytes_min};
@@ -16,7 +17,8 @@ use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
 
-/// A file that has one of these tables or keys gets no profile, because a profile would change their meaning.
+/// A file that has one of these tables or keys has no generated profile, because a profile would
+/// change their meaning.
 const FIXED_BY_FILES: [&str; 9] = [
     "cluster",
     "timing",
@@ -32,14 +34,15 @@ const FIXED_BY_FILES: [&str; 9] = [
 const PRODUCTION_PERMILLE: u64 = 333;
 const PRODUCTION_TICK_MS: u32 = 2_000;
 const TICK_MS_MAX: u64 = 4_000;
-/// Faults have their usual length and spacing with ticks in this range, ms. Outside it, they are scaled with the tick.
+/// Faults have their usual length and spacing with ticks in this range of milliseconds. Outside it,
+/// they are scaled with the tick.
 const USUAL_TICK_MS: (u64, u64) = (100, 700);
 
 /// A way in which a run differs from an ordinary one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Feature {
-    /// The timing and the limits of a server without any setting.
+    /// The default timing and limits of a production server.
     Production,
     /// Ticks of 20 to 100 ms.
     ShortTick,
@@ -96,29 +99,30 @@ const EXTREMES: [(Feature, u64); 16] = [
     (Feature::ReadOnlyMode, 3),
 ];
 
-fn draw_features(draws: &mut RandomStream) -> Vec<Feature> {
-    let is_production = draws.chance(PRODUCTION_PERMILLE);
+fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
+    let is_production = rng.chance(PRODUCTION_PERMILLE);
     let mut features = Vec::from_iter(is_production.then_some(Feature::Production));
-    for _ in 0..draws.weighted(&[3, 4, 3]) {
-        let feature = EXTREMES[draws.weighted(&EXTREMES.map(|(_, weight)| weight))].0;
+    for _ in 0..rng.weighted(&[3, 4, 3]) {
+        let feature = EXTREMES[rng.weighted(&EXTREMES.map(|(_, weight)| weight))].0;
         if !features.iter().any(|other| conflict(*other, feature)) {
             features.push(feature);
         }
     }
-    if features.contains(&Feature::ShortTick) && draws.chance(300) {
+    if features.contains(&Feature::ShortTick) && rng.chance(300) {
         use Feature::*;
         return vec![ShortTick, SingleServer, Idle, Calm];
     }
     // What these loads break shows only while no fault explains it.
     let needs_calm = |feature: &Feature| matches!(feature, Feature::Busy | Feature::LargeValues);
     let allows_calm = !features.iter().any(|other| conflict(*other, Feature::Calm));
-    if features.iter().any(needs_calm) && allows_calm && draws.chance(600) {
+    if features.iter().any(needs_calm) && allows_calm && rng.chance(600) {
         features.push(Feature::Calm);
     }
     features
 }
 
-/// True if no run can have both: they set the same values, or no timeouts would meet the conditions.
+/// True if no run can have both: they set the same values, or no timeouts would meet the
+/// conditions.
 fn conflict(a: Feature, b: Feature) -> bool {
     use Feature::*;
     let groups: [&[Feature]; 6] = [
@@ -133,15 +137,15 @@ fn conflict(a: Feature, b: Feature) -> bool {
     a == b || groups.iter().any(has_both)
 }
 
-/// Gives a generated scenario its profile. The operator's plan is generated afterwards.
+/// Generates and applies the profile of a scenario. The operator's plan is generated afterwards.
 pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     if FIXED_BY_FILES.into_iter().any(is_set) {
         return;
     }
-    let draws = &mut fork(scenario.seed, "profile");
-    scenario.settings.profile = draw_features(draws);
+    let rng = &mut fork(scenario.seed, "profile");
+    scenario.settings.profile = generate_features(rng);
     for feature in scenario.settings.profile.clone() {
-        set_values(scenario, feature, draws);
+        set_values(scenario, feature, rng);
     }
     meet_conditions(scenario);
     let pace = pace_permille(scenario);
@@ -151,7 +155,7 @@ pub(crate) fn apply(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
             *ms = (*ms * (1000 + pace) / 2000).max(1);
         }
     }
-    add_clients(scenario, draws);
+    add_clients(scenario, rng);
     meet_conditions(scenario);
 }
 
@@ -162,19 +166,19 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
     }
     let servers = scenario.cluster.servers();
     if scenario.settings.has(Feature::Wan) {
-        let draws = &mut fork(scenario.seed, "links");
+        let rng = &mut fork(scenario.seed, "links");
         let far_ms = scenario.network.links[0].round_trip_ms;
         let pairs = (1..=servers).flat_map(|a| (a + 1..=servers).map(move |b| (a, b)));
         let link = |(a, b)| Link {
             servers: vec![a],
             to: vec![b],
-            round_trip_ms: draws.pick(&[0, far_ms / 4, far_ms / 2, far_ms, far_ms]),
+            round_trip_ms: rng.pick(&[0, far_ms / 4, far_ms / 2, far_ms, far_ms]),
         };
         scenario.network.links = pairs.map(link).collect();
     }
     let operator = &scenario.settings.operator;
     if !operator.plan.is_empty() || operator.recover {
-        // The operator's clients address single servers.
+        // The operator's clients connect to individual servers.
         let profile = &mut scenario.settings.profile;
         profile.retain(|feature| *feature != Feature::LeaderDoesNotServe);
     }
@@ -183,7 +187,7 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
     }
 }
 
-fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStream) {
+fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream) {
     let (timing, sizes) = (&mut scenario.settings.timing, &mut scenario.settings.sizes);
     let (network, disk) = (&mut scenario.network, &mut scenario.disk);
     match feature {
@@ -193,14 +197,14 @@ fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStrea
             (timing.init_limit, timing.sync_limit) = (defaults.init_limit, defaults.sync_limit);
             timing.finalize_wait_ms = defaults.finalize_wait_ms;
             (timing.notify_wait_ms_min, timing.notify_wait_ms_max) = defaults.redial_wait_ms;
-            timing.session_timeout_ms = draws.log_range(4_000, 40_000);
+            timing.session_timeout_ms = rng.log_range(4_000, 40_000);
             *sizes = production_sizes();
         }
         Feature::ShortTick | Feature::LongTick => {
             let tick_ms = if feature == Feature::ShortTick {
-                draws.log_range(20, 100)
+                rng.log_range(20, 100)
             } else {
-                draws.log_range(500, TICK_MS_MAX)
+                rng.log_range(500, TICK_MS_MAX)
             };
             timing.session_timeout_ms = timing.session_timeout_ms / timing.tick_ms * tick_ms;
             timing.tick_ms = tick_ms;
@@ -218,18 +222,18 @@ fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStrea
             network.links = vec![Link {
                 servers: vec![1],
                 to: vec![2],
-                round_trip_ms: draws.log_range(10, 300).max(draws.range(10, 300)),
+                round_trip_ms: rng.log_range(10, 300).max(rng.range(10, 300)),
             }];
             network.window_bytes = 1 << 18;
             raise_flow_limits(sizes);
         }
         Feature::SlowFsync => {
-            disk.sync.base_us = draws.log_range(20_000, 1_000_000);
+            disk.sync.base_us = rng.log_range(20_000, 1_000_000);
             raise_flow_limits(sizes);
         }
         Feature::LargeValues => {
-            network.peers.base_us = draws.range(8_000, 15_000);
-            network.window_bytes = draws.log_range(10 << 10, 32 << 10);
+            network.peers.base_us = rng.range(8_000, 15_000);
+            network.window_bytes = rng.log_range(10 << 10, 32 << 10);
             *sizes = production_sizes();
         }
         Feature::Bursts => {
@@ -237,9 +241,9 @@ fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStrea
             sizes.conn_bytes_max = sizes.conn_bytes_max.max(64 << 10);
             sizes.request_bytes_max = sizes.request_bytes_max.max(256 << 10);
             network.window_bytes = network.window_bytes.clamp(2 << 10, 8 << 10);
-            if draws.chance(500) {
+            if rng.chance(500) {
                 // The responses to one burst take long enough for a failover to fall among them.
-                network.clients.base_us = network.clients.base_us.max(draws.range(1_000, 3_000));
+                network.clients.base_us = network.clients.base_us.max(rng.range(1_000, 3_000));
             } else {
                 // A whole burst arrives before its first write is committed, and exceeds the buffer.
                 disk.sync.base_us = disk.sync.base_us.max(5_000);
@@ -264,7 +268,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, draws: &mut RandomStrea
     }
 }
 
-fn add_clients(scenario: &mut Scenario, draws: &mut RandomStream) {
+fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     let settings = &mut scenario.settings;
     let chaos_ms = scenario.phases.chaos_ms;
     let one = |kind, think_ms: u64, value_bytes_max, pipeline| Workload {
@@ -289,7 +293,7 @@ fn add_clients(scenario: &mut Scenario, draws: &mut RandomStream) {
             ..reader
         });
     } else if settings.has(Feature::Bursts) {
-        let (bytes, depth) = (draws.range(4_000, 8_000), draws.range(100, 400));
+        let (bytes, depth) = (rng.range(4_000, 8_000), rng.range(100, 400));
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 40, bytes, depth));
         (settings.workloads).push(one(WorkloadKind::Mix, chaos_ms / 6, 64, depth));
     } else if settings.has(Feature::LargeValues) {
@@ -341,7 +345,8 @@ fn production_sizes() -> Sizes {
     }
 }
 
-/// Small limits let only a few bytes through per round trip or fsync, so slow ones need those of production.
+/// Raises the flow-control limits to their production values. Small limits allow only a few bytes
+/// per round trip or fsync, which is too little when those are slow.
 fn raise_flow_limits(sizes: &mut Sizes) {
     *sizes = Sizes {
         segment_bytes: sizes.segment_bytes.max(1 << 18),
@@ -360,13 +365,13 @@ fn raise_flow_limits(sizes: &mut Sizes) {
 fn meet_conditions(scenario: &mut Scenario) {
     loop {
         let delays = Delays::of(scenario);
-        // A client gives each server an equal part of its timeout to open a session.
+        // A client gives each server an equal share of its timeout to open a session.
         let open_ms = delays.commit_ms() - 2 * delays.disk_tail_ms - delays.transfer_ms;
         let session_ms_min = delays.session_ms_min().max(4 * open_ms);
         let timing = &mut scenario.settings.timing;
         let sync_limit_min = delays.sync_limit_ms_min().div_ceil(timing.tick_ms);
         let is_tick_enough = session_ms_min <= TIMEOUT_TICKS_MAX * timing.tick_ms
-            && (delays.fit_silence() || timing.sync_limit < sync_limit_min);
+            && (delays.fit_leader_timeout() || timing.sync_limit < sync_limit_min);
         if !is_tick_enough && timing.tick_ms < TICK_MS_MAX {
             timing.tick_ms = TICK_MS_MAX.min(timing.tick_ms * 5 / 4);
         } else if timing.sync_limit < sync_limit_min {
@@ -381,7 +386,7 @@ fn meet_conditions(scenario: &mut Scenario) {
     }
 }
 
-/// How much longer than usual faults and the pauses between them are, in thousandths.
+/// The factor by which faults and the pauses between them are stretched, in thousandths.
 fn pace_permille(scenario: &Scenario) -> u64 {
     if scenario.settings.profile.is_empty() {
         return 1000;
@@ -390,7 +395,7 @@ fn pace_permille(scenario: &Scenario) -> u64 {
     (tick_ms * 1000 / tick_ms.clamp(USUAL_TICK_MS.0, USUAL_TICK_MS.1)).clamp(400, 4000)
 }
 
-/// The usual faults at the pace of the scenario's timeouts, and those of its profile.
+/// Generates the usual faults, scaled to the scenario's timeouts, and the faults of its profile.
 pub(crate) fn plan(scenario: &Scenario, subject: &Subject) -> Vec<PlannedFault> {
     let (settings, chaos_ms) = (&scenario.settings, scenario.phases.chaos_ms);
     let pace = pace_permille(scenario);
@@ -405,21 +410,21 @@ pub(crate) fn plan(scenario: &Scenario, subject: &Subject) -> Vec<PlannedFault> 
         ..*subject
     };
     let mut plan = generate(&usual, &usual_subject);
-    let draws = &mut fork(scenario.seed, "profile plan");
-    // Other faults would hide what a long one does.
+    let rng = &mut fork(scenario.seed, "profile plan");
+    // Other faults would mask the effect of a long fault.
     if settings.has(Feature::LongFault) || settings.has(Feature::NameOutage) {
-        plan.retain(|_| draws.chance(250));
+        plan.retain(|_| rng.chance(250));
     }
     for planned in &mut plan {
         planned.at_ms = planned.at_ms * pace / 1000;
         planned.for_ms = (planned.for_ms * pace).div_ceil(1000);
-        if matches!(planned.fault, Fault::Pause { .. }) && draws.chance(400) {
-            planned.for_ms = near_a_timeout(scenario, draws);
+        if matches!(planned.fault, Fault::Pause { .. }) && rng.chance(400) {
+            planned.for_ms = near_a_timeout(scenario, rng);
         }
     }
     if scenario.intensity_permille > 0 {
         for feature in &settings.profile {
-            plan.extend(faults_of(*feature, scenario, draws));
+            plan.extend(faults_of(*feature, scenario, rng));
         }
     }
     plan.retain(|planned| planned.at_ms < chaos_ms);
@@ -428,9 +433,9 @@ pub(crate) fn plan(scenario: &Scenario, subject: &Subject) -> Vec<PlannedFault> 
 }
 
 /// A duration just below or just above one of the timeouts.
-fn near_a_timeout(scenario: &Scenario, draws: &mut RandomStream) -> u64 {
+fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64 {
     let timing = &scenario.settings.timing;
-    let timeout_ms = draws.pick(&[
+    let timeout_ms = rng.pick(&[
         timing.tick_ms,
         2 * Delays::of(scenario).silence_ms,
         timing.tick_ms * timing.sync_limit,
@@ -438,23 +443,23 @@ fn near_a_timeout(scenario: &Scenario, draws: &mut RandomStream) -> u64 {
         timing.session_timeout_ms * 2 / 3,
         timing.session_timeout_ms,
     ]);
-    (timeout_ms * draws.range(85, 115) / 100).max(1)
+    (timeout_ms * rng.range(85, 115) / 100).max(1)
 }
 
-fn faults_of(feature: Feature, scenario: &Scenario, draws: &mut RandomStream) -> Vec<PlannedFault> {
+fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> Vec<PlannedFault> {
     let (chaos_ms, timing) = (scenario.phases.chaos_ms, &scenario.settings.timing);
     let planned = |at_ms, for_ms, fault| PlannedFault {
         at_ms,
         for_ms,
         fault,
     };
-    let start_ms = draws.range(chaos_ms / 20, chaos_ms / 3);
+    let start_ms = rng.range(chaos_ms / 20, chaos_ms / 3);
     let members = (1..=scenario.cluster.members()).map(Target::Server);
-    let lose_leader = |draws: &mut RandomStream, at_ms| {
+    let lose_leader = |rng: &mut RandomStream, at_ms| {
         let (target, death) = (Target::Leader, Death::Crash);
-        let fault = draws.pick(&[0, 1]);
+        let fault = rng.pick(&[0, 1]);
         let fault = [Fault::Terminate { target }, Fault::Kill { target, death }][fault].clone();
-        planned(at_ms, draws.log_range(100, chaos_ms), fault)
+        planned(at_ms, rng.log_range(100, chaos_ms), fault)
     };
     match feature {
         Feature::LongFault => {
@@ -464,40 +469,39 @@ fn faults_of(feature: Feature, scenario: &Scenario, draws: &mut RandomStream) ->
                 followers => Target::Follower(followers),
             };
             let last_member = Target::Server(scenario.cluster.members());
-            let target = draws.pick(&[Target::Leader, successor, successor, last_member]);
-            let way = draws.pick(&[Direction::Both, Direction::In, Direction::Out]);
+            let target = rng.pick(&[Target::Leader, successor, successor, last_member]);
+            let way = rng.pick(&[Direction::Both, Direction::In, Direction::Out]);
             let faults = [
                 Fault::StuckDisk { target },
                 Fault::DiskFull { target },
                 Fault::Pause { target },
                 Fault::Isolate { target, way },
             ];
-            let fault = faults[draws.weighted(&[5, 1, 1, 1])].clone();
-            let soon_ms = draws.log_range(1, chaos_ms / 8);
+            let fault = faults[rng.weighted(&[5, 1, 1, 1])].clone();
+            let soon_ms = rng.log_range(1, chaos_ms / 8);
             vec![
-                planned(start_ms, draws.range(chaos_ms / 3, chaos_ms), fault),
-                lose_leader(draws, start_ms + soon_ms),
+                planned(start_ms, rng.range(chaos_ms / 3, chaos_ms), fault),
+                lose_leader(rng, start_ms + soon_ms),
             ]
         }
         Feature::NameOutage => {
-            let hangs = draws.chance(500);
-            let soon_ms = draws.log_range(1, chaos_ms / 8);
+            let hangs = rng.chance(500);
+            let soon_ms = rng.log_range(1, chaos_ms / 8);
             vec![
                 planned(start_ms, chaos_ms, Fault::NameOutage { hangs }),
-                lose_leader(draws, start_ms + soon_ms),
+                lose_leader(rng, start_ms + soon_ms),
             ]
         }
         Feature::Restarts => {
-            let pause_ms = timing.restart_ms + draws.log_range(100, chaos_ms / 8);
+            let pause_ms = timing.restart_ms + rng.log_range(100, chaos_ms / 8);
             let times = (start_ms..chaos_ms).step_by(pause_ms as usize);
             let rounds = members.clone().chain(members);
             let restart = |(at_ms, target)| planned(at_ms, 0, Fault::Terminate { target });
             times.zip(rounds).map(restart).collect()
         }
         Feature::Overload => {
-            let extra_us =
-                1000 * draws.log_range(timing.tick_ms, timing.tick_ms * timing.sync_limit);
-            let is_network = draws.chance(500);
+            let extra_us = 1000 * rng.log_range(timing.tick_ms, timing.tick_ms * timing.sync_limit);
+            let is_network = rng.chance(500);
             let slow = |target| {
                 let fault = if is_network {
                     Fault::LatencySpike { target, extra_us }

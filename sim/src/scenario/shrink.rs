@@ -1,4 +1,4 @@
-//! Makes the settings of a failing scenario smaller.
+//! Shrinks the settings of a failing scenario.
 
 use crate::Gamekeeper;
 use gamekeeper_runner::shrink::Shrinker;
@@ -6,7 +6,8 @@ use gamekeeper_runner::shrink::Shrinker;
 /// Values of this length are not shortened further.
 const VALUE_BYTES: u64 = 8;
 
-/// Operator actions, whole workloads, then clients, then the size of their operations.
+/// Removes operator actions, then whole workloads, then clients, and then reduces the size of their
+/// operations.
 pub(crate) fn drop_work(shrinker: &mut Shrinker<'_, Gamekeeper>) {
     shrinker.try_with(|s| s.settings.operator.plan.clear());
     for at in (0..shrinker.best().settings.operator.plan.len()).rev() {

@@ -1,4 +1,4 @@
-//! Scenario files, and smaller scenarios, with the settings of Gamekeeper.
+//! Tests of scenario files and shrinking with Gamekeeper's settings.
 
 use super::*;
 use crate::Gamekeeper;
@@ -18,31 +18,31 @@ fn complete(text: &str) -> Result<Scenario, ScenarioError> {
 
 fn lines(text: &str) -> Vec<String> {
     complete(text)
-        .expect_err("it has mistakes")
+        .expect_err("the file has errors")
         .lines()
         .to_vec()
 }
 
 #[test]
-fn scenario_written_out_reads_back_equal() {
+fn scenario_round_trips_through_a_file() {
     for seed in (0..300).chain([u64::MAX]) {
-        let mut drawn = generate(seed, INTENSITY_NORMAL);
-        drawn.network.links = vec![Link {
+        let mut generated = generate(seed, INTENSITY_NORMAL);
+        generated.network.links = vec![Link {
             servers: vec![1],
             to: vec![2, 3],
             round_trip_ms: 0,
         }];
-        drawn.settings.workloads[0].servers = vec![2, 1];
-        let text = drawn.to_toml();
+        generated.settings.workloads[0].servers = vec![2, 1];
+        let text = generated.to_toml();
         assert_eq!(
             Scenario::from_toml(&Gamekeeper::default(), &text).as_ref(),
-            Ok(&drawn),
+            Ok(&generated),
             "{text}"
         );
         let file = ScenarioFile::parse(&text).unwrap();
         assert_eq!(
             file.complete(&Gamekeeper::default(), seed, INTENSITY_NORMAL),
-            Ok(drawn),
+            Ok(generated),
             "{text}"
         );
     }
@@ -53,10 +53,10 @@ fn scenario_written_out_reads_back_equal() {
 fn an_empty_file_changes_nothing() {
     let empty = ScenarioFile::parse("").unwrap();
     for seed in 0..2000 {
-        let drawn = generate(seed, INTENSITY_NORMAL);
+        let generated = generate(seed, INTENSITY_NORMAL);
         assert_eq!(
             empty.complete(&Gamekeeper::default(), seed, INTENSITY_NORMAL),
-            Ok(drawn),
+            Ok(generated),
             "{seed}"
         );
     }
@@ -64,15 +64,15 @@ fn an_empty_file_changes_nothing() {
 
 #[test]
 fn file_replaces_its_values_and_changes_no_others() {
-    let drawn = draw(7);
+    let generated = draw(7);
     let fixed = complete("[cluster]\nvoters = 5\nobservers = 2\n").unwrap();
     assert_eq!((fixed.cluster.voters, fixed.cluster.observers), (5, 2));
-    assert_eq!(fixed.settings.sizes, drawn.settings.sizes);
-    assert_eq!(fixed.settings.workloads, drawn.settings.workloads);
+    assert_eq!(fixed.settings.sizes, generated.settings.sizes);
+    assert_eq!(fixed.settings.workloads, generated.settings.workloads);
 }
 
 #[test]
-fn file_that_says_little_is_complete() {
+fn partial_file_is_completed() {
     let fixed = complete("[[workloads]]\n[[workloads]]\nthink_ms_min = 5000").unwrap();
     assert_eq!(fixed.settings.workloads[0], Workload::default());
     assert_eq!(fixed.settings.workloads[1].think_ms_max, 5000);
@@ -94,7 +94,7 @@ fn file_that_says_little_is_complete() {
 }
 
 #[test]
-fn the_link_that_names_the_fewest_servers_counts_in_any_order() {
+fn most_specific_link_applies_in_any_order() {
     let cluster = "cluster = { voters = 3, observers = 1 }\n";
     let all = "[[network.links]]\nservers = [1, 4]\nround_trip_ms = 35\n";
     let one = "[[network.links]]\nservers = [4]\nround_trip_ms = 80\n";
@@ -108,7 +108,7 @@ fn the_link_that_names_the_fewest_servers_counts_in_any_order() {
 }
 
 #[test]
-fn all_mistakes_are_told_with_their_lines() {
+fn all_errors_are_reported_with_their_lines() {
     let found = lines(
         "[cluster]
 votrs = 3
@@ -137,10 +137,10 @@ fault.target = 'server 4'
 ",
     );
     let expected = [
-        "line 2: `cluster.votrs`: no such key, only one of `observers`, `spares`, `voters`",
-        "line 6: `sizes.read_bytes`: must be an integer from 0, not integer `-1`",
+        "line 2: `cluster.votrs`: unknown key, expected one of `observers`, `spares`, `voters`",
+        "line 6: `sizes.read_bytes`: must be a non-negative integer, not integer `-1`",
         "line 7: `sizes.drain_limit`: must be 1 to 1048576, not 0",
-        "line 9: `workloads[0].clients`: must be an integer from 0, not string \"many\"",
+        "line 9: `workloads[0].clients`: must be a non-negative integer, not string \"many\"",
         "line 10: `workloads[0].keys`: must be 1 to 10000, not 0",
         "line 13: `plan[0].fault.kind`: must be one of",
         "line 17: `plan[1].fault.target`: `boss` is not a target",
@@ -155,14 +155,14 @@ fault.target = 'server 4'
 }
 
 #[test]
-fn values_that_cannot_work_together_are_refused_with_the_reason() {
+fn conflicting_values_are_rejected_with_the_reason() {
     for (text, reason) in [
         ("[timing]\nsession_timeout_ms = 1", "2 ticks"),
+        ("[timing]\ntick_ms = 20\nsync_limit = 2", "drops a follower"),
         (
-            "[timing]\ntick_ms = 20\nsync_limit = 2",
-            "gives a follower up",
+            "[disk.sync]\nbase_us = 1500000",
+            "a follower responds after",
         ),
-        ("[disk.sync]\nbase_us = 1500000", "a follower answers after"),
         ("[phases]\nconverge_ms_max = 10", "an election and a write"),
         (
             "plan = [{ at_ms = 1, fault = { kind = 'partition-ring' } }]",
@@ -276,7 +276,7 @@ fn everything_irrelevant_is_removed_and_the_failure_stays_the_same() {
     assert_eq!(
         shrunk.verdict,
         invalid("P5", "2 faults"),
-        "not another failure"
+        "the failure must stay the same"
     );
     let s = &shrunk.scenario;
     assert!((3000..3500).contains(&s.phases.chaos_ms), "{:?}", s.phases);
@@ -293,7 +293,7 @@ fn everything_irrelevant_is_removed_and_the_failure_stays_the_same() {
 }
 
 #[test]
-fn same_scenario_shrinks_to_the_same() {
+fn shrinking_is_deterministic() {
     let once = || shrink(&Gamekeeper::default(), &failing(), 60, verdict, |_| {}).unwrap();
     let first = once();
     assert_eq!(first, once());
@@ -322,7 +322,7 @@ fn no_scenario_is_run_twice() {
 }
 
 #[test]
-fn scenario_that_does_not_fail_is_refused() {
+fn scenario_that_does_not_fail_is_rejected() {
     let without_faults = generate(1, 0);
     let error = shrink(
         &Gamekeeper::default(),

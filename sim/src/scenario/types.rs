@@ -8,8 +8,8 @@ use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Settings {
-    /// How a generated run differs from an ordinary one. In a file, only `leader-does-not-serve`, `read-only-mode` and
-    /// the features that add faults have an effect.
+    /// How a generated run differs from an ordinary one. In a file, only `leader-does-not-serve`,
+    /// `read-only-mode` and the features that add faults have an effect.
     pub profile: Vec<Feature>,
     pub start: Start,
     pub timing: Timing,
@@ -42,7 +42,7 @@ impl fmt::Display for Settings {
         }
         writeln!(
             f,
-            "sizes      segment {} B, batch {} B, snapshot every {} txns, chunk {} B, window {} txns, drain {}; outstanding {} proposals, {} requests a client",
+            "sizes      segment {} B, batch {} B, snapshot every {} txns, chunk {} B, window {} txns, drain {}; outstanding {} proposals, {} requests per client",
             s.segment_bytes,
             s.batch_bytes_max,
             s.snapshot_every_txns,
@@ -56,9 +56,10 @@ impl fmt::Display for Settings {
             .workloads
             .iter()
             .map(|w| {
-                let near = match w.servers.is_empty() {
-                    true => String::new(),
-                    false => format!(" at servers {:?}", w.servers),
+                let near = if w.servers.is_empty() {
+                    String::new()
+                } else {
+                    format!(" at servers {:?}", w.servers)
                 };
                 format!("{} {} ({} keys){near}", w.clients, w.kind.name(), w.keys)
             })
@@ -82,45 +83,45 @@ pub struct Start {
 pub struct Sizes {
     /// Size at which a log segment is closed.
     pub segment_bytes: u64,
-    /// Most bytes written to the log between two syncs.
+    /// Maximum bytes written to the log between two syncs.
     pub batch_bytes_max: u64,
     /// Bytes per read during recovery.
     pub read_bytes: u64,
     pub snapshot_every_txns: u64,
-    /// At least 2.
+    /// The number of retained snapshots, at least 2.
     pub snapshots_kept: u64,
     /// Bytes of a snapshot in one message.
     pub snapshot_chunk_bytes: u64,
     /// Committed transactions kept in memory for DIFF.
     pub history_entries_max: u64,
-    /// Most bytes of them.
+    /// Maximum total size of those transactions.
     pub history_bytes_max: u64,
-    /// Most messages that a server's driver takes in one poll.
+    /// Maximum number of messages that a server's driver handles in one poll.
     pub drain_limit: u64,
-    /// Time between two searches for containers and nodes whose time to live is over.
+    /// Interval between two scans for empty containers and nodes whose TTL has elapsed.
     pub expiry_check_ms: u64,
-    /// Most outstanding proposals of a leader, and their bytes.
+    /// Maximum number and total size of a leader's outstanding proposals.
     pub proposals_max: u64,
     pub proposal_bytes_max: u64,
-    /// Most requests that wait at a leader because of that.
+    /// Maximum number of requests that queue at a leader because of the proposal limits.
     pub backlog_max: u64,
-    /// Most unanswered requests of a client, and their bytes.
+    /// Maximum number and total size of one client's outstanding requests.
     pub conn_requests_max: u64,
     pub conn_bytes_max: u64,
-    /// Bytes of all clients' unanswered requests.
+    /// Maximum total size of all clients' outstanding requests.
     pub request_bytes_max: u64,
-    /// Most bytes that wait for a learner behind its snapshot.
+    /// Maximum bytes queued for a learner while it receives a snapshot.
     pub sync_backlog_bytes_max: u64,
-    /// Most transactions of an epoch; 4294967294 in production.
+    /// Maximum number of transactions in an epoch; 4294967294 in production.
     pub epoch_txns_max: u64,
-    /// Bytes of the requests that wait at a leader.
+    /// Maximum total size of the requests that queue at a leader.
     pub backlog_bytes_max: u64,
-    /// Bytes of entries that a learner has not acknowledged.
+    /// Maximum total size of the entries that a learner has not acknowledged.
     pub learner_window_bytes: u64,
-    /// Most unsent bytes on a connection to another server, and to a client.
+    /// Maximum unsent bytes on a connection to another server, and to a client.
     pub link_backlog_bytes_max: u64,
     pub client_backlog_bytes_max: u64,
-    /// Bytes of all clients' watches, and of one client's.
+    /// Maximum total size of all clients' watches, and of one client's watches.
     pub watch_bytes_max: u64,
     pub conn_watch_bytes_max: u64,
 }
@@ -131,7 +132,8 @@ pub struct Sizes {
 pub struct Workload {
     pub kind: WorkloadKind,
     pub clients: u64,
-    /// The servers that the clients connect to; they are near the first. Empty: all servers.
+    /// The servers that the clients connect to, or all servers if empty. The clients are near the
+    /// first server in the list.
     pub servers: Vec<u16>,
     /// Shortest pause of a client between two steps.
     pub think_ms_min: u64,
@@ -141,9 +143,9 @@ pub struct Workload {
     pub keys: u64,
     /// Largest value written.
     pub value_bytes_max: u64,
-    /// Most requests of one client in flight.
+    /// Maximum number of requests in flight per client.
     pub pipeline: u64,
-    /// In how many of a thousand steps a client first moves to another server.
+    /// The probability that a client moves to another server before a step, in thousandths.
     pub roam_permille: u64,
 }
 

@@ -10,7 +10,7 @@ fn sim(args: &[&str]) -> Output {
     sim_in(&std::env::temp_dir(), args)
 }
 
-/// Run directories without a path are made in `dir`.
+/// Runs the binary in `dir`, where it creates run directories by default.
 fn sim_in(dir: &Path, args: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim"))
         .current_dir(dir)
@@ -21,14 +21,14 @@ fn sim_in(dir: &Path, args: &[&str]) -> Output {
 
 fn temp(name: &str, text: &str) -> PathBuf {
     let path = std::env::temp_dir().join(format!("gamekeeper-cli-{}-{name}", std::process::id()));
-    fs::write(&path, text).expect("the folder for temporary files is writable");
+    fs::write(&path, text).expect("the temporary directory is writable");
     path
 }
 
-/// Exit code 2, nothing on standard output, and one line on standard error that contains the word.
+/// Asserts exit code 2, empty standard output, and one line on standard error that contains `word`.
 fn fails_with(args: &[&str], word: &str) {
     let output = sim(args);
-    let text = String::from_utf8(output.stderr).expect("complaints are text");
+    let text = String::from_utf8(output.stderr).expect("standard error is UTF-8");
     assert_eq!(output.status.code(), Some(2), "{args:?}: {text}");
     assert_eq!(text.lines().count(), 1, "{args:?}: {text}");
     assert!(text.contains(word), "{args:?}: {text}");
@@ -36,7 +36,7 @@ fn fails_with(args: &[&str], word: &str) {
 }
 
 #[test]
-fn wrong_usage_is_exit_code_2_and_one_line() {
+fn usage_error_is_exit_code_2_and_one_line() {
     fails_with(&[], "--seed");
     fails_with(&["--flood"], "--flood");
     fails_with(&["--seed", "many"], "many");
@@ -58,12 +58,12 @@ fn wrong_usage_is_exit_code_2_and_one_line() {
 fn unwritable_path_is_reported_before_a_run() {
     let file = temp("in-the-way", "");
     let inside = file.join("run");
-    let inside = inside.to_str().expect("a plain path");
+    let inside = inside.to_str().expect("the path is UTF-8");
     let many = "0..1000000000";
     fails_with(&["--seed", "1", "--out", inside], inside);
     fails_with(&["sweep", "--seeds", many, "--out", inside], inside);
     fails_with(&["shrink", "--seed", "1", "--out", inside], "in-the-way");
-    fs::remove_file(file).expect("it was there");
+    fs::remove_file(file).expect("the path exists");
 }
 
 #[test]
@@ -126,10 +126,10 @@ fn invalid_scenarios_are_exit_code_2_and_one_line() {
         ),
     ] {
         let path = temp(name, text);
-        let path = path.to_str().expect("a plain path");
+        let path = path.to_str().expect("the path is UTF-8");
         fails_with(&["--scenario", path], word);
         fails_with(&["sweep", "--seeds", "0..2", "--scenario", path], word);
-        fs::remove_file(path).expect("it was there");
+        fs::remove_file(path).expect("the path exists");
     }
 }
 
@@ -144,12 +144,12 @@ fn traffic(lines: &str) -> String {
 #[test]
 fn binary_file_is_not_a_scenario() {
     let path = temp("bytes", "");
-    fs::write(&path, [0xff, 0xfe, 0x00, 0x80]).expect("it is writable");
+    fs::write(&path, [0xff, 0xfe, 0x00, 0x80]).expect("the file is writable");
     fails_with(
-        &["--scenario", path.to_str().expect("a plain path")],
+        &["--scenario", path.to_str().expect("the path is UTF-8")],
         "TOML file",
     );
-    fs::remove_file(path).expect("it was there");
+    fs::remove_file(path).expect("the path exists");
 }
 
 #[test]
@@ -159,18 +159,18 @@ fn missing_run_directory_is_exit_code_2_and_one_line() {
     fails_with(&["shrink", "/nowhere"], "/nowhere");
 }
 
-/// Every file of a run directory: deleted, emptied, truncated and overwritten.
+/// Deletes, empties, truncates and overwrites each file of a run directory.
 #[test]
-fn damaged_run_directory_is_exit_code_2_and_names_the_file() {
+fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
     let dir = temp("run", "");
-    fs::remove_file(&dir).expect("it was there");
+    fs::remove_file(&dir).expect("the path exists");
     let scenario = temp(
         "short.toml",
         "plan = []\n[phases]\nwarmup_ms = 1500\nchaos_ms = 200\n",
     );
     let (dir_text, scenario_text) = (
-        dir.to_str().expect("a plain path"),
-        scenario.to_str().expect("a plain path"),
+        dir.to_str().expect("the path is UTF-8"),
+        scenario.to_str().expect("the path is UTF-8"),
     );
     let kept = sim(&["--scenario", scenario_text, "--out", dir_text]);
     assert_ne!(kept.status.code(), Some(2), "{kept:?}");
@@ -185,8 +185,8 @@ fn damaged_run_directory_is_exit_code_2_and_names_the_file() {
         "trace.log",
     ] {
         let path = dir.join(name);
-        let whole = fs::read(&path).expect("it was written");
-        fs::remove_file(&path).expect("it was written");
+        let whole = fs::read(&path).expect("the path was written");
+        fs::remove_file(&path).expect("the path was written");
         fails_with(&["replay", dir_text], name);
         let half = &whole[..whole.len() / 2];
         for broken in [&b""[..], half, b"\xff\xfe\x00\x01", b"{\"seed\":", b"[x"] {
@@ -195,37 +195,39 @@ fn damaged_run_directory_is_exit_code_2_and_names_the_file() {
             if (broken.is_empty() && recorded) || (broken == half && name == "version") {
                 continue;
             }
-            fs::write(&path, broken).expect("it is writable");
+            fs::write(&path, broken).expect("the file is writable");
             fails_with(&["replay", dir_text], name);
         }
-        fs::write(&path, whole).expect("it is writable");
+        fs::write(&path, whole).expect("the file is writable");
     }
-    fs::remove_dir_all(dir).expect("it was there");
-    fs::remove_file(scenario).expect("it was there");
+    fs::remove_dir_all(dir).expect("the path exists");
+    fs::remove_file(scenario).expect("the path exists");
 }
 
 #[test]
 fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
     let scenarios = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/negative");
     let negative = scenarios.join("rollback.toml");
-    let negative = negative.to_str().expect("a plain path");
+    let negative = negative.to_str().expect("the path is UTF-8");
     let dir = temp("shrunk", "");
-    fs::remove_file(&dir).expect("it was there");
-    fs::create_dir(&dir).expect("the folder for temporary files is writable");
+    fs::remove_file(&dir).expect("the path exists");
+    fs::create_dir(&dir).expect("the temporary directory is writable");
     let out = dir.join("shrunk.toml");
-    let out_text = out.to_str().expect("a plain path");
+    let out_text = out.to_str().expect("the path is UTF-8");
     let args = ["shrink", "--seed", "2", "--scenario", negative];
     let shrunk = sim_in(
         &dir,
         &[&args[..], &["--runs", "12", "--out", out_text]].concat(),
     );
-    let printed = String::from_utf8(shrunk.stdout).expect("it is text");
+    let printed = String::from_utf8(shrunk.stdout).expect("the text is UTF-8");
     assert_eq!(shrunk.status.code(), Some(0), "{printed}");
-    let story = printed.split("before the violation").nth(1);
-    let last = story.and_then(|story| story.lines().last()).unwrap_or("");
+    let timeline = printed.split("before the violation").nth(1);
+    let last = timeline
+        .and_then(|timeline| timeline.lines().last())
+        .unwrap_or("");
     assert!(
         last.starts_with('!'),
-        "the story ends with the violation: {printed}"
+        "the timeline ends with the violation: {printed}"
     );
     assert!(
         dir.join("runs/shrunk-2-rollback/version").exists(),
@@ -238,11 +240,12 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
             .unwrap_or("none")
             .to_string()
     };
-    let text = fs::read_to_string(&out).expect("it was written");
-    let file = Scenario::from_toml(&Gamekeeper::default(), &text).expect("it is complete");
+    let text = fs::read_to_string(&out).expect("the path was written");
+    let file =
+        Scenario::from_toml(&Gamekeeper::default(), &text).expect("the scenario is complete");
     assert!(file.phases.chaos_ms < 24_000, "{printed}");
     let again = sim(&["--scenario", out_text, "--out", &format!("{out_text}.run")]);
-    let ran = String::from_utf8(again.stdout).expect("it is text");
+    let ran = String::from_utf8(again.stdout).expect("the text is UTF-8");
     assert_eq!(again.status.code(), Some(1), "{ran}");
     assert_eq!(
         failure(&printed, "fails      "),
@@ -251,7 +254,7 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
     );
     let valid = sim(&["shrink", "--seed", "1", "--runs", "2", "--out", out_text]);
     assert_eq!(valid.status.code(), Some(2));
-    fs::remove_dir_all(dir).expect("it was written");
+    fs::remove_dir_all(dir).expect("the path was written");
 }
 
 #[test]
@@ -261,44 +264,44 @@ fn violation_is_exit_code_1_if_its_run_cannot_be_written() {
         "/../scenarios/negative/rollback.toml"
     );
     let dir = temp("unwritable", "");
-    fs::remove_file(&dir).expect("it was there");
-    fs::create_dir(&dir).expect("the folder for temporary files is writable");
-    fs::write(dir.join("runs"), "in the way").expect("it is writable");
+    fs::remove_file(&dir).expect("the path exists");
+    fs::create_dir(&dir).expect("the temporary directory is writable");
+    fs::write(dir.join("runs"), "in the way").expect("the file is writable");
     let ran = sim_in(&dir, &["--seed", "2", "--scenario", negative]);
-    let text = String::from_utf8(ran.stderr).expect("complaints are text");
+    let text = String::from_utf8(ran.stderr).expect("standard error is UTF-8");
     assert_eq!(ran.status.code(), Some(1), "{text}");
     assert!(text.contains("runs") && text.lines().count() == 1, "{text}");
-    fs::remove_dir_all(dir).expect("it was there");
+    fs::remove_dir_all(dir).expect("the path exists");
 }
 
 #[test]
 fn slow_disk_needs_only_a_target() {
     let text = "[cluster]\nvoters = 3\n[phases]\nchaos_ms = 2000\n[[plan]]\nat_ms = 1\nfor_ms = 1\n\
                 fault = { kind = \"slow-disk\", target = \"leader\" }";
-    let file = ScenarioFile::parse(text).expect("it is TOML");
+    let file = ScenarioFile::parse(text).expect("the file is valid TOML");
     file.complete(&Gamekeeper::default(), 1, 1000)
-        .expect("it is a scenario");
+        .expect("the file is a valid scenario");
 }
 
 #[test]
 fn invalid_history_is_explained_and_reduced() {
     let scenarios = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/negative");
     let negative = scenarios.join("rollback.toml");
-    let negative = negative.to_str().expect("a plain path");
+    let negative = negative.to_str().expect("the path is UTF-8");
     let out = std::env::temp_dir().join(format!("gamekeeper-why-{}", std::process::id()));
-    let out_text = out.to_str().expect("a plain path");
+    let out_text = out.to_str().expect("the path is UTF-8");
     let args = ["--seed", "2", "--scenario", negative, "--out", out_text];
     let ran = sim(&args);
-    let text = String::from_utf8(ran.stdout).expect("it is text");
+    let text = String::from_utf8(ran.stdout).expect("the text is UTF-8");
     assert_eq!(ran.status.code(), Some(1), "{text}");
-    let file = |name: &str| fs::read(out.join(name)).expect("it was written");
+    let file = |name: &str| fs::read(out.join(name)).expect("the path was written");
     let (words, reduced) = (file("explanation.txt"), file("reduced.jsonl"));
     assert!(words.starts_with(b"invalid: P"), "{text}");
     for name in ["explanation.txt", "reduced.jsonl"] {
         assert!(text.contains(&format!("{out_text}/{name}")), "{text}");
     }
     let checked = |bytes: &[u8]| {
-        let history = gamekeeper_checker::history::read(bytes).expect("it is a history");
+        let history = gamekeeper_checker::history::read(bytes).expect("the history is valid");
         let verdict = gamekeeper_checker::check(&history, &gamekeeper_checker::Options::default());
         (history.records.len(), verdict.property())
     };
@@ -306,9 +309,9 @@ fn invalid_history_is_explained_and_reduced() {
     assert!(small.0 * 10 < whole.0, "{small:?} of {whole:?}");
     assert!(small.1.is_some());
     assert_eq!(small.1, whole.1);
-    // The explanation is repeatable, and it is removed when a valid run is written to the
+    // The explanation is reproducible, and it is removed when a valid run is written to the
     // directory.
-    fs::remove_dir_all(&out).expect("it was there");
+    fs::remove_dir_all(&out).expect("the path exists");
     sim(&args);
     assert_eq!(
         (words, reduced),
@@ -317,24 +320,27 @@ fn invalid_history_is_explained_and_reduced() {
     let valid = sim(&["--seed", "5", "--intensity", "0", "--out", out_text]);
     assert_eq!(valid.status.code(), Some(0));
     assert!(!out.join("explanation.txt").exists() && !out.join("reduced.jsonl").exists());
-    fs::remove_dir_all(&out).expect("it was written");
+    fs::remove_dir_all(&out).expect("the path was written");
 }
 
 #[test]
 fn all_scenario_files_are_valid() {
     let scenarios = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
-    for folder in [
+    for directory in [
         scenarios.clone(),
         scenarios.join("negative"),
         scenarios.join("regressions"),
     ] {
-        for entry in fs::read_dir(folder).expect("the folder is there").flatten() {
+        for entry in fs::read_dir(directory)
+            .expect("the directory exists")
+            .flatten()
+        {
             let path = entry.path();
             if path.extension().is_none_or(|e| e != "toml") {
                 continue;
             }
-            let text = fs::read_to_string(&path).expect("it is text");
-            let file = ScenarioFile::parse(&text).expect("it is TOML");
+            let text = fs::read_to_string(&path).expect("the text is UTF-8");
+            let file = ScenarioFile::parse(&text).expect("the file is valid TOML");
             for seed in 0..20 {
                 let completed = file.complete(&Gamekeeper::default(), seed, 1000);
                 assert!(completed.is_ok(), "{}: {completed:?}", path.display());

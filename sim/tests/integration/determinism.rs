@@ -1,4 +1,4 @@
-//! A run depends only on its scenario: not on parallel runs, nor on what is recorded.
+//! Tests that a run depends only on its scenario, not on parallel runs or on what is recorded.
 
 use gamekeeper_runner::{Keep, Run, System};
 use gamekeeper_sim::Gamekeeper;
@@ -11,14 +11,14 @@ const SEEDS: std::ops::Range<u64> = 100..103;
 fn scenario(seed: u64) -> Scenario {
     let file = ScenarioFile::parse("[phases]\nchaos_ms = 6000\nwarmup_ms = 2500\n");
     file.and_then(|file| file.complete(&Gamekeeper::default(), seed, 6000))
-        .expect("the file is sound")
+        .expect("the file is valid")
 }
 
 fn run(seed: u64, keep: Keep) -> Run {
     Gamekeeper::default().run(&scenario(seed), keep)
 }
 
-/// Everything but the CPU time.
+/// Clears the CPU times, which are not reproducible.
 fn repeatable(mut run: Run) -> Run {
     run.outcome.cpu_ns = 0;
     run.outcome.checker_ns = 0;
@@ -42,10 +42,10 @@ fn run_is_the_same_alone_and_in_parallel() {
         assert_eq!(alone.outcome, together.outcome);
         assert!(
             alone.history == together.history,
-            "clients saw other things"
+            "the client histories differ"
         );
-        assert!(alone.events == together.events, "servers did other things");
-        assert!(alone.trace == together.trace, "the world went another way");
+        assert!(alone.events == together.events, "the server events differ");
+        assert!(alone.trace == together.trace, "the traces differ");
         assert!(!alone.history.is_empty() && !alone.events.is_empty());
     }
     let mut fingerprints: Vec<&str> = alone
@@ -54,7 +54,11 @@ fn run_is_the_same_alone_and_in_parallel() {
         .collect();
     fingerprints.sort_unstable();
     fingerprints.dedup();
-    assert_eq!(fingerprints.len(), alone.len(), "other seeds, other runs");
+    assert_eq!(
+        fingerprints.len(),
+        alone.len(),
+        "different seeds must give different runs"
+    );
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Forbids macros, types and crates that would make runs unrepeatable.
+//! Forbids macros, types and crates that would make runs nondeterministic.
 //!
 //! Most are also forbidden by the `clippy.toml` of each crate; this test finds those that clippy
 //! cannot name.
@@ -13,37 +13,46 @@ const INSIDE: [&str; 6] = ["core", "server", "client", "workload", "sim", "sim/d
 const FORBIDDEN: [(&str, &str); 14] = [
     (
         "select!",
-        "an unbiased choice draws from a process-global counter: race, or poll_fn",
+        "an unbiased choice depends on a process-global counter: use race or poll_fn",
     ),
-    ("HashMap", "iteration order differs between runs: BTreeMap"),
-    ("HashSet", "iteration order differs between runs: BTreeSet"),
-    ("ahash", "its seed is an address or a build's"),
-    ("foldhash", "its seed is an address or a build's"),
+    (
+        "HashMap",
+        "iteration order differs between runs: use BTreeMap",
+    ),
+    (
+        "HashSet",
+        "iteration order differs between runs: use BTreeSet",
+    ),
+    ("ahash", "its seed depends on an address or on the build"),
+    ("foldhash", "its seed depends on an address or on the build"),
     (
         "FuturesUnordered",
-        "its order hangs on wakes: a VecDeque and poll_fn",
+        "its order depends on wakeups: use a VecDeque and poll_fn",
     ),
-    ("tokio::spawn", "ask the runtime"),
-    ("tokio::time", "ask the runtime"),
-    ("tokio::net", "ask the runtime"),
-    ("tokio::fs", "ask the runtime"),
-    ("tokio::task", "ask the runtime"),
-    ("tokio::process", "ask the runtime"),
-    ("tokio::{", "a group hides the words above: one `use` each"),
-    ("thread_rng", "draws are forked from the seed"),
+    ("tokio::spawn", "use the Runtime trait"),
+    ("tokio::time", "use the Runtime trait"),
+    ("tokio::net", "use the Runtime trait"),
+    ("tokio::fs", "use the Runtime trait"),
+    ("tokio::task", "use the Runtime trait"),
+    ("tokio::process", "use the Runtime trait"),
+    (
+        "tokio::{",
+        "a grouped import hides forbidden paths: write one `use` per item",
+    ),
+    ("thread_rng", "derive random streams from the seed"),
 ];
 
-/// Binaries are not run in the simulator; the admin server is a part of one.
+/// True for binaries, which do not run in the simulator. The admin server is part of a binary.
 fn is_outside(path: &Path) -> bool {
     let file = path.file_name().and_then(|name| name.to_str());
     path.components().any(|part| part.as_os_str() == "bin")
         || matches!(file, Some("main.rs" | "admin.rs"))
 }
 
-fn sources(folder: &Path, into: &mut Vec<PathBuf>) {
-    let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{folder:?}: {error}"));
+fn sources(directory: &Path, into: &mut Vec<PathBuf>) {
+    let entries = fs::read_dir(directory).unwrap_or_else(|error| panic!("{directory:?}: {error}"));
     for entry in entries {
-        let path = entry.expect("can be listed").path();
+        let path = entry.expect("the directory is readable").path();
         if path.is_dir() {
             sources(&path, into);
         } else if path.extension().is_some_and(|end| end == "rs") && !is_outside(&path) {
@@ -56,13 +65,13 @@ fn sources(folder: &Path, into: &mut Vec<PathBuf>) {
 fn simulated_crates_use_nothing_that_breaks_replay() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut files = Vec::new();
-    for folder in INSIDE {
-        sources(&root.join(folder).join("src"), &mut files);
+    for directory in INSIDE {
+        sources(&root.join(directory).join("src"), &mut files);
     }
     assert!(files.len() > 50, "only {} files found", files.len());
     let mut found = Vec::new();
     for file in &files {
-        let text = fs::read_to_string(file).expect("can be read");
+        let text = fs::read_to_string(file).expect("the file is readable");
         for (number, line) in (1..).zip(text.lines()) {
             let code = line.split("//").next().unwrap_or_default();
             let words = FORBIDDEN.iter().filter(|(word, _)| code.contains(word));

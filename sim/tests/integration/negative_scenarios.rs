@@ -1,9 +1,9 @@
 //! Scenarios with faults outside the fault model: each run must be invalid, for the expected
 //! reason.
 //!
-//! A simulator that calls everything valid looks like a server without bugs. These runs show that
-//! faults are injected, histories are recorded and violations are found. Every file in
-//! `scenarios/negative` must be in the table below.
+//! A simulator that reports every run as valid is indistinguishable from a bug-free server. These
+//! runs show that faults are injected, histories are recorded and violations are found. Every file
+//! in `scenarios/negative` must be in the table below.
 
 use gamekeeper_rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
@@ -16,19 +16,19 @@ use std::path::PathBuf;
 /// File, seed, and the properties that may be reported; which one is found first depends on the
 /// seed.
 const NEGATIVE_SCENARIOS: [(&str, u64, &[&str]); 1] = [
-    // The damage cannot be detected: acknowledged writes are lost.
+    // Servers cannot detect the rollback, so acknowledged writes are lost.
     ("rollback.toml", 2, &["P1", "P6", "P9"]),
 ];
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/negative")
 }
 
 #[test]
 fn negative_scenarios_fail_for_the_expected_reason() {
     for (name, seed, properties) in NEGATIVE_SCENARIOS {
-        let text = fs::read_to_string(folder().join(name)).expect("the scenario is there");
-        let file = ScenarioFile::parse(&text).expect("the scenario is sound");
+        let text = fs::read_to_string(directory().join(name)).expect("the scenario file exists");
+        let file = ScenarioFile::parse(&text).expect("the scenario is valid");
         let scenario = file
             .complete(&Gamekeeper::default(), seed, 1000)
             .expect("the scenario is complete");
@@ -56,9 +56,12 @@ fn every_negative_scenario_is_tested() {
         .iter()
         .map(|(name, ..)| (*name, ()))
         .collect();
-    for entry in fs::read_dir(folder()).expect("the folder is there") {
-        let name = entry.expect("the folder can be read").file_name();
+    for entry in fs::read_dir(directory()).expect("the directory exists") {
+        let name = entry.expect("the directory is readable").file_name();
         let name = name.to_string_lossy();
-        assert!(known.contains_key(&*name), "{name} is in no table");
+        assert!(
+            known.contains_key(&*name),
+            "{name} is missing from NEGATIVE_SCENARIOS"
+        );
     }
 }

@@ -1,6 +1,6 @@
-//! Runs that once showed a bug are valid now.
+//! Tests that the scenarios that once exposed a bug are now valid.
 //!
-//! Each file in `scenarios/regressions` names on top the patch that brings the bug back
+//! The header of each file in `scenarios/regressions` names the patch that reintroduces the bug
 //! (`ci/mutants.sh --scenario FILE NAME`).
 
 use gamekeeper_rundir::Verdict;
@@ -14,20 +14,20 @@ const SEEDS: std::ops::Range<u64> = 0..1;
 
 #[test]
 fn regression_scenarios_are_valid() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/regressions");
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/regressions");
     let mut ran = 0;
-    for entry in fs::read_dir(folder).expect("the folder is there") {
-        let path = entry.expect("the folder can be read").path();
+    for entry in fs::read_dir(directory).expect("the directory exists") {
+        let path = entry.expect("the directory is readable").path();
         if path.extension().is_none_or(|e| e != "toml") {
             continue;
         }
-        let text = fs::read_to_string(&path).expect("the scenario is there");
+        let text = fs::read_to_string(&path).expect("the scenario file exists");
         assert!(
             text.contains("ci/mutants.sh"),
-            "{}: which mutant brings it back?",
+            "{}: the file must name the mutant that reintroduces the bug",
             path.display()
         );
-        let file = ScenarioFile::parse(&text).expect("the scenario is sound");
+        let file = ScenarioFile::parse(&text).expect("the scenario is valid");
         for seed in SEEDS {
             let scenario = file
                 .complete(&Gamekeeper::default(), seed, 1000)
@@ -38,5 +38,5 @@ fn regression_scenarios_are_valid() {
             ran += 1;
         }
     }
-    assert!(ran > 0, "no file is left");
+    assert!(ran > 0, "no regression scenario was found");
 }

@@ -1,4 +1,4 @@
-//! Sweeps in parts: on several machines, and after a kill.
+//! Tests of sweeps that are sharded, interrupted or resumed.
 
 use gamekeeper_reports::results::{Results, SweepRun};
 use gamekeeper_reports::sweep::{SweepSummary, merge};
@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-/// One that is valid, and one that fails: its fault needs a second server.
+/// A valid scenario, and a vacuous one whose fault needs a second server.
 const SCENARIOS: [(&str, &str); 2] = [
     (
         "valid.toml",
@@ -39,19 +39,21 @@ fn sweep(dir: &Path, flags: &[&str]) -> Command {
     command
 }
 
-/// All lines of a sweep, sorted by seed, and its summary, without what differs between machines.
+/// Reads the runs of a sweep, sorted by seed, and its summary, without machine-dependent values.
 fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
-    let files = gamekeeper_reports::sweep::find(&[dir]).expect("it has results");
+    let files = gamekeeper_reports::sweep::find(&[dir]).expect("the sweep has results");
     let results = files
         .iter()
-        .map(|file| Results::open(file).expect("it is whole"));
-    let runs = results.flat_map(|results| results.expect("it has begun"));
-    let mut runs: Vec<SweepRun> = runs.map(|run| run.expect("it is whole")).collect();
+        .map(|file| Results::open(file).expect("the results file is intact"));
+    let runs = results.flat_map(|results| results.expect("the sweep has started"));
+    let mut runs: Vec<SweepRun> = runs
+        .map(|run| run.expect("the results file is intact"))
+        .collect();
     runs.sort_by_key(|run| (run.outcome.seed, run.scenario.clone()));
     for run in &mut runs {
         (run.outcome.cpu_ns, run.outcome.checker_ns, run.dir) = (0, 0, None);
     }
-    let mut summary = merge(&[dir], |_| ()).expect("it has results");
+    let mut summary = merge(&[dir], |_| ()).expect("the sweep has results");
     (summary.cpu_ns, summary.checker_ns) = (0, 0);
     for kept in summary.failures.iter_mut().flat_map(|f| &mut f.kept) {
         *kept = kept.replace(&dir.display().to_string(), "");
@@ -60,30 +62,30 @@ fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
 }
 
 #[test]
-fn interrupted_sweep_says_what_is_left_and_how_to_run_it() {
+fn interrupted_sweep_prints_the_command_to_resume_it() {
     let name = format!("gamekeeper-interrupted-{}", std::process::id());
     let dir: PathBuf = std::env::temp_dir().join(name);
-    fs::create_dir_all(&dir).expect("the folder for temporary files is writable");
+    fs::create_dir_all(&dir).expect("the temporary directory is writable");
     let child = Command::new(env!("CARGO_BIN_EXE_sim"))
         .current_dir(&dir)
         .args(["sweep", "--seeds", "0..1000000", "--intensity", "0"])
         .args(["--jobs", "1", "--out", "my runs"])
         .stdout(Stdio::piped())
         .spawn()
-        .expect("it runs");
+        .expect("the command runs");
     let results = dir.join("my runs/results.jsonl");
     while fs::read_to_string(&results).map_or(0, |text| text.lines().count()) < 2 {
         thread::park_timeout(Duration::from_millis(1));
     }
     let pid = child.id().to_string();
     let sent = Command::new("kill").args(["-INT", &pid]).status();
-    assert!(sent.expect("it runs").success());
-    let ended = child.wait_with_output().expect("it ends");
-    let text = String::from_utf8(ended.stdout).expect("it is text");
+    assert!(sent.expect("the command runs").success());
+    let ended = child.wait_with_output().expect("the sweep exits");
+    let text = String::from_utf8(ended.stdout).expect("the text is UTF-8");
     assert_eq!(ended.status.code(), Some(3), "{text}");
     let rest = "sweep --seeds 0..1000000 --intensity 0 --out 'my runs' --resume";
     assert!(text.contains(rest), "{text}");
-    fs::remove_dir_all(dir).expect("it was written");
+    fs::remove_dir_all(dir).expect("the path was written");
 }
 
 #[test]
@@ -91,12 +93,14 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
     let name = format!("gamekeeper-sweeps-{}", std::process::id());
     let dir: PathBuf = std::env::temp_dir().join(name);
     let scenarios = dir.join("scenarios");
-    fs::create_dir_all(&scenarios).expect("the folder for temporary files is writable");
+    fs::create_dir_all(&scenarios).expect("the temporary directory is writable");
     for (name, text) in SCENARIOS {
-        fs::write(scenarios.join(name), text).expect("it is writable");
+        fs::write(scenarios.join(name), text).expect("the file is writable");
     }
 
-    let code = sweep(&dir, &["--out", "whole"]).status().expect("it runs");
+    let code = sweep(&dir, &["--out", "whole"])
+        .status()
+        .expect("the command runs");
     let whole = results(&dir.join("whole"));
     assert_eq!(whole.0.len(), RUNS);
     assert_eq!(code.code(), Some(whole.1.exit_code().into()));
@@ -105,32 +109,32 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
 
     for shard in ["0/4", "1/4", "2/4", "3/4"] {
         let code = sweep(&dir, &["--out", "shards", "--shard", shard]).status();
-        assert_ne!(code.expect("it runs").code(), Some(2));
+        assert_ne!(code.expect("the command runs").code(), Some(2));
     }
     assert!(results(&dir.join("shards")) == whole, "shards differ");
 
     let killed = dir.join("killed");
     let mut child = sweep(&dir, &["--out", "killed", "--jobs", "1"])
         .spawn()
-        .expect("it runs");
+        .expect("the command runs");
     let lines =
         || fs::read_to_string(killed.join("results.jsonl")).map_or(0, |text| text.lines().count());
     while lines() < 3 {
         thread::park_timeout(Duration::from_millis(1));
     }
-    child.kill().expect("it still runs");
-    child.wait().expect("it was killed");
-    let part = merge(&[&killed], |_| ()).expect("it has results");
+    child.kill().expect("the sweep is still running");
+    child.wait().expect("the sweep was killed");
+    let part = merge(&[&killed], |_| ()).expect("the sweep has results");
     let missing: u64 = part.not_run.values().sum();
     assert!(missing > 0 && part.runs + missing == RUNS as u64, "{part}");
     let code = sweep(&dir, &["--out", "killed", "--resume"]).status();
     assert_eq!(
-        code.expect("it runs").code(),
+        code.expect("the command runs").code(),
         Some(whole.1.exit_code().into())
     );
     assert!(
         results(&killed) == whole,
         "a run is missing, repeated or changed"
     );
-    fs::remove_dir_all(dir).expect("it was written");
+    fs::remove_dir_all(dir).expect("the path was written");
 }

@@ -1,19 +1,19 @@
 //! The clocks of one host, relative to the true time of the simulation.
 //!
-//! The monotonic clock never goes back, whatever faults are injected; the wall clock may.
+//! The monotonic clock never goes backwards, whatever faults are injected. The wall clock may.
 
 use gamekeeper_io::{Mono, Now};
 
 const MILLION: i64 = 1_000_000;
-/// Largest speed error, parts per million.
+/// Maximum clock drift, in parts per million.
 const DRIFT_PPM_MAX: i64 = 100_000;
 /// Unix time at the start of a simulation: 2024-01-01.
 pub(super) const EPOCH_WALL_MS: i64 = 1_704_067_200_000;
-/// The monotonic clock does not start at 0, so that a program that subtracts too much near its
-/// start is noticed in other environments too.
+/// Initial value of the monotonic clock. It is not 0, so that code that subtracts too much shortly
+/// after startup is detected in other environments too.
 const EPOCH_MONO_NS: u64 = 1_000_000_000;
 
-/// A monotonic clock with a speed error, and a wall clock based on it.
+/// A monotonic clock with drift, and a wall clock derived from it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HostClock {
     since_true_ns: u64,
@@ -52,7 +52,7 @@ impl HostClock {
         }
     }
 
-    /// The first true time at which the monotonic clock shows `at` or more.
+    /// The earliest true time at which the monotonic clock reads `at` or later.
     pub(super) fn true_ns(&self, at: Mono) -> u64 {
         let ahead = at.0.saturating_sub(self.since_mono_ns);
         if self.drift_ppm == 0 {
@@ -64,9 +64,12 @@ impl HostClock {
             .saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
 
-    /// From `true_ns` on the clocks run `ppm` fast, or slow if it is negative.
+    /// Makes the clocks run `ppm` fast from `true_ns` on, or slow if `ppm` is negative.
     pub(super) fn set_drift(&mut self, true_ns: u64, ppm: i64) {
-        assert!(ppm.abs() <= DRIFT_PPM_MAX, "no clock is {ppm} ppm off");
+        assert!(
+            ppm.abs() <= DRIFT_PPM_MAX,
+            "a drift of {ppm} ppm exceeds the limit"
+        );
         self.since_mono_ns = self.mono(true_ns).0;
         self.since_true_ns = true_ns;
         self.drift_ppm = ppm;
@@ -82,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timer_fires_at_the_first_time_the_clock_shows() {
+    fn timer_fires_as_soon_as_the_clock_reaches_its_deadline() {
         for ppm in [-50_000, -37, 0, 1, 499, 100_000] {
             let mut clock = HostClock::default();
             clock.set_drift(12_345, ppm);

@@ -1,12 +1,12 @@
 //! All connections and listeners of a simulation.
 //!
-//! A connection has two sides and two pipes. A side ends when its program closes it, or dies. The
-//! other side learns of it from its pipe, or from a reset after it has sent something, and
-//! otherwise not at all: a cut is not reported to anybody.
+//! A connection has two sides and two pipes. A side ends when its process closes it or dies. The
+//! peer detects this only by reading the end of the stream, or by receiving a reset after it has
+//! sent data. Partitions are not reported to either side.
 //!
-//! A reference names a connection by slot and serial number, so it never reaches a later connection
-//! in the same slot. Only the current program of a host can use its connections. A connection is
-//! freed when both sides have ended.
+//! A reference identifies a connection by slot and serial number, so it never refers to a later
+//! connection in the same slot. Only the current process of a host can use its connections. A
+//! connection is freed when both sides have ended.
 
 use super::dial::{Backlog, Dial};
 use super::host_id::HostId;
@@ -24,22 +24,22 @@ use tokio::io::ReadBuf;
 /// What happens to data that is written to a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteEffect {
-    /// It is delivered.
+    /// The data is delivered.
     Delivered,
-    /// It is lost, and the sender gets a reset after a round trip.
+    /// The data is lost, and the sender receives a reset after a round trip.
     Reset,
     Lost,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SideState {
-    /// In use by its program.
+    /// In use by its process.
     Open,
-    /// Closed by its program.
+    /// Closed by its process.
     Closed,
-    /// The program is dead; the machine answers with resets.
+    /// The process is dead, and the machine responds with resets.
     Dead,
-    /// The machine has no power; when it runs again, it answers with resets.
+    /// The machine has lost power. After a restart it responds with resets.
     Lost,
 }
 
@@ -49,9 +49,9 @@ pub(super) struct Side {
     has_read: bool,
     has_write: bool,
     pub(super) state: SideState,
-    /// From this time on the side knows that the connection is broken.
+    /// The time at which this side detects that the connection is broken.
     pub(super) broken_ns: u64,
-    /// A reset is due when both routes are free.
+    /// A reset is delivered as soon as both routes are unblocked.
     pub(super) reset_pending: bool,
 }
 
@@ -76,11 +76,11 @@ pub(super) struct Conn {
     pub(super) pipes: [Pipe; 2],
     /// The port that was dialled.
     port: u16,
-    /// One side lost the connection and does not answer (half-open).
+    /// One side has lost the connection and does not respond (half-open).
     pub(super) forgotten: bool,
 }
 
-/// One side of a connection, as its program holds it.
+/// A process's reference to its side of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct ConnRef {
     pub(super) slot: usize,
@@ -94,7 +94,7 @@ pub(super) enum Half {
     Write,
 }
 
-/// State of a host, as the network sees it.
+/// The network state of a host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Machine {
     pub(super) incarnation: u64,
@@ -116,7 +116,7 @@ impl Machine {
         }
     }
 
-    /// True for the current program of a host.
+    /// True if `incarnation` is the running process of this host.
     pub(super) fn runs(&self, incarnation: u64) -> bool {
         self.up && self.incarnation == incarnation
     }
@@ -148,7 +148,10 @@ pub(super) struct Net {
 
 impl Net {
     pub(super) fn new(config: NetConfig, key: Key) -> Net {
-        assert!(config.window_bytes > 0, "a window lets one byte through");
+        assert!(
+            config.window_bytes > 0,
+            "the window must be at least one byte"
+        );
         Net {
             config,
             key,
@@ -179,12 +182,12 @@ impl Net {
         self.serials
     }
 
-    /// Connections that are not freed yet.
+    /// The number of connections that have not been freed.
     pub(super) fn open(&self) -> usize {
         self.conns.len() - self.free.len()
     }
 
-    /// The connection, if the program that holds the reference still runs.
+    /// Returns the connection if the process that holds the reference is still running.
     fn usable(&mut self, me: ConnRef) -> Option<(&mut Conn, &Routes, &[Machine])> {
         let conn = self.conns.get_mut(me.slot)?.as_mut()?;
         let side = &conn.sides[me.side];
@@ -254,14 +257,14 @@ impl Net {
         if data.is_empty() {
             return Poll::Ready(Ok(0));
         }
-        let answer = conn.answer(me.side, now_ns, machines);
+        let effect = conn.effect(me.side, now_ns, machines);
         let pipe = &mut conn.pipes[me.side];
         let count = accepted(pipe, &config, data.len());
         if count == 0 {
             (pipe.writer).wait(env.timers, cx, now_ns, broken_ns);
             return Poll::Pending;
         }
-        match answer {
+        match effect {
             WriteEffect::Delivered => conn.send(env, routes, &config, me.side, &data[..count]),
             WriteEffect::Reset => {
                 pipe.discard(count);
@@ -338,11 +341,12 @@ impl Net {
 
 /// How many of `len` bytes a write accepts.
 fn accepted(pipe: &Pipe, config: &NetConfig, len: usize) -> usize {
-    let fits = pipe.room().min(len);
+    let fits = pipe.free_capacity().min(len);
     let key = pipe.key.and(purpose::SHORT).and(pipe.chunks);
-    match fits > 1 && key.chance(config.short_write_permille) {
-        true => 1 + key.and(1).below(fits as u64 - 1) as usize,
-        false => fits,
+    if fits > 1 && key.chance(config.short_write_permille) {
+        1 + key.and(1).below(fits as u64 - 1) as usize
+    } else {
+        fits
     }
 }
 
@@ -370,14 +374,15 @@ impl Conn {
         self.sides.iter().position(|side| side.host == host)
     }
 
-    /// What happens to data from side `side`.
-    fn answer(&self, side: usize, now_ns: u64, machines: &[Machine]) -> WriteEffect {
+    /// Determines what happens to data written by `side`.
+    fn effect(&self, side: usize, now_ns: u64, machines: &[Machine]) -> WriteEffect {
         let far = &self.sides[1 - side];
         if self.pipes[side].is_severed() {
             let knows = far.broken_ns <= now_ns || far.state != SideState::Open;
-            return match knows && !self.forgotten {
-                true => WriteEffect::Reset,
-                false => WriteEffect::Lost,
+            return if knows && !self.forgotten {
+                WriteEffect::Reset
+            } else {
+                WriteEffect::Lost
             };
         }
         match far.state {
@@ -401,13 +406,15 @@ impl Conn {
         let key = pipe.key.and(pipe.chunks);
         let latency_ns = routes.latency(here, there, key);
         let (first, last) = config.corruptible_ports;
-        let corrupt = match (first..=last).contains(&self.port) {
-            true => routes.get(here, there).corrupt_permille,
-            false => 0,
+        let corrupt = if (first..=last).contains(&self.port) {
+            routes.get(here, there).corrupt_permille
+        } else {
+            0
         };
-        let due_ns = match key.and(purpose::CORRUPT).chance(corrupt) {
-            true => pipe.push(&corrupted(data, key), env.now_ns, latency_ns),
-            false => pipe.push(data, env.now_ns, latency_ns),
+        let due_ns = if key.and(purpose::CORRUPT).chance(corrupt) {
+            pipe.push(&corrupted(data, key), env.now_ns, latency_ns)
+        } else {
+            pipe.push(data, env.now_ns, latency_ns)
         };
         pipe.reader.wake_at(env.timers, env.now_ns, due_ns);
         let numbers = [self.serial, data.len() as u64, due_ns];
@@ -423,8 +430,8 @@ impl Conn {
         pipe.reader.wake_at(env.timers, env.now_ns, due_ns);
     }
 
-    /// Side `side` gets a reset after a round trip and `extra_ns`, but not before the data on its
-    /// way to it, and only when both routes are free.
+    /// Schedules a reset for `side` after a round trip plus `extra_ns`. The reset never overtakes
+    /// data in flight to that side, and is deferred while either route is blocked.
     pub(super) fn schedule_reset(
         &mut self,
         env: &mut Env<'_>,
@@ -451,7 +458,7 @@ impl Conn {
         self.breaks_at(env, side, at_ns);
     }
 
-    /// From `at_ns` on side `side` knows that the connection is broken.
+    /// Makes `side` detect at `at_ns` that the connection is broken.
     pub(super) fn breaks_at(&mut self, env: &mut Env<'_>, side: usize, at_ns: u64) {
         let known = &mut self.sides[side];
         if at_ns >= known.broken_ns {

@@ -1,7 +1,8 @@
-//! Faults of network and clocks.
+//! Network and clock faults.
 //!
-//! Overlapping faults add up: each cut, clog, delay and refusal is ended by its own call. A route
-//! is the path *from* one host *to* another; the opposite direction is another route.
+//! Overlapping faults accumulate: each partition, clog, delay and connection refusal must be ended
+//! by its own call. A route is the path *from* one host *to* another; the opposite direction is a
+//! separate route.
 
 use super::conn::{Env, Net};
 use super::disk::Directory;
@@ -20,10 +21,10 @@ impl World {
         self.net(|net, _| net.routes.get_mut(from, to).latency = latency);
     }
 
-    /// Cuts a route. Neither host is told. Data on its way is held, and sent again some time after
-    /// the last cut has ended.
+    /// Partitions a route without notifying either host. Data in flight is held, and retransmitted
+    /// some time after the last partition has healed.
     pub fn cut(&self, from: HostId, to: HostId) {
-        assert!(from != to, "{from:?} cannot be cut off from itself");
+        assert!(from != to, "{from:?} cannot be partitioned from itself");
         self.net(|net, env| net.cut(env, from, to));
     }
 
@@ -32,18 +33,18 @@ impl World {
         self.cut(b, a);
     }
 
-    /// Ends one cut of a route.
+    /// Heals one partition of a route.
     pub fn heal(&self, from: HostId, to: HostId) {
         self.net(|net, env| net.heal(env, from, to));
     }
 
-    /// Ends one cut in each direction.
+    /// Heals one partition in each direction.
     pub fn heal_both(&self, a: HostId, b: HostId) {
         self.heal(a, b);
         self.heal(b, a);
     }
 
-    /// Cuts all routes between a host and these others.
+    /// Partitions a host from the hosts in `from`, in both directions.
     pub fn isolate(&self, host: HostId, from: &[HostId]) {
         for &other in from.iter().filter(|other| **other != host) {
             self.cut_both(host, other);
@@ -57,62 +58,65 @@ impl World {
         }
     }
 
-    /// Holds everything on a route.
+    /// Holds all traffic on a route.
     pub fn clog(&self, from: HostId, to: HostId) {
-        assert!(from != to, "{from:?} cannot be clogged to itself");
+        assert!(
+            from != to,
+            "the route from {from:?} to itself cannot be clogged"
+        );
         self.net(|net, env| net.clog(env, from, to));
     }
 
-    /// Ends one clog: everything that was held arrives at once.
+    /// Ends one clog. All held data is delivered without a retransmission delay.
     pub fn unclog(&self, from: HostId, to: HostId) {
         self.net(|net, env| net.unclog(env, from, to));
     }
 
-    /// Delays everything on a route by up to `extra_ns`.
+    /// Delays all traffic on a route by up to `extra_ns`.
     pub fn delay(&self, from: HostId, to: HostId, extra_ns: u64) {
         self.net(|net, env| net.delay(env, from, to, extra_ns, true));
     }
 
-    /// Ends one such delay.
+    /// Ends one [`World::delay`].
     pub fn undelay(&self, from: HostId, to: HostId, extra_ns: u64) {
         self.net(|net, env| net.delay(env, from, to, extra_ns, false));
     }
 
-    /// Flips a bit in so many of a thousand chunks; 0 ends it. Only connections to corruptible
-    /// ports are affected.
+    /// Flips a bit in each chunk with probability `permille` / 1000; 0 ends the fault. Only
+    /// connections to corruptible ports are affected.
     pub fn corrupt(&self, from: HostId, to: HostId, permille: u64) {
         self.net(|net, env| net.corrupt(env, from, to, permille));
     }
 
-    /// Breaks every connection between two hosts, and returns their number. A part of the data on
-    /// its way arrives, possibly ending in the middle of a frame. Each side notices after some
-    /// time, or only by its own timeout.
+    /// Breaks every connection between two hosts, and returns their number. A prefix of the data in
+    /// flight arrives, possibly ending in the middle of a frame. Each side detects the failure
+    /// after a delay, or only through its own timeout.
     pub fn break_connections(&self, a: HostId, b: HostId) -> usize {
         self.net(|net, env| net.break_between(env, a, b))
     }
 
-    /// Half-open connections: `forgetter` loses its connections to `other`, which is not told and
-    /// gets no answers. Returns their number.
+    /// Creates half-open connections: `forgetter` loses its connections to `other`, which is not
+    /// notified and receives no responses. Returns the number of connections.
     pub fn forget_connections(&self, forgetter: HostId, other: HostId) -> usize {
         self.net(|net, env| net.forget_between(env, forgetter, other))
     }
 
-    /// Refuses new connections to a host, even if a program listens.
+    /// Refuses new connections to a host, even if a process is listening.
     pub fn refuse_connects(&self, host: HostId) {
         self.net(|net, env| net.refuse(env, host, true));
     }
 
-    /// Ends one such refusal.
+    /// Ends one [`World::refuse_connects`].
     pub fn allow_connects(&self, host: HostId) {
         self.net(|net, env| net.refuse(env, host, false));
     }
 
-    /// Ends all faults of routes.
+    /// Ends all route faults.
     pub fn heal_network(&self) {
         self.net(Net::heal_all);
     }
 
-    /// How often one host has tried to connect to another.
+    /// The number of connection attempts from one host to another.
     pub fn dials(&self, from: HostId, to: HostId) -> u64 {
         self.net(|net, _| net.routes.get_mut(from, to).dials)
     }
@@ -122,7 +126,7 @@ impl World {
         self.net(|net, _| net.open())
     }
 
-    /// Changes the speed of a host's clocks, in parts per million. Timers that are already set may
+    /// Sets the drift of a host's clocks, in parts per million. Timers that are already armed may
     /// fire late.
     pub fn set_drift(&self, host: HostId, ppm: i64) {
         self.inner.with(|state, env| {
@@ -152,7 +156,7 @@ impl World {
         }
     }
 
-    /// The directory that a host opened first, if there is one.
+    /// Calls `act` with the first directory that a host opened, if there is one.
     pub(super) fn with_directory<T>(
         &self,
         host: HostId,

@@ -14,7 +14,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
-/// Connections that wait for `accept` on one listener.
+/// Maximum number of connections that wait for `accept` on one listener.
 const BACKLOG_MAX: usize = 128;
 
 /// A listener with the connections that wait for `accept`.
@@ -24,12 +24,12 @@ pub(super) struct Backlog {
     waiter: Waiter,
 }
 
-/// The answer to a connection request.
+/// The result of a connection request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DialResult {
     /// Established; the dialling side learns of it at this time.
     Connected(ConnRef, u64),
-    /// The dialling side learns of the refusal at this time.
+    /// Refused; the dialling side learns of it at this time.
     Refused(u64),
     Lost,
 }
@@ -46,7 +46,7 @@ pub(super) struct Dial {
 }
 
 impl Net {
-    /// Port 0 stands for any free port.
+    /// Opens a listener. Port 0 selects a free port.
     pub(super) fn listen(&mut self, host: HostId, port: u16) -> io::Result<(u16, u64)> {
         let port = match port {
             0 => self.free_port(host),
@@ -74,7 +74,7 @@ impl Net {
         }
     }
 
-    /// Resets the connections that were not accepted yet.
+    /// Closes a listener and resets the connections that it has not accepted.
     pub(super) fn unlisten(&mut self, env: &mut Env<'_>, host: HostId, port: u16, serial: u64) {
         let ours = self.listeners.get(&(host, port));
         if ours.is_none_or(|backlog| backlog.serial != serial) {
@@ -108,7 +108,7 @@ impl Net {
                 Poll::Pending
             }
             Some(_) => {
-                let (_, conn, from) = backlog.waiting.pop_front().expect("it was just seen");
+                let (_, conn, from) = backlog.waiting.pop_front().expect("the queue is not empty");
                 Poll::Ready((conn, from))
             }
             None => {
@@ -137,7 +137,7 @@ impl Net {
         }
     }
 
-    /// A connection request arrives at the other host.
+    /// Handles the arrival of a connection request at its destination.
     pub(super) fn arrive(&mut self, env: &mut Env<'_>, dial: &Dial) -> DialResult {
         let now_ns = env.now_ns;
         let there = *self.machine(dial.to);
@@ -157,7 +157,7 @@ impl Net {
         }
         let conn = self.connect(dial, there.incarnation);
         let backlog = (self.listeners).get_mut(&(dial.to, dial.port));
-        let backlog = backlog.expect("it was just seen");
+        let backlog = backlog.expect("the listener exists");
         if backlog.waiting.len() >= BACKLOG_MAX {
             self.remove(conn.slot);
             return DialResult::Lost;

@@ -1,4 +1,4 @@
-//! The numbers of hosts.
+//! Host identifiers.
 
 /// A host: a machine with an address, a disk and clocks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -9,10 +9,10 @@ impl HostId {
     pub const CONDUCTOR: HostId = HostId(0);
 
     pub(super) fn at(index: usize) -> HostId {
-        HostId(u16::try_from(index).expect("fewer than 65536 hosts"))
+        HostId(u16::try_from(index).expect("there are fewer than 65536 hosts"))
     }
 
-    /// 1 for the first host.
+    /// The index of the host; the first host has index 1.
     pub fn index(self) -> usize {
         self.0.into()
     }

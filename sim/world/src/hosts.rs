@@ -1,4 +1,4 @@
-//! The world as the conductor and the nemesis see it: hosts that are created, started and killed.
+//! The interface through which the conductor and the nemesis create, start and kill hosts.
 
 use super::clock::HostClock;
 use super::conn::Net;
@@ -16,7 +16,7 @@ use std::future::Future;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-/// Clones share the world.
+/// A handle to a simulated world. Clones share the same world.
 #[derive(Clone)]
 pub struct World {
     pub(super) inner: Arc<Inner>,
@@ -29,7 +29,7 @@ impl fmt::Debug for World {
 }
 
 impl World {
-    /// Must be called inside the executor's context.
+    /// Creates a world. Must be called inside the executor's context.
     pub(super) fn new(config: WorldConfig) -> World {
         let mut net = Net::new(config.network, Key::new(config.seed, "network"));
         net.add_host();
@@ -60,8 +60,8 @@ impl World {
         }
     }
 
-    /// Creates a host, switched off. `boot` is called at each start and returns the program.
-    /// Addresses must be unique.
+    /// Creates a host that is powered off. `boot` is called at each start and returns the main task
+    /// of the process. Addresses must be unique.
     pub fn host<F, P>(&self, name: &str, ip: IpAddr, boot: F) -> HostId
     where
         F: Fn(SimRuntime) -> P + Send + Sync + 'static,
@@ -74,7 +74,7 @@ impl World {
         });
         self.inner.with(|state, _| {
             let taken = state.hosts.iter().any(|host| host.ip == ip);
-            assert!(!taken, "two hosts at {ip}");
+            assert!(!taken, "the address {ip} is already in use");
             state.net.add_host();
             state.hosts.push(Host {
                 name: name.to_string(),
@@ -100,16 +100,16 @@ impl World {
         self.inner.with(|state, _| state.name_outage_ms = wait_ms);
     }
 
-    /// Starts a host's program, which must not be running, and switches the machine on if
-    /// necessary.
+    /// Starts a process on a host, powering the machine on if necessary. No process may be running
+    /// on the host.
     pub fn start(&self, host: HostId) {
         let (program, incarnation) = self.inner.with(|state, env| {
-            assert!(!state.net.machine(host).up, "{host:?} runs already");
+            assert!(!state.net.machine(host).up, "{host:?} is already running");
             let incarnation = state.net.host_started(env, host);
             (env.trace).numbers(env.now_ns, host.0, TraceKind::Start, [incarnation, 0, 0]);
             state.host_mut(host).paused = false;
             let program = state.host(host).program.clone();
-            (program.expect("the conductor is no host"), incarnation)
+            (program.expect("the conductor has no process"), incarnation)
         });
         let handle = &self.inner.handle;
         // A killed node accepts no tasks until it is restarted. Restarting one that was not killed
@@ -123,7 +123,7 @@ impl World {
             host,
             incarnation,
         };
-        let node = node.expect("it was created with the host");
+        let node = node.expect("the node was created with the host");
         let boot = program.boot;
         node.clone()
             .spawn(guarded(process.clone(), "program", async move {
@@ -132,20 +132,20 @@ impl World {
             }));
     }
 
-    /// Kills a host's program (row D1). Its written data stays visible. Peers are not told, and get
-    /// a reset when they send something. Does nothing if no program runs.
+    /// Kills a host's process (row D1). Written data stays visible. Peers are not notified, and
+    /// receive a reset when they send data. Does nothing if no process is running.
     pub fn crash(&self, host: HostId) {
         self.end(host, Termination::ResetOnWrite, TraceKind::Crash);
     }
 
-    /// Kills a host's program like `kill -9`: the kernel closes its connections, and peers learn of
-    /// it at once.
+    /// Kills a host's process like `kill -9`: the kernel closes its connections, so peers detect
+    /// the crash immediately.
     pub fn crash_closing(&self, host: HostId) {
         self.end(host, Termination::Close, TraceKind::Crash);
     }
 
-    /// Cuts the power of a host (row D2): the program dies and unsynced data may be lost. Peers get
-    /// no answer until the machine is started again. Also works if the program is already dead.
+    /// Powers a host off (row D2): the process dies and unsynced data may be lost. Peers receive no
+    /// response until the machine is restarted. Also works if the process is already dead.
     pub fn power_cut(&self, host: HostId) {
         self.end(host, Termination::PowerLoss, TraceKind::PowerCut);
     }
@@ -168,7 +168,7 @@ impl World {
         }
     }
 
-    /// Stops a host's program. The machine still receives data.
+    /// Pauses a host's process. The machine still receives data.
     pub fn pause(&self, host: HostId) {
         self.set_paused(host, true);
     }
@@ -199,12 +199,12 @@ impl World {
         }
     }
 
-    /// True while a host's program runs, even if it is paused.
+    /// True while a host's process is running, even if it is paused.
     pub fn is_up(&self, host: HostId) -> bool {
         self.inner.with(|state, _| state.net.machine(host).up)
     }
 
-    /// How often a host was started.
+    /// The number of times that a host has been started.
     pub fn incarnation(&self, host: HostId) -> u64 {
         self.inner
             .with(|state, _| state.net.machine(host).incarnation)
@@ -239,19 +239,19 @@ impl World {
         self.sleep_ns(ms.saturating_mul(1_000_000)).await;
     }
 
-    /// Adds an event to the trace, and so to the fingerprint.
+    /// Adds a text event to the trace, and thus to the fingerprint.
     pub fn note(&self, host: HostId, text: fmt::Arguments<'_>) {
         self.inner.with(|_, env| {
             (env.trace).text(env.now_ns, host.0, TraceKind::Note, text);
         });
     }
 
-    /// Adds a line to the event log, and nothing to the fingerprint.
+    /// Adds a line to the event log without affecting the fingerprint.
     pub fn log_line(&self, host: HostId, text: fmt::Arguments<'_>) {
         (self.inner).with(|_, env| env.trace.log_line(env.now_ns, host.0, text));
     }
 
-    /// Adds an event to the trace, and so to the fingerprint.
+    /// Adds a numeric event to the trace, and thus to the fingerprint.
     pub fn note_numbers(&self, host: HostId, numbers: [u64; 3]) {
         self.inner.with(|_, env| {
             (env.trace).numbers(env.now_ns, host.0, TraceKind::Note, numbers);

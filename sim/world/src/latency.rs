@@ -1,4 +1,4 @@
-//! How long something takes.
+//! Latency distributions.
 
 use gamekeeper_disk::Key;
 
@@ -8,7 +8,7 @@ use gamekeeper_disk::Key;
 pub struct LatencyModel {
     pub base_ns: u64,
     pub spread_ns: u64,
-    /// In how many of a thousand cases the tail is added.
+    /// The probability that the tail is added, in thousandths.
     pub tail_permille: u64,
     pub tail_ns: u64,
 }
@@ -25,9 +25,10 @@ impl LatencyModel {
     }
 
     pub(super) fn draw(&self, key: Key) -> u64 {
-        let tail = match key.and(1).chance(self.tail_permille) {
-            true => key.and(2).upto(self.tail_ns),
-            false => 0,
+        let tail = if key.and(1).chance(self.tail_permille) {
+            key.and(2).upto(self.tail_ns)
+        } else {
+            0
         };
         self.base_ns + key.upto(self.spread_ns) + tail
     }
@@ -45,12 +46,12 @@ mod tests {
             tail_permille: 100,
             tail_ns: 1000,
         };
-        let drawn: Vec<u64> = (0..5000)
+        let generated: Vec<u64> = (0..5000)
             .map(|n| latency.draw(Key::new(1, "test").and(n)))
             .collect();
-        assert_eq!(drawn.iter().min(), Some(&10));
-        assert!(*drawn.iter().max().unwrap() <= 1013);
-        let tails = drawn.iter().filter(|ns| **ns > 13).count();
+        assert_eq!(generated.iter().min(), Some(&10));
+        assert!(*generated.iter().max().unwrap() <= 1013);
+        let tails = generated.iter().filter(|ns| **ns > 13).count();
         assert!((300..700).contains(&tails), "{tails}");
     }
 }

@@ -1,12 +1,13 @@
-//! The simulated world: hosts with programs, routes, disks and clocks, in virtual time.
+//! The simulated world: hosts with processes, routes, disks and clocks, in virtual time.
 //!
 //! Hosts run the production code of servers and clients, which is generic over
-//! `gamekeeper_runtime::Runtime`; [`SimRuntime`] implements that trait. madsim provides tasks, nodes
-//! and virtual time, and intercepts clocks, random numbers and threads. Network, disks and clocks are
-//! implemented here, with all their faults. `docs/SIMULATION.md` describes what is simulated.
+//! `gamekeeper_runtime::Runtime`; [`SimRuntime`] implements that trait. madsim provides tasks,
+//! nodes and virtual time, and intercepts clocks, random numbers and threads. Network, disks and
+//! clocks are implemented here, with all their faults. `docs/SIMULATION.md` describes what is
+//! simulated.
 //!
-//! A world runs on one thread. Every random choice depends only on the seed and on what it is for. A
-//! program that was killed can no longer read, write or start anything.
+//! A world runs on one thread. Every random choice depends only on the seed and on its purpose. A
+//! process that was killed can no longer read, write or start anything.
 //!
 //! ```
 //! use gamekeeper_runtime::Runtime;
@@ -18,7 +19,7 @@
 //!     });
 //!     world.start(host);
 //!     world.sleep_ms(20).await;
-//!     assert!(!world.is_up(host), "its program has ended");
+//!     assert!(!world.is_up(host), "the process has exited");
 //!     world.now_ns()
 //! });
 //! assert!(ns.unwrap() >= 20_000_000);
@@ -46,8 +47,8 @@ pub mod trace;
 
 #[cfg(not(madsim))]
 compile_error!(
-    "the simulated world needs `--cfg madsim`: build from inside the repository, so that \
-     .cargo/config.toml is read, and without RUSTFLAGS in the environment, which replace it"
+    "the simulated world needs `--cfg madsim`: build from inside the repository so that \
+     .cargo/config.toml is read, and unset RUSTFLAGS, which overrides it"
 );
 
 pub use disk::control::{DiskControl, DiskImage, Rot};

@@ -1,30 +1,30 @@
 //! Implements the faults of routes, connections and machines.
 //!
-//! A cut is not reported to either side. When a connection breaks, a part of the data on its way
-//! arrives, and each side notices later, or never. No fault reorders or repeats data within a
-//! connection.
+//! A partition is not reported to either side. When a connection breaks, a prefix of the data in
+//! flight arrives, and each side detects the failure later or never. No fault reorders or
+//! duplicates data within a connection.
 
 use super::conn::{Conn, Env, Net, SideState};
 use super::host_id::HostId;
 use super::route::purpose;
 use gamekeeper_rundir::TraceKind;
 
-/// One in so many sides of broken connections does not notice by itself.
+/// One in this many sides of broken connections does not detect the failure by itself.
 const UNNOTICED_IN: u64 = 4;
 
-/// How a host's program ends, as its peers see it.
+/// How the end of a process appears to its peers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Termination {
     /// The kernel closes its connections: written data arrives, then the end of the stream.
     Close,
-    /// Peers are not told, and get a reset when they send something.
+    /// Peers are not notified, and receive a reset when they send data.
     ResetOnWrite,
-    /// Peers are not told and get no answer.
+    /// Peers are not notified and receive no response.
     PowerLoss,
 }
 
 impl Net {
-    /// Data that has not arrived yet is held.
+    /// Partitions a route and holds the data in flight.
     pub(super) fn cut(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let now_ns = env.now_ns;
         let route = self.routes.get_mut(from, to);
@@ -39,7 +39,7 @@ impl Net {
         self.trace(env, from, to, format_args!("cut"));
     }
 
-    /// Ends one cut, if there is any.
+    /// Heals one partition of a route, if there is any.
     pub(super) fn heal(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let route = self.routes.get_mut(from, to);
         if route.cuts == 0 {
@@ -52,7 +52,7 @@ impl Net {
         self.release(env, from, to, again_ns);
     }
 
-    /// Holds everything on a route.
+    /// Holds all traffic on a route.
     pub(super) fn clog(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let route = self.routes.get_mut(from, to);
         let was_blocked = route.is_blocked();
@@ -63,7 +63,7 @@ impl Net {
         self.trace(env, from, to, format_args!("clog"));
     }
 
-    /// Ends one clog; everything that was held arrives at once.
+    /// Ends one clog. All held data is delivered without a retransmission delay.
     pub(super) fn unclog(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let route = self.routes.get_mut(from, to);
         if route.clogs == 0 {
@@ -74,7 +74,7 @@ impl Net {
         self.release(env, from, to, 0);
     }
 
-    /// Ends every cut, clog, delay, corruption and refusal.
+    /// Ends every partition, clog, delay, corruption and connection refusal.
     pub(super) fn heal_all(&mut self, env: &mut Env<'_>) {
         let hosts: Vec<HostId> = (0..self.machines.len()).map(HostId::at).collect();
         for &from in &hosts {
@@ -135,9 +135,10 @@ impl Net {
         begins: bool,
     ) {
         let route = self.routes.get_mut(from, to);
-        route.extra_ns = match begins {
-            true => route.extra_ns.saturating_add(extra_ns),
-            false => route.extra_ns.saturating_sub(extra_ns),
+        route.extra_ns = if begins {
+            route.extra_ns.saturating_add(extra_ns)
+        } else {
+            route.extra_ns.saturating_sub(extra_ns)
         };
         let sum_ns = route.extra_ns;
         self.trace(env, from, to, format_args!("delay {sum_ns} ns"));
@@ -148,7 +149,7 @@ impl Net {
         self.trace(env, from, to, format_args!("corrupt {permille} permille"));
     }
 
-    /// Returns the number of broken connections.
+    /// Breaks the connections between two hosts, and returns their number.
     pub(super) fn break_between(&mut self, env: &mut Env<'_>, a: HostId, b: HostId) -> usize {
         let notice_ns = self.config.notice_ns_max;
         let mut broken = 0;
@@ -175,8 +176,8 @@ impl Net {
         broken
     }
 
-    /// `forgetter` loses its connections to `other`, which is not told and gets no answers. Returns
-    /// their number.
+    /// Drops the connections from `forgetter` to `other`, which is not notified and receives no
+    /// responses. Returns their number.
     pub(super) fn forget_between(
         &mut self,
         env: &mut Env<'_>,
@@ -205,12 +206,13 @@ impl Net {
         forgotten
     }
 
-    /// Counts the faults that refuse connections to a host.
+    /// Begins or ends a fault that refuses connections to a host.
     pub(super) fn refuse(&mut self, env: &mut Env<'_>, host: HostId, begins: bool) {
         let machine = self.machine_mut(host);
-        machine.refusals = match begins {
-            true => machine.refusals + 1,
-            false => machine.refusals.saturating_sub(1),
+        machine.refusals = if begins {
+            machine.refusals + 1
+        } else {
+            machine.refusals.saturating_sub(1)
         };
         let refusals = machine.refusals;
         self.trace(env, host, host, format_args!("refuse {refusals}"));
@@ -236,8 +238,9 @@ impl Net {
         }
     }
 
-    /// A restarted machine does not know its old connections: a peer that waits for an
-    /// acknowledgement gets a reset when it sends again.
+    /// Marks a host as running, and returns its incarnation. A rebooted machine has no record of
+    /// its old connections, so a peer that awaits an acknowledgement receives a reset when it
+    /// retransmits.
     pub(super) fn host_started(&mut self, env: &mut Env<'_>, host: HostId) -> u64 {
         let again_ns = self.config.retransmit_ns_max;
         let machine = self.machine_mut(host);

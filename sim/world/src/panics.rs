@@ -1,4 +1,5 @@
-//! Panics on threads that run a simulation: the first one is kept as a value, and nothing is printed.
+//! Captures panics on simulation threads. The first panic is stored as a value, and nothing is
+//! printed.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -17,9 +18,10 @@ pub struct Panic {
 impl fmt::Display for Panic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {}", self.message, self.location)?;
-        match self.task.is_empty() {
-            true => Ok(()),
-            false => write!(f, " in {}", self.task),
+        if self.task.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " in {}", self.task)
         }
     }
 }
@@ -29,7 +31,7 @@ impl std::error::Error for Panic {}
 thread_local! {
     /// True on threads that run a simulation.
     pub(super) static IN_RUN: Cell<bool> = const { Cell::new(false) };
-    /// The first panic of this thread that was not taken yet.
+    /// The first panic on this thread that has not been taken yet.
     pub(super) static FIRST_PANIC: RefCell<Option<Panic>> = const { RefCell::new(None) };
 }
 
@@ -49,8 +51,8 @@ pub(super) fn take_panic(task: &str) -> Panic {
     }
 }
 
-/// On threads that run a simulation, the first panic is kept and nothing is printed. Other threads
-/// are not affected.
+/// Installs a panic hook that stores the first panic of a simulation thread and prints nothing.
+/// Other threads are not affected.
 pub(super) fn install_hook() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

@@ -1,8 +1,8 @@
-//! One direction of a connection: data with arrival times, and a window.
+//! One direction of a connection: data with arrival times, and a flow-control window.
 //!
-//! Nothing in a pipe is dropped, repeated or reordered, and arrival times never decrease. At most
-//! `window` bytes are unread or on their way. A severed pipe still delivers the data it was told to
-//! keep and ignores everything written later.
+//! A pipe never drops, duplicates or reorders data, and arrival times never decrease. At most
+//! `window` bytes are unread or in flight. A severed pipe still delivers the prefix that it has
+//! kept, and discards everything written later.
 
 use super::timers::{NEVER, Timers, Waiter};
 use gamekeeper_disk::Key;
@@ -20,7 +20,7 @@ struct Delivery {
 /// The result of reading from a pipe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ReadResult {
-    /// So many bytes were read.
+    /// This many bytes were read.
     Bytes(usize),
     /// The end of the stream.
     End,
@@ -31,13 +31,13 @@ pub(super) enum ReadResult {
 pub(super) struct Pipe {
     bytes: VecDeque<u8>,
     deliveries: VecDeque<Delivery>,
-    /// Bytes that count for the window: on their way, unread, or read and not yet acknowledged.
+    /// Bytes that count against the window: in flight, unread, or read but not yet acknowledged.
     taken: usize,
     /// Bytes read whose acknowledgement waits for a blocked route.
     unacked: usize,
     window: usize,
     last_due_ns: u64,
-    /// Prefix of the names of this pipe's random numbers.
+    /// The key prefix for this pipe's random numbers.
     pub(super) key: Key,
     pub(super) chunks: u64,
     /// The writer has closed the pipe.
@@ -51,7 +51,7 @@ pub(super) struct Pipe {
 
 impl Pipe {
     pub(super) fn new(key: Key, window: usize) -> Pipe {
-        assert!(window > 0, "a window of nothing lets nothing through");
+        assert!(window > 0, "the window must be at least one byte");
         Pipe {
             bytes: VecDeque::new(),
             deliveries: VecDeque::new(),
@@ -69,12 +69,12 @@ impl Pipe {
         }
     }
 
-    /// Bytes that fit into the window.
-    pub(super) fn room(&self) -> usize {
+    /// The free capacity of the window, in bytes.
+    pub(super) fn free_capacity(&self) -> usize {
         self.window.saturating_sub(self.taken)
     }
 
-    /// True if data is unread or on its way.
+    /// True if data is unread or in flight.
     pub(super) fn holds_bytes(&self) -> bool {
         !self.bytes.is_empty()
     }
@@ -97,10 +97,13 @@ impl Pipe {
         self.last_due_ns
     }
 
-    /// Sends data, which arrives after `latency_ns`, or some time after the route is free again if
+    /// Sends data, which arrives after `latency_ns`, or some time after the route is unblocked if
     /// that is `None`. Returns the arrival time.
     pub(super) fn push(&mut self, data: &[u8], now_ns: u64, latency_ns: Option<u64>) -> u64 {
-        assert!(data.len() <= self.room(), "more than the window takes");
+        assert!(
+            data.len() <= self.free_capacity(),
+            "the data exceeds the free window"
+        );
         self.taken += data.len();
         self.chunks += 1;
         if self.severed {
@@ -110,7 +113,7 @@ impl Pipe {
         self.add_delivery(now_ns, latency_ns, data.len(), false)
     }
 
-    /// Data that nobody receives still fills the window.
+    /// Discards written data, which still counts against the window.
     pub(super) fn discard(&mut self, len: usize) {
         self.taken += len;
         self.chunks += 1;
@@ -185,9 +188,9 @@ impl Pipe {
             .map_or(NEVER, |delivery| delivery.due_ns)
     }
 
-    /// The reader's acknowledgement makes room in the window, after `latency_ns`, or when the route
-    /// back is free again. A waiting writer is woken only when half the window is free, as TCP
-    /// avoids small windows.
+    /// Acknowledges bytes that were read, which frees window capacity after `latency_ns`, or when
+    /// the return route is unblocked. A waiting writer is woken only when half the window is free,
+    /// like TCP's silly window avoidance.
     pub(super) fn acknowledge(
         &mut self,
         timers: &Timers,
@@ -204,7 +207,7 @@ impl Pipe {
         }
     }
 
-    /// The route is blocked: holds data that has not arrived.
+    /// Holds the data in flight because the route is blocked.
     pub(super) fn hold(&mut self, now_ns: u64) {
         for delivery in self.deliveries.iter_mut().rev() {
             if delivery.due_ns <= now_ns {
@@ -214,8 +217,8 @@ impl Pipe {
         }
     }
 
-    /// The route is free: held data arrives in order, after the latency that `latency_ns` returns
-    /// for each chunk.
+    /// Releases held data after the route is unblocked. Chunks arrive in order, each after the
+    /// latency that `latency_ns` returns for it.
     pub(super) fn release(
         &mut self,
         timers: &Timers,
@@ -312,15 +315,19 @@ mod tests {
             (ReadResult::Bytes(5), b"abcde".to_vec())
         );
         assert_eq!(take(&mut pipe, 9).0, ReadResult::Nothing(NEVER));
-        assert_eq!(pipe.room(), 1);
+        assert_eq!(pipe.free_capacity(), 1);
     }
 
     #[test]
     fn unread_data_uses_the_window() {
         let mut pipe = pipe(6);
         pipe.push(b"abcd", 0, Some(1));
-        assert_eq!(pipe.room(), 2);
+        assert_eq!(pipe.free_capacity(), 2);
         assert_eq!(take(&mut pipe, 1).0, ReadResult::Bytes(4));
-        assert_eq!(pipe.room(), 2, "not before it is acknowledged");
+        assert_eq!(
+            pipe.free_capacity(),
+            2,
+            "the window is freed only by an acknowledgement"
+        );
     }
 }

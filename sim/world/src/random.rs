@@ -1,7 +1,7 @@
 //! Random streams: one for each consumer, derived from the seed and a label.
 //!
-//! Streams with different labels are independent, so an additional draw in one consumer changes no
-//! other. Only integer arithmetic, which gives the same numbers in every build.
+//! Streams with different labels are independent, so an additional sample in one consumer does not
+//! affect the others. Only integer arithmetic is used, so every build generates the same numbers.
 
 use gamekeeper_disk::mix;
 use rand_chacha::ChaCha8Rng;
@@ -49,8 +49,7 @@ impl RandomStream {
         low + self.below(high - low + 1)
     }
 
-    /// A number in `low..=high` whose order of magnitude is drawn first: small numbers are as
-    /// frequent as large ones.
+    /// A log-uniform number in `low..=high`: every binary order of magnitude is equally likely.
     pub fn log_range(&mut self, low: u64, high: u64) -> u64 {
         assert!(
             0 < low && low <= high,
@@ -63,17 +62,18 @@ impl RandomStream {
         self.range(floor, ceiling)
     }
 
-    /// True with a probability of `permille` in a thousand.
+    /// True with probability `permille` / 1000.
     pub fn chance(&mut self, permille: u64) -> bool {
         self.below(1000) < permille
     }
 
-    /// One of `from`, which must not be empty.
+    /// A random element of `from`, which must not be empty.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.below(from.len() as u64) as usize]
     }
 
-    /// An index with a probability proportional to its weight. Not all weights may be zero.
+    /// An index with a probability proportional to its weight. At least one weight must be
+    /// positive.
     pub fn weighted(&mut self, weights: &[u64]) -> usize {
         let mut left = self.below(weights.iter().sum());
         for (index, weight) in weights.iter().enumerate() {
@@ -99,8 +99,8 @@ mod tests {
     #[test]
     fn stream_depends_on_seed_and_label_only() {
         let take = |seed, label| {
-            let mut draws = fork(seed, label);
-            [draws.word(), draws.word()]
+            let mut rng = fork(seed, label);
+            [rng.word(), rng.word()]
         };
         assert_eq!(take(7, "plan"), take(7, "plan"));
         assert_ne!(take(7, "plan"), take(8, "plan"));
@@ -109,18 +109,18 @@ mod tests {
 
     #[test]
     fn ranges_include_both_ends() {
-        let mut draws = fork(1, "test");
+        let mut rng = fork(1, "test");
         let mut seen = [false; 4];
         for _ in 0..200 {
-            seen[draws.range(3, 6) as usize - 3] = true;
-            assert!((5..=900).contains(&draws.log_range(5, 900)));
+            seen[rng.range(3, 6) as usize - 3] = true;
+            assert!((5..=900).contains(&rng.log_range(5, 900)));
         }
         assert_eq!(seen, [true; 4]);
     }
 
     #[test]
     fn weight_zero_is_never_picked() {
-        let mut draws = fork(2, "test");
-        assert!((0..200).all(|_| draws.weighted(&[0, 3, 0, 1]) % 2 == 1));
+        let mut rng = fork(2, "test");
+        assert!((0..200).all(|_| rng.weighted(&[0, 3, 0, 1]) % 2 == 1));
     }
 }

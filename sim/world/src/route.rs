@@ -1,6 +1,6 @@
 //! The routes between hosts: latency and faults of each direction.
 //!
-//! Overlapping faults are counted: a route that was cut twice is free after two heals.
+//! Overlapping faults are counted: a route that was partitioned twice must be healed twice.
 
 use super::host_id::HostId;
 use super::latency::LatencyModel;
@@ -25,15 +25,15 @@ pub struct NetConfig {
     pub latency: LatencyModel,
     /// Latency of a host to itself.
     pub loopback: LatencyModel,
-    /// Bytes in one direction of a connection that may be unread or on their way before the writer
-    /// has to wait; at least 1.
+    /// Bytes in one direction of a connection that may be unread or in flight before the writer has
+    /// to wait; at least 1.
     pub window_bytes: u64,
-    /// How many of a thousand writes accept only a part of the data.
+    /// The probability that a write accepts only part of the data, in thousandths.
     pub short_write_permille: u64,
-    /// Longest time until a side notices that its connection broke. Some never do.
+    /// Maximum time until a side detects that its connection is broken. Some sides never detect it.
     pub notice_ns_max: u64,
-    /// Longest time after the end of a cut until held data is sent again; never longer than the
-    /// cut.
+    /// Maximum time from the end of a partition until held data is retransmitted. The delay never
+    /// exceeds the duration of the partition.
     pub retransmit_ns_max: u64,
     /// First and last port whose connections may be corrupted: ports whose protocol has checksums.
     pub corruptible_ports: (u16, u16),
@@ -58,9 +58,9 @@ pub(super) struct Route {
     pub(super) latency: LatencyModel,
     pub(super) cuts: u32,
     pub(super) clogs: u32,
-    /// Start of the first active cut.
+    /// The start of the oldest active partition.
     pub(super) cut_since_ns: u64,
-    /// Sum of the active delays; the delay of each chunk is drawn from it.
+    /// Sum of the active delays, which is the upper bound for the extra delay of each chunk.
     pub(super) extra_ns: u64,
     pub(super) corrupt_permille: u64,
     /// Number of connection requests so far.
@@ -130,13 +130,13 @@ impl Routes {
         self.get(from, to).is_blocked()
     }
 
-    /// Latency of the chunk named `key`; `None` while the route is blocked.
+    /// Latency of the chunk identified by `key`; `None` while the route is blocked.
     pub(super) fn latency(&self, from: HostId, to: HostId, key: Key) -> Option<u64> {
         let route = self.get(from, to);
         (!route.is_blocked()).then(|| route.latency(key))
     }
 
-    /// The same, even if the route is blocked.
+    /// Latency of the chunk identified by `key`, even if the route is blocked.
     pub(super) fn latency_when_free(&self, from: HostId, to: HostId, key: Key) -> u64 {
         self.get(from, to).latency(key)
     }

@@ -1,4 +1,4 @@
-//! Implements `gamekeeper_runtime::Runtime` for programs on simulated hosts.
+//! Implements `gamekeeper_runtime::Runtime` for processes on simulated hosts.
 
 use super::disk::Directory;
 use super::disk::handle::SimDisk;
@@ -19,7 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::task::{Context, Poll};
 
-/// Runs a task of a program; a panic ends the whole run.
+/// Runs a task of a process. A panic in the task ends the whole run.
 pub(super) async fn guarded(process: Process, name: &'static str, task: impl Future<Output = ()>) {
     let mut task = pin!(task);
     let ended = poll_fn(|cx| {
@@ -42,7 +42,7 @@ pub(super) async fn guarded(process: Process, name: &'static str, task: impl Fut
     }
 }
 
-/// The runtime of one process. It does nothing any more once the process is dead.
+/// The runtime of one process. It has no effect once the process is dead.
 #[derive(Clone)]
 pub struct SimRuntime {
     pub(super) process: Process,
@@ -65,8 +65,8 @@ impl SimRuntime {
         self.process.incarnation
     }
 
-    /// Adds a line to the event log, and nothing to the fingerprint: a run is the same however much its programs
-    /// log.
+    /// Adds a line to the event log without affecting the fingerprint, so the amount of logging
+    /// does not change a run.
     pub fn log(&self, text: fmt::Arguments<'_>) {
         let host = self.process.host.0;
         self.process
@@ -74,7 +74,7 @@ impl SimRuntime {
             .with(|_, env| env.trace.log_line(env.now_ns, host, text));
     }
 
-    /// True time, for histories and tests; real programs have no such clock.
+    /// True time, for histories and tests. Real processes have no such clock.
     pub fn true_ns(&self) -> u64 {
         self.process.inner.timers.now_ns()
     }
@@ -139,7 +139,7 @@ impl Runtime for SimRuntime {
         stream::connect(&self.process, addr).await
     }
 
-    /// A simulated host has one disk, so the log has no separate one.
+    /// Opens a directory. A simulated host has one disk, so a separate log directory is ignored.
     fn disk(&self, dir: &str, _log_dir: Option<&str>) -> io::Result<SimDisk> {
         let host = self.process.host;
         let disk = self.process.inner.config.disk;

@@ -1,7 +1,8 @@
-//! Runs one simulation: a new thread, an executor, a world, and the cleanup.
+//! Runs one simulation: creates a thread, an executor and a world, and cleans up afterwards.
 //!
-//! The order of unordered maps in the executor is only repeatable on a new thread. A panic in a
-//! simulated program ends the run and is returned as a value with its location; nothing is printed.
+//! The iteration order of the executor's hash maps is reproducible only on a new thread. A panic in
+//! a simulated process ends the run and is returned as a value with its location; nothing is
+//! printed.
 
 use super::host_id::HostId;
 use super::hosts::World;
@@ -21,11 +22,11 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::Poll;
 use std::thread;
 
-/// Dropping long chains of tasks needs a deep stack.
+/// Stack size of a simulation thread. Dropping long chains of tasks needs a deep stack.
 pub const STACK_BYTES: usize = 8 << 20;
 
-/// Creates a world on a new thread and runs `main`, its conductor, to the end. A panic of the
-/// conductor or of any program ends the run at once.
+/// Creates a world on a new thread and runs `main`, its conductor, to completion. A panic in the
+/// conductor or in any process ends the run immediately.
 pub fn run<T, M, F>(config: WorldConfig, main: M) -> Result<T, Panic>
 where
     T: Send,
@@ -37,13 +38,13 @@ where
             .name(format!("seed-{}", config.seed))
             .stack_size(STACK_BYTES)
             .spawn_scoped(scope, || run_here(config, main))
-            .expect("the system has room for one more thread");
-        // Only a panic during the cleanup after another panic gets here.
+            .expect("failed to spawn the simulation thread");
+        // The join fails only if the cleanup after a panic panics as well.
         run.join().unwrap_or_else(|_| Err(unknown_panic()))
     })
 }
 
-/// As [`run`], on the calling thread, which must be new.
+/// Like [`run`], but on the calling thread, which must be new.
 pub fn run_here<T, M, F>(config: WorldConfig, main: M) -> Result<T, Panic>
 where
     M: FnOnce(World) -> F,
@@ -110,7 +111,7 @@ async fn tear_down() {
     }
     let time = TimeHandle::current();
     time.sleep(Duration::from_millis(1)).await;
-    let rubbish = inner.with(|state, _| {
+    let leftovers = inner.with(|state, _| {
         state.net.clear();
         for directory in &mut state.directories {
             directory.clear();
@@ -118,15 +119,15 @@ async fn tear_down() {
         let programs = state.hosts.iter_mut().map(|host| host.program.take());
         (programs.collect::<Vec<_>>(), state.conductor.take())
     });
-    drop(rubbish);
+    drop(leftovers);
 }
 
-/// A plugin of madsim, and the only one: several would be called in an order that differs between
+/// The only madsim plugin, because madsim calls multiple plugins in an order that differs between
 /// builds.
 ///
-/// `World` marks a program as dead before it kills the node. If a node is killed in another way,
-/// this does it instead. It is called with locks of the executor held, so it must not call the
-/// executor.
+/// `World` marks a process as dead before it kills the node. If a node is killed in another way,
+/// this plugin marks the process instead. It is called while executor locks are held, so it must
+/// not call the executor.
 struct KillGuard {
     world: Mutex<Weak<Inner>>,
 }

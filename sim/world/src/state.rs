@@ -44,7 +44,7 @@ impl WorldConfig {
 }
 
 pub(super) type ProgramFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
-/// Starts the program of a host, as a process on a node of the executor.
+/// Starts a process of a host on a node of the executor.
 pub(super) type Boot = Arc<dyn Fn(Process, NodeHandle) -> ProgramFuture + Send + Sync>;
 
 pub(super) struct Host {
@@ -66,11 +66,11 @@ pub(super) struct State {
     pub(super) hosts: Vec<Host>,
     /// Host names that resolve in addition to the names of `hosts`.
     pub(super) aliases: std::collections::BTreeMap<String, HostId>,
-    /// While name resolution fails: how long each attempt takes, ms.
+    /// During a name resolution outage, the duration of each attempt in milliseconds.
     pub(super) name_outage_ms: Option<u64>,
     pub(super) net: Net,
     pub(super) directories: Vec<Directory>,
-    /// The first panic of a program.
+    /// The first panic of any process.
     pub(super) panic: Option<Panic>,
     pub(super) conductor: Option<Waker>,
 }
@@ -88,7 +88,8 @@ pub(super) struct Inner {
 }
 
 impl Inner {
-    /// Calls `act` with the current state. It must not wait, nor call madsim except for its clock.
+    /// Calls `act` with the current state. `act` must not block, and must not call madsim except to
+    /// read its clock.
     pub(super) fn with<T>(&self, act: impl FnOnce(&mut State, &mut Env<'_>) -> T) -> T {
         let mut shared = lock(&self.shared);
         let Shared { state, trace } = &mut *shared;
@@ -100,7 +101,8 @@ impl Inner {
         act(state, &mut env)
     }
 
-    /// The program is marked as dead already, so dropping its tasks has no effect on connections.
+    /// Kills the executor node of a host. The process is already marked as dead, so dropping its
+    /// tasks has no effect on connections.
     pub(super) fn kill_node(&self, host: HostId) {
         let (node, paused) = self.with(|state, _| {
             let host = state.host_mut(host);
@@ -110,7 +112,7 @@ impl Inner {
                 paused,
             )
         });
-        let node = node.expect("the conductor is no host");
+        let node = node.expect("the conductor has no process");
         if paused {
             // madsim drops the queued tasks of a paused node while it holds its own lock; they are
             // dropped normally if the node is resumed first.
@@ -129,20 +131,20 @@ impl State {
         &mut self.hosts[host.index()]
     }
 
-    /// Ends a host's program for network and disks.
+    /// Applies the death of a host's process to the network and the disks.
     pub(super) fn host_died(&mut self, env: &mut Env<'_>, host: HostId, termination: Termination) {
         self.net.host_died(env, host, termination);
         let mine = self.directories.iter_mut();
         for directory in mine.filter(|directory| directory.host == host) {
             match termination {
-                Termination::Close | Termination::ResetOnWrite => directory.program_died(env),
+                Termination::Close | Termination::ResetOnWrite => directory.process_died(env),
                 Termination::PowerLoss => directory.power_cut(env),
             }
         }
     }
 }
 
-/// One process of a host's program.
+/// One process on a host.
 #[derive(Clone)]
 pub(super) struct Process {
     pub(super) inner: Arc<Inner>,
@@ -171,7 +173,7 @@ impl Process {
         self.inner.with(clock)
     }
 
-    /// The program has returned: its machine closes open connections.
+    /// Handles the return of the main task: the machine closes the open connections.
     pub(super) fn exit(&self) {
         let ended = self.act(|state, env| {
             let numbers = [self.incarnation, 0, 0];

@@ -1,8 +1,8 @@
-//! Simulated connections and listeners, as programs use them.
+//! Simulated connections and listeners, as processes use them.
 //!
-//! Connecting takes one round trip. A request is refused if nothing listens on a running machine,
-//! and lost if the route is cut or the machine is off. A lost request is repeated with increasing
-//! waits, as in TCP.
+//! Connecting takes one round trip. A request is refused if the machine is running but has no
+//! listener on the port, and lost if the route is partitioned or the machine is off. A lost request
+//! is retried with exponential backoff, as in TCP.
 
 use super::conn::{ConnRef, Half};
 use super::dial::{Dial, DialResult};
@@ -19,9 +19,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// How often a connection request is sent.
+/// Maximum number of times that a connection request is sent.
 const DIAL_ATTEMPTS_MAX: u32 = 7;
-/// The wait after the first request, doubled after each.
+/// The initial retry delay, which doubles after each attempt.
 const DIAL_WAIT_NS: u64 = 1_000_000_000;
 
 pub struct SimRead {
@@ -29,7 +29,7 @@ pub struct SimRead {
     conn: ConnRef,
 }
 
-/// Dropping it closes this direction of the connection.
+/// The write half of a connection. Dropping it closes this direction.
 pub struct SimWrite {
     process: Process,
     conn: ConnRef,
@@ -210,7 +210,7 @@ pub(super) async fn connect(
     Err(io::ErrorKind::TimedOut.into())
 }
 
-/// Sends one connection request. Returns the answer and when the request was sent.
+/// Sends one connection request. Returns the result and the time at which it was sent.
 async fn ask(process: &Process, dial: &Dial, attempt: u32) -> (DialResult, u64) {
     let key = dial.key.and(attempt.into());
     let sent = process.act(|state, env| {

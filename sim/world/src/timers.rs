@@ -1,9 +1,9 @@
 //! Timers on the true time of the simulation.
 //!
-//! All timers use one `Sleep` of madsim, because a new `Sleep` has a minimum of 1 ms and a reset
-//! one has not. Every pending poll of it adds a timer that cannot be cancelled, so it is polled
-//! once for each timer, and a [`Waiter`] remembers its earliest timer and sets no second one for a
-//! later time.
+//! All timers share one madsim `Sleep`, because a new `Sleep` lasts at least 1 ms whereas a reset
+//! one has no minimum. Each pending poll registers a timer that cannot be cancelled, so the `Sleep`
+//! is polled only once per timer. A [`Waiter`] remembers its earliest timer and registers no second
+//! one for a later time.
 
 use madsim::time::{Instant, Sleep, TimeHandle};
 use std::future::Future;
@@ -15,7 +15,8 @@ use std::time::Duration;
 /// A time that never comes.
 pub(super) const NEVER: u64 = u64::MAX;
 
-/// Only one thread uses these locks. A panic while one is held is reported elsewhere.
+/// Locks a mutex and ignores poisoning. Only one thread uses these locks, and a panic while one is
+/// held is reported elsewhere.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -27,7 +28,7 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    /// Must be called inside the executor's context.
+    /// Creates the timers. Must be called inside the executor's context.
     pub(super) fn new() -> Timers {
         let time = TimeHandle::current();
         let origin = time.now_instant() - time.elapsed();
@@ -44,7 +45,7 @@ impl Timers {
         self.time.elapsed().as_nanos() as u64
     }
 
-    /// Wakes at a point in true time, or at once if it has passed.
+    /// Wakes a task at a point in true time, or immediately if that time has passed.
     pub(super) fn wake_at(&self, at_ns: u64, waker: &Waker) {
         if at_ns == NEVER {
             return;
@@ -98,7 +99,7 @@ impl Waiter {
     }
 }
 
-/// Waits until a point in true time. For the conductor, not for programs on hosts.
+/// Waits until a point in true time. For the conductor, not for processes on hosts.
 pub(super) struct SleepUntil<'a> {
     pub(super) timers: &'a Timers,
     pub(super) at_ns: u64,

@@ -1,9 +1,9 @@
-//! The events of a simulated world, as one hash and as a log.
+//! The events of a simulated world, recorded as a fingerprint and as a log.
 //!
-//! The fingerprint is a running hash over the events with their times: two runs with the same
-//! fingerprint are the same run. The turns of the executor are not part of it, so it depends on
-//! what happens and not on how tasks are scheduled. The log keeps the newest events, one per line,
-//! in fixed columns.
+//! The fingerprint is a running hash over the events and their times: two runs with the same
+//! fingerprint are the same run. Executor polls are not hashed, so the fingerprint depends on what
+//! happens and not on how tasks are scheduled. The log keeps the newest events, one per line, in
+//! fixed columns.
 
 use gamekeeper_disk::mix;
 use gamekeeper_rundir::{TraceDetail, TraceEvent, TraceKind};
@@ -32,7 +32,7 @@ pub enum LogDetail {
 }
 
 struct Line {
-    /// Its place among all lines.
+    /// The position of this line among all lines.
     number: u64,
     at_ns: u64,
     host: u16,
@@ -45,7 +45,8 @@ pub struct Trace {
     events: u64,
     detail: LogDetail,
     lines_max: usize,
-    /// Those of frequent kinds apart: they must not drive out the others.
+    /// Rare and frequent events, in separate buffers so that frequent events do not evict rare
+    /// ones.
     lines: [VecDeque<Line>; 2],
     last: u64,
     lines_lost: u64,
@@ -98,7 +99,7 @@ impl Trace {
         }
     }
 
-    /// What a program logs.
+    /// Adds a line to the log without affecting the fingerprint.
     pub fn log_line(&mut self, at_ns: u64, host: u16, text: fmt::Arguments<'_>) {
         if self.keeps(TraceKind::Note) {
             let detail = TraceDetail::Text(text.to_string());
@@ -136,8 +137,8 @@ impl Trace {
         });
     }
 
-    /// The log: virtual time in milliseconds, host, kind, text. `name` returns the name of a host;
-    /// host 0 is the conductor.
+    /// Formats the log with the columns virtual time in milliseconds, host, kind and text. `name`
+    /// returns the name of a host; host 0 is the conductor.
     pub fn log(&self, name: impl Fn(u16) -> String) -> String {
         let mut log = String::new();
         if self.lines_lost > 0 {

@@ -38,12 +38,12 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             actor.add_digest_auth(user, password).await;
         }
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
-        let requests = (0..depth).map(|_| draw(actor)).collect();
+        let requests = (0..depth).map(|_| generate(actor)).collect();
         actor.submit_all(requests).await;
     }
 }
 
-fn draw<R: Runtime>(actor: &mut Actor<R>) -> Request {
+fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
     let key = format!("{ROOT}/k{}", actor.key());
     let child = format!("{key}/c");
     match actor.rng.random_range(0..100) {
@@ -82,7 +82,7 @@ fn acl<R: Runtime>(actor: &mut Actor<R>) -> Vec<Acl> {
             requests::acl(WRITE | ADMIN, "world", "anyone"),
             digest(READ),
         ],
-        // Refused if the session has no identity.
+        // Rejected if the session has no identity.
         80..95 => vec![requests::acl(ALL, "auth", "")],
         95..98 => vec![],
         _ => vec![requests::acl(ALL, "nonsense", "x")],

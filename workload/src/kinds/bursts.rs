@@ -1,7 +1,7 @@
 //! Long pipelines of reads between two writes, on a node that only this client writes.
 //!
-//! The responses are larger than the connection's buffers, so the server has to hold reads back and keep the later
-//! write behind them (P3), also across a failover.
+//! The responses are larger than the connection's buffers, so the server has to hold reads back and
+//! keep the later write behind them (P3), also across a failover.
 
 use crate::actor::Actor;
 use crate::requests;

@@ -1,9 +1,10 @@
-//! Clients that speak the protocol themselves, and badly: malformed, unknown and excessive requests,
-//! more of them at once than a server can handle, answers that are never read, and sessions that are used
-//! after their end or on two connections.
+//! Clients that bypass the client library and abuse the protocol: they send malformed, unknown and
+//! oversized requests, pipeline more than a server can handle, never read their responses, and use
+//! sessions after closing them or on two connections.
 //!
-//! Servers must bear it and answer only what they may. The history has nothing of it, so these
-//! clients change no znode: all their writes must be refused.
+//! Servers must survive this and send only responses that the protocol allows. These clients are
+//! not recorded in the history, so they must not change any znode: all their writes are designed to
+//! fail.
 
 use super::acls::USERS;
 use crate::actor::{Actor, Server};
@@ -27,15 +28,15 @@ use std::future::pending;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
-/// Its parent does not exist either.
+/// A path that does not exist, and whose parent does not exist either.
 const MISSING: &str = "/bad/none/";
 /// A version that the root never has.
 const WRONG: i32 = 1_000_000;
-/// Operations that the server does not have, or that no client may send.
+/// Opcodes that the server does not implement, or that no client may send.
 const UNKNOWN_OPS: [i32; 8] = [i32::MIN, -10, -1, 0, 10, 13, 20, 9999];
-/// Lengths of which no frame may be. After the last, the frame just does not go on.
+/// Invalid frame lengths. The last one is legal, but its frame is never completed.
 const BAD_LENGTHS: [i32; 5] = [i32::MIN, -1, 0, i32::MAX, 100];
-/// Requests that are sent to a server whose answers are not read.
+/// The number of requests sent on a connection whose responses are never read.
 const UNREAD: usize = 300;
 
 /// A request that was sent.
@@ -44,7 +45,7 @@ struct Asked {
     xid: i32,
     op: i32,
     body: Vec<u8>,
-    /// What may be the answer; nothing if there must be none.
+    /// The allowed result codes; empty if there must be no response.
     codes: &'static [ErrorCode],
 }
 
@@ -55,7 +56,7 @@ impl fmt::Display for Asked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words = match Request::decode(self.op, &self.body) {
             Ok(request) => format!("{request:?}"),
-            Err(error) => format!("a request that it cannot decode ({error})"),
+            Err(error) => format!("an undecodable request ({error})"),
         };
         f.write_str(&words.chars().take(WORDS_CHARS_MAX).collect::<String>())
     }
@@ -74,12 +75,13 @@ struct Connection<R: Runtime> {
     read: R::Read,
     write: R::Write,
     session: ConnectResponse,
-    /// Requests without an answer.
+    /// Pending requests.
     asked: VecDeque<Asked>,
     last_zxid: i64,
 }
 
-/// `Err` says what a server did that the protocol does not allow, and begins with the server.
+/// The result of a protocol check. `Err` describes a violation, and starts with the server at
+/// fault.
 type Checked<T> = Result<T, String>;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
@@ -105,7 +107,7 @@ async fn visit<R: Runtime>(
         && let Some(wrong) = connect(actor, limit, &request.to_bytes()).await?
     {
         return Err(format!(
-            "server {} gave a session that was closed",
+            "server {} reattached a closed session",
             wrong.server
         ));
     }
@@ -125,11 +127,11 @@ async fn visit<R: Runtime>(
     };
     let mut bytes = Vec::new();
     for _ in 0..actor.rng.random_range(0..=actor.spec.pipeline) {
-        let (request, codes) = draw(actor);
+        let (request, codes) = generate(actor);
         connection.ask(actor, &request, codes, &mut bytes);
     }
     if actor.chance(10) {
-        // It may expire meanwhile.
+        // The session may expire in the meantime.
         let silence_ms = connection.session.timeout_ms as u64 * 5 / 4;
         limit.run(silence_ms, pending::<()>()).await;
     }
@@ -147,7 +149,7 @@ async fn visit<R: Runtime>(
                 &mut bytes,
             );
             for _ in 0..3 {
-                let (request, _) = draw(actor);
+                let (request, _) = generate(actor);
                 connection.ask(actor, &request, &[], &mut bytes);
             }
             connection.exchange(actor, limit, &bytes).await?;
@@ -172,7 +174,7 @@ async fn visit<R: Runtime>(
                 connection.ask(actor, &large, &[], &mut bytes);
             }
             let write = connection.write.write_all(&bytes);
-            // Whether the server takes it all does not matter.
+            // It does not matter whether the server accepts all the bytes.
             limit.run(actor.spec.timeout_ms.into(), write).await;
         }
         83..92 => {
@@ -185,8 +187,8 @@ async fn visit<R: Runtime>(
     Ok(())
 }
 
-/// Attaches the session from a second connection, with wrong passwords first, and then goes on
-/// writing on the old one.
+/// Attaches the session from a second connection, first with a wrong password, and then continues
+/// to write on the old connection.
 async fn move_session<R: Runtime>(
     actor: &mut Actor<R>,
     limit: &mut TimeLimit<R>,
@@ -202,7 +204,7 @@ async fn move_session<R: Runtime>(
     }
     if let Some(wrong) = connect(actor, limit, &wrong.to_bytes()).await? {
         return Err(format!(
-            "server {} gave a session for a wrong password",
+            "server {} attached a session despite a wrong password",
             wrong.server
         ));
     }
@@ -215,21 +217,21 @@ async fn move_session<R: Runtime>(
     let timeout_ms = new.session.timeout_ms as u64;
     if timeout_ms != (right.timeout_ms as u64).clamp(min_ms, max_ms) {
         return Err(format!(
-            "server {} gave a timeout of {timeout_ms} ms for {} ms",
+            "server {} granted a timeout of {timeout_ms} ms when {} ms was requested",
             new.server, right.timeout_ms
         ));
     }
     let mut bytes = Vec::new();
-    old.ask(actor, &refused_write(), &[], &mut bytes);
+    old.ask(actor, &failing_write(), &[], &mut bytes);
     old.exchange(actor, limit, &bytes).await?;
     bytes.clear();
-    new.ask(actor, &refused_write(), &[ErrorCode::NoNode], &mut bytes);
+    new.ask(actor, &failing_write(), &[ErrorCode::NoNode], &mut bytes);
     new.exchange(actor, limit, &bytes).await?;
     Ok(())
 }
 
-/// Connects to one of the servers and sends the first frame. `None` if there is no answer, or it
-/// refuses the session.
+/// Connects to one of the servers and sends the first frame. Returns `None` if the server does not
+/// respond or rejects the session.
 async fn connect<R: Runtime>(
     actor: &mut Actor<R>,
     limit: &mut TimeLimit<R>,
@@ -249,7 +251,7 @@ async fn connect<R: Runtime>(
     let answer = answer.map_err(|error| format!("server {server} {error}"))?;
     let Ok(session) = ConnectResponse::from_slice(&answer) else {
         return Err(format!(
-            "server {server} answered the connect request with {answer:?}"
+            "server {server} responded to the connect request with {answer:?}"
         ));
     };
     if session.session == SessionId::NONE {
@@ -258,7 +260,7 @@ async fn connect<R: Runtime>(
     let timeouts_ms = actor.recorder.timeouts_ms();
     if !u64::try_from(session.timeout_ms).is_ok_and(|ms| timeouts_ms.contains(&ms)) {
         let ms = session.timeout_ms;
-        return Err(format!("server {server} gave a timeout of {ms} ms"));
+        return Err(format!("server {server} granted a timeout of {ms} ms"));
     }
     if session.read_only == Some(true) {
         // Such a server has stale sessions and rejects all writes. The `read-only` workload checks it.
@@ -276,8 +278,8 @@ async fn connect<R: Runtime>(
 }
 
 impl<R: Runtime> Connection<R> {
-    /// The request that attaches its session to another connection. A server that has not seen what
-    /// this client has seen refuses it.
+    /// The connect request that reattaches this session. A server that is behind this client's last
+    /// zxid rejects it.
     fn again(&self) -> ConnectRequest {
         ConnectRequest {
             last_zxid_seen: self.last_zxid,
@@ -307,7 +309,8 @@ impl<R: Runtime> Connection<R> {
                     codes = &[ErrorCode::MarshallingError];
                 }
                 2 => {
-                    // Malformed text. A single `x` may be a length.
+                    // Inject invalid UTF-8. A single `x` is left alone, because it may be part of a
+                    // length.
                     let mut garbled = body.to_vec();
                     for at in 1..body.len() {
                         if body[at - 1..=at] == *b"xx" {
@@ -319,7 +322,7 @@ impl<R: Runtime> Connection<R> {
                 _ => {}
             }
         }
-        // Repeated, negative and reserved ones, as far as the answer can be recognized.
+        // Use repeated, negative and reserved xids, as long as the response remains recognisable.
         let xid = match actor.rng.random_range(-9..9) {
             _ if is_auth => xid::AUTH,
             _ if op == OpCode::Ping.to_wire() => xid::PING,
@@ -330,7 +333,7 @@ impl<R: Runtime> Connection<R> {
         self.append(xid, op, &body, codes, bytes);
     }
 
-    /// Appends the same request again and again, which must succeed.
+    /// Appends `copies` copies of a request that must succeed.
     fn ask_often(&mut self, request: &Request, copies: i32, bytes: &mut Vec<u8>) {
         let mut body = Writer::new();
         request.encode(&mut body);
@@ -359,8 +362,8 @@ impl<R: Runtime> Connection<R> {
         });
     }
 
-    /// Sends bytes, and reads until every request is answered. False if the server has closed the
-    /// connection, or the time is over.
+    /// Sends bytes and reads until every request has its response. Returns false if the server
+    /// closed the connection or the exchange timed out.
     async fn exchange(
         &mut self,
         actor: &mut Actor<R>,
@@ -402,16 +405,17 @@ impl<R: Runtime> Connection<R> {
     }
 }
 
-/// Checks an answer. Returns its zxid and whether it is a success; `None` for a notification.
+/// Checks a response. Returns its zxid and whether it is a success; `None` for a notification.
 fn answered(asked: &mut VecDeque<Asked>, frame: &[u8]) -> Checked<Option<(i64, bool)>> {
-    let (header, body) = ReplyHeader::split(frame).map_err(|e| format!("sent a reply: {e}"))?;
+    let (header, body) =
+        ReplyHeader::split(frame).map_err(|e| format!("sent a malformed reply: {e}"))?;
     if header.xid == xid::NOTIFICATION && header.err == 0 {
         let event = WatcherEvent::from_slice(body);
         return event
             .map(|_| None)
-            .map_err(|e| format!("sent an event: {e}"));
+            .map_err(|e| format!("sent a malformed event: {e}"));
     }
-    // Credentials and pings are answered at once, everything else in order.
+    // Auth packets and pings get an immediate response; all other responses are in request order.
     let at = match header.xid {
         xid::AUTH | xid::PING => asked.iter().position(|request| request.xid == header.xid),
         _ => Some(0),
@@ -419,7 +423,7 @@ fn answered(asked: &mut VecDeque<Asked>, frame: &[u8]) -> Checked<Option<(i64, b
     let request = at.and_then(|at| asked.remove(at));
     let Some(request) = request.filter(|request| request.xid == header.xid) else {
         return Err(format!(
-            "sent {header:?}, which is not the answer to the oldest request"
+            "sent {header:?}, which is not the response to the oldest request"
         ));
     };
     let code = ErrorCode::from_wire(header.err).filter(|code| request.codes.contains(code));
@@ -433,22 +437,21 @@ fn answered(asked: &mut VecDeque<Asked>, frame: &[u8]) -> Checked<Option<(i64, b
         (Some(_), _) => body.is_empty(),
         (None, _) => false,
     };
-    match is_sound {
-        true => Ok(Some((header.zxid, header.err == 0))),
-        false => {
-            let allowed: Vec<String> = (request.codes.iter())
-                .map(|code| error_name(code.to_wire()))
-                .collect();
-            Err(format!(
-                "answered {} to {request}; allowed: {}",
-                error_name(header.err),
-                if allowed.is_empty() {
-                    "no answer, since the session was closed or has moved".into()
-                } else {
-                    allowed.join(", ")
-                }
-            ))
-        }
+    if is_sound {
+        Ok(Some((header.zxid, header.err == 0)))
+    } else {
+        let allowed: Vec<String> = (request.codes.iter())
+            .map(|code| error_name(code.to_wire()))
+            .collect();
+        Err(format!(
+            "returned {} for {request}; allowed: {}",
+            error_name(header.err),
+            if allowed.is_empty() {
+                "no response, because the session was closed or has moved".into()
+            } else {
+                allowed.join(", ")
+            }
+        ))
     }
 }
 
@@ -477,25 +480,26 @@ fn pick<'a, R: Runtime, T>(actor: &mut Actor<R>, from: &'a [T]) -> &'a T {
     from.choose(&mut actor.rng).expect("the list is not empty")
 }
 
-/// How many of something: mostly few, sometimes up to `max`.
+/// Generates a count that is usually small, and sometimes up to `max`.
 fn many<R: Runtime>(actor: &mut Actor<R>, max: usize) -> usize {
     let max = if actor.chance(10) { max } else { 9 };
     actor.rng.random_range(0..=max)
 }
 
-fn refused_write() -> Request {
+fn failing_write() -> Request {
     requests::delete(MISSING, requests::ANY)
 }
 
-fn refused_multi(creates: usize, data: &Bytes) -> Request {
+fn failing_multi(creates: usize, data: &Bytes) -> Request {
     let create = |i| requests::op_create(&format!("/bad{i}"), data.clone(), Mode::Persistent);
     let mut ops: Vec<_> = (0..creates).map(create).collect();
     ops.push(requests::op_check("/", WRONG));
     requests::multi(ops)
 }
 
-/// A request of some 100 KB, and how often to send it. Reads are answered at once, so many of them may
-/// fill a server's queue; the others are handled one after the other.
+/// Generates a request of about 100 KB, and the number of times to send it. Reads are served
+/// immediately, so many of them can fill a server's queue; the other requests are handled
+/// sequentially.
 fn expensive<R: Runtime>(actor: &mut Actor<R>) -> (Request, i32) {
     match actor.rng.random_range(0..10) {
         0 => {
@@ -505,7 +509,7 @@ fn expensive<R: Runtime>(actor: &mut Actor<R>) -> (Request, i32) {
             };
             (Request::SetWatches(lists), 3)
         }
-        1 => (refused_multi(100, &vec![0; 1000].into()), 3),
+        1 => (failing_multi(100, &vec![0; 1000].into()), 3),
         _ => {
             let path = format!("{MISSING}{}", "x".repeat(1000)).into();
             let reads = vec![ReadOp::GetData { path }; 100];
@@ -514,8 +518,9 @@ fn expensive<R: Runtime>(actor: &mut Actor<R>) -> (Request, i32) {
     }
 }
 
-/// A request that changes nothing, and what may be the answer: QuotaExceeded if watches take too much memory.
-fn draw<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode]) {
+/// Generates a request that changes nothing, and its allowed result codes. These include
+/// QuotaExceeded where a watch may exceed the memory limit.
+fn generate<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode]) {
     use ErrorCode::{
         AuthFailed, BadArguments, BadVersion, InvalidAcl, NoAuth, NoNode, NoWatcher, Ok,
         QuotaExceeded,
@@ -552,7 +557,7 @@ fn draw<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode]) {
         ),
         20..25 => (requests::set("/", Bytes::new(), WRONG), &[BadVersion]),
         25..30 => (requests::delete("/", requests::ANY), &[BadArguments]),
-        30..40 => (refused_multi(many(actor, 500), &Bytes::new()), &[Ok]),
+        30..40 => (failing_multi(many(actor, 500), &Bytes::new()), &[Ok]),
         40..50 => {
             let mut list = || -> Vec<Arc<str>> {
                 let missing = (0..many(actor, 1000)).map(|i| format!("{MISSING}{i}").into());
@@ -580,7 +585,7 @@ fn draw<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode]) {
         }
         55..60 => {
             let kind = *pick(actor, WatcherType::ALL);
-            // Nothing watches a path without a name at its end.
+            // No watch is ever set on a path that ends with a slash.
             (requests::remove_watches(MISSING, kind), &[NoWatcher])
         }
         60..65 => {

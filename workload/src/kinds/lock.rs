@@ -2,8 +2,8 @@
 //! queue, hold the lock if first, otherwise watch the predecessor.
 //!
 //! Tests sequential names (P15), ephemerals when sessions expire or reconnect (P13, P14), and
-//! missing watch events (P10). A client that missed an event would block everybody behind it, so
-//! every wait has a limit.
+//! missing watch events (P10). A client that missed an event would block all clients behind it, so
+//! every wait has a timeout.
 
 use crate::actor::Actor;
 use crate::requests::{self, Mode};
@@ -14,9 +14,9 @@ use rand::RngExt;
 
 const LOCK: &str = "/lock";
 const PROTECTED: &str = "/lock-treasure";
-/// After so many looks at the queue a client gives up.
+/// A client abandons its attempt to acquire the lock after reading the queue this many times.
 const QUEUE_READS_MAX: u32 = 20;
-/// Longest wait for an event before the queue is read again.
+/// Maximum wait for an event before the queue is read again.
 const WAIT_MS: u64 = 1500;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
@@ -48,8 +48,8 @@ async fn dequeue<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool {
     matches!(outcome, Some(Ok(_) | Err(ClientError::Server(_))))
 }
 
-/// Removes entries that this client may have created in requests whose answer was lost. The session
-/// keeps them alive, and everybody would wait behind them. True if none is left.
+/// Removes entries that this client may have created in requests whose response was lost. The
+/// session keeps them alive, so they would block all other clients. Returns true if none are left.
 async fn clear_leftovers<R: Runtime>(actor: &mut Actor<R>) -> bool {
     // The result of the lost request is decided by now, but this server may not have it yet.
     let Some(Ok(_)) = actor.submit(requests::sync(LOCK)).await else {
@@ -66,7 +66,7 @@ async fn clear_leftovers<R: Runtime>(actor: &mut Actor<R>) -> bool {
     clean
 }
 
-/// Creates an entry and returns its name. If the answer is lost, the entry is searched by its
+/// Creates an entry and returns its name. If the response is lost, the entry is searched by its
 /// label, because a second create could add another one.
 async fn enqueue<R: Runtime>(actor: &mut Actor<R>, label: &str) -> Option<String> {
     let path = format!("{LOCK}/{label}");
@@ -96,7 +96,7 @@ async fn queue<R: Runtime>(actor: &mut Actor<R>) -> Option<Vec<String>> {
     Some(children)
 }
 
-/// True when this entry is first; false if it is gone or the client gives up.
+/// Waits until this entry is first in the queue. Returns false if it is gone or the wait times out.
 async fn wait_until_first<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool {
     for _ in 0..QUEUE_READS_MAX {
         if !actor.should_continue() {

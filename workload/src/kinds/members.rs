@@ -1,6 +1,7 @@
 //! `reconfig` requests that leave the membership as it is, between other clients' writes.
 //!
-//! Only the simulator's operator changes the membership, because it knows which servers a quorum needs.
+//! Only the simulator's operator changes the membership, because it knows which servers a quorum
+//! needs.
 
 use crate::actor::Actor;
 use gamekeeper_core::proto::{ReconfigRequest, Request, WriteRequest};
@@ -17,7 +18,9 @@ pub fn super_identity() -> Identity {
 }
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
-    let (user, password) = SUPER_CREDENTIALS.split_once(':').expect("it has a colon");
+    let (user, password) = SUPER_CREDENTIALS
+        .split_once(':')
+        .expect("the credentials contain a colon");
     let mut authenticated_session = 0;
     while actor.should_continue() {
         actor.think().await;

@@ -19,10 +19,10 @@ const QUOTA: [&str; 3] = [
     "/zookeeper/quota/mix/zookeeper_limits",
     "/zookeeper/quota/mix/zookeeper_stats",
 ];
-/// Most sequential nodes that a client remembers to delete them.
+/// Maximum number of sequential nodes that a client remembers for later deletion.
 const NAMES_MAX: usize = 12;
 
-/// Longest time to live of a node, ms.
+/// Maximum TTL of a node, in ms.
 pub const TTL_MS_MAX: i64 = 2_000;
 
 /// What a client knows of the tree.
@@ -65,7 +65,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
         actor.think().await;
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
-        let requests: Vec<Request> = (0..depth).map(|_| draw(actor, &mut memory)).collect();
+        let requests: Vec<Request> = (0..depth).map(|_| generate(actor, &mut memory)).collect();
         let outcomes = actor.submit_all(requests.clone()).await;
         for (request, outcome) in requests.iter().zip(&outcomes) {
             memory.learn(request, outcome);
@@ -76,13 +76,14 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
 /// A key, or sometimes a child of one.
 fn place<R: Runtime>(actor: &mut Actor<R>) -> String {
     let key = format!("{ROOT}/k{}", actor.key());
-    match actor.chance(25) {
-        true => format!("{key}/c{}", actor.rng.random_range(0..3)),
-        false => key,
+    if actor.chance(25) {
+        format!("{key}/c{}", actor.rng.random_range(0..3))
+    } else {
+        key
     }
 }
 
-fn draw<R: Runtime>(actor: &mut Actor<R>, memory: &mut Memory) -> Request {
+fn generate<R: Runtime>(actor: &mut Actor<R>, memory: &mut Memory) -> Request {
     let path = place(actor);
     match actor.rng.random_range(0..100) {
         0..20 => requests::get(&path, false),

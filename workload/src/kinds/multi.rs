@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 const ROOT: &str = "/multi";
 const NUMBERED: &str = "/multi/q";
-/// Most sequential nodes that a client leaves before it deletes the oldest.
+/// Maximum number of sequential nodes that a client keeps before it deletes the oldest.
 const NUMBERED_MAX: usize = 10;
 /// A version that no node reaches.
 const WRONG: i32 = 1_000_000;
@@ -30,7 +30,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
         actor.think().await;
         let key = actor.key() as usize;
-        let requests = draw(actor, key, versions[key], &mut numbered);
+        let requests = generate(actor, key, versions[key], &mut numbered);
         let left = format!("{ROOT}/x{key}");
         for (request, outcome) in requests
             .clone()
@@ -50,7 +50,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     }
 }
 
-fn draw<R: Runtime>(
+fn generate<R: Runtime>(
     actor: &mut Actor<R>,
     key: usize,
     version: i32,

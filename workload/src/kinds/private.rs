@@ -1,7 +1,7 @@
-//! Nodes that only one client uses, so that it knows what every answer must be.
+//! Nodes that only one client uses, so that the client can predict every response.
 //!
-//! Tests what no history has: the limits of quotas, the usage that the servers show, the number of nodes below
-//! a path, and the ephemeral nodes of a session.
+//! Tests what a history cannot express: quota limits, the usage that servers report, descendant
+//! counts, and the ephemeral nodes of a session.
 
 use crate::actor::Actor;
 use crate::requests::{self, Mode};
@@ -14,33 +14,33 @@ use std::collections::BTreeMap;
 
 const ROOT: &str = "/private";
 const QUOTAS: &str = "/zookeeper/quota/private";
-/// Longest value, bytes.
+/// Longest value, in bytes.
 const BYTES_MAX: usize = 60;
 
-/// What a client knows of its nodes.
+/// A client's model of its own nodes.
 struct Nodes {
-    /// The client object that it knows them by.
+    /// The client's session count when the model was read. A new session invalidates the model.
     sessions: u64,
-    /// Of each node the bytes of its data, and whether it is ephemeral.
+    /// For each node, the size of its data and whether it is ephemeral.
     children: BTreeMap<String, (usize, bool)>,
-    /// Most nodes and bytes, once this client has set them.
+    /// The hard limits on nodes and bytes, once this client has set them.
     limits: Option<(usize, usize)>,
 }
 
 impl Nodes {
-    /// The node above its children is one of them.
+    /// The node count and the data size. The count includes the parent node.
     fn usage(&self) -> (usize, usize) {
         let bytes = self.children.values().map(|(bytes, _)| bytes).sum();
         (1 + self.children.len(), bytes)
     }
 
-    /// Writes a node. A refusal must leave it as it was.
+    /// Applies a write to the model, unless the write exceeds the quota and must be rejected.
     fn write(&mut self, path: String, bytes: usize, ephemeral: bool) -> Expected {
         let old = self.children.get(&path).copied();
         let (count, sum) = self.usage();
         let next_count = count + usize::from(old.is_none());
         let next_sum = sum - old.map_or(0, |(bytes, _)| bytes) + bytes;
-        let (count_max, bytes_max) = self.limits.expect("they are set first");
+        let (count_max, bytes_max) = self.limits.expect("the limits are set first");
         if next_count > count_max.max(count) || next_sum > bytes_max.max(sum) {
             return Expected::Error(ErrorCode::QuotaExceeded);
         }
@@ -49,7 +49,7 @@ impl Nodes {
     }
 }
 
-/// What the answer must be.
+/// The expected response.
 #[derive(Debug)]
 enum Expected {
     Error(ErrorCode),
@@ -75,8 +75,8 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             continue;
         };
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
-        let drawn = (0..depth).map(|_| draw(actor, &root, [&limits, &usage], &mut nodes));
-        let (pipeline, expected): (Vec<Request>, Vec<Expected>) = drawn.unzip();
+        let generated = (0..depth).map(|_| generate(actor, &root, [&limits, &usage], &mut nodes));
+        let (pipeline, expected): (Vec<Request>, Vec<Expected>) = generated.unzip();
         let outcomes = actor.submit_all(pipeline.clone()).await;
         // After a request with an unknown outcome the nodes are unknown too.
         let answers: Vec<_> = outcomes.into_iter().map_while(answer_of).collect();
@@ -87,7 +87,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             if !is_as(expected, answer) {
                 let client = actor.index;
                 let error = format!(
-                    "client {client} alone uses {root} and was answered {answer:?} to {asked:?}, instead of {expected:?}"
+                    "client {client} is the only user of {root}, but got {answer:?} for {asked:?} instead of {expected:?}"
                 );
                 actor.recorder.report_protocol_error(error);
             }
@@ -108,13 +108,13 @@ fn is_as(expected: &Expected, answer: &Result<Response, ErrorCode>) -> bool {
     match (expected, answer) {
         (Expected::Error(code), answer) => *answer == Err(*code),
         (Expected::Anything, answer) => answer.is_ok(),
-        (Expected::Number(number), Ok(Response::GetAllChildrenNumber { number: told })) => {
-            usize::try_from(*told) == Ok(*number)
+        (Expected::Number(number), Ok(Response::GetAllChildrenNumber { number: actual })) => {
+            usize::try_from(*actual) == Ok(*number)
         }
-        (Expected::Paths(paths), Ok(Response::GetEphemerals { paths: told })) => {
-            let mut told: Vec<&str> = told.iter().map(|path| &**path).collect();
-            told.sort_unstable();
-            told.iter().eq(paths.iter())
+        (Expected::Paths(paths), Ok(Response::GetEphemerals { paths: actual })) => {
+            let mut actual: Vec<&str> = actual.iter().map(|path| &**path).collect();
+            actual.sort_unstable();
+            actual.iter().eq(paths.iter())
         }
         (Expected::Data(text), Ok(Response::GetData { data, .. })) => {
             data.as_deref() == Some(text.as_bytes())
@@ -123,7 +123,7 @@ fn is_as(expected: &Expected, answer: &Result<Response, ErrorCode>) -> bool {
     }
 }
 
-/// Reads the nodes. `None` if that failed, or an earlier session still has some of them.
+/// Reads the nodes. Returns `None` if that failed, or an earlier session still owns some of them.
 async fn look<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
     actor.submit(requests::sync(root)).await?.ok()?;
     let sessions = actor.stats.sessions;
@@ -152,8 +152,8 @@ async fn look<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
     (actor.stats.sessions == sessions).then_some(nodes)
 }
 
-/// Draws a request, and changes `nodes` as it must.
-fn draw<R: Runtime>(
+/// Generates a request, and applies its expected effect to `nodes`.
+fn generate<R: Runtime>(
     actor: &mut Actor<R>,
     root: &str,
     [limits, usage]: [&str; 2],

@@ -1,8 +1,9 @@
 //! A client that also accepts servers in read-only mode.
 //!
-//! Such a server has no leader, so the history's rules for sessions do not apply, and the client is not in the history.
-//! Its own model: no response is older than an earlier one, the root never loses a change that the client has seen, and
-//! a write is either decided by a leader or rejected as `NotReadOnly`.
+//! Such a server has no leader, so the history's rules for sessions do not apply, and this client
+//! is not recorded. It checks its own invariants instead: no response is older than an earlier one,
+//! the root never loses a change that the client has seen, and a write is either decided by a
+//! leader or rejected with `NotReadOnly`.
 
 use crate::actor::Actor;
 use crate::requests;
@@ -42,7 +43,7 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
                 (last_zxid, last_pzxid) = (zxid, stat.pzxid);
             }
             other @ (Ok(_) | Err(ClientError::Server(_))) => {
-                return Err(format!("answered a read of the root with {other:?}"));
+                return Err(format!("responded to a read of the root with {other:?}"));
             }
             Err(_) => continue,
         }
@@ -53,7 +54,7 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
             Err(ClientError::Server(ErrorCode::NoNode | ErrorCode::NotReadOnly)) => {}
             other @ (Ok(_) | Err(ClientError::Server(_))) => {
                 return Err(format!(
-                    "answered the deletion of an absent node with {other:?}"
+                    "responded to the deletion of an absent node with {other:?}"
                 ));
             }
             Err(_) => {}

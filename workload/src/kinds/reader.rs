@@ -1,4 +1,5 @@
-//! A client that only reads. No write of its own extends its session, so it depends on its lease alone.
+//! A client that only reads. No write of its own extends its session, so it depends on its lease
+//! alone.
 
 use crate::actor::Actor;
 use crate::requests;

@@ -1,7 +1,7 @@
 //! Compare-and-set on one znode: read, then write with the version that was read.
 //!
 //! The register of Jepsen's first ZooKeeper test. Tests lost updates (P2), stale reads after sync
-//! (P8), and writes without an answer.
+//! (P8), and writes whose response is lost.
 
 use crate::actor::Actor;
 use crate::requests::{self, Mode};
@@ -14,7 +14,7 @@ const PATH: &str = "/register";
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     let first = actor.value();
     actor
-        .submit_until_answered(requests::create(PATH, first, Mode::Persistent))
+        .submit_until_response(requests::create(PATH, first, Mode::Persistent))
         .await;
     let mut version = 0;
     while actor.should_continue() {
@@ -37,7 +37,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
                     version = stat.version;
                 }
                 Ok(_) => {}
-                // Another client wrote first, or the answer was lost: read before the next write.
+                // Another client wrote first, or the response was lost: read before the next write.
                 Err(_) => {
                     if let Some(Ok((_, Response::GetData { stat, .. }))) =
                         actor.submit(requests::get(PATH, false)).await

@@ -12,7 +12,7 @@ use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 
 const ROOT: &str = "/sessions";
-/// Most nodes of earlier sessions that are checked again.
+/// Maximum number of nodes from earlier sessions that are checked again.
 const REMEMBERED_MAX: usize = 8;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {

@@ -11,9 +11,9 @@ use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 
 const ROOT: &str = "/watch";
-/// Longest wait for an event.
+/// Maximum wait for an event.
 const WAIT_MS: u64 = 400;
-/// Most watches that are set again in one step.
+/// Maximum number of watches that are re-registered in one step.
 const REARMED_MAX: usize = 8;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
@@ -21,7 +21,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
         actor.think().await;
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
-        let requests = (0..depth).map(|_| draw(actor)).collect();
+        let requests = (0..depth).map(|_| generate(actor)).collect();
         actor.submit_all(requests).await;
         if actor.chance(40) {
             rearm(actor).await;
@@ -31,7 +31,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     }
 }
 
-fn draw<R: Runtime>(actor: &mut Actor<R>) -> Request {
+fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
     let key = format!("{ROOT}/k{}", actor.key());
     let child = format!("{key}/c{}", actor.rng.random_range(0..2));
     match actor.rng.random_range(0..100) {

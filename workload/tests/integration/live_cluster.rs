@@ -98,15 +98,15 @@ impl Cluster {
         let task = tokio::spawn(async move {
             let halted = serve(rt, host_config, peer, watch, pending())
                 .await
-                .expect("it opens");
+                .expect("the server starts");
             panic!("server {me} halted: {:?}", halted.reason);
         });
         self.running.insert(me, task);
     }
 
-    /// Drops all tasks at once, as SIGKILL would.
+    /// Aborts all of a server's tasks immediately, as SIGKILL would.
     async fn kill(&mut self, id: ServerId) {
-        let task = self.running.remove(&id).expect("it runs");
+        let task = self.running.remove(&id).expect("the server is running");
         task.abort();
         let _ = task.await;
         self.roles.lock().unwrap().remove(&id);

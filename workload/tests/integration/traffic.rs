@@ -38,7 +38,7 @@ impl Fixture {
         let servers = (1..).zip(addrs).map(|(id, addr)| Server { id, addr });
         let mut servers: Vec<Server> = servers.collect();
         let clock = rt.clone();
-        // Such a server may lack requests.
+        // With this setting the checker tolerates unimplemented operations.
         let header = Header {
             sync: SyncPromise::Leader,
             ..Header::default()
@@ -80,7 +80,7 @@ fn check_shape(history: &History) {
     } in &history.records
     {
         let last = last_time.insert(*process, *time).unwrap_or(0);
-        assert!(last <= *time, "time fell in process {process}");
+        assert!(last <= *time, "time went backward in process {process}");
         match body {
             Body::Invoke { xid, op, .. } => {
                 assert!(open.insert((*process, *xid)), "an xid is used twice");
@@ -92,12 +92,15 @@ fn check_shape(history: &History) {
                 }
             }
             Body::Return { xid, .. } | Body::Lost { xid } => {
-                assert!(open.remove(&(*process, *xid)), "an end without a beginning");
+                assert!(
+                    open.remove(&(*process, *xid)),
+                    "a completion without an invocation"
+                );
             }
             Body::Notify { .. } | Body::Session(_) | Body::Ping { .. } | Body::Final => {}
         }
     }
-    assert!(open.is_empty(), "every request has an end: {open:?}");
+    assert!(open.is_empty(), "requests without a completion: {open:?}");
 }
 
 fn sessions(history: &History, wanted: impl Fn(&SessionEvent) -> bool) -> usize {
@@ -123,14 +126,14 @@ async fn work_on(kind: WorkloadKind) {
     check_shape(&history);
     assert!(stats.ok > 50, "{kind:?}: {stats:?}");
     assert!(stats.unknown > 0, "{kind:?}: {stats:?}");
-    assert_eq!(stats.given_up, 0, "{kind:?}: {stats:?}");
+    assert_eq!(stats.timed_out, 0, "{kind:?}: {stats:?}");
     assert!(stats.sessions > 3, "{kind:?}: {stats:?}");
     let expired = |e: &SessionEvent| matches!(e, SessionEvent::Expired { .. });
     assert!(sessions(&history, expired) > 0, "{kind:?}");
     let mut text = Vec::new();
     history::write(&mut text, &history).expect("written");
     let read = history::read(&text[..]).expect("read");
-    assert_eq!(read, history, "{kind:?}: the format carries it all");
+    assert_eq!(read, history, "{kind:?}: the history must round-trip");
 }
 
 #[tokio::test]
@@ -171,7 +174,7 @@ async fn run_and_check(kind: WorkloadKind, faults: ConnectionFaults) {
 async fn lock_is_acquired_and_events_arrive() {
     let fixture = Fixture::new(RELIABLE).await;
     let stats = fixture.run(&spec(WorkloadKind::Lock)).await;
-    assert_eq!((stats.unknown, stats.given_up), (0, 0));
+    assert_eq!((stats.unknown, stats.timed_out), (0, 0));
     let history = fixture.recorder.take();
     let held = history.records.iter().filter(|r| {
         matches!(&r.body, Body::Invoke { op: Op::Set { path, .. }, .. } if &**path == "/lock-treasure")

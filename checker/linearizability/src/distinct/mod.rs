@@ -4,10 +4,10 @@
 //! |---|---|---|---|
 //! | register | `register` | no value is written twice, no compare-and-set | n log n |
 //! | queue | `queue` | no element is enqueued twice | n log n |
-//! | set | `set` | no element is added twice, none removed or asked for alone | n log n, and the length of all reads |
+//! | set | `set` | no element is added twice, no remove or contains | n log n, and the length of all reads |
 //!
-//! An order that is found is replayed by [`certify()`](super::certify::certify) like that of a
-//! search. A violation is named by the few operations that contradict each other.
+//! The resulting order is replayed by [`certify()`](super::certify::certify), like an order found
+//! by the search. A violation is reported as a small set of conflicting operations.
 
 mod queue;
 mod register;
@@ -19,7 +19,8 @@ use super::{Access, Model, OperationOf};
 pub(super) enum Decision {
     /// Linearizable, in this order.
     Linearization(Vec<u32>),
-    /// Not linearizable: these operations contradict each other (the first was answered), and how.
+    /// Not linearizable: the conflicting operations, of which the first has completed, and the
+    /// reason.
     Violation(Vec<u32>, &'static str),
     /// Sorting cannot decide this history.
     NotApplicable,
@@ -48,7 +49,7 @@ pub(super) fn decide<M: Model>(model: &M, history: &[&OperationOf<M>]) -> Decisi
     }
 }
 
-/// Two operations that cannot both be right, the one that returned last first.
+/// Reports two conflicting operations, starting with the one that returned last.
 fn contradiction(history: &[Timed], pair: [u32; 2], reason: &'static str) -> Decision {
     let mut pair = pair.to_vec();
     pair.sort_by_key(|index| std::cmp::Reverse(history[*index as usize].ret));

@@ -5,40 +5,40 @@
 //!
 //! | pattern | |
 //! |---|---|
-//! | `dequeue x` without `enqueue x`, or before it | nobody enqueued what was dequeued |
+//! | `dequeue x` without `enqueue x`, or before it | dequeued but never enqueued |
 //! | `dequeue x` twice | |
 //! | `enqueue x < enqueue y`, and `dequeue y < dequeue x` or x stays | not first in, first out |
-//! | a dequeue finds nothing, and at every moment of it some x has surely been enqueued and not yet been dequeued | never empty |
+//! | a dequeue finds nothing, and throughout its interval some x has definitely been enqueued and not yet been dequeued | never empty |
 //!
-//! What was never answered:
+//! Indeterminate operations are handled as follows:
 //!
-//! * An enqueue whose element nobody dequeued is left out: that helps everybody else.
-//! * A dequeue may have taken any element that nobody else took. The earlier an element returned
-//!   from its enqueue, the earlier it may have to be gone, so the first of these elements gets the
-//!   first of these dequeues. This is the best choice for every pattern at once.
+//! * An enqueue whose element was never dequeued is omitted, which can only remove constraints.
+//! * A dequeue may have taken any element that no other dequeue took. The earlier an element's
+//!   enqueue returned, the earlier the element may have to be removed, so the first such element is
+//!   assigned to the first such dequeue. This choice is optimal for all patterns simultaneously.
 //!
-//! The order is built as the proof goes: where a dequeue found nothing, the history is cut into
-//! what happens before and after; between two cuts elements are put in an order that respects
-//! both their enqueues and their dequeues, which exists unless the third pattern does.
+//! The order is constructed as in the proof. The history is split at each dequeue that found the
+//! queue empty. Between two splits, the elements are put in an order that respects both their
+//! enqueues and their dequeues. Such an order exists unless the third pattern occurs.
 //!
-//! Spec: Henzinger, Sezgin and Vafeiadis, *Aspect-oriented linearizability proofs* (2013), whose
-//! theorem this is.
+//! Spec: the theorem in Henzinger, Sezgin and Vafeiadis, *Aspect-oriented linearizability proofs*
+//! (2013).
 
 use super::{Access, Decision, Timed};
 use rustc_hash::FxHashMap;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Wider than the times of operations, for the two that follow.
+/// A time type that is wide enough for the two sentinels below.
 type Time = i128;
 
-/// When an operation returns that was never answered.
-const UNANSWERED: Time = i64::MAX as Time + 1;
+/// The return time of an indeterminate operation.
+const NEVER_RETURNS: Time = i64::MAX as Time + 1;
 
-/// When an element is dequeued that stays in the queue.
-const STAYS: Time = UNANSWERED + 1;
+/// The dequeue time of an element that stays in the queue.
+const STAYS: Time = NEVER_RETURNS + 1;
 
-/// One element, with the times at which it was enqueued and dequeued: calls and returns.
+/// An element, with the call and return times of its enqueue and its dequeue.
 #[derive(Debug, Clone, Copy)]
 struct Element {
     enqueue: u32,
@@ -48,7 +48,8 @@ struct Element {
 }
 
 impl Element {
-    /// When both have been called: from then on it may have come and gone.
+    /// Returns the time by which both operations were called, which is the earliest time at which
+    /// the element can have left the queue.
     fn both_called(&self) -> Time {
         self.enqueued.0.max(self.dequeued.0)
     }
@@ -57,11 +58,11 @@ impl Element {
 pub(super) fn decide(history: &[Timed]) -> Decision {
     let times = |index: u32| {
         let Timed { call, ret, .. } = history[index as usize];
-        (Time::from(call), ret.map_or(UNANSWERED, Time::from))
+        (Time::from(call), ret.map_or(NEVER_RETURNS, Time::from))
     };
     let mut enqueues: FxHashMap<u32, u32> = FxHashMap::default();
     let mut dequeues: FxHashMap<u32, u32> = FxHashMap::default();
-    let (mut twice, mut found_empty, mut unanswered) = (None, Vec::new(), Vec::new());
+    let (mut twice, mut found_empty, mut indeterminate) = (None, Vec::new(), Vec::new());
     for (index, one) in (0..).zip(history) {
         match one.access {
             Access::Enqueue(element) => {
@@ -75,7 +76,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
                 }
             }
             Access::FindEmpty => found_empty.push(index),
-            Access::TakeAny if one.ret.is_none() => unanswered.push(index),
+            Access::TakeAny if one.ret.is_none() => indeterminate.push(index),
             _ => return Decision::NotApplicable,
         }
     }
@@ -95,43 +96,44 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
         }
     }
     if let Some(dequeue) = dequeues.into_values().min() {
-        return Decision::Violation(vec![dequeue], "nobody enqueued what was dequeued");
+        return Decision::Violation(vec![dequeue], "the dequeued element was never enqueued");
     }
     elements.sort_unstable_by_key(|element| (element.enqueued.1, element.enqueue));
     for element in &elements {
         if let Some(dequeue) = element.dequeue
             && element.dequeued.1 < element.enqueued.0
         {
-            let reason = "it was dequeued before it was asked to be enqueued";
+            let reason = "the element was dequeued before its enqueue was called";
             return Decision::Violation(vec![dequeue, element.enqueue], reason);
         }
     }
-    unanswered.sort_unstable_by_key(|index| (times(*index), *index));
+    indeterminate.sort_unstable_by_key(|index| (times(*index), *index));
     let staying = elements.iter_mut().filter(|one| one.dequeue.is_none());
-    for (element, dequeue) in staying.zip(unanswered) {
+    for (element, dequeue) in staying.zip(indeterminate) {
         (element.dequeue, element.dequeued) = (Some(dequeue), times(dequeue));
     }
 
-    // When the queue was empty, and who saw it.
-    let mut cuts: Vec<(Time, u32)> = Vec::with_capacity(found_empty.len());
+    // The times at which the queue was empty, each with the dequeue that observed it.
+    let mut splits: Vec<(Time, u32)> = Vec::with_capacity(found_empty.len());
     let held = surely_held(&elements);
     for index in found_empty {
         let (call, ret) = times(index);
         let before = held.partition_point(|(from, ..)| *from < call);
         let then = before.checked_sub(1).map(|last| held[last]);
         match then.filter(|(_, until, _)| *until > call) {
-            None => cuts.push((call, index)),
-            Some((_, until, _)) if until <= ret => cuts.push((until, index)),
+            None => splits.push((call, index)),
+            Some((_, until, _)) if until <= ret => splits.push((until, index)),
             Some((.., enqueue)) => {
-                let reason = "the queue was found empty, but held something all the while";
+                let reason =
+                    "the queue was found empty, but it held an element throughout the dequeue";
                 return Decision::Violation(vec![index, enqueue], reason);
             }
         }
     }
-    cuts.sort_unstable();
-    let mut spans: Vec<Vec<Element>> = vec![Vec::new(); cuts.len() + 1];
+    splits.sort_unstable();
+    let mut spans: Vec<Vec<Element>> = vec![Vec::new(); splits.len() + 1];
     for element in elements {
-        let span = cuts.partition_point(|(time, _)| *time < element.both_called());
+        let span = splits.partition_point(|(time, _)| *time < element.both_called());
         spans[span].push(element);
     }
     let mut order = Vec::with_capacity(history.len());
@@ -142,17 +144,17 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
                 let [first, second] = pair.map(|at| elements[at]);
                 let operations = [second.dequeue, Some(first.enqueue), Some(second.enqueue)];
                 let operations = operations.into_iter().chain([first.dequeue]);
-                let reason = "what was enqueued first was not dequeued first";
+                let reason = "the element that was enqueued first was not dequeued first";
                 return Decision::Violation(operations.flatten().collect(), reason);
             }
         }
-        order.extend(cuts.get(span).map(|(_, index)| index));
+        order.extend(splits.get(span).map(|(_, index)| index));
     }
     Decision::Linearization(order)
 }
 
-/// The times at which the queue surely held something: open intervals that do not overlap, each
-/// with the first enqueue of it. Takes elements by the return of their enqueue.
+/// Returns the disjoint open intervals in which the queue was definitely non-empty, each with its
+/// first enqueue. `elements` must be sorted by the return of their enqueue.
 fn surely_held(elements: &[Element]) -> Vec<(Time, Time, u32)> {
     let mut held: Vec<(Time, Time, u32)> = Vec::new();
     for element in elements {
@@ -166,13 +168,15 @@ fn surely_held(elements: &[Element]) -> Vec<(Time, Time, u32)> {
     held
 }
 
-/// The elements in an order in which they can have been both enqueued and dequeued; or two of
-/// which the first was enqueued before the second and not dequeued before it.
+/// Returns the elements in an order that is consistent with both their enqueues and their dequeues.
+/// Otherwise returns two elements of which the first was enqueued before the second but not
+/// dequeued before it.
 ///
-/// An element may go next if none of the others has to go before it: none was enqueued before
-/// it was asked to be, and none was dequeued before it was asked to be enqueued or dequeued. If there
-/// is none like that, the one whose enqueue returned first and the one whose dequeue returned
-/// first each have to go before the other. Takes elements by the return of their enqueue.
+/// An element can go next if no other element must precede it: no other enqueue returned before its
+/// enqueue was called, and no other dequeue returned before its enqueue or dequeue was called. If
+/// no element qualifies, then the element whose enqueue returned first and the element whose
+/// dequeue returned first must each precede the other. `elements` must be sorted by the return of
+/// their enqueue.
 fn first_in_first_out(elements: &[Element]) -> Result<Vec<Element>, [usize; 2]> {
     let mut by_call: Vec<usize> = (0..elements.len()).collect();
     let mut by_dequeue = by_call.clone();

@@ -1,9 +1,10 @@
 //! Registers whose written values all differ.
 //!
-//! If a value is written once, its write and its reads stand together in any order: a cluster. Its
-//! zone lies between its first return and its last call. Cluster A must come before cluster B if
-//! and only if A's first return lies before B's last call. Two clusters that must each come before
-//! the other are a violation; if there are none, the order in which the zones begin is right.
+//! If a value is written once, its write and its reads are contiguous in every linearization. They
+//! form a cluster, whose zone is the interval between its first return and its last call. Cluster A
+//! must precede cluster B if and only if A's first return is before B's last call. Two clusters
+//! that must each precede the other are a violation. If there is no such pair, ordering the
+//! clusters by the start of their zones gives a linearization.
 //!
 //! Spec: Gibbons and Korach, *Testing shared memories* (1997).
 
@@ -13,7 +14,7 @@ use rustc_hash::FxHashMap;
 struct Cluster {
     write: Option<u32>,
     reads: Vec<u32>,
-    /// With the operation that returned, and the one that was called.
+    /// The first return and the last call, each as a time and an operation index.
     first_return: (i64, u32),
     last_call: (i64, u32),
 }
@@ -44,13 +45,13 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
         cluster.last_call = cluster.last_call.max((one.call, index));
     }
     let of = |index: u32| &history[index as usize];
-    // A write that nobody saw need not have happened if it was never answered.
+    // An indeterminate write that no read observed need not have taken effect.
     let matters = |one: &Cluster| {
         !one.reads.is_empty() || one.write.is_some_and(|write| of(write).ret.is_some())
     };
     let clusters = clusters.into_iter().filter(|(_, one)| matters(one));
     let mut sorted: Vec<(u32, Cluster)> = clusters.collect();
-    // Of zones that begin at one time, those that end with a return have to wait for no other.
+    // Among zones that start at the same time, those that end with a return depend on no other.
     sorted.sort_unstable_by_key(|(value, one)| {
         let (ret, call) = (one.first_return.0, one.last_call.0);
         (ret.min(call), ret < call, *value)
@@ -63,15 +64,15 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
         if let Some(write) = cluster.write {
             let too_early = |read: &&u32| of(**read).ret.is_some_and(|ret| ret < of(write).call);
             if let Some(read) = cluster.reads.iter().find(too_early) {
-                let reason = "it was read before it was asked to be written";
+                let reason = "the value was read before its write was called";
                 return Decision::Violation(vec![*read, write], reason);
             }
         } else if value != 0 {
-            return Decision::Violation(vec![cluster.reads[0]], "nobody wrote what was read");
+            return Decision::Violation(vec![cluster.reads[0]], "the value read was never written");
         }
         let (first_return, returned) = cluster.first_return;
         if first_return < latest.0 {
-            let reason = "these values were each seen before and after the other";
+            let reason = "these values were each observed both before and after the other";
             return contradiction(history, [returned, latest.1], reason);
         }
         latest = latest.max(cluster.last_call);

@@ -1,14 +1,14 @@
 //! Sets to which every element is added once and from which none is removed.
 //!
-//! Then there is nothing to choose: reads come in the order of their sizes, and an addition stands
-//! between the last read without its element and the first with it. Operations that stand between
-//! the same two reads can come in the order of their calls. So there is one order to try.
+//! Such a history has only one candidate order. Reads are ordered by size, and an add goes between
+//! the last read without its element and the first read with it. Operations between the same two
+//! reads can be ordered by call time.
 
 use super::{Access, Decision, Timed, contradiction};
 use rustc_hash::FxHashMap;
 
 pub(super) fn decide(history: &[Timed]) -> Decision {
-    // By element: the addition, and whether a read has seen it.
+    // By element: its add operation, and whether a read has observed it.
     let mut additions: FxHashMap<u32, (u32, bool)> = FxHashMap::default();
     let mut reads: Vec<(&[u32], u32)> = Vec::new();
     for (index, one) in (0..).zip(history) {
@@ -25,7 +25,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     }
     reads.sort_unstable_by_key(|(elements, index)| (elements.len(), *index));
 
-    // Each with the size of the first read that sees it, additions first.
+    // Operations are keyed by the size of the first read that observes them, with adds first.
     let mut order: Vec<(usize, bool, i64, u32)> = Vec::with_capacity(history.len());
     let mut place = |size: usize, reads: bool, index: u32| {
         order.push((size, reads, history[index as usize].call, index));
@@ -36,7 +36,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
         for element in elements {
             match additions.get_mut(element) {
                 None => {
-                    let reason = "nobody added an element that was read";
+                    let reason = "the read returned an element that was never added";
                     return Decision::Violation(vec![read], reason);
                 }
                 Some((_, true)) => repeated += 1,
@@ -47,7 +47,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
             }
         }
         if let Some(last) = last.filter(|_| repeated < known) {
-            let reason = "an element of one read is missing in the other, which is not smaller";
+            let reason = "an element of one read is missing from the other, which is not smaller";
             return Decision::Violation(vec![read, last], reason);
         }
         place(elements.len(), true, read);
@@ -67,7 +67,8 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
             .ret
             .is_some_and(|ret| ret < latest.0)
         {
-            let reason = "it returned before the call of what the reads place ahead of it";
+            let reason =
+                "it returned before the call of an operation that the reads order ahead of it";
             return contradiction(history, [*index, latest.1], reason);
         }
     }

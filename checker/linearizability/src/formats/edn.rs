@@ -1,8 +1,8 @@
-//! Reads EDN, as far as histories need it. JSON is read as EDN with colons and `null`.
+//! Parses the subset of EDN that histories need. JSON is parsed as EDN with colons and `null`.
 //!
-//! Histories can contain printed Java objects, `##NaN` and stack traces in irrelevant places, for
-//! which a strict reader refuses the whole file. Here, an invalid token is a symbol. The depth is
-//! limited, so that no input exhausts the stack.
+//! Histories can contain printed Java objects, `##NaN` and stack traces in irrelevant fields, which
+//! make a strict parser reject the whole file. This parser treats an invalid token as a symbol.
+//! Nesting depth is limited, so that no input overflows the stack.
 //!
 //! Spec: the EDN specification (github.com/edn-format/edn).
 
@@ -13,7 +13,7 @@ const DEPTH_MAX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Form {
     Nil,
-    /// What else stands alone: keywords, numbers, symbols. Equal numbers are equal texts.
+    /// Any other token: a keyword, number or symbol. Equal numbers are normalised to the same text.
     Atom(String),
     /// `"text"`, escapes resolved.
     Text(String),
@@ -26,7 +26,7 @@ pub(super) enum Form {
 }
 
 impl Form {
-    /// The value under keyword (or text) `key`, of a map.
+    /// Returns the value for the keyword or string `key`, if this is a map.
     pub(super) fn get(&self, key: &str) -> Option<&Form> {
         let Form::Map(entries) = self else {
             return None;
@@ -36,7 +36,7 @@ impl Form {
         entry.map(|(_, value)| value)
     }
 
-    /// A keyword's or text's letters.
+    /// Returns the name of a keyword or the contents of a string.
     pub(super) fn name(&self) -> Option<&str> {
         match self {
             Form::Atom(token) => token.strip_prefix(':'),
@@ -45,8 +45,8 @@ impl Form {
         }
     }
 
-    /// The form as EDN, on one line. Equal forms have equal texts, in whatever order they name the
-    /// parts of maps and sets.
+    /// Formats the form as EDN on one line. Map entries and set elements are sorted, so that equal
+    /// forms give equal strings.
     pub(super) fn show(&self) -> String {
         let all = |forms: &[Form]| forms.iter().map(Form::show).collect::<Vec<_>>();
         let sorted = |mut parts: Vec<String>| {
@@ -74,13 +74,14 @@ impl Form {
     }
 }
 
-/// A token; equal numbers are written alike: `12N` is `12`, `1.50` is `1.5`.
+/// Normalises a token so that equal numbers are identical: `12N` becomes `12`, `1.50` becomes
+/// `1.5`.
 fn plain(token: &str) -> String {
     let whole = token.strip_suffix('N').unwrap_or(token);
     if let Ok(number) = whole.parse::<i64>() {
         return number.to_string();
     }
-    // (`inf` is a symbol, and a whole number too large for us is exact as it stands.)
+    // `inf` is a symbol, and an integer that overflows `i64` is kept as written to stay exact.
     let unsigned = token.trim_start_matches(['+', '-']);
     let is_float = unsigned.starts_with(|first: char| first.is_ascii_digit())
         && unsigned.contains(['.', 'e', 'E']);
@@ -90,13 +91,13 @@ fn plain(token: &str) -> String {
     }
 }
 
-/// Whether a byte ends what stands alone.
+/// Returns whether a byte terminates a token.
 fn ends_token(byte: &u8) -> bool {
     byte.is_ascii_whitespace() || b",;\"()[]{}".contains(byte)
 }
 
-/// Reads forms one after another, or the elements of one sequence, and gives each to `take` with its
-/// line; the first line is number `line`.
+/// Reads consecutive forms, or the elements of one top-level sequence, and passes each to `take`
+/// with its line number. `line` is the number of the first line.
 pub(super) fn read(
     bytes: &[u8],
     line: usize,
@@ -112,14 +113,14 @@ pub(super) fn read(
         match reader.first() {
             Some(b']' | b')') if inside => break,
             Some(_) => take(line, reader.form(0)?)?,
-            None if inside => return Err(reader.error("ends inside a sequence")),
+            None if inside => return Err(reader.error("the input ends inside a sequence")),
             None => return Ok(()),
         }
     }
     reader.at += 1;
     reader.skip(0)?;
     match reader.first() {
-        Some(_) => Err(reader.error("something follows the history")),
+        Some(_) => Err(reader.error("unexpected data after the history")),
         None => Ok(()),
     }
 }
@@ -141,14 +142,14 @@ impl Reader<'_> {
         }
         self.skip(depth)?;
         let Some(first) = self.first() else {
-            return Err(self.error("ends inside a form"));
+            return Err(self.error("the input ends inside a form"));
         };
         match (first, self.bytes.get(self.at + 1)) {
             (b'[', _) => Ok(Form::Seq(self.until(b']', depth)?)),
             (b'(', _) => Ok(Form::Seq(self.until(b')', depth)?)),
             (b'{', _) => self.map(depth),
             (b'"', _) => self.text(),
-            // Metadata says nothing of what it stands before.
+            // Metadata is skipped.
             (b'^', _) => {
                 self.at += 1;
                 self.form(depth + 1)?;
@@ -158,16 +159,14 @@ impl Reader<'_> {
                 self.at += 1;
                 Ok(Form::Set(self.until(b'}', depth)?))
             }
-            // `\(`, `##NaN` and `#'a/var` stand alone.
+            // `\(`, `##NaN` and `#'a/var` are single tokens.
             (b'\\', _) | (b'#', Some(b'#' | b'\'')) => self.atom(2),
-            // A tag says nothing that a history needs.
+            // Tags are irrelevant to histories and are skipped.
             (b'#', _) => {
                 self.atom(1)?;
                 self.form(depth + 1)
             }
-            (b']' | b')' | b'}', _) => {
-                Err(self.error(&format!("{} closes what is not open", quoted([first]))))
-            }
+            (b']' | b')' | b'}', _) => Err(self.error(&format!("unmatched {}", quoted([first])))),
             _ => self.atom(0),
         }
     }
@@ -178,7 +177,7 @@ impl Reader<'_> {
         while let Some(key) = forms.next() {
             match forms.next() {
                 Some(value) => entries.push((key, value)),
-                None => return Err(self.error(&format!("a map's key {} has no value", key.show()))),
+                None => return Err(self.error(&format!("map key {} has no value", key.show()))),
             }
         }
         Ok(Form::Map(entries))
@@ -210,7 +209,8 @@ impl Reader<'_> {
                         b't' => bytes.push(b'\t'),
                         b'r' => bytes.push(b'\r'),
                         b'"' | b'\\' => bytes.push(*escaped),
-                        // Other escapes stay as written: two texts are equal if written equal.
+                        // Other escapes are kept verbatim, so strings are equal if they are written
+                        // identically.
                         _ => bytes.extend([b'\\', *escaped]),
                     }
                 }
@@ -218,17 +218,17 @@ impl Reader<'_> {
                     self.line += usize::from(other == b'\n');
                     bytes.push(other);
                 }
-                (None, _) => return Err(self.error("ends inside a text")),
+                (None, _) => return Err(self.error("the input ends inside a string")),
             }
         }
         self.at += 1;
         // The colon of a JSON object.
         self.at += usize::from(self.first() == Some(b':'));
-        let text = String::from_utf8(bytes).map_err(|_| self.error("a text that is no UTF-8"))?;
+        let text = String::from_utf8(bytes).map_err(|_| self.error("invalid UTF-8 in a string"))?;
         Ok(Form::Text(text))
     }
 
-    /// What stands alone; its first bytes, so many, may be such as end others.
+    /// Reads a token. Its first `first` bytes are consumed even if they are delimiters.
     fn atom(&mut self, first: usize) -> Result<Form, FormatError> {
         let begin = self.at;
         self.at = (self.at + first).min(self.bytes.len());
@@ -238,11 +238,11 @@ impl Reader<'_> {
         match std::str::from_utf8(token) {
             Ok("nil" | "null") => Ok(Form::Nil),
             Ok(token) => Ok(Form::Atom(plain(token))),
-            Err(_) => Err(self.error(&format!("{} is no UTF-8", quoted(token)))),
+            Err(_) => Err(self.error(&format!("{} is not valid UTF-8", quoted(token)))),
         }
     }
 
-    /// Passes white space, comments and discarded forms.
+    /// Skips whitespace, comments and discarded forms.
     fn skip(&mut self, depth: usize) -> Result<(), FormatError> {
         while let Some(first) = self.first() {
             let next = self.bytes.get(self.at + 1);

@@ -1,9 +1,9 @@
 //! Reads Jepsen's events from EDN, JSON or Knossos' text log, and pairs them into calls.
 //!
 //! Time is the order of the file: an operation returned before another was called if its completion
-//! comes before the other's invocation. If the events are not in the order of their `:time`, that counts
-//! instead. A process that invokes again without a completion has crashed in between. The nemesis is no
-//! client, nor is a process with a name that only ever says `:info`.
+//! precedes the other's invocation. If the events are not sorted by `:time`, the timestamps are
+//! used instead. A process that invokes again without a completion has crashed in between. The
+//! nemesis is not a client, and neither is a named process that only has `:info` events.
 //!
 //! Spec: Jepsen's and Knossos' histories (`knossos.history`).
 
@@ -14,11 +14,11 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Completion {
-    /// It took effect and answered this.
+    /// The operation took effect and returned this value.
     Ok(Form),
-    /// A compare-and-set that found another value.
-    Refused,
-    /// It had no effect.
+    /// A compare-and-set that found a different value.
+    CasFailed,
+    /// The operation had no effect.
     Fail,
     /// Indeterminate: it may have taken effect, or may still do so.
     Info,
@@ -30,7 +30,7 @@ pub(super) struct Call {
     /// Line of the invocation.
     pub(super) line: usize,
     pub(super) process: u32,
-    /// Number of the event that called, and of the one that returned.
+    /// The positions of the invocation and the completion in the order of events.
     pub(super) call: i64,
     pub(super) ret: Option<i64>,
     pub(super) f: String,
@@ -40,7 +40,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Puts into an object what it held at the start, before the first line of the file.
+    /// Creates a synthetic call on line 0 that sets up the initial state of an object.
     pub(super) fn at_start(f: &str, value: Form) -> Call {
         Call {
             line: 0,
@@ -55,14 +55,14 @@ impl Call {
     }
 }
 
-/// The calls that had an effect, or may have had: one operation each, in this order.
+/// Returns the calls that took effect or may have. Each becomes one operation, in this order.
 pub(super) fn effective(calls: &[Call]) -> impl Iterator<Item = &Call> {
     calls
         .iter()
         .filter(|call| call.completion != Completion::Fail && call.line > 0)
 }
 
-/// Events one after another, or in one vector or list: maps of EDN, or objects of JSON.
+/// Parses EDN maps or JSON objects as events, either consecutive or in one vector or list.
 pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
     edn::read(bytes, 1, |line, form| {
@@ -73,17 +73,18 @@ pub(super) fn of_edn(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     let calls = paired(events, false)?;
     match first {
         Some(line) if calls.is_empty() => {
-            let reason = "invokes nothing, nor does any other: there is nothing to check";
+            let reason = "no process invokes an operation, so there is nothing to check";
             Err(FormatError::new(line, ":process", reason))
         }
         _ => Ok(calls),
     }
 }
 
-/// The events of a text log: lines like `INFO  jepsen.util - 3 :invoke :cas [4 2]`.
+/// Parses the events of a text log, with lines like `INFO  jepsen.util - 3 :invoke :cas [4 2]`.
 ///
-/// In the etcd logs of Knossos and Porcupine a `:cas` that failed with its own arguments looked and
-/// found another value. (Elsewhere `:fail` only says that nothing happened.)
+/// In the etcd logs of Knossos and Porcupine, a `:cas` that fails with its own arguments has read
+/// the register and found a different value. In other formats, `:fail` only means that the
+/// operation had no effect.
 pub(super) fn of_log(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     let mut events = Vec::new();
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..) {
@@ -91,13 +92,13 @@ pub(super) fn of_log(bytes: &[u8]) -> Result<Vec<Call>, FormatError> {
     }
     let calls = paired(events, true)?;
     if calls.is_empty() {
-        let reason = "no line tells of an event, as in `INFO  jepsen.util - 0 :invoke :read nil`";
+        let reason = "no line contains an event such as `INFO  jepsen.util - 0 :invoke :read nil`";
         return Err(FormatError::new(1, "first event", reason));
     }
     Ok(calls)
 }
 
-/// Calls as EDN events, one a line, in the order in which they happened.
+/// Formats calls as EDN events, one per line, in time order.
 pub(super) fn to_edn<'a>(calls: impl Iterator<Item = &'a Call>) -> Vec<u8> {
     let mut lines: Vec<(i64, String)> = Vec::new();
     for call in calls {
@@ -108,8 +109,8 @@ pub(super) fn to_edn<'a>(calls: impl Iterator<Item = &'a Call>) -> Vec<u8> {
             format!("{{:process {process}, :type :{kind}, :f :{f}{key}, :value {value}}}\n")
         };
         lines.push((call.call, line("invoke", &call.asked)));
-        if let (Completion::Ok(answer), Some(ret)) = (&call.completion, call.ret) {
-            lines.push((ret, line("ok", answer)));
+        if let (Completion::Ok(response), Some(ret)) = (&call.completion, call.ret) {
+            lines.push((ret, line("ok", response)));
         }
     }
     lines.sort_by_key(|(event, _)| *event);
@@ -140,7 +141,7 @@ impl Kind {
 struct Event {
     line: usize,
     process: u32,
-    /// Of a process that has no number in the file.
+    /// The name of a process that has no number in the file.
     name: Option<String>,
     kind: Kind,
     time: Option<Form>,
@@ -149,11 +150,12 @@ struct Event {
     value: Form,
 }
 
-/// The calls that events tell of. `tells_refusals`: as [`of_log`] describes.
-fn paired(mut events: Vec<Event>, tells_refusals: bool) -> Result<Vec<Call>, FormatError> {
+/// Pairs events into calls. With `records_cas_failures`, a failed `:cas` is treated as [`of_log`]
+/// describes.
+fn paired(mut events: Vec<Event>, records_cas_failures: bool) -> Result<Vec<Call>, FormatError> {
     number_clients(&mut events);
     let mut calls = Calls {
-        tells_refusals,
+        records_cas_failures,
         ..Calls::default()
     };
     for (event, time) in in_order(events)? {
@@ -162,7 +164,7 @@ fn paired(mut events: Vec<Event>, tells_refusals: bool) -> Result<Vec<Call>, For
     Ok(calls.calls)
 }
 
-/// Gives numbers to clients with names, and removes the events of all others without one.
+/// Assigns numbers to named clients, and removes the events of all other named processes.
 fn number_clients(events: &mut Vec<Event>) {
     let (mut taken, mut clients) = (BTreeSet::new(), BTreeSet::new());
     for event in &*events {
@@ -188,8 +190,8 @@ fn number_clients(events: &mut Vec<Event>) {
     });
 }
 
-/// The events in the order in which they happened, each with its place in it. If it is that of the file, no two have
-/// the same; else events of the same `:time` do.
+/// Returns the events in time order, each with its position. If the file is already in time order,
+/// positions are unique. Otherwise events with the same `:time` share a position.
 fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
     let times = events.iter().map(|event| (event, event.time.as_ref()));
     let times: Result<Vec<Option<i128>>, FormatError> = times
@@ -200,7 +202,7 @@ fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
         return Ok(events.into_iter().zip(1..).collect());
     }
     if let Some(without) = times.iter().position(Option::is_none) {
-        let reason = "is missing here, and the events are not in the order of the others'";
+        let reason = "is missing, but is required because the events are not sorted by time";
         return Err(FormatError::new(events[without].line, ":time", reason));
     }
     let mut sorted: Vec<(Option<i128>, Event)> = times.into_iter().zip(events).collect();
@@ -214,7 +216,7 @@ fn in_order(events: Vec<Event>) -> Result<Vec<(Event, i64)>, FormatError> {
     Ok(placed.collect())
 }
 
-/// A time in whatever unit, times a thousand million.
+/// Parses a time in any unit and multiplies it by 10^9.
 fn nanoseconds(event: &Event, time: &Form) -> Result<i128, FormatError> {
     const SCALE: i128 = 1_000_000_000;
     let text = match time {
@@ -228,7 +230,8 @@ fn nanoseconds(event: &Event, time: &Form) -> Result<i128, FormatError> {
     });
     parsed.map_err(|_| {
         let shown = quoted(time.show());
-        let reason = format!("{shown} is no number; without times the order of the lines counts");
+        let reason =
+            format!("{shown} is not a number; omit the times to use the order of the lines");
         FormatError::new(event.line, ":time", reason)
     })
 }
@@ -237,7 +240,7 @@ fn nanoseconds(event: &Event, time: &Form) -> Result<i128, FormatError> {
 struct Calls {
     calls: Vec<Call>,
     open: FxHashMap<u32, usize>,
-    tells_refusals: bool,
+    records_cas_failures: bool,
 }
 
 impl Calls {
@@ -258,24 +261,29 @@ impl Calls {
             return Ok(());
         }
         let Some(open) = self.open.remove(&process) else {
-            // A process may say more than once that it does not know.
+            // A process may report `:info` more than once.
             if event.kind == Kind::Info {
                 return Ok(());
             }
-            let reason = format!("process {process} has nothing in flight that could end here");
+            let reason = format!("process {process} has no pending invocation to complete");
             return Err(FormatError::new(event.line, ":type", reason));
         };
         let call = &mut self.calls[open];
         if call.f != event.f {
             let [end, begin] = [&event.f, &call.f].map(|f| quoted(format!(":{f}")));
-            let reason = format!("{end} ends {begin} of line {}", call.line);
+            let reason = format!(
+                "completion {end} does not match invocation {begin} on line {}",
+                call.line
+            );
             return Err(FormatError::new(event.line, ":f", reason));
         }
         call.completion = match event.kind {
             Kind::Info | Kind::Invoke => return Ok(()),
             Kind::Ok => Completion::Ok(event.value),
-            Kind::Fail if self.tells_refusals && call.f == "cas" && call.asked == event.value => {
-                Completion::Refused
+            Kind::Fail
+                if self.records_cas_failures && call.f == "cas" && call.asked == event.value =>
+            {
+                Completion::CasFailed
             }
             Kind::Fail => Completion::Fail,
         };
@@ -284,11 +292,11 @@ impl Calls {
     }
 }
 
-/// An event from a map with `:process`, `:type`, `:f`, `:value` (and perhaps `:key`).
+/// Parses an event from a map with `:process`, `:type`, `:f`, `:value` and optionally `:key`.
 fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
     let wrong = |field, reason: &str| Err(FormatError::new(line, field, reason));
     if !matches!(form, Form::Map(_)) {
-        let reason = format!("a map belongs here, not {}", quoted(form.show()));
+        let reason = format!("expected a map, found {}", quoted(form.show()));
         return wrong("event", &reason);
     }
     let (process, name) = match form.get("process") {
@@ -297,7 +305,7 @@ fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
             Ok(number) => (number, None),
             Err(_) => return wrong(":process", "is not a number from 0 to 2^32 - 1"),
         },
-        // Some write all that they write as texts.
+        // Some recorders write every value as a string.
         Some(form) => {
             let name = form.name().map_or_else(|| form.show(), str::to_owned);
             let number = name.parse::<u32>().ok();
@@ -306,12 +314,12 @@ fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
     };
     let kind = form.get("type").and_then(Form::name);
     let Some(kind) = kind.and_then(Kind::of_name) else {
-        return wrong(":type", "is none of :invoke, :ok, :fail, :info");
+        return wrong(":type", "must be one of :invoke, :ok, :fail, :info");
     };
     let f = match form.get("f").and_then(Form::name) {
         Some(f) => f.to_owned(),
         None if name.is_some() => String::new(),
-        None => return wrong(":f", "is missing, or no keyword"),
+        None => return wrong(":f", "is missing or is not a keyword"),
     };
     Ok(Event {
         line,
@@ -325,7 +333,7 @@ fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
     })
 }
 
-/// A line of a text log; `None`: it tells of no event.
+/// Parses a line of a text log. Returns `None` if the line is not an event.
 fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError> {
     const MARK: &[u8] = b"jepsen.util";
     let Some(at) = line.windows(MARK.len()).position(|window| window == MARK) else {
@@ -341,11 +349,11 @@ fn of_log_line(line: &[u8], number: usize) -> Result<Option<Event>, FormatError>
         words.find(|word| !word.is_empty()),
     );
     let is_number = !process.is_empty() && process.iter().all(u8::is_ascii_digit);
-    // All else that is logged, and the nemesis, does not invoke and complete.
+    // Skip other log lines and the nemesis, which neither invoke nor complete operations.
     if kind.is_none() || !is_number && !matches!(kind, Some(b":invoke" | b":ok" | b":fail")) {
         return Ok(None);
     }
-    // The fields of a map without their names.
+    // The line holds the values of an event map without the keys.
     let mut names = ["process", "type", "f", "value"].into_iter();
     let mut entries = Vec::new();
     edn::read(rest, number, |_, form| {

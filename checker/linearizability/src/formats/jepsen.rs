@@ -18,7 +18,7 @@ use crate::{Model, Operation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What can be asked of each model.
+/// The operations that each model supports.
 const REQUESTS: [(ModelName, &[&str]); 7] = [
     (ModelName::Register, &["read", "write", "cas"]),
     (ModelName::KeyValue, &["get", "put", "append"]),
@@ -29,7 +29,7 @@ const REQUESTS: [(ModelName, &[&str]); 7] = [
     (ModelName::Counter, &["add", "increment", "read"]),
 ];
 
-/// The request that puts something into an object, to say what it held at the start.
+/// Returns the operation that is used to set up the initial state of an object.
 fn puts(model: ModelName) -> &'static str {
     match model {
         ModelName::Register | ModelName::ZooKeeper => "write",
@@ -40,10 +40,10 @@ fn puts(model: ModelName) -> &'static str {
     }
 }
 
-/// The requests after which an object of `model` holds `start`, an EDN form.
+/// Returns the calls that initialise an object of `model` to `start`, an EDN form.
 pub(super) fn at_start(model: ModelName, start: &str) -> Result<Vec<Call>, FormatError> {
     let mut forms = Vec::new();
-    // As a list, so that a list in it is one form.
+    // Wrap the value in a list, so that a list value is read as one form.
     edn::read(format!("({start}\n)").as_bytes(), 1, |_, form| {
         forms.push(form);
         Ok(())
@@ -56,7 +56,7 @@ pub(super) fn at_start(model: ModelName, start: &str) -> Result<Vec<Call>, Forma
         Ok([Form::Seq(all) | Form::Set(all)]) if holds_many => all.into_iter().map(put).collect(),
         Ok([one]) => vec![put(one)],
         Err(_) => {
-            let reason = format!("{} is not one value", quoted(start));
+            let reason = format!("{} is not a single value", quoted(start));
             return Err(FormatError::new(1, "--start", reason));
         }
     })
@@ -66,12 +66,12 @@ fn start_error(error: FormatError) -> FormatError {
     FormatError::new(1, "--start", error.reason)
 }
 
-/// Requests that ask for what they are answered and bring nothing along.
+/// Operations that take no argument.
 const QUESTIONS: [&str; 5] = ["read", "dequeue", "drain", "acquire", "release"];
 
-/// The model that all requests are of.
+/// Infers the model that supports all of the calls.
 pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
-    // Sets and counters are both added to and read, but a set is read as a list.
+    // Sets and counters both have `:add` and `:read`, but reading a set returns a list.
     let reads = calls.iter().filter(|call| call.f == "read");
     let is_sum = |call: &Call| matches!(&call.completion, Completion::Ok(Form::Atom(_)));
     let counts = reads.clone().any(is_sum);
@@ -94,7 +94,7 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     let Some((model, requests)) = models.find(|(_, fs)| fs.contains(&&*first.f)) else {
         let known = REQUESTS.map(|(model, fs)| format!("{} (:{})", model.name(), fs.join(", :")));
         let (f, known) = (quoted(format!(":{}", first.f)), known.join(", "));
-        let reason = format!("{f} is a request of no model that is known; these are: {known}");
+        let reason = format!("{f} is not an operation of any known model; the models are: {known}");
         return Err(wrong(first, ":f", reason));
     };
     match calls.iter().find(|call| !requests.contains(&&*call.f)) {
@@ -102,7 +102,7 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
             let (model, line) = (model.name(), first.line);
             let f = quoted(format!(":{}", other.f));
             let reason = format!(
-                "{f} is no request to a {model}, as that of line {line} is; name the one meant by --model"
+                "{f} is not an operation of a {model}, which line {line} implies; select the model with --model"
             );
             Err(wrong(other, ":f", reason))
         }
@@ -114,8 +114,9 @@ fn wrong(call: &Call, field: &str, reason: impl Into<String>) -> FormatError {
     FormatError::new(call.line, field, reason)
 }
 
-/// Takes the keys out of values `[key value]`, if every question asks `[key nil]`, and lets a
-/// `:drain` be as many `:dequeue`s as it took elements, all while it lasted.
+/// Normalises calls. If every operation without an argument is invoked with `[key nil]`, splits all
+/// values `[key value]` into key and value. Expands each `:drain` into one concurrent `:dequeue`
+/// per returned element.
 pub(super) fn normal(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     let mut questions = calls
         .iter()
@@ -129,15 +130,16 @@ pub(super) fn normal(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     {
         for call in &mut calls {
             let (key, asked) = pair(call, &call.asked)?;
-            if let Completion::Ok(answer) = &call.completion {
-                call.completion = Completion::Ok(pair(call, answer)?.1);
+            if let Completion::Ok(response) = &call.completion {
+                call.completion = Completion::Ok(pair(call, response)?.1);
             }
             (call.key, call.asked) = (Some(key), asked);
         }
     }
-    match calls.iter().any(|call| call.f == "drain") {
-        true => drained(calls),
-        false => Ok(calls),
+    if calls.iter().any(|call| call.f == "drain") {
+        drained(calls)
+    } else {
+        Ok(calls)
     }
 }
 
@@ -147,14 +149,14 @@ fn pair(call: &Call, form: &Form) -> Result<(Form, Form), FormatError> {
         _ => Err(wrong(
             call,
             ":value",
-            format!("{} is no pair", quoted(form.show())),
+            format!("{} is not a pair", quoted(form.show())),
         )),
     }
 }
 
 fn drained(asked: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     let mut fresh = asked.iter().map(|call| call.process).max().unwrap_or(0);
-    // They may overlap, which one process cannot do.
+    // The dequeues overlap, so each needs its own process.
     let mut dequeue = |drain: &Call, completion: Completion| {
         fresh = fresh.saturating_add(1);
         Call {
@@ -167,27 +169,30 @@ fn drained(asked: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     };
     let queue_of = |call: &Call| call.key.as_ref().map(Form::show);
     let mut calls = Vec::with_capacity(asked.len());
-    // Of each queue, the first drain without an answer, and how much it can have taken.
-    let mut unanswered: BTreeMap<Option<String>, (Call, i64)> = BTreeMap::new();
+    // Per queue: the first indeterminate drain, and how many elements it can have taken.
+    let mut indeterminate: BTreeMap<Option<String>, (Call, i64)> = BTreeMap::new();
     for call in asked {
         match &call.completion {
             _ if call.f != "drain" => calls.push(call),
-            Completion::Fail | Completion::Refused | Completion::Ok(Form::Nil) => {}
+            Completion::Fail | Completion::CasFailed | Completion::Ok(Form::Nil) => {}
             Completion::Ok(Form::Seq(elements)) => {
                 let elements = elements.iter().cloned();
                 calls.extend(elements.map(|element| dequeue(&call, Completion::Ok(element))));
             }
             Completion::Ok(other) => {
-                let reason = format!("is answered by {}, no list", quoted(other.show()));
+                let reason = format!(
+                    "expected a list as the result, found {}",
+                    quoted(other.show())
+                );
                 return Err(wrong(&call, ":value", reason));
             }
-            Completion::Info => drop(unanswered.entry(queue_of(&call)).or_insert((call, 0))),
+            Completion::Info => drop(indeterminate.entry(queue_of(&call)).or_insert((call, 0))),
         }
     }
-    // It may have taken all that nobody else took, at any time since, so that a later one makes no
-    // difference.
+    // That drain may have taken every element that no other operation took, at any time after its
+    // call, so later indeterminate drains make no difference.
     for call in effective(&calls) {
-        if let Some((_, left)) = unanswered.get_mut(&queue_of(call)) {
+        if let Some((_, left)) = indeterminate.get_mut(&queue_of(call)) {
             *left += match (call.f.as_str(), &call.completion) {
                 ("enqueue", _) => 1,
                 ("dequeue", Completion::Ok(element)) if *element != Form::Nil => -1,
@@ -195,7 +200,7 @@ fn drained(asked: Vec<Call>) -> Result<Vec<Call>, FormatError> {
             };
         }
     }
-    for (drain, left) in unanswered.values() {
+    for (drain, left) in indeterminate.values() {
         calls.extend((0..*left).map(|_| dequeue(drain, Completion::Info)));
     }
     Ok(calls)
@@ -208,11 +213,11 @@ fn symbol(symbols: &mut Symbols, form: &Form) -> Symbol {
     }
 }
 
-/// What a call asked, and what it was answered if it was.
+/// The request of a call, and its outcome if known.
 type Turned<M> = Result<(<M as Model>::Op, Option<<M as Model>::Outcome>), FormatError>;
 
-/// The history of a model. `turn` makes an operation of a call and what it was answered; what had
-/// no effect is no operation.
+/// Builds the history for a model. `turn` converts a call and its result into an operation. Calls
+/// that had no effect are omitted.
 fn model_history<M: Model<Key = ()>>(
     name: ModelName,
     calls: &[Call],
@@ -230,19 +235,19 @@ fn model_history<M: Model<Key = ()>>(
     for call in effective(calls) {
         if !requests.contains(&&*call.f) {
             let f = quoted(format!(":{}", call.f));
-            let reason = format!("{f} is no request to a {}", name.name());
+            let reason = format!("{f} is not an operation of a {}", name.name());
             return Err(wrong(call, ":f", reason));
         }
         let key = call
             .key
             .as_ref()
             .map_or(NIL, |key| symbol(&mut symbols, key));
-        let answer = match &call.completion {
-            Completion::Ok(answer) => Some(answer),
-            Completion::Refused => Some(&call.asked),
+        let response = match &call.completion {
+            Completion::Ok(response) => Some(response),
+            Completion::CasFailed => Some(&call.asked),
             Completion::Info | Completion::Fail => None,
         };
-        let (op, outcome) = turn(&mut symbols, call, answer)?;
+        let (op, outcome) = turn(&mut symbols, call, response)?;
         history.push(Operation {
             client: call.process,
             call: call.call,
@@ -275,7 +280,7 @@ pub(super) fn registers(calls: &[Call]) -> Result<ModelHistory<Keyed<Register>>,
         ModelName::Register,
         calls,
         model,
-        |symbols, call, answer| {
+        |symbols, call, response| {
             let op = match call.f.as_str() {
                 "read" => RegisterOp::Read,
                 "write" => RegisterOp::Write(symbol(symbols, &call.asked)),
@@ -284,11 +289,11 @@ pub(super) fn registers(calls: &[Call]) -> Result<ModelHistory<Keyed<Register>>,
                     RegisterOp::Cas(symbol(symbols, &from), symbol(symbols, &to))
                 }
             };
-            let outcome = answer.map(|answer| match op {
-                RegisterOp::Read => RegisterOutcome::Value(symbol(symbols, answer)),
+            let outcome = response.map(|response| match op {
+                RegisterOp::Read => RegisterOutcome::Value(symbol(symbols, response)),
                 RegisterOp::Write(_) => RegisterOutcome::Done,
                 RegisterOp::Cas(..) => {
-                    RegisterOutcome::Swapped(call.completion != Completion::Refused)
+                    RegisterOutcome::Swapped(call.completion != Completion::CasFailed)
                 }
             });
             Ok((op, outcome))
@@ -308,7 +313,7 @@ pub(super) fn texts(calls: &[Call]) -> Result<ModelHistory<Keyed<Text>>, FormatE
         ModelName::KeyValue,
         calls,
         |_| Text,
-        |_, call, answer| {
+        |_, call, response| {
             if call.key.is_none() {
                 return Err(wrong(call, ":key", "is missing"));
             }
@@ -317,8 +322,8 @@ pub(super) fn texts(calls: &[Call]) -> Result<ModelHistory<Keyed<Text>>, FormatE
                 "put" => TextOp::Put(text(&call.asked)),
                 _ => TextOp::Append(text(&call.asked)),
             };
-            let outcome = answer.map(|answer| match op {
-                TextOp::Get => TextOutcome::Text(text(answer)),
+            let outcome = response.map(|response| match op {
+                TextOp::Get => TextOutcome::Text(text(response)),
                 TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
             });
             Ok((op, outcome))
@@ -328,24 +333,26 @@ pub(super) fn texts(calls: &[Call]) -> Result<ModelHistory<Keyed<Text>>, FormatE
 
 pub(super) fn sets(calls: &[Call]) -> Result<ModelHistory<Keyed<Set>>, FormatError> {
     let model = |symbols| Set { symbols };
-    model_history(ModelName::Set, calls, model, |symbols, call, answer| {
+    model_history(ModelName::Set, calls, model, |symbols, call, response| {
         let op = match call.f.as_str() {
             "read" => SetOp::Read,
             "add" => SetOp::Add(symbol(symbols, &call.asked)),
             "remove" => SetOp::Remove(symbol(symbols, &call.asked)),
             _ => SetOp::Contains(symbol(symbols, &call.asked)),
         };
-        let outcome = match (&op, answer) {
+        let outcome = match (&op, response) {
             (_, None) | (SetOp::Read, Some(Form::Nil)) => None,
             (SetOp::Add(_) | SetOp::Remove(_), Some(_)) => Some(SetOutcome::Done),
-            (SetOp::Contains(_), Some(Form::Atom(told))) if told == "true" || told == "false" => {
-                Some(SetOutcome::Told(told == "true"))
+            (SetOp::Contains(_), Some(Form::Atom(observed)))
+                if observed == "true" || observed == "false" =>
+            {
+                Some(SetOutcome::Returned(observed == "true"))
             }
             (SetOp::Read, Some(Form::Seq(list) | Form::Set(list))) => Some(elements(symbols, list)),
-            (SetOp::Contains(_) | SetOp::Read, Some(answer)) => {
+            (SetOp::Contains(_) | SetOp::Read, Some(response)) => {
                 let reason = format!(
-                    "is answered by {}: no answer of a set; a counter is named by --model counter",
-                    quoted(answer.show())
+                    "{} is not a valid result for a set; for a counter, use --model counter",
+                    quoted(response.show())
                 );
                 return Err(wrong(call, ":value", reason));
             }
@@ -367,12 +374,12 @@ fn elements(symbols: &mut Symbols, list: &[Form]) -> SetOutcome {
 
 pub(super) fn queues(calls: &[Call]) -> Result<ModelHistory<Keyed<Queue>>, FormatError> {
     let model = |symbols| Queue { symbols };
-    model_history(ModelName::Queue, calls, model, |symbols, call, answer| {
+    model_history(ModelName::Queue, calls, model, |symbols, call, response| {
         let op = match call.f.as_str() {
             "enqueue" => QueueOp::Enqueue(symbol(symbols, &call.asked)),
             _ => QueueOp::Dequeue,
         };
-        let outcome = answer.map(|answer| match (&op, answer) {
+        let outcome = response.map(|response| match (&op, response) {
             (QueueOp::Enqueue(_), _) => QueueOutcome::Done,
             (QueueOp::Dequeue, Form::Nil) => QueueOutcome::Empty,
             (QueueOp::Dequeue, first) => QueueOutcome::Element(symbol(symbols, first)),
@@ -386,31 +393,33 @@ pub(super) fn mutexes(calls: &[Call]) -> Result<ModelHistory<Keyed<Mutex>>, Form
         ModelName::Mutex,
         calls,
         |_| Mutex,
-        |_, call, answer| {
+        |_, call, response| {
             let op = match call.f.as_str() {
                 "acquire" => MutexOp::Acquire,
                 _ => MutexOp::Release,
             };
-            Ok((op, answer.map(|_| true)))
+            Ok((op, response.map(|_| true)))
         },
     )
 }
 
-/// The holder of a lock is the one that `:value` names when it is taken, or else the process.
+/// Builds a lock history. The holder is the `:value` of the acquire, or the process if there is
+/// none.
 ///
-/// Who gives it back, or whose session ends, may be named by that value, by the process that took it, or by what it was
-/// answered; without a value it is whoever the process last took a lock for.
+/// A release or session expiry can identify the holder by that value, by the acquiring process, or
+/// by the result of the acquire. Without a value, it refers to the holder for which the process
+/// last acquired a lock.
 pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatError> {
     let process = |number: u32| format!("process {number}");
-    // By the other names of those who took it without a value.
+    // Holders that acquired without a value, keyed by their aliases.
     let mut unnamed: BTreeMap<String, String> = BTreeMap::new();
     let mut named: BTreeSet<String> = BTreeSet::new();
     for call in effective(calls).filter(|call| call.f == "acquire") {
         match (&call.asked, &call.completion) {
             (Form::Nil, completion) => {
                 unnamed.insert(call.process.to_string(), process(call.process));
-                if let Completion::Ok(answer) = completion {
-                    unnamed.insert(answer.show(), process(call.process));
+                if let Completion::Ok(response) = completion {
+                    unnamed.insert(response.show(), process(call.process));
                 }
             }
             (name, _) => {
@@ -420,8 +429,8 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
     }
     let mut last: BTreeMap<u32, String> = BTreeMap::new();
     let model = |symbols| Lock { symbols };
-    model_history(ModelName::Lock, calls, model, |symbols, call, answer| {
-        // Who holds it at the start may be a process, too.
+    model_history(ModelName::Lock, calls, model, |symbols, call, response| {
+        // The initial holder may also be a process.
         let takes = call.f == "acquire" && call.line > 0;
         let by = match call.asked.show() {
             _ if call.asked == Form::Nil && takes => process(call.process),
@@ -441,12 +450,12 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
             "release" => LockOp::Release(by),
             _ => LockOp::Expire(by),
         };
-        Ok((op, answer.map(|_| ())))
+        Ok((op, response.map(|_| ())))
     })
 }
 
-/// `:add` names what it adds, as in Jepsen; `:increment` may, and may be answered by the sum after it. An answer that
-/// repeats the request tells nothing.
+/// Builds a counter history. `:add` has the amount as its value, as in Jepsen. `:increment` may
+/// have an amount, and may return the new sum. A result that merely echoes the request is ignored.
 pub(super) fn counters(calls: &[Call]) -> Result<ModelHistory<Keyed<Counter>>, FormatError> {
     let number = |call: &Call, form: &Form| match form {
         Form::Atom(number) => (number.parse()).map_err(|_| no_number(call, form)),
@@ -456,8 +465,8 @@ pub(super) fn counters(calls: &[Call]) -> Result<ModelHistory<Keyed<Counter>>, F
         ModelName::Counter,
         calls,
         |_| Counter,
-        |_, call, answer| {
-            let told = match answer {
+        |_, call, response| {
+            let observed = match response {
                 None => None,
                 Some(_) if call.f == "add" => Some(None),
                 Some(Form::Nil) => Some(None),
@@ -470,12 +479,12 @@ pub(super) fn counters(calls: &[Call]) -> Result<ModelHistory<Keyed<Counter>>, F
                 "increment" => number(call, &call.asked)?,
                 _ => 0,
             };
-            Ok((added, told))
+            Ok((added, observed))
         },
     )
 }
 
 fn no_number(call: &Call, form: &Form) -> FormatError {
-    let reason = format!("{} is no whole number", quoted(form.show()));
+    let reason = format!("{} is not an integer", quoted(form.show()));
     wrong(call, ":value", reason)
 }

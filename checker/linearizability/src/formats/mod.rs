@@ -28,9 +28,9 @@ pub struct ModelHistory<M: Model> {
     pub name: &'static str,
     pub model: M,
     pub history: Vec<OperationOf<M>>,
-    /// For each, its line in the file that tells of it, from 1.
+    /// The line number of each operation in the file, starting at 1.
     pub lines: Vec<u32>,
-    /// For each, its zxid; empty if the file tells of none.
+    /// The zxid of each operation. Empty if the file has no zxids.
     pub zxids: Vec<Option<i64>>,
 }
 
@@ -39,7 +39,7 @@ pub struct ModelHistory<M: Model> {
 pub struct FormatError {
     pub line: usize,
     pub field: String,
-    /// What is wrong with it, and what was expected.
+    /// What is wrong with the field, and what was expected.
     pub reason: String,
 }
 
@@ -53,17 +53,18 @@ impl FormatError {
     }
 }
 
-/// At most this much of a wrong value is repeated to the reader.
+/// Maximum number of characters of an invalid value that an error message quotes.
 const QUOTED_CHARS_MAX: usize = 60;
 
-/// A wrong value, safe to print: cut, on one line, invalid bytes replaced.
+/// Quotes an invalid value for safe printing: truncated, on one line, with invalid bytes replaced.
 fn quoted(bytes: impl AsRef<[u8]>) -> String {
     let bytes = bytes.as_ref();
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_CHARS_MAX * 4)]);
     let letters = text.chars().take(QUOTED_CHARS_MAX);
-    let cut: String = letters.flat_map(char::escape_debug).collect();
-    match text.chars().count() > QUOTED_CHARS_MAX {
-        true => format!("`{cut}…`"),
-        false => format!("`{cut}`"),
+    let truncated: String = letters.flat_map(char::escape_debug).collect();
+    if text.chars().count() > QUOTED_CHARS_MAX {
+        format!("`{truncated}…`")
+    } else {
+        format!("`{truncated}`")
     }
 }

@@ -49,8 +49,8 @@ named! {
 }
 
 impl Format {
-    /// The format of a file that begins like this; `None` if it is none of these (a history
-    /// of our own, perhaps). A few kilobytes are enough.
+    /// Detects the format from the first few kilobytes of a file. Returns `None` if it is none of
+    /// these formats, as is the case for a native history.
     pub fn recognise(beginning: &[u8]) -> Option<Format> {
         let text = unmarked(beginning).trim_ascii_start();
         let after = |from: usize| text.get(from..)?.trim_ascii_start().first();
@@ -77,19 +77,20 @@ impl Format {
     }
 }
 
-/// Bytes without the mark that some editors begin a text with.
+/// Strips a leading UTF-8 byte order mark.
 fn unmarked(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
 }
 
-/// Whether a line begins with a tagged map or set, or with what EDN leaves out; else it is the
-/// first of a table.
+/// Returns whether a line starts with an EDN set, tagged map or discard (`#_`), as opposed to the
+/// header of a tab-separated file.
 fn is_tagged(line: &[u8]) -> bool {
     let ends = |byte: &&u8| byte.is_ascii_whitespace() || **byte == b'{';
     line.starts_with(b"#_") || line.iter().find(ends) == Some(&b'{')
 }
 
-/// Whether a line is a foreign event as JSON; ours begin with a header, and number requests.
+/// Returns whether a line is a third-party JSON event. Native histories start with a header, and
+/// their requests have an `xid`.
 fn is_json_event(line: &[u8]) -> bool {
     let Ok(serde_json::Value::Object(object)) = serde_json::from_slice(line) else {
         return false;
@@ -102,19 +103,20 @@ fn is_json_event(line: &[u8]) -> bool {
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Settings {
-    /// The format; `None`: by its beginning.
+    /// The format, or `None` to detect it.
     pub format: Option<Format>,
-    /// The model; `None`: the one that the format and the requests suggest.
+    /// The model, or `None` to infer it from the format and the operations.
     pub model: Option<ModelName>,
-    /// What every object held at the start, as EDN (in tables as it stands there). `None`: nothing, but then a
-    /// history that only another start explains is not called invalid.
+    /// The initial state of every object, as EDN, or as a literal field for tab-separated files.
+    /// With `None`, objects start empty, but a history that is valid only with a different initial
+    /// state is reported as unknown instead of invalid.
     pub start: Option<String>,
     /// Check as if no zxid had been recorded.
     pub ignore_zxid: bool,
     pub budget: Budget,
 }
 
-/// A history that was read, as operations of the model that it is checked against.
+/// A parsed history, as operations of the model that it is checked against.
 #[derive(Debug, Clone)]
 pub enum Operations {
     Register(ModelHistory<Keyed<Register>>),
@@ -130,7 +132,7 @@ pub enum Operations {
 #[derive(Debug, Clone)]
 pub struct File {
     pub operations: Operations,
-    /// The events that they were made of; none for tab-separated lines.
+    /// The calls that the operations were built from. Empty for tab-separated files.
     calls: Vec<Call>,
 }
 
@@ -165,15 +167,17 @@ pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
     })
 }
 
+/// Parses a history and selects its model.
+///
 /// # Errors
-/// The bytes are no history of the format, or of none that is known; or the model does not fit
-/// the requests.
+/// The format is unknown, the bytes are not a valid history in that format, or the model does not
+/// support the operations.
 pub fn read(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
     let bytes = unmarked(bytes);
     let format = settings.format.or_else(|| Format::recognise(bytes));
     let format = format.ok_or_else(|| {
         let reason = format!(
-            "{} begins no format that is known; name it by --format",
+            "cannot detect the format from {}; specify it with --format",
             quoted(bytes)
         );
         FormatError::new(1, "beginning", reason)
@@ -185,8 +189,8 @@ pub fn read(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
     }
 }
 
-/// Registers that carry zxids are checked against ZooKeeper's promises, unless asked otherwise;
-/// others for linearizability.
+/// Selects the model for a register history. By default, registers with zxids are checked against
+/// ZooKeeper's guarantees, and others for linearizability.
 fn of_registers(
     mut case: ModelHistory<Keyed<Register>>,
     settings: &Settings,
@@ -195,7 +199,7 @@ fn of_registers(
     let has_zxids = !settings.ignore_zxid && case.zxids.iter().any(Option::is_some);
     let operations = match settings.model {
         Some(ModelName::ZooKeeper) if settings.ignore_zxid => {
-            return wrong("zookeeper needs the zxids that --ignore-zxid hides".into());
+            return wrong("the zookeeper model needs zxids; remove --ignore-zxid".into());
         }
         None | Some(ModelName::ZooKeeper) if settings.model.is_some() || has_zxids => {
             case.name = ModelName::ZooKeeper.name();
@@ -208,7 +212,7 @@ fn of_registers(
         Some(other) => {
             let other = other.name();
             return wrong(format!(
-                "tab-separated lines are of registers, not of a {other}"
+                "the tab-separated format supports only registers, not a {other}"
             ));
         }
     };
@@ -231,7 +235,8 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> 
         ModelName::Lock => Operations::Lock(jepsen::locks(&calls)?),
         ModelName::Counter => Operations::Counter(jepsen::counters(&calls)?),
         ModelName::ZooKeeper => {
-            let reason = "zookeeper needs zxids, which only the tab-separated format carries";
+            let reason =
+                "the zookeeper model needs zxids, which only the tab-separated format carries";
             return Err(FormatError::new(1, "--model", reason));
         }
     };
@@ -239,7 +244,7 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> 
 }
 
 impl File {
-    /// The verdict on its history, unless that depends on what the objects held at the start and nobody said that.
+    /// Returns `verdict`, or `Unknown` if a violation depends on an unspecified initial state.
     pub fn judge(&self, verdict: Verdict, bytes: &[u8], settings: &Settings) -> Verdict {
         if settings.start.is_some() || !matches!(verdict, Verdict::Invalid(_)) {
             return verdict;
@@ -266,8 +271,8 @@ impl File {
         }
     }
 
-    /// Some of the operations, by index, as a file of their own: registers as tab-separated
-    /// lines, others as EDN events.
+    /// Serializes the operations with the given indices as a separate file: registers as
+    /// tab-separated lines, and other models as EDN events.
     pub fn part(&self, kept: &[u32]) -> Vec<u8> {
         match &self.operations {
             Operations::Register(input) | Operations::ZooKeeper(input) => tsv::part(input, kept),

@@ -1,22 +1,22 @@
-//! The verdict on a foreign history, with the line numbers of its file.
+//! The verdict on a third-party history, with line numbers from its file.
 
 use super::ModelHistory;
 use crate::{Model, Verdict};
 use serde_json::{Value, json};
 use std::fmt;
 
-const STATES_TOLD_MAX: usize = 8;
+const STATES_LISTED_MAX: usize = 8;
 
-/// A verdict over a foreign history.
+/// The verdict on a third-party history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// What the history was checked as: `register`, `queue`, `zookeeper`...
+    /// The model that the history was checked against, such as `register`, `queue` or `zookeeper`.
     pub model: &'static str,
     pub operations: usize,
-    /// Those of them whose outcome was never learned.
-    pub unanswered: usize,
+    /// The number of indeterminate operations.
+    pub indeterminate: usize,
     pub verdict: Verdict,
-    /// If it is invalid: the operations that contradict each other, with their lines.
+    /// For an invalid history: the conflicting operations, with their line numbers.
     pub records: Vec<(u32, String)>,
 }
 
@@ -46,13 +46,13 @@ impl Report {
         Report {
             model: input.name,
             operations: input.history.len(),
-            unanswered: input.history.iter().filter(|one| one.ret.is_none()).count(),
+            indeterminate: input.history.iter().filter(|one| one.ret.is_none()).count(),
             verdict,
             records,
         }
     }
 
-    /// The exit code of a run over this history: 0 valid, 1 invalid, 3 unknown.
+    /// Returns the exit code for this history: 0 valid, 1 invalid, 3 unknown.
     pub fn code(&self) -> u8 {
         match self.verdict {
             Verdict::Valid(_) => 0,
@@ -65,7 +65,7 @@ impl Report {
         let mut object = json!({
             "model": self.model,
             "operations": self.operations,
-            "unanswered": self.unanswered,
+            "unanswered": self.indeterminate,
             "verdict": self.verdict.word(),
         });
         match &self.verdict {
@@ -89,12 +89,12 @@ impl Report {
     }
 }
 
-/// The first few states, and how many more there were.
+/// Returns the first few states, followed by the number of omitted states.
 fn states(states: &[String], left: usize) -> Vec<String> {
-    let mut told: Vec<String> = states.iter().take(STATES_TOLD_MAX).cloned().collect();
-    let more = states.len() - told.len() + left;
-    told.extend((more > 0).then(|| format!("and {more} more")));
-    told
+    let mut listed: Vec<String> = states.iter().take(STATES_LISTED_MAX).cloned().collect();
+    let more = states.len() - listed.len() + left;
+    listed.extend((more > 0).then(|| format!("and {more} more")));
+    listed
 }
 
 impl fmt::Display for Report {
@@ -103,10 +103,10 @@ impl fmt::Display for Report {
         match &self.verdict {
             Verdict::Valid(order) => {
                 let (ordered, operations) = (order.operations.len(), self.operations);
-                let unanswered = self.unanswered;
+                let indeterminate = self.indeterminate;
                 write!(
                     f,
-                    "valid: {ordered} of {operations} operations in one order, {unanswered} indeterminate (model {model}"
+                    "valid: {ordered} of {operations} operations in one order, {indeterminate} indeterminate (model {model}"
                 )?;
                 match order.visited {
                     0 => write!(f, ")"),
@@ -124,7 +124,7 @@ impl fmt::Display for Report {
                     writeln!(f, "  before: {states}")?;
                 }
                 if let Some(prefix) = found.returned {
-                    writeln!(f, "  explained until then: {prefix} operations")?;
+                    writeln!(f, "  linearizable prefix: {prefix} operations")?;
                 }
                 write!(f, "  model {model}")
             }

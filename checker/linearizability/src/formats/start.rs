@@ -1,7 +1,8 @@
-//! Objects that held something when the history began.
+//! Infers the initial state of objects that were not empty when the history began.
 //!
-//! Few histories say so. One that makes no sense from empty objects may make sense from others, and then nobody but its
-//! author can tell whether that is a violation. So the values that were seen before anybody wrote them are tried.
+//! Few histories state their initial state. A history that is invalid with empty objects may be
+//! valid with a different initial state, and only its author knows which is correct. The checker
+//! therefore tries the values that were observed before any operation wrote them.
 
 use super::{ModelHistory, Operations};
 use crate::models::{
@@ -11,20 +12,21 @@ use crate::models::{
 use crate::{Model, Operation, OperationOf};
 use std::collections::BTreeMap;
 
-/// At most so many are tried.
+/// Maximum number of initial states to try.
 const CANDIDATES_MAX: usize = 8;
-/// How many configurations the search may visit for each of them.
+/// Maximum number of configurations that the search may visit per candidate.
 pub(super) const CONFIGURATIONS_MAX: u64 = 1_000_000;
 
-/// What is said of a history that is valid if its objects held `start`, and invalid if they were empty.
+/// Returns the message for a history that is valid with the initial state `start`, but invalid with
+/// empty objects.
 pub(super) fn question(start: &str) -> String {
     let start = format!("'{}'", start.replace('\'', r"'\''"));
     format!(
-        "valid with --start {start}, invalid with --start nil: it was seen before anybody wrote it, so say which is right"
+        "valid with --start {start}, invalid with --start nil: the value was observed before any write of it; specify the initial state with --start"
     )
 }
 
-/// What the objects may have held at the start, the likeliest first.
+/// Returns the possible initial states, most likely first.
 pub(super) fn candidates(operations: &Operations) -> Vec<String> {
     let mut found = match operations {
         Operations::Register(case) | Operations::ZooKeeper(case) => {
@@ -67,15 +69,16 @@ pub(super) fn candidates(operations: &Operations) -> Vec<String> {
             },
         ),
         Operations::Mutex(_) => vec!["held".to_owned()],
-        // That a lock was refused tells nothing.
+        // A failed acquire reveals nothing about the holder.
         Operations::Lock(_) => Vec::new(),
     };
     found.truncate(CANDIDATES_MAX);
     found
 }
 
-/// What was seen by operations that were called before any on the same object had returned: no other can have been the
-/// first. What most objects showed comes first.
+/// Returns the values observed by operations that were called before any operation on the same
+/// object returned, because only those can be linearized first. The most frequent value comes
+/// first.
 fn seen_first<M: Model<Key = ()>>(
     case: &ModelHistory<Keyed<M>>,
     seen: impl Fn(&OperationOf<Keyed<M>>) -> Option<String>,
@@ -98,8 +101,8 @@ fn seen_first<M: Model<Key = ()>>(
     values.into_iter().map(|(value, _)| value).collect()
 }
 
-/// The elements that were seen before anybody had asked to put them anywhere, in the order in which they were, between
-/// these brackets.
+/// Returns the elements that were observed before any operation was invoked to insert them, in
+/// order of observation and enclosed in the given brackets.
 fn left_over<M: Model<Key = ()>>(
     case: &ModelHistory<Keyed<M>>,
     [open, close]: [&str; 2],
@@ -113,10 +116,10 @@ fn left_over<M: Model<Key = ()>>(
             *first = one.call.min(*first);
         }
     }
-    let mut answered: Vec<&OperationOf<Keyed<M>>> = case.history.iter().collect();
-    answered.sort_by_key(|one| one.ret);
+    let mut completed: Vec<&OperationOf<Keyed<M>>> = case.history.iter().collect();
+    completed.sort_by_key(|one| one.ret);
     let mut names: Vec<String> = Vec::new();
-    for one in answered {
+    for one in completed {
         for element in seen(one) {
             let name = case.model.symbols.name(element);
             let is_new = asked
@@ -127,30 +130,32 @@ fn left_over<M: Model<Key = ()>>(
             }
         }
     }
-    match names.is_empty() {
-        true => Vec::new(),
-        false => vec![format!("{open}{}{close}", names.join(" "))],
+    if names.is_empty() {
+        Vec::new()
+    } else {
+        vec![format!("{open}{}{close}", names.join(" "))]
     }
 }
 
-/// What a counter held if the first sum that was told is right. It depends on which additions at the same time count.
-/// None is below zero: a counter that loses additions looks like that.
+/// Returns the initial values of a counter that are consistent with the first observed sum,
+/// depending on which concurrent additions it includes. Negative values are excluded, because they
+/// would mask a counter that loses additions.
 fn sums(history: &[Operation<(Symbol, i64), Option<i64>>]) -> Vec<String> {
-    let told = history.iter().filter(|one| one.outcome.flatten().is_some());
-    let Some(first) = told.min_by_key(|one| one.ret) else {
+    let observed = history.iter().filter(|one| one.outcome.flatten().is_some());
+    let Some(first) = observed.min_by_key(|one| one.ret) else {
         return Vec::new();
     };
     let mut start = first.outcome.flatten().unwrap_or_default();
-    let mut at_once = Vec::new();
+    let mut concurrent = Vec::new();
     for one in history.iter().filter(|one| Some(one.call) <= first.ret) {
         match one.ret {
             _ if std::ptr::eq(one, first) => start = start.wrapping_sub(one.op.1),
             Some(ret) if ret < first.call => start = start.wrapping_sub(one.op.1),
-            _ => at_once.push(one.op.1),
+            _ => concurrent.push(one.op.1),
         }
     }
     let mut starts = vec![start];
-    for added in at_once {
+    for added in concurrent {
         start = start.wrapping_sub(added);
         starts.push(start);
     }

@@ -27,7 +27,7 @@ pub(super) fn read(
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..).skip(1) {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if !line.is_empty() {
-            let (operation, zxid) = Line::cut(line, number)?.operation(&mut symbols)?;
+            let (operation, zxid) = Line::split(line, number)?.operation(&mut symbols)?;
             history.push(operation);
             zxids.push(zxid);
             lines.push(u32::try_from(number).unwrap_or(u32::MAX));
@@ -58,9 +58,9 @@ struct Line<'a> {
 }
 
 impl<'a> Line<'a> {
-    fn cut(line: &'a [u8], number: usize) -> Result<Self, FormatError> {
+    fn split(line: &'a [u8], number: usize) -> Result<Self, FormatError> {
         let Ok(line) = std::str::from_utf8(line) else {
-            return Err(FormatError::new(number, "line", "is no UTF-8"));
+            return Err(FormatError::new(number, "line", "is not valid UTF-8"));
         };
         let fields: Vec<&str> = line.split('\t').collect();
         let field = match fields.len() {
@@ -68,7 +68,7 @@ impl<'a> Line<'a> {
             count @ 0..9 => format!("field {}", FIELDS[count]),
             _ => "after field zxid".to_owned(),
         };
-        let reason = format!("{} tab-separated fields where nine belong", fields.len());
+        let reason = format!("expected 9 tab-separated fields, found {}", fields.len());
         Err(FormatError::new(number, field, reason))
     }
 
@@ -78,7 +78,7 @@ impl<'a> Line<'a> {
         let ret = self.number(2, -1, i64::MAX, "nanoseconds, or -1 for never")?;
         let ret = (ret >= 0).then_some(ret);
         if ret.is_some_and(|ret| ret < call) {
-            return Err(self.error(2, "before the call"));
+            return Err(self.error(2, "is before the call"));
         }
         let key = match self.fields[4] {
             "" => return Err(self.error(4, "must not be empty")),
@@ -97,14 +97,14 @@ impl<'a> Line<'a> {
                     "1" => true,
                     "0" => false,
                     _ if ret.is_none() => false,
-                    _ => return Err(self.error(7, "is neither 1 (swapped) nor 0 (refused)")),
+                    _ => return Err(self.error(7, "is neither 1 (swapped) nor 0 (failed)")),
                 };
                 let op = RegisterOp::Cas(value(5)?, value(6)?);
                 (op, RegisterOutcome::Swapped(swapped))
             }
-            _ => return Err(self.error(3, "is none of r, w, c")),
+            _ => return Err(self.error(3, "must be one of r, w, c")),
         };
-        let zxid = self.number(8, -1, i64::MAX, "a zxid, or -1 for never learned")?;
+        let zxid = self.number(8, -1, i64::MAX, "a zxid, or -1 if unknown")?;
         let operation = Operation {
             client,
             call,
@@ -128,7 +128,7 @@ impl<'a> Line<'a> {
     }
 }
 
-/// Some operations of a input as a file.
+/// Serializes the operations with the given indices as a tab-separated file.
 pub(super) fn part(input: &ModelHistory<Keyed<Register>>, kept: &[u32]) -> Vec<u8> {
     let name = |symbol: Symbol| match symbol {
         NIL => "-".to_owned(),
@@ -156,12 +156,12 @@ pub(super) fn part(input: &ModelHistory<Keyed<Register>>, kept: &[u32]) -> Vec<u
         let zxid = input.zxids.get(index).copied().flatten().unwrap_or(-1);
         let line =
             format_args!("{client}\t{call}\t{ret}\t{f}\t{key}\t{arg1}\t{arg2}\t{out}\t{zxid}");
-        writeln!(file, "{line}").expect("a text takes all");
+        writeln!(file, "{line}").expect("writing to a String cannot fail");
     }
     file.into_bytes()
 }
 
-/// A name from any format as a field: no tab, no line end, and not what stands for nil.
+/// Escapes a name from any format so that it contains no tab or newline and cannot be read as nil.
 fn field(name: &str) -> String {
     match name {
         "-" => "'-'".to_owned(),

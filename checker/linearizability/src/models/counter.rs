@@ -1,16 +1,16 @@
 //! A counter.
 //!
-//! Spec: Jepsen's `counter` workload; there an `add` is not told the sum.
+//! Spec: Jepsen's `counter` workload, in which an `add` does not return the sum.
 
 use crate::{Class, Model};
 
-/// One counter, 0 at the start. A request is what it adds; 0 is a read.
+/// A counter that starts at 0. A request is the amount to add, and 0 is a read.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Counter;
 
 impl Model for Counter {
     type Op = i64;
-    /// The sum after it, if that was told.
+    /// The sum after the operation, if it was returned.
     type Outcome = Option<i64>;
     type State = i64;
     type Key = ();
@@ -21,8 +21,10 @@ impl Model for Counter {
 
     fn step(&self, sum: &i64, added: &i64, outcome: Option<&Option<i64>>) -> Option<i64> {
         let after = sum.wrapping_add(*added);
-        let told = outcome.copied().flatten();
-        told.is_none_or(|told| told == after).then_some(after)
+        let observed = outcome.copied().flatten();
+        observed
+            .is_none_or(|observed| observed == after)
+            .then_some(after)
     }
 
     fn key(&self, _added: &i64) {}
@@ -40,9 +42,9 @@ impl Model for Counter {
             added => format!("add {added}"),
         };
         match outcome {
-            Some(Some(told)) => format!("{asked} -> {told}"),
+            Some(Some(observed)) => format!("{asked} -> {observed}"),
             Some(None) => asked,
-            None => format!("{asked} -> never learned"),
+            None => format!("{asked} -> indeterminate"),
         }
     }
 

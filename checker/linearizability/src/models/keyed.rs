@@ -4,15 +4,15 @@ use super::{NIL, Symbol, Symbols};
 use crate::{Access, Class, Model};
 use std::sync::Arc;
 
-/// A map of objects, each checked apart. Requests are `(key, request)`; the
-/// key nil is not mentioned in words.
+/// A map of objects, each of which is checked separately. Requests are `(key, request)`.
+/// Descriptions omit the nil key.
 #[derive(Debug, Clone)]
 pub struct Keyed<M: Model> {
-    /// What stands behind each key.
+    /// The model of each object.
     pub model: M,
-    /// Names of the keys, for words.
+    /// Names of the keys, for descriptions.
     pub symbols: Arc<Symbols>,
-    /// What each object holds at the start, if not what `model` says.
+    /// The initial state of each object, if it differs from that of `model`.
     pub start: Option<M::State>,
 }
 
@@ -58,7 +58,7 @@ impl<M: Model<Key = ()>> Model for Keyed<M> {
     }
 
     fn access(&self, op: &(Symbol, M::Op), outcome: Option<&M::Outcome>) -> Option<Access> {
-        // Sorting takes objects to begin empty.
+        // The sorting-based checks assume that objects start empty.
         let begins_empty = self.start.is_none();
         begins_empty.then(|| self.model.access(&op.1, outcome))?
     }

@@ -1,7 +1,8 @@
-//! A lock that ends with its holder's session, as ZooKeeper's recipe makes it of ephemeral nodes.
+//! A lock that is released when its holder's session ends, as in ZooKeeper's lock recipe with
+//! ephemeral nodes.
 //!
-//! Unlike a [`Mutex`](super::Mutex) it knows who holds it: the end of another session does not free
-//! it.
+//! Unlike a [`Mutex`](super::Mutex), it tracks its holder, so the end of another session does not
+//! release it.
 
 use super::{Symbol, Symbols};
 use crate::{Class, Model};
@@ -10,17 +11,17 @@ use std::sync::Arc;
 /// One lock, free at the start.
 #[derive(Debug, Clone)]
 pub struct Lock {
-    /// Names of the holders, for words.
+    /// Names of the holders, for descriptions.
     pub symbols: Arc<Symbols>,
 }
 
-/// The holder comes with the request.
+/// A lock operation, with the holder that it refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum LockOp {
     Acquire(Symbol),
-    /// It may have lost the lock before, with its session.
+    /// A release. The holder may already have lost the lock with its session.
     Release(Symbol),
-    /// The end of its session.
+    /// The end of the holder's session.
     Expire(Symbol),
 }
 
@@ -53,7 +54,7 @@ impl Model for Lock {
             LockOp::Release(by) => ("release by", by),
             LockOp::Expire(by) => ("end of the session of", by),
         };
-        let end = outcome.map_or(" -> never learned", |()| "");
+        let end = outcome.map_or(" -> indeterminate", |()| "");
         format!("{asked} {}{end}", self.symbols.name(*by))
     }
 

@@ -1,6 +1,6 @@
-//! Objects that histories are often of.
+//! Models of commonly tested objects.
 //!
-//! | model | asked | partitioned by |
+//! | model | operations | partitioned by |
 //! |---|---|---|
 //! | [`Register`] | read, write, compare-and-set | nothing: one register |
 //! | [`Keyed`] of any model | `(key, request)` | the key |

@@ -1,7 +1,7 @@
 //! A lock.
 //!
-//! Spec: Knossos' `mutex` model. Who holds it is not part of the state, as there: a
-//! lock that is released by somebody else is another property.
+//! Spec: Knossos' `mutex` model. As in Knossos, the holder is not part of the state, so a release
+//! by a different client is not a violation.
 
 use crate::{Class, Model};
 
@@ -17,8 +17,8 @@ pub enum MutexOp {
 
 impl Model for Mutex {
     type Op = MutexOp;
-    /// Whether it was taken or given back. (What failed had no effect and says that the
-    /// lock was taken, or free.)
+    /// Whether the operation succeeded. A failed acquire or release has no effect, and shows that
+    /// the lock was held or free, respectively.
     type Outcome = bool;
     type State = bool;
     type Key = ();
@@ -33,7 +33,7 @@ impl Model for Mutex {
             MutexOp::Release => false,
         };
         let works = *held != wanted;
-        // Whatever it found, the lock is held (or free) afterwards.
+        // Whether or not the operation succeeded, the lock is in the wanted state afterwards.
         outcome
             .is_none_or(|worked| *worked == works)
             .then_some(wanted)
@@ -56,15 +56,16 @@ impl Model for Mutex {
         };
         match outcome {
             Some(true) => asked.to_owned(),
-            Some(false) => format!("{asked} -> refused"),
-            None => format!("{asked} -> never learned"),
+            Some(false) => format!("{asked} -> failed"),
+            None => format!("{asked} -> indeterminate"),
         }
     }
 
     fn describe_state(&self, held: &bool) -> String {
-        match held {
-            true => "the lock held".to_owned(),
-            false => "the lock free".to_owned(),
+        if *held {
+            "the lock held".to_owned()
+        } else {
+            "the lock free".to_owned()
         }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// One queue, empty at the start.
 #[derive(Debug, Clone, Default)]
 pub struct Queue {
-    /// Names of the elements, for words.
+    /// Names of the elements, for descriptions.
     pub symbols: Arc<Symbols>,
 }
 
@@ -23,7 +23,7 @@ pub enum QueueOp {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum QueueOutcome {
     Done,
-    /// What was dequeued.
+    /// The dequeued element.
     Element(Symbol),
     /// There was nothing to dequeue.
     Empty,
@@ -100,7 +100,7 @@ impl Model for Queue {
             QueueOp::Dequeue => "dequeue".to_owned(),
         };
         match outcome {
-            None => format!("{asked} -> never learned"),
+            None => format!("{asked} -> indeterminate"),
             Some(QueueOutcome::Done) => asked,
             Some(QueueOutcome::Element(first)) => {
                 format!("{asked} -> {}", self.symbols.name(*first))
@@ -110,16 +110,16 @@ impl Model for Queue {
     }
 
     fn describe_state(&self, state: &VecDeque<Symbol>) -> String {
-        const TOLD_MAX: usize = 8;
+        const LISTED_MAX: usize = 8;
         let names = state
             .iter()
-            .take(TOLD_MAX)
+            .take(LISTED_MAX)
             .map(|element| self.symbols.name(*element));
         let names = names.collect::<Vec<_>>().join(" ");
         format!(
             "a queue of {} [{names}{}]",
             state.len(),
-            if state.len() > TOLD_MAX { " ..." } else { "" }
+            if state.len() > LISTED_MAX { " ..." } else { "" }
         )
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// One register; [`Keyed`](super::Keyed) makes it a map of registers.
 #[derive(Debug, Clone, Default)]
 pub struct Register {
-    /// Names of the values, for words.
+    /// Names of the values, for descriptions.
     pub symbols: Arc<Symbols>,
 }
 
@@ -56,7 +56,7 @@ impl Model for Register {
             (RegisterOp::Cas(from, _), Some(RegisterOutcome::Swapped(false))) => {
                 (from != *state, *state)
             }
-            // An answer to another question.
+            // The outcome belongs to a different kind of operation.
             (RegisterOp::Read | RegisterOp::Write(_) | RegisterOp::Cas(..), Some(_)) => {
                 (false, *state)
             }
@@ -80,7 +80,7 @@ impl Model for Register {
         Some(match (op, outcome) {
             (RegisterOp::Read, None) => Access::Nothing,
             (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => Access::Read(value.0),
-            // Nil cannot be told from the start.
+            // A write of nil is indistinguishable from the initial state.
             (RegisterOp::Write(value), None | Some(RegisterOutcome::Done)) if *value != NIL => {
                 Access::Write(value.0)
             }
@@ -101,8 +101,8 @@ impl Model for Register {
             Some(RegisterOutcome::Value(value)) => format!("{asked} -> {}", name(value)),
             Some(RegisterOutcome::Done) => format!("{asked} -> done"),
             Some(RegisterOutcome::Swapped(true)) => format!("{asked} -> swapped"),
-            Some(RegisterOutcome::Swapped(false)) => format!("{asked} -> refused"),
-            None => format!("{asked} -> never learned"),
+            Some(RegisterOutcome::Swapped(false)) => format!("{asked} -> failed"),
+            None => format!("{asked} -> indeterminate"),
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// One set, empty at the start.
 #[derive(Debug, Clone, Default)]
 pub struct Set {
-    /// Names of the elements, for words.
+    /// Names of the elements, for descriptions.
     pub symbols: Arc<Symbols>,
 }
 
@@ -25,12 +25,12 @@ pub enum SetOp {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SetOutcome {
-    /// An addition or removal was done, whatever was there before.
+    /// An add or remove completed, regardless of the previous state.
     Done,
-    /// An addition or removal told whether it changed anything; or whether the element is in.
-    Told(bool),
+    /// Whether an add or remove changed the set, or whether the set contains the element.
+    Returned(bool),
     Elements(BTreeSet<Symbol>),
-    /// A list of elements in which this one stands twice: no set.
+    /// A read that returned this element twice, which no set allows.
     Repeated(Symbol),
 }
 
@@ -60,7 +60,7 @@ impl Model for Set {
         op: &SetOp,
         outcome: Option<&SetOutcome>,
     ) -> bool {
-        let answer = match op {
+        let response = match op {
             SetOp::Add(element) => Some(state.insert(*element)),
             SetOp::Remove(element) => Some(state.remove(element)),
             SetOp::Contains(element) => Some(state.contains(element)),
@@ -69,7 +69,7 @@ impl Model for Set {
         match (op, outcome) {
             (_, None) => true,
             (SetOp::Add(_) | SetOp::Remove(_), Some(SetOutcome::Done)) => true,
-            (_, Some(SetOutcome::Told(told))) => answer == Some(*told),
+            (_, Some(SetOutcome::Returned(observed))) => response == Some(*observed),
             (SetOp::Read, Some(SetOutcome::Elements(elements))) => *elements == *state,
             (SetOp::Contains(_) | SetOp::Read, Some(SetOutcome::Done)) => false,
             (_, Some(SetOutcome::Elements(_) | SetOutcome::Repeated(_))) => false,
@@ -77,7 +77,7 @@ impl Model for Set {
     }
 
     fn bytes(&self, state: &BTreeSet<Symbol>) -> usize {
-        // A tree's nodes are two thirds full.
+        // Assume that B-tree nodes are two-thirds full.
         std::mem::size_of_val(state) + state.len() * std::mem::size_of::<Symbol>() * 3 / 2
     }
 
@@ -86,14 +86,16 @@ impl Model for Set {
     fn class(&self, op: &SetOp, outcome: Option<&SetOutcome>) -> Class {
         match (op, outcome) {
             (SetOp::Contains(_) | SetOp::Read, _) => Class::ReadOnly,
-            (SetOp::Add(_) | SetOp::Remove(_), Some(SetOutcome::Told(false))) => Class::ReadOnly,
+            (SetOp::Add(_) | SetOp::Remove(_), Some(SetOutcome::Returned(false))) => {
+                Class::ReadOnly
+            }
             (SetOp::Add(_) | SetOp::Remove(_), _) => Class::Update,
         }
     }
 
     fn access(&self, op: &SetOp, outcome: Option<&SetOutcome>) -> Option<Access> {
         Some(match (op, outcome) {
-            (SetOp::Add(element), None | Some(SetOutcome::Done | SetOutcome::Told(true))) => {
+            (SetOp::Add(element), None | Some(SetOutcome::Done | SetOutcome::Returned(true))) => {
                 Access::Add(element.0)
             }
             (SetOp::Add(element) | SetOp::Remove(element) | SetOp::Contains(element), _) => {
@@ -115,12 +117,12 @@ impl Model for Set {
             SetOp::Read => "read".to_owned(),
         };
         match outcome {
-            None => format!("{asked} -> never learned"),
+            None => format!("{asked} -> indeterminate"),
             Some(SetOutcome::Done) => asked,
             Some(SetOutcome::Repeated(element)) => {
                 format!("{asked} -> {} twice", self.symbols.name(*element))
             }
-            Some(SetOutcome::Told(told)) => format!("{asked} -> {told}"),
+            Some(SetOutcome::Returned(observed)) => format!("{asked} -> {observed}"),
             Some(SetOutcome::Elements(elements)) => format!("{asked} -> {}", self.list(elements)),
         }
     }
@@ -131,18 +133,18 @@ impl Model for Set {
 }
 
 impl Set {
-    /// How many elements are named before the rest is counted.
-    const TOLD_MAX: usize = 20;
+    /// Maximum number of elements listed. The rest are only counted.
+    const LISTED_MAX: usize = 20;
 
     fn list(&self, elements: &BTreeSet<Symbol>) -> String {
         let names = elements
             .iter()
-            .take(Self::TOLD_MAX)
+            .take(Self::LISTED_MAX)
             .map(|element| self.symbols.name(*element));
         let names = names.collect::<Vec<_>>().join(" ");
         match elements.len() {
-            0..=Self::TOLD_MAX => format!("{{{names}}}"),
-            more => format!("{{{names} and {} more}}", more - Self::TOLD_MAX),
+            0..=Self::LISTED_MAX => format!("{{{names}}}"),
+            more => format!("{{{names} and {} more}}", more - Self::LISTED_MAX),
         }
     }
 }

@@ -1,16 +1,16 @@
-//! Values as numbers: histories repeat few values often.
+//! Interns values, because histories tend to repeat a few values many times.
 
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// A value by number. Equal numbers of one [`Symbols`] are equal values.
+/// An interned value. Equal symbols from the same [`Symbols`] table are equal values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Symbol(pub u32);
 
-/// No value: what a register holds before the first write.
+/// The absence of a value, which is the initial state of a register.
 pub const NIL: Symbol = Symbol(0);
 
-/// The values behind the numbers, as they were written in the file.
+/// The table of interned values, as they were written in the file.
 #[derive(Debug, Clone)]
 pub struct Symbols {
     names: Vec<Arc<str>>,
@@ -19,7 +19,7 @@ pub struct Symbols {
 
 impl Default for Symbols {
     fn default() -> Self {
-        // Nil has a name to be shown by and none to be found by: a format knows its own nil.
+        // Nil has a display name but no lookup entry, because each format spells it differently.
         Symbols {
             names: vec!["nil".into()],
             numbers: FxHashMap::default(),
@@ -28,7 +28,7 @@ impl Default for Symbols {
 }
 
 impl Symbols {
-    /// The number of the value written `name`, never [`NIL`].
+    /// Interns `name` and returns its symbol, which is never [`NIL`].
     pub fn number(&mut self, name: &str) -> Symbol {
         if let Some(symbol) = self.numbers.get(name) {
             return *symbol;
@@ -40,7 +40,7 @@ impl Symbols {
         symbol
     }
 
-    /// The value as it was written; a number that is not of this table is shown as such.
+    /// Returns the value as it was written, or `#n` for a symbol that is not in this table.
     pub fn name(&self, symbol: Symbol) -> String {
         match self.names.get(symbol.0 as usize) {
             Some(name) => name.to_string(),

@@ -1,4 +1,4 @@
-//! A text that is put or appended to.
+//! A string with put and append operations.
 //!
 //! Spec: Porcupine's key-value test model (get, put, append; a text starts empty).
 
@@ -63,7 +63,7 @@ impl Model for Text {
     fn describe_operation(&self, op: &TextOp, outcome: Option<&TextOutcome>) -> String {
         match (op, outcome) {
             (TextOp::Get, Some(TextOutcome::Text(text))) => format!("get -> {text:?}"),
-            (TextOp::Get, _) => "get -> never learned".to_owned(),
+            (TextOp::Get, _) => "get -> indeterminate".to_owned(),
             (TextOp::Put(text), _) => format!("put {text:?}{}", unlearned(outcome)),
             (TextOp::Append(more), _) => format!("append {more:?}{}", unlearned(outcome)),
         }
@@ -77,6 +77,6 @@ impl Model for Text {
 fn unlearned(outcome: Option<&TextOutcome>) -> &'static str {
     match outcome {
         Some(_) => "",
-        None => " -> never learned",
+        None => " -> indeterminate",
     }
 }

@@ -1,8 +1,8 @@
-//! Histories of a register that busy clients share, drawn from a seed.
+//! Generates histories of a register shared by busy clients, from a seed.
 //!
-//! For measuring and for tests: the same settings give the same rows on every machine. A
-//! register is simulated (every operation takes effect at a point within its interval), so an
-//! unbroken history is linearizable, and consistent with its zxids.
+//! The generator is deterministic across machines, and is used by benchmarks and tests. It
+//! simulates a register in which every operation takes effect at a point within its interval, so a
+//! history is linearizable and consistent with its zxids unless `broken` or `stale` is set.
 
 #![allow(dead_code)] // Not every test uses all of it.
 
@@ -11,7 +11,7 @@ use gamekeeper_linearizability::models::{NIL, RegisterOp, RegisterOutcome, Symbo
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Values that [`Values::Few`] draws from.
+/// The number of values for [`Values::Few`].
 const FEW: u32 = 5;
 
 /// Which values are written.
@@ -19,28 +19,28 @@ const FEW: u32 = 5;
 pub enum Values {
     /// One of five.
     Few,
-    /// Each write its own.
+    /// A unique value per write.
     Distinct,
 }
 
-/// What to draw.
+/// The parameters of the generator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// Clients, each with an operation in flight at every moment; at least one.
+    /// The number of clients, at least one. Each always has an operation in flight.
     pub clients: u32,
-    /// Operations.
+    /// The number of operations.
     pub operations: u32,
-    /// What everything is drawn from.
+    /// The seed of the random number generator.
     pub seed: u64,
     /// Which values are written.
     pub values: Values,
-    /// Writes whose outcome is never learned; half of them take effect.
-    pub unanswered: u32,
+    /// The number of indeterminate writes. Half of them take effect.
+    pub indeterminate: u32,
     /// Percent of the operations that are compare-and-set.
     pub cas_percent: u32,
-    /// Plants one read near the end that nothing explains.
+    /// Inserts one illegal read near the end.
     pub broken: bool,
-    /// Reads are answered by a replica that lags: fine for ZooKeeper, not for a register.
+    /// Serves reads from a lagging replica, which ZooKeeper allows but linearizability does not.
     pub stale: bool,
 }
 
@@ -51,7 +51,7 @@ impl Default for Settings {
             operations: 1000,
             seed: 1,
             values: Values::Few,
-            unanswered: 0,
+            indeterminate: 0,
             cas_percent: 10,
             broken: false,
             stale: false,
@@ -59,10 +59,10 @@ impl Default for Settings {
     }
 }
 
-/// An operation, and the zxid that came with its answer.
+/// An operation and the zxid of its response.
 pub type Row = (Operation<RegisterOp, RegisterOutcome>, Option<i64>);
 
-/// Draws a history. Values are symbols 1 and up; rows are in order of call.
+/// Generates a history. Values are symbols from 1 up, and rows are sorted by call time.
 pub fn generate(settings: &Settings) -> Vec<Row> {
     let mut world = World::new(settings);
     while let Some(Reverse((_, step, index))) = world.agenda.pop() {
@@ -92,14 +92,14 @@ pub fn tsv(rows: &[Row]) -> String {
             RegisterOp::Write(value) => format!("w\tx\t{}\t-", name(value)),
             RegisterOp::Cas(from, to) => format!("c\tx\t{}\t{}", name(from), name(to)),
         };
-        let answer = match operation.outcome {
+        let response = match operation.outcome {
             Some(RegisterOutcome::Value(value)) => name(value),
             Some(RegisterOutcome::Swapped(swapped)) => u8::from(swapped).to_string(),
             Some(RegisterOutcome::Done) | None => "-".to_owned(),
         };
         let (client, call) = (operation.client, operation.call);
         let (ret, zxid) = (operation.ret.unwrap_or(-1), zxid.unwrap_or(-1));
-        file += &format!("{client}\t{call}\t{ret}\t{request}\t{answer}\t{zxid}\n");
+        file += &format!("{client}\t{call}\t{ret}\t{request}\t{response}\t{zxid}\n");
     }
     file
 }
@@ -161,7 +161,7 @@ impl<'a> World<'a> {
         world
     }
 
-    /// A new client comes.
+    /// Adds a new client.
     fn enter(&mut self, at: i64) {
         let client = self.crowd;
         self.crowd += 1;
@@ -171,7 +171,10 @@ impl<'a> World<'a> {
 
     fn start_next(&mut self, index: usize) {
         let (operation, _) = &self.rows[index];
-        let (client, ret) = (operation.client, operation.ret.expect("it returns now"));
+        let (client, ret) = (
+            operation.client,
+            operation.ret.expect("the operation has returned"),
+        );
         self.start(client, ret + 1);
     }
 
@@ -179,14 +182,14 @@ impl<'a> World<'a> {
         if self.rows.len() >= self.settings.operations as usize {
             return;
         }
-        let op = self.draw();
+        let op = self.generate_op();
         let ret = call + 100 + i64::from(self.dice.below(1000));
         let point = call + i64::from(self.dice.below((ret - call) as u32 + 1));
         let index = self.rows.len();
         let left = self.settings.operations - index as u32;
         let lose = matches!(op, RegisterOp::Write(_))
-            && self.lost < self.settings.unanswered
-            && (self.dice.below(left) < 3 * (self.settings.unanswered - self.lost));
+            && self.lost < self.settings.indeterminate
+            && (self.dice.below(left) < 3 * (self.settings.indeterminate - self.lost));
         let outcome = None;
         if lose {
             self.lost += 1;
@@ -205,7 +208,7 @@ impl<'a> World<'a> {
                 self.agenda
                     .push(Reverse((point + late, Step::Effect, index)));
             }
-            // The client that lost it is gone; another takes its place.
+            // The client of a lost write is replaced by a new client.
             self.enter(ret + 1);
             return;
         }
@@ -223,7 +226,7 @@ impl<'a> World<'a> {
         self.agenda.push(Reverse((ret, Step::Return, index)));
     }
 
-    fn draw(&mut self) -> RegisterOp {
+    fn generate_op(&mut self) -> RegisterOp {
         let percent = self.dice.below(100);
         if percent < 50 {
             return RegisterOp::Read;
@@ -233,7 +236,7 @@ impl<'a> World<'a> {
         }
         let from = match self.settings.values {
             Values::Few => Symbol(1 + self.dice.below(FEW)),
-            Values::Distinct => *self.past.last().expect("there is a beginning"),
+            Values::Distinct => *self.past.last().expect("there is an initial value"),
         };
         RegisterOp::Cas(from, self.value())
     }
@@ -249,7 +252,7 @@ impl<'a> World<'a> {
     }
 
     fn effect(&mut self, index: usize) {
-        let now = *self.past.last().expect("there is a beginning");
+        let now = *self.past.last().expect("there is an initial value");
         let (operation, zxid) = &mut self.rows[index];
         let client = operation.client as usize;
         let outcome = match operation.op {
@@ -283,7 +286,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// Lets a read of the last tenth see what was surely overwritten before it was called.
+/// Makes a read in the last tenth return a value that was definitely overwritten before its call.
 fn break_late(rows: &mut [Row]) {
     let from = rows.len() * 9 / 10;
     let Some(victim) = (from..rows.len()).find(|at| rows[*at].0.op == RegisterOp::Read) else {
@@ -291,13 +294,14 @@ fn break_late(rows: &mut [Row]) {
     };
     let (call, ret) = (
         rows[victim].0.call,
-        rows[victim].0.ret.expect("reads are answered"),
+        rows[victim].0.ret.expect("reads always complete"),
     );
     let value_of = |op: &RegisterOp| match op {
         RegisterOp::Read => None,
         RegisterOp::Write(value) | RegisterOp::Cas(_, value) => Some(*value),
     };
-    // Whatever was in flight within two lifetimes before, or never returned, may be seen.
+    // A write may be visible if it was in flight within the last two maximum latencies, or never
+    // returned.
     let visible = |row: &&Row| row.0.call <= ret && row.0.ret.is_none_or(|ret| ret >= call - 2200);
     let seen: Vec<Symbol> = rows
         .iter()

@@ -1,5 +1,5 @@
-//! Lists the unanswered writes and session ends that could explain a mismatch, each with possible
-//! zxids.
+//! Lists the indeterminate writes and session ends that could explain a mismatch, each with
+//! possible zxids.
 
 use super::free_zxids::Window;
 use super::needed_changes::{needed_changes, number_of};
@@ -39,8 +39,8 @@ impl Search<'_, '_, '_> {
             let far = self
                 .likely_zxid(number)
                 .map_or(0, |likely| (zxid - likely).abs());
-            // Of several equally good ones, the one sent first: those after it then find a free
-            // zxid.
+            // Among equally good candidates, prefer the one sent first, so that later ones find a
+            // free zxid.
             (Reverse(far), zxid, Reverse(number))
         });
         alternatives.dedup();
@@ -107,17 +107,18 @@ impl Search<'_, '_, '_> {
         {
             found.push((number, likely));
         }
-        let cut = self
+        let truncated = self
             .free_zxids
             .visit(&window, &self.replay.assigned, |zxid| match zxid {
                 Ok(free) => found.push((number, free)),
                 Err(holder) => in_the_way.push(holder),
             });
-        self.attempt.cut_short |= cut;
+        self.attempt.pruned |= truncated;
         self.holders_of_its_numbers(number, bound, in_the_way);
     }
 
-    /// The change seen at an occupied zxid may also be by this candidate.
+    /// Adds to `in_the_way` the candidates that occupy a zxid whose observed change this candidate
+    /// could also have made.
     fn holders_of_its_numbers(
         &self,
         number: CandidateIndex,
@@ -141,8 +142,8 @@ impl Search<'_, '_, '_> {
         }
     }
 
-    /// If a mismatch can be explained at all, one of these candidates must have taken effect before
-    /// it.
+    /// Returns the candidates of which at least one must have taken effect before a mismatch, if
+    /// the mismatch can be explained at all.
     fn candidates_for(&self, item: ItemKind, why: &Mismatch) -> Vec<CandidateIndex> {
         let mut found = match (why, item) {
             (Mismatch::NothingPlaced(_), ItemKind::Unclaimed(unclaimed)) => {
@@ -164,7 +165,7 @@ impl Search<'_, '_, '_> {
         let diff = match (why, item) {
             (Mismatch::Differs(diff) | Mismatch::Misplaced(_, Some(diff)), _) => diff,
             (Mismatch::OtherChange(index), ItemKind::Unclaimed(unclaimed)) => {
-                // A sequential node has another name if an earlier sibling is missing.
+                // A sequential node gets a different name if an earlier sibling is missing.
                 let observation = self.replay.unclaimed[unclaimed as usize].1[*index];
                 let made = observation.events.contains(&EventType::NodeCreated);
                 let parent = self.replay.tree.paths.parent(observation.path);
@@ -237,8 +238,8 @@ impl Search<'_, '_, '_> {
         found
     }
 
-    /// If the end of a session is to explain a change that clients saw, its ephemeral node may have
-    /// to be created first.
+    /// Returns the candidates that create ephemeral nodes. Such a node may have to be created
+    /// before a session end can explain a change that clients saw.
     fn makers_of_ephemerals(&self, unclaimed: usize) -> Vec<CandidateIndex> {
         let mut found = Vec::new();
         for observation in &self.replay.unclaimed[unclaimed].1 {

@@ -1,7 +1,8 @@
-//! Zxids that an unanswered write or a session end can have.
+//! Zxids that an indeterminate write or a session end can have.
 //!
-//! Within an epoch zxids are consecutive. So a change that no client got an answer for has a zxid
-//! that no answered write has: one in a gap, or one after the last zxid that was seen in an epoch.
+//! Within an epoch zxids are consecutive. A change for which no client received a response
+//! therefore has a zxid that no completed write has: either in a gap, or after the last zxid seen
+//! in an epoch.
 
 use crate::history::Body;
 use crate::replay::apply::Replay;
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 /// How many zxids after the last one seen in an epoch are considered.
 const TAIL_MAX: i64 = 64;
 
-/// How many zxids are tried for one unanswered write to explain one mismatch.
+/// How many zxids are tried for one indeterminate write to explain one mismatch.
 const PLACES_MAX: usize = 512;
 
 /// How far the lowest free zxid of a range is searched for.
@@ -22,7 +23,7 @@ const LOOK_AHEAD: usize = 64;
 const FAR_MAX: i64 = 1024;
 
 pub struct FreeZxids {
-    /// Zxids of answered writes and of changes that clients saw; sorted.
+    /// Zxids of completed writes and of changes that clients saw; sorted.
     taken: Vec<i64>,
     /// The greatest zxid seen in each epoch.
     epochs: BTreeMap<i64, i64>,
@@ -63,10 +64,10 @@ impl FreeZxids {
         }
     }
 
-    /// Visits possible zxids from the highest: Ok for a free one, Err for the candidate that
-    /// occupies one. Between two `marks` nothing can tell the zxids apart, except by how many
-    /// others fit before and after them, so only the highest, the middle and the lowest are visited
-    /// there. Returns true if there were more than [`PLACES_MAX`].
+    /// Visits possible zxids in descending order, passing Ok for a free zxid and Err for the
+    /// candidate that occupies one. Zxids between two `marks` differ only in how many others fit
+    /// before and after them, so only the highest, the middle and the lowest are visited there.
+    /// Returns true if there were more than [`PLACES_MAX`].
     pub fn visit(
         &self,
         window: &Window<'_>,
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_nothing_divides_are_visited_at_their_ends() {
+    fn equivalent_zxids_are_sampled_at_the_ends_and_the_middle() {
         let free_zxids = free_zxids(&[1, 2, 8, 9], &[9], 0);
         assert_eq!(visited(&free_zxids, 0, 9, &[1, 2, 8, 9]), [7, 5, 3]);
         assert_eq!(visited(&free_zxids, 0, 9, &[1, 2, 5, 9]), [7, 6, 5, 4, 3]);
@@ -254,13 +255,13 @@ mod tests {
     }
 
     #[test]
-    fn number_near_the_middle_is_visited_where_the_middle_is_taken() {
+    fn nearby_zxid_is_visited_if_the_middle_is_taken() {
         let free_zxids = free_zxids(&[1, 2, 9, 10, 11, 19], &[19], 0);
         assert_eq!(visited(&free_zxids, 2, 19, &[]), [18, 8, 3]);
     }
 
     #[test]
-    fn free_numbers_are_counted_either_way_past_what_is_taken_or_placed() {
+    fn nth_free_skips_taken_and_assigned_zxids_in_both_directions() {
         let free_zxids = free_zxids(&[1, 2, 6, 7], &[7], 0);
         let placed = BTreeMap::from([(4, 0)]);
         assert_eq!(
@@ -275,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn holder_is_visited_only_where_there_is_no_room_on_either_side() {
+    fn holder_is_visited_unless_both_sides_have_a_free_zxid() {
         let free_zxids = free_zxids(&[1, 2, 6, 7], &[7], 0);
         let window = Window {
             low: 0,
@@ -295,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_epoch_has_room_for_what_nobody_saw() {
+    fn unseen_zxids_may_follow_the_end_of_an_epoch() {
         let second = 1i64 << 32;
         let free_zxids = free_zxids(&[1, 2, second + 1], &[2, second + 1], 3);
         let items = [2, second + 1];

@@ -1,5 +1,5 @@
-//! What the search looks up in a history: built once, at the first mismatch. It does not depend on
-//! the zxids assigned to candidates.
+//! Lookup tables for the search, built once at the first mismatch. They do not depend on the zxids
+//! assigned to candidates.
 
 use super::needed_changes::aspects;
 use super::session_ends;
@@ -14,15 +14,15 @@ use rustc_hash::FxHashMap;
 pub struct SearchIndex {
     /// The zxids of the items that change or depend on an aspect, sorted.
     pub marks: FxHashMap<Aspect, Vec<i64>>,
-    /// For each candidate, the unanswered writes before and after it on the same connection. An
-    /// unanswered close counts as one; it is the end of its session.
+    /// For each candidate, the indeterminate writes before and after it on the same connection. An
+    /// indeterminate close counts as one; it is the end of its session.
     pub neighbours: Vec<[Option<CandidateIndex>; 2]>,
 }
 
 impl SearchIndex {
     pub fn of(replay: &mut Replay<'_, '_>) -> SearchIndex {
-        // Before the ranges of session ends are narrowed: one without an upper bound has no answered
-        // close.
+        // This must run before the ranges of session ends are narrowed, because it takes a missing
+        // upper bound to mean that the session has no completed close.
         let neighbours = neighbours(replay.prepared, &replay.candidates);
         session_ends::narrow(
             replay.prepared,

@@ -1,19 +1,19 @@
-//! Guesses the zxid of an unanswered write, so that the search tries it first.
+//! Guesses the zxid of an indeterminate write, so that the search tries it first.
 //!
-//! A client often sends several writes at once, and they get consecutive zxids. A wrong guess costs
-//! time, but does not change the verdict.
+//! A client often pipelines several writes, which then get consecutive zxids. A wrong guess costs
+//! time but does not change the verdict.
 
 use super::Search;
 use super::free_zxids::Window;
 use crate::replay::candidates::CandidateIndex;
 
-/// How many unanswered writes before and after this one on its connection are considered.
+/// How many indeterminate writes before and after this one on its connection are considered.
 const BURST_MAX: i64 = 64;
 
 impl Search<'_, '_, '_> {
-    /// The zxid of a candidate if the writes of its connection have consecutive zxids; refused ones
-    /// have a zxid, too. Counted from the nearest one with a zxid, or from the lower bound of the
-    /// candidate.
+    /// Returns the zxid that a candidate has if the writes of its connection have consecutive
+    /// zxids. Rejected writes also have a zxid. Counting starts at the nearest write with a zxid,
+    /// or at the candidate's lower bound.
     pub(super) fn likely_zxid(&self, number: CandidateIndex) -> Option<i64> {
         let index = self.index.as_ref()?;
         let list = &self.replay.candidates.list;
@@ -40,8 +40,8 @@ impl Search<'_, '_, '_> {
         Some(self.free_zxids.nth_free(low, &self.replay.assigned, first))
     }
 
-    /// True if a session that ends at `place` leaves too few free zxids for its unanswered writes.
-    /// Such an end is unlikely.
+    /// True if a session that ends at `place` leaves too few free zxids for its indeterminate
+    /// writes. Such an end is unlikely.
     pub(super) fn leaves_too_few_zxids(&self, number: CandidateIndex, place: i64) -> bool {
         if !self.replay.candidate(number).is_end() {
             return false;

@@ -1,5 +1,5 @@
-//! Finds zxids for unanswered writes and session ends, so that every answer agrees with the tree.
-//! Needed only where no log of the servers tells them.
+//! Finds zxids for indeterminate writes and session ends such that every response agrees with the
+//! tree. The search is needed only where the servers' log does not provide them.
 //!
 //! 1. At a mismatch, `alternatives` lists the candidates that could explain it, each with possible
 //!    zxids.
@@ -47,8 +47,8 @@ struct Decision {
     at: usize,
     /// How many earlier decisions made this one necessary.
     depth: u32,
-    /// Some alternatives were left out, so that failure here proves nothing.
-    cut_short: bool,
+    /// Whether some alternatives were pruned, in which case failure here proves nothing.
+    pruned: bool,
 }
 
 /// What an earlier decision must have changed to be worth revisiting: one of the aspects, or the
@@ -107,7 +107,7 @@ const LEVELS: [(u32, u64); 14] = [
 ];
 
 /// The result of an attempt that did not decide.
-const GAVE_UP: Verdict = Verdict::Unknown(String::new());
+const INCONCLUSIVE: Verdict = Verdict::Unknown(String::new());
 
 /// The cost of trying a zxid, in replayed items.
 const TRY_STEPS: u64 = 50;
@@ -115,7 +115,7 @@ const TRY_STEPS: u64 = 50;
 /// One attempt, with the limits of a level.
 #[derive(Default)]
 struct Attempt {
-    /// In the order made.
+    /// The decisions, in the order made.
     decisions: Vec<Decision>,
     /// Limit for [`Decision::depth`].
     depth_max: u32,
@@ -123,8 +123,8 @@ struct Attempt {
     /// Items replayed.
     steps: u64,
     tries: u64,
-    /// Alternatives were left out on the way here, so that failure is not a violation.
-    cut_short: bool,
+    /// Whether alternatives were pruned on the way here, in which case failure is not a violation.
+    pruned: bool,
     /// The mismatch at the greatest item that had no alternatives.
     furthest: Option<(usize, Box<Violation>)>,
     /// The greatest item whose alternatives have all failed, and the zxids assigned at that time.
@@ -136,14 +136,14 @@ struct Search<'r, 'c, 'h> {
     free_zxids: FreeZxids,
     /// Built at the first mismatch.
     index: Option<SearchIndex>,
-    /// The search gives up after this many steps.
+    /// The search stops after this many steps.
     steps_max: u64,
     attempt: Attempt,
-    /// All steps, also of attempts that were given up; a tried zxid counts as [`TRY_STEPS`].
+    /// Total steps, including those of abandoned attempts. Each zxid tried counts as [`TRY_STEPS`].
     steps: u64,
 }
 
-/// Replays the whole history, and assigns zxids to the candidates that the answers need. Adds to
+/// Replays the whole history, and assigns zxids to the candidates that the responses need. Adds to
 /// `steps` how many items were replayed and, weighted by their cost, how many zxids were tried.
 ///
 /// # Errors
@@ -167,7 +167,7 @@ pub fn find_order(
 }
 
 impl Search<'_, '_, '_> {
-    /// Tries with growing limits.
+    /// Runs attempts with increasing limits.
     fn run(&mut self) -> Result<(), Verdict> {
         for (depth_max, tries_max) in LEVELS {
             self.attempt = Attempt {
@@ -227,12 +227,12 @@ impl Search<'_, '_, '_> {
                 0
             }
         });
-        self.attempt.cut_short = false;
+        self.attempt.pruned = false;
         let mut rest = Vec::new();
         if depth <= self.attempt.depth_max {
             rest = self.alternatives(place, item, &why, &mut conflict);
         } else {
-            self.attempt.cut_short = true;
+            self.attempt.pruned = true;
         }
         let furthest = self.attempt.furthest.as_ref();
         if rest.is_empty() && furthest.is_none_or(|(known, _)| *known < at) {
@@ -247,7 +247,7 @@ impl Search<'_, '_, '_> {
             conflict,
             at,
             depth,
-            cut_short: self.attempt.cut_short,
+            pruned: self.attempt.pruned,
         });
         self.advance(place)
     }
@@ -268,29 +268,30 @@ impl Search<'_, '_, '_> {
                 if self.attempt.tries > self.attempt.tries_max
                     || self.attempt.steps > self.steps_max
                 {
-                    return Err(GAVE_UP);
+                    return Err(INCONCLUSIVE);
                 }
                 return Ok(self.replay.go_back(back_to));
             }
-            self.give_up_last(&mut back_to);
+            self.backtrack(&mut back_to);
         }
-        match (self.attempt.cut_short, self.attempt.furthest.take()) {
+        match (self.attempt.pruned, self.attempt.furthest.take()) {
             (false, Some((at, violation))) => Err(Verdict::Invalid(
                 self.violation_of_exhausted(at).unwrap_or(violation),
             )),
             (_, furthest) => {
                 self.attempt.furthest = furthest;
-                Err(GAVE_UP)
+                Err(INCONCLUSIVE)
             }
         }
     }
 
-    /// The verdict after the last attempt: what may have happened, and where the search got stuck.
+    /// Builds the unknown verdict after the last attempt, stating what is indeterminate and where
+    /// the search got stuck.
     fn undecided(&mut self) -> Verdict {
         let lost = self.replay.candidates.list.iter();
         let lost = lost.filter(|candidate| candidate.request.is_some()).count();
         let what = match lost {
-            0 => "sessions may have ended at several places".to_string(),
+            0 => "sessions may have ended at several points".to_string(),
             1 => "1 write has an unknown outcome".to_string(),
             lost => format!("{lost} writes have unknown outcomes"),
         };
@@ -301,17 +302,17 @@ impl Search<'_, '_, '_> {
             format!(" at record {record} ({})", violation.reason)
         });
         Verdict::Unknown(format!(
-            "{what}, and the search gave up{stuck}; pass the transaction logs of all servers with `--log`"
+            "{what}, and the search reached its limit{stuck}; pass the transaction logs of all servers with `--log`"
         ))
     }
 
     /// Drops the last decision, which has no alternatives left, and those before it that are
     /// unrelated to its conflict.
-    fn give_up_last(&mut self, back_to: &mut i64) {
+    fn backtrack(&mut self, back_to: &mut i64) {
         let Some(hopeless) = self.attempt.decisions.pop() else {
             return;
         };
-        self.attempt.cut_short = hopeless.cut_short;
+        self.attempt.pruned = hopeless.pruned;
         let further = |known: &(usize, Placements)| known.0 < hopeless.at;
         if self.attempt.exhausted.as_ref().is_none_or(further) {
             self.attempt.exhausted = Some((hopeless.at, self.replay.assigned.clone()));
@@ -323,7 +324,7 @@ impl Search<'_, '_, '_> {
     fn jump_back(&mut self, conflict: Conflict, back_to: &mut i64) {
         while let Some(last) = self.attempt.decisions.last_mut() {
             if last.has_to_do_with(&conflict) {
-                last.cut_short |= self.attempt.cut_short;
+                last.pruned |= self.attempt.pruned;
                 last.conflict.join(conflict);
                 return;
             }
@@ -353,7 +354,7 @@ impl Search<'_, '_, '_> {
         }
     }
 
-    /// Takes the zxid of a candidate away; returns it.
+    /// Unassigns a candidate and returns the zxid that it had.
     fn remove_placed(&mut self, placed: Option<(CandidateIndex, i64)>) -> i64 {
         let Some((number, place)) = placed else {
             return i64::MAX;
@@ -385,7 +386,7 @@ impl Search<'_, '_, '_> {
             (Mismatch::AfterEnd, ItemKind::Transaction(request)) => {
                 relevant.push(session_end(prepared.requests[request as usize].session));
             }
-            // No state of the tree gives such an answer.
+            // No state of the tree gives such a response.
             (Mismatch::Differs(Diff::Kind | Diff::MultiForm), _) => {}
             (Mismatch::Differs(diff), ItemKind::Transaction(request)) => {
                 depends_on(op(request), paths, &mut relevant);
@@ -411,7 +412,7 @@ impl Search<'_, '_, '_> {
             (Mismatch::NothingPlaced(_), _) => {}
             (Mismatch::AfterEnd | Mismatch::OtherChange(_), _) => {
                 unreachable!(
-                    "only transactions come after an end, only an unclaimed change can have done something else"
+                    "only a transaction can be AfterEnd, and only an unclaimed change can be OtherChange"
                 )
             }
         }

@@ -1,11 +1,11 @@
-//! Which changes could explain a mismatch, and which earlier changes it depends on.
+//! Determines which changes could explain a mismatch, and which earlier changes it depends on.
 //!
-//! A mismatch needs little: that a node had been created or deleted, or its data set once more.
-//! Only candidates that make one of these changes are worth trying. If any set of unseen changes
-//! explains the mismatch, it contains one of them; whatever that one needs in turn appears as the
-//! next mismatch.
+//! A mismatch calls for a specific change: a node must have been created or deleted, or its data
+//! set once more. Only candidates that make such a change are worth trying. Any set of unseen
+//! changes that explains the mismatch contains one of them, and that candidate's own prerequisites
+//! surface as the next mismatch.
 //!
-//! The second question decides which earlier decisions the search revisits. It is answered in
+//! The dependencies determine which earlier decisions the search revisits. They are expressed as
 //! [`Aspect`]s, so that two children of one parent do not count as related.
 
 use crate::history::{ErrorCode, Op};
@@ -74,7 +74,7 @@ pub fn diff_depends_on(diff: &Diff, paths: &Paths<'_>, needed: &mut Vec<Aspect>)
         Diff::Stat { path, field, .. } => {
             existence(path, needed);
             match field {
-                "children made" => needed.push(create_counter(path)),
+                "children created" => needed.push(create_counter(path)),
                 "numChildren" | "cversion" | "pzxid" => {
                     needed.extend([child_list(path), create_counter(path)])
                 }
@@ -119,7 +119,7 @@ pub fn needed_changes(diff: &Diff, paths: &Paths<'_>) -> Vec<Change> {
         } => match field {
             "version" if got > expected => vec![Change::DataChanged(path)],
             "aversion" if got > expected => vec![Change::AclChanged(path)],
-            "children made" if got > expected => vec![Change::ChildCreated(path)],
+            "children created" if got > expected => vec![Change::ChildCreated(path)],
             "numChildren" if got > expected => vec![Change::ChildCreated(path)],
             "numChildren" => vec![Change::ChildDeleted(path)],
             "cversion" => vec![Change::ChildCreated(path), Change::ChildDeleted(path)],
@@ -127,10 +127,13 @@ pub fn needed_changes(diff: &Diff, paths: &Paths<'_>) -> Vec<Change> {
         },
         Diff::Name {
             expected, ref got, ..
-        } => match number_of(got) > number_of(paths.name(expected)) {
-            true => vec![Change::ChildCreated(paths.parent(expected))],
-            false => Vec::new(),
-        },
+        } => {
+            if number_of(got) > number_of(paths.name(expected)) {
+                vec![Change::ChildCreated(paths.parent(expected))]
+            } else {
+                Vec::new()
+            }
+        }
         Diff::Access { path, .. } => {
             let parent = paths.parent(path);
             [path, parent]

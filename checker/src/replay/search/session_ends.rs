@@ -2,8 +2,8 @@
 //! ephemeral nodes.
 //!
 //! A read that shows an ephemeral node proves that its session had not ended. A read that does not
-//! show it proves that the session had ended, if nobody can have deleted the node. Without these
-//! bounds the search would try all orders where dozens of sessions expire together.
+//! show the node proves that the session had ended, provided that no request can have deleted it.
+//! Without these bounds the search would try every order when dozens of sessions expire together.
 //!
 //! Only nodes that exactly one request can have created are used. If the bounds of a session
 //! contradict each other, none is used, and the replay finds the violation.
@@ -47,9 +47,10 @@ pub fn narrow<'h>(
         let zxid = request.zxid;
         let mut see = |session: SessionIndex, there: bool| {
             if let Some((low, high)) = bounds.get_mut(session as usize) {
-                match there {
-                    true => *low = zxid.max(*low),
-                    false => *high = zxid.saturating_add(1).min(*high),
+                if there {
+                    *low = zxid.max(*low)
+                } else {
+                    *high = zxid.saturating_add(1).min(*high)
                 }
             }
         };

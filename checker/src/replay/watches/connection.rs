@@ -1,6 +1,7 @@
 //! The watches of one connection, as far as its client can know them.
 //!
-//! A new connection has none. The client registers those of the old one again with setWatches.
+//! A new connection has no watches. The client re-registers those of the old connection with
+//! setWatches.
 
 use super::registration::{Registration, Scope, WatchKey};
 use crate::history::{EventType, WatchKind};
@@ -11,15 +12,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub struct Connection<'h> {
     /// If false, there may be watches that were registered before the recording.
     pub beginning_recorded: bool,
-    /// The recorder has left out its notifications from here on.
+    /// Whether the recorder omits this connection's notifications from here on.
     pub left_out: bool,
     pub(super) registered: BTreeMap<WatchKey<'h>, Registration>,
     /// The registered watches with a zxid by which a notification must come.
     pub(super) due: BTreeSet<(i64, WatchKey<'h>)>,
     /// The registered watches with several cursors.
     pub(super) unclear: BTreeSet<WatchKey<'h>>,
-    /// Its server sends zxids in notifications. Such servers also keep several modes of watches per
-    /// path.
+    /// Whether the server sends zxids in notifications. Such servers also keep several watch modes
+    /// per path.
     pub names_zxids: bool,
     /// Watches that have fired and were not registered again: the records that show it.
     pub used_up: BTreeMap<WatchKey<'h>, Vec<u32>>,
@@ -29,8 +30,8 @@ pub struct Connection<'h> {
     pub set_watches_pending: VecDeque<u32>,
     /// The last reply to a setWatches.
     pub set_watches_done: u32,
-    /// Notifications that came while a setWatches was running; with their record, unless a watch
-    /// explains them.
+    /// Notifications that arrived while a setWatches was in flight, each with its record unless a
+    /// watch explains it.
     pub during_set_watches: Vec<(EventType, &'h str, Option<u32>)>,
     /// The zxid of the last notification.
     pub last_zxid: i64,
@@ -65,7 +66,7 @@ impl<'h> Connection<'h> {
         self.registered.insert(key, registration);
     }
 
-    /// From here on a watch may be gone.
+    /// Marks a watch as possibly removed.
     pub fn make_uncertain(&mut self, key: WatchKey<'h>) {
         match self.take(key) {
             Some(_) if key.0.is_once() => drop(self.possible.insert(key)),
@@ -77,7 +78,7 @@ impl<'h> Connection<'h> {
         }
     }
 
-    /// The session was closed: its watches may fire until the connection ends.
+    /// Handles the close of the session, whose watches may still fire until the connection ends.
     pub fn close(&mut self) {
         let keys: Vec<WatchKey<'h>> = self.registered.keys().copied().collect();
         keys.into_iter().for_each(|key| self.make_uncertain(key));
@@ -102,7 +103,8 @@ impl<'h> Connection<'h> {
     pub fn standing(&self, path: &'h str, kind: WatchKind, zxid: i64) -> Option<u32> {
         let scopes = Scope::removed_by(kind).iter();
         let mut registered = scopes.filter_map(|&scope| Some((scope, self.at((scope, path))?)));
-        // A one-shot watch may have fired without a notification, if the client may not read the node.
+        // A one-shot watch may have fired without a notification, if the client may not read the
+        // node.
         let has_fired = |each: &Registration| each.next().is_some_and(|next| next.zxid <= zxid);
         let found = registered.find(|(scope, each)| {
             each.origin.sure && !(scope.is_once() && (zxid <= 0 || has_fired(each)))
@@ -110,7 +112,7 @@ impl<'h> Connection<'h> {
         found.map(|(_, each)| each.origin.record)
     }
 
-    /// On servers that keep one mode per path, the other watches may be gone.
+    /// Marks the watches that this one may have replaced, on servers that keep one mode per path.
     pub fn displace_others(&mut self, (scope, path): WatchKey<'h>) {
         if !self.names_zxids {
             let others = scope.displaces().iter();
@@ -125,7 +127,8 @@ impl<'h> Connection<'h> {
         keys.find(|key| after_set_watches || !self.registered[key].origin.by_set_watches)
     }
 
-    /// A reply showed `zxid`: all notifications up to there have come.
+    /// Handles a reply at `zxid`, which implies that all notifications up to that zxid have
+    /// arrived.
     pub fn answered(&mut self, zxid: i64, after_set_watches: bool) {
         for key in self.unclear.clone() {
             if let Some(mut registration) = self.take(key) {

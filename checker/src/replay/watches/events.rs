@@ -77,14 +77,14 @@ pub fn triggers(replay: &Replay<'_, '_>, (scope, path): WatchKey<'_>) -> Trigger
     Triggers::new(triggers)
 }
 
-/// True if a notification can be of an event that the replay does not have, or has at another zxid.
-pub fn may_be_unseen(replay: &Replay<'_, '_>, told: Notification) -> bool {
-    let named = told.zxid > 0 && replay.transaction_at(told.zxid).is_some();
-    !named && replay.could_have_fired(told.event, told.path)
+/// True if a notification may belong to an event that the replay lacks, or has at another zxid.
+pub fn may_be_unseen(replay: &Replay<'_, '_>, notified: Notification) -> bool {
+    let named = notified.zxid > 0 && replay.transaction_at(notified.zxid).is_some();
+    !named && replay.could_have_fired(notified.event, notified.path)
 }
 
-/// True if an unanswered write or a session end could have changed a path, or if its ACL may have kept the
-/// server from telling of a change.
+/// True if an indeterminate write or a session end could have changed a path, or if its ACL may
+/// have suppressed a notification.
 pub fn is_ambiguous(replay: &Replay<'_, '_>, path: &str) -> bool {
     let events = [
         EventType::NodeCreated,

@@ -1,10 +1,10 @@
-//! Checks notifications: each has a watch, comes once, and comes before the change that it
-//! announces.
+//! Checks notifications: each must have a watch, arrive once, and arrive before the client sees the
+//! change that it announces.
 //!
-//! For each client, the records are read in order. If the order of writes is known, so are the
-//! events that each watch fires on. The next notification must be of the next event, and no reply
-//! may show a newer state before it. So a missing notification is found without a timeout. In a
-//! partial history there is no such order: a notification only needs a watch that has not fired.
+//! The records of each client are read in order. If the order of writes is known, so are the events
+//! that each watch fires on. The next notification must report the next event, and no reply may
+//! show a newer state before it, so a missing notification is detected without a timeout. A partial
+//! history has no such order, and a notification then needs only a watch that has not fired.
 //!
 //! | module | contains |
 //! |---|---|
@@ -42,7 +42,8 @@ struct Watcher<'c, 'h> {
     /// Connections whose server sends zxids in notifications: the process and the record that
     /// begins the connection, 0 if that was not recorded.
     naming_connections: FxHashSet<(u32, u32)>,
-    /// The zxids of answered writes, sorted, each with the write up to there that was sent last.
+    /// The sorted zxids of completed writes, each with the most recently sent write up to that
+    /// zxid.
     sent: Vec<(i64, RequestIndex)>,
     matched: usize,
 }
@@ -163,7 +164,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
                     let request = self.prepared.request_of[index as usize];
                     self.answered(index, process, &self.prepared.requests[request as usize])?;
                 }
-                // Only the servers know when the members change.
+                // Reconfigurations are not recorded in the history.
                 Body::Notify { path, .. } if **path == *CONFIG => {
                     let connection = self.connections.entry(process).or_default();
                     let all = Scope::ALL.into_iter();
@@ -253,7 +254,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
         }
         let after_set_watches = request.invoke > connection.set_watches_done;
         if let Some(key) = connection.overdue(zxid, after_set_watches) {
-            let how = format!("an answer at {zxid:#x}");
+            let how = format!("a response at {zxid:#x}");
             return Err(self.missed_notification(process, key, &[request.invoke, index], &how));
         }
         connection.answered(zxid, after_set_watches);
@@ -280,11 +281,12 @@ impl<'c, 'h> Watcher<'c, 'h> {
         connection.displace_others(key);
         let mut fresh = Registration::new(triggers.clone(), origin);
         if let Some(known) = connection.take(key) {
-            let stays = match key.0.is_once() {
+            let stays = if key.0.is_once() {
                 // A watch that fired without a notification, because the client may not read the
-                // node, is used up.
-                true => known.next().is_none_or(|next| next.zxid > origin.zxid),
-                false => known.origin.sure || !origin.sure,
+                // node, is consumed.
+                known.next().is_none_or(|next| next.zxid > origin.zxid)
+            } else {
+                known.origin.sure || !origin.sure
             };
             if stays {
                 fresh = known;
@@ -305,17 +307,22 @@ impl<'c, 'h> Watcher<'c, 'h> {
     ) -> Box<Violation> {
         let registration = self.connections[&process].at(key);
         let due = registration.and_then(|each| Some((each.origin.record, *each.due()?)));
-        let (record, trigger) = due.expect("what is overdue is due");
+        let (record, trigger) = due.expect("an overdue watch has a due event");
         let path = self
             .order
             .map_or("", |order| order.tree.paths.name(trigger.path));
-        let late = match key.0.is_once() {
-            true => None,
-            false => self.comes_after(process, records, &trigger, path),
+        let late = if key.0.is_once() {
+            None
+        } else {
+            self.comes_after(process, records, &trigger, path)
         };
-        let (property, came) = match key.0.is_once() || late.is_some() {
-            true => (Property::WatchBeforeData, "came before its notification"),
-            false => (Property::WatchOneShot, "came, and it was skipped"),
+        let (property, came) = if key.0.is_once() || late.is_some() {
+            (Property::WatchBeforeData, "came before its notification")
+        } else {
+            (
+                Property::WatchOneShot,
+                "came, and the notification was skipped",
+            )
         };
         let reason = format!(
             "the watch on {} fires for {} of {path} at {:#x}, but {how} {came}",

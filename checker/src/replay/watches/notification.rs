@@ -47,12 +47,12 @@ impl<'h> Watcher<'_, 'h> {
         self.check_in_time(index, process, zxid, path)?;
         self.check_fired(index, zxid, event, path)?;
         let number = self.order.and_then(|order| order.tree.paths.find(path));
-        let told = Notification {
+        let notified = Notification {
             zxid,
             event,
             path: number.unwrap_or(NO_PATH),
         };
-        let cause = self.cause_of(index, process, told, path);
+        let cause = self.cause_of(index, process, notified, path);
         let connection = self.connections.entry(process).or_default();
         let again = !connection.set_watches_pending.is_empty();
         match cause {
@@ -69,19 +69,25 @@ impl<'h> Watcher<'_, 'h> {
                     .push((event, path, Some(index)));
                 Ok(())
             }
-            Cause::None => self.unexplained(index, process, told, path),
+            Cause::None => self.unexplained(index, process, notified, path),
         }
     }
 
     /// Finds the watch that a notification is for, and marks the one-shot watches that fired as
     /// used.
-    fn cause_of(&mut self, index: u32, process: u32, told: Notification, path: &'h str) -> Cause {
-        let unseen = (self.order).is_none_or(|order| events::may_be_unseen(order, told));
+    fn cause_of(
+        &mut self,
+        index: u32,
+        process: u32,
+        notified: Notification,
+        path: &'h str,
+    ) -> Cause {
+        let unseen = (self.order).is_none_or(|order| events::may_be_unseen(order, notified));
         let connection = self.connections.entry(process).or_default();
-        // It may be the answer of a running setWatches.
-        let made_up = told.zxid <= 0 && !connection.set_watches_pending.is_empty();
+        // A setWatches in flight may have generated the notification.
+        let made_up = notified.zxid <= 0 && !connection.set_watches_pending.is_empty();
         let mut cause = Cause::None;
-        for key in keys_seeing(told.event, path) {
+        for key in keys_seeing(notified.event, path) {
             let once = key.0.is_once();
             if once && connection.possible.remove(&key) {
                 connection.used_up.insert(key, Vec::new());
@@ -95,10 +101,12 @@ impl<'h> Watcher<'_, 'h> {
             let origin = registration.origin;
             let fits = self.order.is_some()
                 || !once
-                || origin.node.fits(told.event) && (told.zxid <= 0 || told.zxid > origin.zxid);
-            let of = match fits {
-                true => registration.accept(told, unseen || made_up && !once),
-                false => None,
+                || origin.node.fits(notified.event)
+                    && (notified.zxid <= 0 || notified.zxid > origin.zxid);
+            let of = if fits {
+                registration.accept(notified, unseen || made_up && !once)
+            } else {
+                None
             };
             if let Some(of) = &of {
                 let sole = of.first().copied().filter(|_| of.len() == 1);
@@ -109,9 +117,10 @@ impl<'h> Watcher<'_, 'h> {
             }
             // All one-shot watches that see the event have fired: a second notification needs a new
             // registration.
-            match once && of.is_some() {
-                true => drop(connection.used_up.insert(key, vec![origin.record, index])),
-                false => connection.put(key, registration),
+            if once && of.is_some() {
+                drop(connection.used_up.insert(key, vec![origin.record, index]))
+            } else {
+                connection.put(key, registration)
             }
         }
         cause
@@ -129,7 +138,7 @@ impl<'h> Watcher<'_, 'h> {
         match self.connections[&process].newest_answer {
             Some((newest, answer)) if (1..=newest).contains(&zxid) => {
                 let reason = format!(
-                    "a notification of {path} at {zxid:#x} came after an answer that showed {newest:#x}"
+                    "a notification of {path} at {zxid:#x} came after a response that showed {newest:#x}"
                 );
                 Err(self.violation(Property::WatchBeforeData, &[answer, index], reason))
             }
@@ -137,7 +146,7 @@ impl<'h> Watcher<'_, 'h> {
         }
     }
 
-    /// P12: the answered write at the zxid of a notification caused that event.
+    /// P12: the completed write at the zxid of a notification caused that event.
     fn check_fired(
         &self,
         index: u32,
@@ -162,12 +171,12 @@ impl<'h> Watcher<'_, 'h> {
         Err(self.violation(Property::WatchNotSpurious, &indices, reason))
     }
 
-    /// The violation for a notification that no watch waits for.
+    /// Builds the violation for a notification that matches no watch.
     fn unexplained(
         &self,
         index: u32,
         process: u32,
-        told: Notification,
+        notified: Notification,
         path: &'h str,
     ) -> Result<(), Box<Violation>> {
         let connection = &self.connections[&process];
@@ -175,12 +184,12 @@ impl<'h> Watcher<'_, 'h> {
         if self.order.is_none() && !connection.beginning_recorded {
             return Ok(());
         }
-        let event = told.event.name();
-        for key in keys_seeing(told.event, path) {
+        let event = notified.event.name();
+        for key in keys_seeing(notified.event, path) {
             let Some(registration) = connection.at(key) else {
                 continue;
             };
-            let (property, reason) = match registration.why_unexpected(told) {
+            let (property, reason) = match registration.why_unexpected(notified) {
                 _ if key.0.is_once() => {
                     let next = registration.next();
                     let next = next.map_or("another event", |next| next.event.name());
@@ -205,13 +214,13 @@ impl<'h> Watcher<'_, 'h> {
             };
             return Err(self.violation(property, &[registration.origin.record, index], reason));
         }
-        let mut keys = keys_seeing(told.event, path);
+        let mut keys = keys_seeing(notified.event, path);
         if let Some(spent) = keys.find_map(|key| connection.used_up.get(&key)) {
             let reason = format!("a second notification came for one registration on {path}");
             let records = [spent, &[index][..]].concat();
             return Err(self.violation(Property::WatchOneShot, &records, reason));
         }
-        let reason = format!("nothing on this connection was waiting for {event} on {path}");
+        let reason = format!("no watch on this connection was waiting for {event} on {path}");
         Err(self.violation(Property::WatchNotSpurious, &[index], reason))
     }
 
@@ -221,16 +230,16 @@ impl<'h> Watcher<'_, 'h> {
         &mut self,
         index: u32,
         process: u32,
-        told: i64,
+        event_zxid: i64,
         (record, of): (u32, Option<Trigger>),
     ) -> Result<(), Box<Violation>> {
         let zxid = match (self.order, of) {
             // The zxid proves nothing if the search has assigned it.
             (Some(order), Some(of)) if order.surely_fired(of.zxid, of.event, of.path) => of.zxid,
-            (None, _) if told > 0 => told,
+            (None, _) if event_zxid > 0 => event_zxid,
             (_, _) => return Ok(()),
         };
-        if told <= 0 {
+        if event_zxid <= 0 {
             self.check_sent(index, zxid)?;
         }
         let connection = self.connections.entry(process).or_default();
@@ -256,7 +265,7 @@ impl<'h> Watcher<'_, 'h> {
         Ok(())
     }
 
-    /// P7 for a notification without a zxid that can only be of one write.
+    /// P7 for a notification without a zxid that only one write can have caused.
     fn check_sent(&self, index: u32, zxid: i64) -> Result<(), Box<Violation>> {
         let upto = self.sent.partition_point(|&(at, _)| at <= zxid);
         let Some(&(_, latest)) = upto.checked_sub(1).and_then(|last| self.sent.get(last)) else {
@@ -264,13 +273,13 @@ impl<'h> Watcher<'_, 'h> {
         };
         let latest = &self.prepared.requests[latest as usize];
         let header = &self.prepared.history.header;
-        let told = self.prepared.history.records[index as usize].time;
+        let notified_at = self.prepared.history.records[index as usize].time;
         let tolerance = header.clock_error_ns.saturating_mul(2);
-        if latest.call <= told.saturating_add(tolerance) {
+        if latest.call <= notified_at.saturating_add(tolerance) {
             return Ok(());
         }
         let reason = format!(
-            "a notification can only be of {zxid:#x}, but came before the transaction at {:#x} was sent",
+            "a notification can only be for {zxid:#x}, but came before the transaction at {:#x} was sent",
             latest.zxid
         );
         let indices = [index, latest.invoke, latest.done];

@@ -123,19 +123,19 @@ impl<'h> Watcher<'_, 'h> {
             self.add_watch(process, path, *mode, Origin { sure, ..origin });
         }
         let connection = self.connections.entry(process).or_default();
-        let mut told = std::mem::take(&mut connection.during_set_watches);
-        let is_told = |(event, path): &&(EventType, &str)| {
-            let mut told = told.iter();
-            told.any(|(seen, at, _)| (seen, at) == (event, path))
+        let mut notified = std::mem::take(&mut connection.during_set_watches);
+        let is_notified = |(event, path): &&(EventType, &str)| {
+            let mut notified = notified.iter();
+            notified.any(|(seen, at, _)| (seen, at) == (event, path))
         };
-        if let Some((event, path)) = due.iter().find(|due| !is_told(due)) {
+        if let Some((event, path)) = due.iter().find(|due| !is_notified(due)) {
             let reason = format!(
                 "{} of {path} was missed while disconnected and never reported afterwards",
                 event.name()
             );
             return Err(self.violation(Property::WatchBeforeData, &[sent, index], reason));
         }
-        told.retain(|&(event, path, record)| {
+        notified.retain(|&(event, path, record)| {
             let mut keys = keys_seeing(event, path);
             let may_be = keys.any(|key| {
                 let created = event == EventType::NodeCreated;
@@ -143,19 +143,22 @@ impl<'h> Watcher<'_, 'h> {
             });
             record.is_none() || !may_be && !due.contains(&(event, path))
         });
-        // P12: the remaining notifications may belong to another running setWatches.
+        // P12: the remaining notifications may belong to another setWatches in flight.
         let is_known = self.order.is_some() || connection.beginning_recorded;
-        let mut left = told.iter();
+        let mut left = notified.iter();
         match left.find_map(|&(event, path, record)| Some((event, path, record?))) {
             Some((event, path, record))
                 if connection.set_watches_pending.is_empty() && is_known =>
             {
-                let reason = format!("setWatches had no cause to tell {} of {path}", event.name());
+                let reason = format!(
+                    "setWatches had no reason to report {} of {path}",
+                    event.name()
+                );
                 let indices = [sent, record, index];
                 Err(self.violation(Property::WatchNotSpurious, &indices, reason))
             }
             _ => {
-                connection.during_set_watches = told;
+                connection.during_set_watches = notified;
                 Ok(())
             }
         }

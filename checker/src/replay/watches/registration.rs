@@ -1,9 +1,9 @@
 //! A registered watch: the events that it fires on, and those that its client was notified of.
 //!
-//! The events are known from the replay. A *cursor* marks how far the client was notified. There
-//! are several cursors if a notification has no zxid and could be of more than one event. An event
-//! that certainly happened, and that the client may read, cannot be skipped; an uncertain one can.
-//! Events of one write may be notified in any order.
+//! The events are known from the replay. A *cursor* marks how far the client has been notified.
+//! There are several cursors if a notification has no zxid and could belong to more than one event.
+//! An event that certainly happened, and that the client may read, cannot be skipped; an uncertain
+//! one can. The events of one write may be delivered in any order.
 //!
 //! addWatch registers a persistent watch on the node and on the list of its children, or a
 //! recursive one on the node and everything below. Servers before 3.9 keep one mode per path; there
@@ -115,7 +115,8 @@ pub struct Trigger {
     pub path: PathId,
     /// The ACL that decides who is notified, if known.
     pub acl: Option<AclId>,
-    /// It certainly happened at this zxid, and the client certainly may read the node.
+    /// Whether the event certainly happened at this zxid and the client certainly may read the
+    /// node.
     pub must: bool,
 }
 
@@ -169,38 +170,39 @@ impl Triggers {
 
     /// The next event that the client must be notified of.
     fn due(&self, cursor: &Cursor) -> Option<&Trigger> {
-        let end = match cursor.told.is_empty() {
-            true => cursor.at,
-            false => self.end(cursor.at),
+        let end = if cursor.notified.is_empty() {
+            cursor.at
+        } else {
+            self.end(cursor.at)
         };
         let mut here = cursor.at..end;
-        let left = here.find(|at| self.list[*at].must && !cursor.told.contains(at));
+        let left = here.find(|at| self.list[*at].must && !cursor.notified.contains(at));
         let first = left.unwrap_or_else(|| self.next_must.get(end).copied().unwrap_or(usize::MAX));
         self.list.get(first)
     }
 
     /// Adds the cursors that are possible after a notification; none if it does not fit.
-    fn steps(&self, from: &Cursor, told: Notification, may_skip: bool, into: &mut Vec<Cursor>) {
+    fn steps(&self, from: &Cursor, notified: Notification, may_skip: bool, into: &mut Vec<Cursor>) {
         let mut cursor = from.clone();
         while cursor.at < self.list.len() && into.len() <= CURSORS_MAX {
             let end = self.end(cursor.at);
-            let mut free = (cursor.at..end).filter(|at| !cursor.told.contains(at));
-            let found = free.clone().find(|&at| told.of(&self.list[at]));
+            let mut free = (cursor.at..end).filter(|at| !cursor.notified.contains(at));
+            let found = free.clone().find(|&at| notified.of(&self.list[at]));
             if let Some(found) = found {
                 let mut next = cursor.clone();
-                next.told.push(found);
-                next.told.sort_unstable();
+                next.notified.push(found);
+                next.notified.sort_unstable();
                 if !into.contains(&next) {
                     into.push(next);
                 }
             }
-            let past = told.zxid > 0 && self.list[cursor.at].zxid >= told.zxid;
+            let past = notified.zxid > 0 && self.list[cursor.at].zxid >= notified.zxid;
             let stays = !may_skip && free.any(|at| self.list[at].must);
             if past || stays || may_skip && found.is_some() {
                 return;
             }
             cursor.at = end;
-            cursor.told.clear();
+            cursor.notified.clear();
         }
     }
 }
@@ -211,7 +213,7 @@ struct Cursor {
     /// Index of the first event of that write.
     at: usize,
     /// The events of that write that the client was notified of.
-    told: Vec<usize>,
+    notified: Vec<usize>,
 }
 
 /// Whether the node existed when a one-shot watch was registered. Both, if it was registered
@@ -257,14 +259,14 @@ pub enum Unexpected {
 }
 
 impl Registration {
-    /// No notification has come yet.
+    /// Creates a registration that has not been notified yet.
     pub fn new(triggers: Rc<Triggers>, origin: Origin) -> Self {
         let at = triggers.first_after(origin.zxid);
-        let told = Vec::new();
+        let notified = Vec::new();
         Registration {
             origin,
             triggers,
-            cursors: vec![Cursor { at, told }],
+            cursors: vec![Cursor { at, notified }],
         }
     }
 
@@ -288,7 +290,7 @@ impl Registration {
         latest
     }
 
-    /// True if it is uncertain which event the last notification was of.
+    /// True if it is uncertain which event the last notification belonged to.
     pub fn is_unclear(&self) -> bool {
         self.cursors.len() > 1
     }
@@ -306,19 +308,19 @@ impl Registration {
         }
     }
 
-    /// Matches a notification with the next events. `unseen`: it can also be of an event that is
-    /// not in the list. Returns the possible events, empty if they are unknown; None if the
-    /// notification does not fit.
-    pub fn accept(&mut self, told: Notification, unseen: bool) -> Option<Vec<Trigger>> {
+    /// Matches a notification with the next events. If `unseen` is set, it may also belong to an
+    /// event that is not in the list. Returns the possible events (empty if they are unknown), or
+    /// None if the notification does not match.
+    pub fn accept(&mut self, notified: Notification, unseen: bool) -> Option<Vec<Trigger>> {
         let mut next = Vec::new();
         for cursor in &self.cursors {
             self.triggers
-                .steps(cursor, told, !self.origin.sure, &mut next);
+                .steps(cursor, notified, !self.origin.sure, &mut next);
         }
         let mut of: Vec<Trigger> = Vec::new();
         for cursor in &next {
-            let of_it = cursor.told.iter().map(|&at| self.triggers.list[at]);
-            of.extend(of_it.filter(|trigger| told.of(trigger)));
+            let of_it = cursor.notified.iter().map(|&at| self.triggers.list[at]);
+            of.extend(of_it.filter(|trigger| notified.of(trigger)));
         }
         of.dedup();
         match (next.is_empty(), unseen) {
@@ -338,7 +340,7 @@ impl Registration {
         }
         self.cursors = next;
         // An uncertain watch was matched with the first possible event only; there may be others.
-        if !self.origin.sure && told.zxid <= 0 {
+        if !self.origin.sure && notified.zxid <= 0 {
             of.clear();
         }
         Some(of)
@@ -347,20 +349,23 @@ impl Registration {
     /// The cursor that allows every notification that any of them allows.
     fn farthest_behind(&self) -> Vec<Cursor> {
         let first = self.cursors.iter().map(|cursor| cursor.at).min();
-        let told = Vec::new();
-        first.map(|at| Cursor { at, told }).into_iter().collect()
+        let notified = Vec::new();
+        first
+            .map(|at| Cursor { at, notified })
+            .into_iter()
+            .collect()
     }
 
     /// Why [`Registration::accept`] returned None.
-    pub fn why_unexpected(&self, told: Notification) -> Unexpected {
+    pub fn why_unexpected(&self, notified: Notification) -> Unexpected {
         let Some(cursor) = self.cursors.first() else {
             return Unexpected::NoTrigger;
         };
-        let of = |trigger: &Trigger| told.of(trigger);
+        let of = |trigger: &Trigger| notified.of(trigger);
         let triggers = &self.triggers.list;
         let due = self.triggers.due(cursor).map(|due| due.zxid);
         let later = triggers[cursor.at..].iter().enumerate();
-        let mut later = later.filter(|(at, _)| !cursor.told.contains(&(cursor.at + at)));
+        let mut later = later.filter(|(at, _)| !cursor.notified.contains(&(cursor.at + at)));
         match (later.any(|(_, trigger)| of(trigger)), due) {
             (true, Some(due)) => Unexpected::Skipped(due),
             (true, None) | (false, _) if triggers.iter().any(of) => Unexpected::Repeated,
@@ -394,7 +399,7 @@ mod tests {
         Registration::new(Rc::new(Triggers::new(triggers)), origin)
     }
 
-    fn told(zxid: i64, path: PathId) -> Notification {
+    fn notified(zxid: i64, path: PathId) -> Notification {
         let event = EventType::NodeDataChanged;
         Notification { zxid, event, path }
     }
@@ -404,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_told_cannot_be_skipped_and_what_need_not_can() {
+    fn only_uncertain_events_can_be_skipped() {
         let triggers = vec![
             trigger(5, 1, true),
             trigger(6, 1, false),
@@ -412,64 +417,70 @@ mod tests {
         ];
         let mut watch = registration(triggers.clone());
         assert_eq!(due(&watch), Some(5));
-        assert_eq!(watch.accept(told(7, 1), false), None);
-        assert_eq!(watch.why_unexpected(told(7, 1)), Unexpected::Skipped(5));
-        assert!(watch.accept(told(5, 1), false).is_some());
+        assert_eq!(watch.accept(notified(7, 1), false), None);
+        assert_eq!(watch.why_unexpected(notified(7, 1)), Unexpected::Skipped(5));
+        assert!(watch.accept(notified(5, 1), false).is_some());
         assert_eq!(due(&watch), Some(7));
-        assert_eq!(watch.accept(told(5, 1), false), None);
-        assert_eq!(watch.why_unexpected(told(5, 1)), Unexpected::Repeated);
-        assert!(watch.accept(told(7, 1), false).is_some());
-        assert_eq!((due(&watch), watch.accept(told(6, 1), false)), (None, None));
+        assert_eq!(watch.accept(notified(5, 1), false), None);
+        assert_eq!(watch.why_unexpected(notified(5, 1)), Unexpected::Repeated);
+        assert!(watch.accept(notified(7, 1), false).is_some());
+        assert_eq!(
+            (due(&watch), watch.accept(notified(6, 1), false)),
+            (None, None)
+        );
     }
 
     #[test]
-    fn a_notification_without_a_zxid_may_be_of_several() {
+    fn notification_without_a_zxid_may_match_several_events() {
         let triggers = vec![
             trigger(5, 1, false),
             trigger(6, 1, true),
             trigger(7, 1, true),
         ];
         let mut watch = registration(triggers);
-        assert_eq!(watch.accept(told(-1, 1), false).map(|of| of.len()), Some(2));
-        // Of 5, then 6 is due; of 6, then 7.
+        assert_eq!(
+            watch.accept(notified(-1, 1), false).map(|of| of.len()),
+            Some(2)
+        );
+        // If it was for 5, then 6 is due; if it was for 6, then 7 is due.
         assert!(watch.is_unclear());
         assert_eq!(due(&watch), Some(7));
         watch.answered(6);
         assert_eq!(due(&watch), Some(7));
         assert!(!watch.is_unclear());
-        assert!(watch.accept(told(-1, 1), false).is_some());
-        assert_eq!(watch.accept(told(-1, 1), false), None);
+        assert!(watch.accept(notified(-1, 1), false).is_some());
+        assert_eq!(watch.accept(notified(-1, 1), false), None);
     }
 
     #[test]
-    fn one_transaction_is_told_in_any_order_and_wholly() {
+    fn events_of_one_transaction_all_arrive_in_any_order() {
         let triggers = vec![
             trigger(5, 1, true),
             trigger(5, 2, true),
             trigger(6, 1, true),
         ];
         let mut watch = registration(triggers);
-        assert!(watch.accept(told(5, 2), false).is_some());
+        assert!(watch.accept(notified(5, 2), false).is_some());
         assert_eq!(
-            (due(&watch), watch.accept(told(6, 1), false)),
+            (due(&watch), watch.accept(notified(6, 1), false)),
             (Some(5), None)
         );
-        assert!(watch.accept(told(5, 1), false).is_some());
-        assert!(watch.accept(told(6, 1), false).is_some());
+        assert!(watch.accept(notified(5, 1), false).is_some());
+        assert!(watch.accept(notified(6, 1), false).is_some());
         assert_eq!(due(&watch), None);
     }
 
     #[test]
-    fn nothing_is_asked_of_one_that_may_be_gone() {
+    fn uncertain_watch_need_not_fire() {
         let mut watch = registration(vec![trigger(5, 1, true), trigger(6, 2, true)]);
         watch.origin.sure = false;
         assert_eq!(due(&watch), None);
-        assert!(watch.accept(told(6, 2), false).is_some());
-        assert_eq!(watch.accept(told(5, 1), false), None);
+        assert!(watch.accept(notified(6, 2), false).is_some());
+        assert_eq!(watch.accept(notified(5, 1), false), None);
     }
 
     #[test]
-    fn with_too_many_places_the_farthest_behind_is_kept() {
+    fn earliest_cursor_is_kept_when_there_are_too_many() {
         let tellings = 8..8 + 2 * CURSORS_MAX as i64;
         let mut triggers = vec![trigger(7, 2, true)];
         triggers.extend(tellings.clone().map(|zxid| trigger(zxid, 1, false)));
@@ -477,24 +488,24 @@ mod tests {
         let mut watch = registration(triggers);
         watch.origin.sure = false;
         for _ in tellings {
-            assert_eq!(watch.accept(told(-1, 1), true), Some(Vec::new()));
+            assert_eq!(watch.accept(notified(-1, 1), true), Some(Vec::new()));
         }
-        // Of 7 or of 1000: it does not say.
-        assert_eq!(watch.accept(told(-1, 2), false), Some(Vec::new()));
-        assert!(watch.accept(told(1000, 2), false).is_some());
+        // The notification may be for 7 or for 1000.
+        assert_eq!(watch.accept(notified(-1, 2), false), Some(Vec::new()));
+        assert!(watch.accept(notified(1000, 2), false).is_some());
     }
 
     #[test]
-    fn one_that_may_be_gone_is_not_told_of_what_was_answered() {
+    fn reply_does_not_advance_an_uncertain_watch() {
         let mut watch = registration(vec![trigger(5, 1, true), trigger(9, 2, true)]);
         watch.origin.sure = false;
-        assert_eq!(watch.accept(told(-1, 2), true), Some(Vec::new()));
+        assert_eq!(watch.accept(notified(-1, 2), true), Some(Vec::new()));
         watch.answered(8);
-        assert!(watch.accept(told(5, 1), false).is_some());
+        assert!(watch.accept(notified(5, 1), false).is_some());
     }
 
     #[test]
-    fn a_recursive_one_sees_everything_below_but_no_list() {
+    fn recursive_watch_sees_descendants_but_not_child_lists() {
         let keys = |event, path| keys_seeing(event, path).collect::<Vec<_>>();
         let below = |path| (Scope::Below, path);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Random numbers from a seed, the same on every machine.
+//! A seeded random number generator that gives the same sequence on every machine.
 
 /// Splitmix64.
 pub struct Dice(pub u64);
@@ -20,18 +20,18 @@ impl Dice {
         self.below(n) == 0
     }
 
-    /// One of several.
+    /// Picks a random element.
     pub fn pick<T: Copy>(&mut self, places: &[T]) -> Option<T> {
         (!places.is_empty()).then(|| places[self.below(places.len())])
     }
 }
 
-/// The seeds that the environment asks for as `A..B`, or the usual ones.
+/// Returns the seed range `A..B` from an environment variable, or `usual` if it is not set.
 pub fn seeds(variable: &str, usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
     let Ok(asked) = std::env::var(variable) else {
         return usual;
     };
     let ends = asked.split_once("..");
     let ends = ends.and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    ends.unwrap_or_else(|| panic!("{variable} is A..B, not {asked}"))
+    ends.unwrap_or_else(|| panic!("{variable} must have the form A..B, not {asked}"))
 }

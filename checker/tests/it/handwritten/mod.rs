@@ -1,11 +1,11 @@
-//! Builds histories from a few handwritten lines: requests with their answers, and other events.
+//! Builds histories from a few handwritten lines: requests with their responses, and other events.
 
 use gamekeeper_checker::history::*;
 use gamekeeper_checker::{Options, Property, Verdict, check};
 
 pub const MS: u64 = 1_000_000;
 
-/// One line of a story: a request with its answer, or something else that was observed.
+/// One line of a handwritten history: a request with its response, or another observed event.
 #[derive(Clone)]
 pub enum Line {
     Request {
@@ -114,7 +114,8 @@ pub fn history(header: Header, lines: &[Line]) -> History {
     history
 }
 
-/// Asserts a violation of `property`; without the line at any of `needed` it is legal.
+/// Asserts that `lines` violate `property`, and that removing any one line listed in `needed` makes
+/// them valid.
 pub fn assert_violates_in(header: Header, property: Property, lines: &[Line], needed: &[usize]) {
     let verdict = check(&history(header.clone(), lines), &Options::default());
     assert_eq!(verdict.property(), Some(property), "{verdict}");

@@ -1,7 +1,7 @@
 //! Transaction logs of ZooKeeper servers.
 
-/// A log file with these records: session, xid, zxid, type and body. Zeros follow, as servers
-/// allocate space ahead.
+/// Builds a log file from records of session, xid, zxid, type and body. Zeros follow, because
+/// servers preallocate the file.
 pub fn file(records: &[(i64, i32, i64, i32, Vec<u8>)]) -> Vec<u8> {
     let mut bytes = [b"ZKLG".as_slice(), &[0, 0, 0, 2], &[0; 8]].concat();
     for (session, xid, zxid, kind, body) in records {

@@ -2,7 +2,7 @@
 //!
 //! A mutator searches for the places where one small change violates its property, chooses one at
 //! random and changes it. It returns None if there is no such place. It avoids nodes that
-//! unanswered writes may have changed, because they might explain the change.
+//! indeterminate writes may have changed, because they might explain the change.
 
 mod node;
 mod order;
@@ -16,19 +16,19 @@ use gamekeeper_checker::history::{read as read_history, *};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Violates one property; None if there is no place for it.
+/// Mutates a history so that it violates one property. Returns None if no record is suitable.
 pub type Mutator = fn(&Run<'_>, &mut Dice) -> Option<History>;
 
 /// One or two mutators per property.
 pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     (
         Property::LinearizableWrites,
-        "a write is sent after a later one was answered",
+        "a write is sent after a later one completed",
         order::sent_too_late,
     ),
     (
         Property::ConditionalWrites,
-        "a write succeeds on another version than it named",
+        "a write succeeds despite a wrong expected version",
         order::wrong_version,
     ),
     (
@@ -48,27 +48,27 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     ),
     (
         Property::OneOrder,
-        "a read misses a write that was under way",
+        "a read misses a write that was in flight",
         read::misses_running_write,
     ),
     (
         Property::NoFutureReads,
-        "a read sees what nobody wrote",
+        "a read sees data that was never written",
         read::invented,
     ),
     (
         Property::NoFutureReads,
-        "a read sees what was not asked for yet",
+        "a read sees a write that was not sent yet",
         order::seen_too_early,
     ),
     (
         Property::SyncThenRead,
-        "a read after sync misses what was answered before",
+        "a read after sync misses an earlier completed write",
         order::stale_after_sync,
     ),
     (
         Property::Durability,
-        "a read misses a write that was answered before",
+        "a read misses an earlier completed write",
         read::misses_answered_write,
     ),
     (
@@ -83,12 +83,12 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     ),
     (
         Property::WatchNotSpurious,
-        "a notification that nobody waited for",
+        "a notification has no watch",
         watch::unasked,
     ),
     (
         Property::WatchNotSpurious,
-        "a notification of another type",
+        "a notification has the wrong type",
         watch::of_another_type,
     ),
     (
@@ -123,7 +123,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     ),
     (
         Property::ReplicasAgree,
-        "two sessions read other bytes at one zxid",
+        "two sessions read different data at one zxid",
         read::differs_from_twin,
     ),
     (
@@ -138,12 +138,12 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     ),
     (
         Property::AccessControl,
-        "a read is denied what everybody may",
+        "a read of a world-readable node is denied",
         node::denied,
     ),
     (
         Property::AccessControl,
-        "a read is allowed what it may not",
+        "a forbidden read is allowed",
         node::allowed,
     ),
 ];
@@ -152,7 +152,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
 pub const OF_PERSISTENT: [(Property, &str, Mutator); 5] = [
     (
         Property::WatchBeforeData,
-        "a persistent watch is told after newer data",
+        "a persistent watch is notified after newer data",
         persistent_watch::too_late,
     ),
     (
@@ -162,17 +162,17 @@ pub const OF_PERSISTENT: [(Property, &str, Mutator); 5] = [
     ),
     (
         Property::WatchOneShot,
-        "a persistent watch is told twice",
+        "a persistent watch is notified twice",
         persistent_watch::twice,
     ),
     (
         Property::WatchNotSpurious,
-        "a persistent watch is told of nothing",
+        "a persistent watch is notified without a change",
         persistent_watch::of_nothing,
     ),
     (
         Property::WatchNotSpurious,
-        "a recursive watch is told of a list",
+        "a recursive watch is notified of a child list change",
         persistent_watch::of_a_list,
     ),
 ];
@@ -180,22 +180,25 @@ pub const OF_PERSISTENT: [(Property, &str, Mutator); 5] = [
 /// Mutators for histories in which clients reconnect with watches.
 pub const OF_RETURNING: [(Property, &str, Mutator); 1] = [(
     Property::NoFutureReads,
-    "watches are registered again in a state to come",
+    "watches are re-registered at a future zxid",
     watch::again_too_early,
 )];
 
-/// Runs of the simulator, with their servers' log: the ones kept here, or `RUNS=DIR`, a folder
-/// of history files or of run directories.
+/// Loads simulator runs with their servers' log: the stored fixtures or, with `RUNS=DIR`, a
+/// directory of history files or run directories.
 pub fn runs() -> Vec<(PathBuf, History)> {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/runs");
-    let folder = std::env::var_os("RUNS").map_or(kept, PathBuf::from);
-    let entries =
-        std::fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
+    let directory = std::env::var_os("RUNS").map_or(kept, PathBuf::from);
+    let entries = std::fs::read_dir(&directory)
+        .unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
     let mut files: Vec<PathBuf> = entries
         .filter_map(|entry| entry.ok().map(|entry| entry.path()))
-        .map(|path| match path.is_dir() {
-            true => path.join("history.jsonl"),
-            false => path,
+        .map(|path| {
+            if path.is_dir() {
+                path.join("history.jsonl")
+            } else {
+                path
+            }
         })
         .filter(|path| path.extension().is_some_and(|end| end == "jsonl") && path.exists())
         .collect();
@@ -211,7 +214,7 @@ pub fn runs() -> Vec<(PathBuf, History)> {
 }
 
 /// A request of a run.
-pub struct Asked<'h> {
+pub struct Invocation<'h> {
     pub invoke: usize,
     pub done: usize,
     pub process: u32,
@@ -220,12 +223,12 @@ pub struct Asked<'h> {
     pub ret: u64,
     pub zxid: i64,
     pub op: &'h Op,
-    /// None if there was no answer.
+    /// None if there was no response.
     pub result: Option<&'h Result<Answer, ErrorCode>>,
 }
 
-impl<'h> Asked<'h> {
-    /// An answered write.
+impl<'h> Invocation<'h> {
+    /// A completed write.
     pub fn is_write(&self) -> bool {
         self.op.is_transaction() && self.is_placed()
     }
@@ -251,7 +254,7 @@ impl<'h> Asked<'h> {
         self.op.path().map_or("", |path| path)
     }
 
-    /// The Stat in the answer.
+    /// The Stat in the response.
     pub fn stat(&self) -> Option<&'h Stat> {
         match self.result? {
             Ok(
@@ -278,18 +281,18 @@ impl<'h> Asked<'h> {
 pub struct Run<'h> {
     pub history: &'h History,
     /// In the order sent.
-    pub asked: Vec<Asked<'h>>,
+    pub asked: Vec<Invocation<'h>>,
     /// Requests of each session, in the order sent.
     pub sessions: BTreeMap<i64, Vec<usize>>,
-    /// The answered transactions by zxid.
+    /// The completed transactions by zxid.
     pub writes: BTreeMap<i64, usize>,
-    /// Paths that unanswered writes may have changed.
+    /// Paths that indeterminate writes may have changed.
     ambiguous: BTreeSet<&'h str>,
 }
 
 impl<'h> Run<'h> {
     pub fn of(history: &'h History) -> Self {
-        let mut asked: Vec<Asked<'h>> = Vec::new();
+        let mut asked: Vec<Invocation<'h>> = Vec::new();
         let mut open: BTreeMap<(u32, i32), usize> = BTreeMap::new();
         for (
             index,
@@ -304,7 +307,7 @@ impl<'h> Run<'h> {
             match body {
                 Body::Invoke { session, xid, op } => {
                     open.insert((*process, *xid), asked.len());
-                    asked.push(Asked {
+                    asked.push(Invocation {
                         invoke: index,
                         done: index,
                         process: *process,
@@ -348,7 +351,7 @@ impl<'h> Run<'h> {
         run
     }
 
-    /// True if no unanswered write can have affected a path.
+    /// True if no indeterminate write can have affected a path.
     pub fn is_clear(&self, path: &str) -> bool {
         let related = |ambiguous: &&str| {
             path.starts_with(*ambiguous)
@@ -369,7 +372,10 @@ impl<'h> Run<'h> {
     }
 
     /// Other sessions' reads of the same path at the same zxid.
-    pub fn twins<'a>(&'a self, read: &'a Asked<'h>) -> impl Iterator<Item = &'a Asked<'h>> {
+    pub fn twins<'a>(
+        &'a self,
+        read: &'a Invocation<'h>,
+    ) -> impl Iterator<Item = &'a Invocation<'h>> {
         self.asked.iter().filter(|twin| {
             twin.is_read()
                 && (twin.zxid, twin.path()) == (read.zxid, read.path())
@@ -378,14 +384,14 @@ impl<'h> Run<'h> {
     }
 
     /// True if no other session read the same path at the same zxid.
-    pub fn is_alone(&self, read: &Asked<'h>) -> bool {
+    pub fn is_alone(&self, read: &Invocation<'h>) -> bool {
         self.twins(read).next().is_none()
     }
 
-    /// The history with another answer to one request.
+    /// Returns the history with a different response to one request.
     pub fn answering(
         &self,
-        asked: &Asked<'_>,
+        asked: &Invocation<'_>,
         zxid: i64,
         told: &Result<Answer, ErrorCode>,
     ) -> History {
@@ -401,7 +407,7 @@ impl<'h> Run<'h> {
         history
     }
 
-    /// The history with all records of a process from one record on delayed.
+    /// Returns the history with all records of a process delayed, starting at record `from`.
     pub fn delaying(&self, process: u32, from: usize, by: u64) -> History {
         let mut history = self.history.clone();
         for record in history.records[from..]

@@ -1,14 +1,14 @@
-//! Mutators of nodes: ephemeral nodes, sequence numbers, multis, Stats, access rights (P13 to P17,
-//! P20).
+//! Mutators of nodes: ephemeral nodes, sequence numbers, multis, Stats, ACLs (P13 to P17, P20).
 
 use super::watch::watches;
-use super::{Asked, Dice, Run};
+use super::{Dice, Invocation, Run};
 use gamekeeper_checker::history::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Ephemerals by path, with the request that made them, where their path was made only once.
-fn ephemerals<'a, 'h>(run: &'a Run<'h>) -> BTreeMap<&'h str, &'a Asked<'h>> {
-    let mut made: BTreeMap<&str, Vec<&Asked<'_>>> = BTreeMap::new();
+/// Returns the ephemeral nodes whose path was created only once, each with the request that created
+/// it.
+fn ephemerals<'a, 'h>(run: &'a Run<'h>) -> BTreeMap<&'h str, &'a Invocation<'h>> {
+    let mut made: BTreeMap<&str, Vec<&Invocation<'_>>> = BTreeMap::new();
     for asked in run.asked.iter().filter(|asked| asked.is_write()) {
         let path = match asked.result {
             Some(Ok(Answer::Path(path) | Answer::Created { path, .. })) => path,
@@ -68,7 +68,7 @@ pub fn left_behind(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(run.answering(read, read.zxid, &told))
 }
 
-/// P14: a read does not find an ephemeral whose session goes on writing.
+/// P14: a read does not find an ephemeral node whose session continues to write.
 pub fn gone_early(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let mut last_write: BTreeMap<i64, i64> = BTreeMap::new();
     for asked in run
@@ -79,7 +79,7 @@ pub fn gone_early(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         let last = last_write.entry(asked.session).or_default();
         *last = asked.zxid.max(*last);
     }
-    let places: Vec<&Asked<'_>> = run
+    let places: Vec<&Invocation<'_>> = run
         .asked
         .iter()
         .filter(|read| {
@@ -95,7 +95,7 @@ pub fn gone_early(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(run.answering(read, read.zxid, &Err(ErrorCode::NO_NODE)))
 }
 
-/// P15: a sequential node gets the number before its own, which another was told that it has.
+/// P15: a sequential node gets the preceding number, which another create has already returned.
 pub fn number_again(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let (mut places, mut told) = (Vec::new(), BTreeSet::new());
     for asked in run
@@ -134,9 +134,9 @@ pub fn number_again(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(run.answering(asked, asked.zxid, &told))
 }
 
-/// P16: the first part of a multi that succeeded is told to have failed.
+/// P16: the first part of a successful multi is reported as failed.
 pub fn part_fails(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Asked<'_>> = run.asked.iter().filter(|asked| {
+    let places: Vec<&Invocation<'_>> = run.asked.iter().filter(|asked| {
         matches!(asked.result, Some(Ok(Answer::Multi(results))) if results.len() > 1 && results.iter().all(Result::is_ok))
     }).collect();
     let multi = dice.pick(&places)?;
@@ -147,9 +147,9 @@ pub fn part_fails(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(run.answering(multi, multi.zxid, &told))
 }
 
-/// P17: a Stat shows one byte more than there is.
+/// P17: a Stat has a wrong data length, aversion or ephemeral owner.
 pub fn miscounts(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Asked<'_>> = run
+    let places: Vec<&Invocation<'_>> = run
         .asked
         .iter()
         .filter(|read| {
@@ -174,15 +174,15 @@ pub fn miscounts(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(run.answering(read, read.zxid, &told))
 }
 
-/// P20: a read of a node that all may read is refused.
+/// P20: a read of a world-readable node is rejected.
 pub fn denied(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let closed: Vec<&str> = run
         .asked
         .iter()
         .filter(|asked| changes_rights(asked.op))
-        .map(Asked::path)
+        .map(Invocation::path)
         .collect();
-    let places: Vec<&Asked<'_>> = run
+    let places: Vec<&Invocation<'_>> = run
         .asked
         .iter()
         .filter(|read| {
@@ -204,7 +204,7 @@ fn changes_rights(op: &Op) -> bool {
     }
 }
 
-/// P20: a read that was refused is told what another client read there.
+/// P20: a rejected read instead returns what another client read there.
 pub fn allowed(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let mut places = Vec::new();
     for read in run

@@ -1,18 +1,19 @@
 //! Mutators of times and of the order of requests (P1 to P5, P7, P8, P19).
 
-use super::{Asked, Dice, Run};
+use super::{Dice, Invocation, Run};
 use gamekeeper_checker::history::*;
 
 /// True if all requests of the process from `from` on can be delayed. A later sync would then miss
 /// writes that it had seen.
-fn can_be_held_up(run: &Run<'_>, from: &Asked<'_>) -> bool {
-    let after = |asked: &&Asked<'_>| asked.process == from.process && asked.invoke > from.invoke;
-    from.session != 0 && !run.asked.iter().filter(after).any(Asked::is_sync)
+fn can_be_held_up(run: &Run<'_>, from: &Invocation<'_>) -> bool {
+    let after =
+        |asked: &&Invocation<'_>| asked.process == from.process && asked.invoke > from.invoke;
+    from.session != 0 && !run.asked.iter().filter(after).any(Invocation::is_sync)
 }
 
-/// P1: a write with a smaller zxid is sent only after another write was answered.
+/// P1: a write with a smaller zxid is sent only after another write completed.
 pub fn sent_too_late(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let writes: Vec<&Asked<'_>> = run
+    let writes: Vec<&Invocation<'_>> = run
         .writes
         .values()
         .map(|&number| &run.asked[number])
@@ -30,14 +31,14 @@ pub fn sent_too_late(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
 
 /// P2: the request expects another version.
 pub fn wrong_version(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let conditional = |asked: &&Asked<'_>| {
+    let conditional = |asked: &&Invocation<'_>| {
         let named = matches!(asked.op, Op::Set { version, .. } | Op::Delete { version, .. } if *version >= 0);
         named
             && asked.is_write()
             && asked.result.is_some_and(Result::is_ok)
             && run.is_clear(asked.path())
     };
-    let places: Vec<&Asked<'_>> = run.asked.iter().filter(conditional).collect();
+    let places: Vec<&Invocation<'_>> = run.asked.iter().filter(conditional).collect();
     let mut history = run.history.clone();
     if let Body::Invoke {
         op: Op::Set { version, .. } | Op::Delete { version, .. },
@@ -49,7 +50,7 @@ pub fn wrong_version(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(history)
 }
 
-/// P3: two consecutive writes of a session swap their requests and answers.
+/// P3: two consecutive writes of a session swap their requests and responses.
 pub fn out_of_turn(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let mut places = Vec::new();
     for list in run.sessions.values() {
@@ -76,9 +77,9 @@ pub fn out_of_turn(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(history)
 }
 
-/// Reads directly after a request of their session whose answer would have been the same before
+/// Reads directly after a request of their session whose response would have been the same before
 /// that request.
-fn right_after<'a, 'h>(run: &'a Run<'h>, write: bool) -> Vec<(&'a Asked<'h>, i64)> {
+fn right_after<'a, 'h>(run: &'a Run<'h>, write: bool) -> Vec<(&'a Invocation<'h>, i64)> {
     let mut places = Vec::new();
     for list in run.sessions.values() {
         for pair in list.windows(2) {
@@ -133,7 +134,7 @@ pub fn seen_too_early(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
             .writes
             .range(write.zxid + 1..)
             .map(|(_, &number)| &run.asked[number]);
-        // If a later write was answered by then, it would be P1.
+        // If a later write had completed by then, the violation would be P1.
         if can_be_held_up(run, write)
             && write.call <= seer.ret
             && later.all(|later| later.ret > seer.ret)
@@ -145,7 +146,7 @@ pub fn seen_too_early(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(run.delaying(write.process, write.invoke, by))
 }
 
-/// P8: a sync and the read after it get a zxid before a write that was answered earlier.
+/// P8: a sync and the following read get a zxid that precedes an already completed write.
 pub fn stale_after_sync(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let mut places = Vec::new();
     for (&session, list) in &run.sessions {
@@ -176,7 +177,7 @@ pub fn stale_after_sync(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
 
 /// P19: a write has the first zxid of an epoch.
 pub fn start_of_epoch(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Asked<'_>> = run
+    let places: Vec<&Invocation<'_>> = run
         .writes
         .values()
         .map(|&number| &run.asked[number])
@@ -185,9 +186,9 @@ pub fn start_of_epoch(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     Some(run.answering(write, write.zxid & !0xffff_ffff, write.result?))
 }
 
-/// P19: two concurrent refused writes have the same zxid.
+/// P19: two concurrent rejected writes have the same zxid.
 pub fn one_number_twice(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let writes: Vec<&Asked<'_>> = run
+    let writes: Vec<&Invocation<'_>> = run
         .writes
         .values()
         .map(|&number| &run.asked[number])
@@ -202,8 +203,8 @@ pub fn one_number_twice(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
             .iter()
             .filter(|asked| asked.session == second.session && asked.invoke < second.invoke);
         let had_come = had_come.map(|asked| asked.zxid).max().unwrap_or(0);
-        let refused = second.result.is_some_and(Result::is_err);
-        if first.session != second.session && together && refused && had_come < first.zxid {
+        let rejected = second.result.is_some_and(Result::is_err);
+        if first.session != second.session && together && rejected && had_come < first.zxid {
             places.push((first, second));
         }
     }

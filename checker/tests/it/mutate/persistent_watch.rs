@@ -1,7 +1,7 @@
 //! Mutators of notifications for persistent watches (P10 to P12).
 
-use super::watch::{Told, delayed, doubled, next_answer, of_unknown_path, watches};
-use super::{Asked, Dice, Run};
+use super::watch::{Notified, delayed, doubled, next_answer, of_unknown_path, watches};
+use super::{Dice, Invocation, Run};
 use gamekeeper_checker::history::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +16,12 @@ fn sees((path, mode): &(&str, WatchMode), event: EventType, other: &str) -> bool
     }
 }
 
-/// Notifications that nothing but persistent watches explains, on one connection, by answered
-/// transactions, of paths that are clear; and whether a list of this connection's watches sees
-/// the lists above, too.
-fn told_or_listed<'h>(run: &Run<'h>) -> Vec<(Told<'h>, bool)> {
+/// Returns the notifications that only a persistent watch of the same connection explains, and that
+/// a completed write caused on an unambiguous path. The flag is set if the connection may also
+/// watch the parent's child list.
+fn told_or_listed<'h>(run: &Run<'h>) -> Vec<(Notified<'h>, bool)> {
     let mut staying: BTreeMap<u32, BTreeSet<(&str, WatchMode)>> = BTreeMap::new();
-    let answers: BTreeMap<usize, &Asked<'_>> =
+    let answers: BTreeMap<usize, &Invocation<'_>> =
         run.asked.iter().map(|asked| (asked.done, asked)).collect();
     let once: BTreeSet<(u32, &str)> = run
         .asked
@@ -51,7 +51,7 @@ fn told_or_listed<'h>(run: &Run<'h>) -> Vec<(Told<'h>, bool)> {
                 let alone = seen && !once.contains(&(process, path));
                 if alone && run.writes.contains_key(zxid) && run.is_clear(path) {
                     let (zxid, event) = (*zxid, *event);
-                    let told = Told {
+                    let told = Notified {
                         at,
                         zxid,
                         event,
@@ -71,7 +71,7 @@ fn told_or_listed<'h>(run: &Run<'h>) -> Vec<(Told<'h>, bool)> {
     found
 }
 
-fn told<'h>(run: &Run<'h>) -> Vec<Told<'h>> {
+fn told<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
     let all = told_or_listed(run).into_iter();
     all.map(|(told, _)| told).collect()
 }
@@ -100,7 +100,7 @@ pub fn of_nothing(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     of_unknown_path(run, &told(run), dice)
 }
 
-/// P12: a recursive watch is told that a list changed (ZOOKEEPER-4475).
+/// P12: a recursive watch is notified of a child list change (ZOOKEEPER-4475).
 pub fn of_a_list(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let mut places = told_or_listed(run);
     places.retain(|(told, listed)| {

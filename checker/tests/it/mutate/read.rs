@@ -1,45 +1,46 @@
-//! Mutators of answers to reads (P6, P7, P9, P16, P18).
+//! Mutators of responses to reads (P6, P7, P9, P16, P18).
 //!
-//! No unanswered write can explain the changed answers.
+//! No indeterminate write can explain the changed responses.
 
-use super::{Asked, Dice, Run};
+use super::{Dice, Invocation, Run};
 use gamekeeper_checker::history::*;
 
-/// Bytes that no workload writes, of a given length.
+/// Returns data of the given length that no workload writes.
 fn alien(length: usize) -> Option<Value> {
     (length > 0).then(|| Value::from(vec![b'~'; length]))
 }
 
 /// P7: the bytes of a read are replaced.
 pub fn invented(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Asked<'_>> = run
+    let places: Vec<&Invocation<'_>> = run
         .asked
         .iter()
-        .filter(|read| told_bytes(read) > 0 && is_written(run, read) && run.is_alone(read))
+        .filter(|read| data_length_read(read) > 0 && is_written(run, read) && run.is_alone(read))
         .collect();
     with_other_bytes(run, dice.pick(&places)?)
 }
 
-/// P18: of two sessions that read a path at one zxid, one is told other bytes.
+/// P18: two sessions read a path at the same zxid, and one gets different data.
 pub fn differs_from_twin(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Asked<'_>> = run
+    let places: Vec<&Invocation<'_>> = run
         .asked
         .iter()
         .filter(|read| {
-            let same_kind = |twin: &Asked<'_>| matches!(twin.op, Op::Get { .. });
-            told_bytes(read) > 0 && is_written(run, read) && run.twins(read).any(same_kind)
+            let same_kind = |twin: &Invocation<'_>| matches!(twin.op, Op::Get { .. });
+            data_length_read(read) > 0 && is_written(run, read) && run.twins(read).any(same_kind)
         })
         .collect();
     with_other_bytes(run, dice.pick(&places)?)
 }
 
-/// True if it is known who wrote what was read; else its bytes might be told of the writer.
-fn is_written(run: &Run<'_>, read: &Asked<'_>) -> bool {
+/// True if a completed write produced the data that was read. Otherwise the checker could attribute
+/// the changed data to an indeterminate write.
+fn is_written(run: &Run<'_>, read: &Invocation<'_>) -> bool {
     read.stat()
         .is_some_and(|stat| run.writes.contains_key(&stat.mzxid))
 }
 
-fn told_bytes(read: &Asked<'_>) -> usize {
+fn data_length_read(read: &Invocation<'_>) -> usize {
     match read.result {
         Some(Ok(Answer::Data {
             data: Some(data), ..
@@ -48,28 +49,28 @@ fn told_bytes(read: &Asked<'_>) -> usize {
     }
 }
 
-fn with_other_bytes(run: &Run<'_>, read: &Asked<'_>) -> Option<History> {
+fn with_other_bytes(run: &Run<'_>, read: &Invocation<'_>) -> Option<History> {
     let Some(Ok(Answer::Data { stat, .. })) = read.result else {
         return None;
     };
     let told = Ok(Answer::Data {
-        data: alien(told_bytes(read)),
+        data: alien(data_length_read(read)),
         stat: *stat,
     });
     Some(run.answering(read, read.zxid, &told))
 }
 
-/// Reads of bytes that can be told what an earlier read was told, with the write that they
-/// would then miss.
+/// Returns pairs of a read and an older read of the same node whose response can replace it. `fits`
+/// filters by the read and the write that it would then miss.
 fn outdated<'a, 'h>(
     run: &'a Run<'h>,
-    fits: impl Fn(&Asked<'h>, &Asked<'h>) -> bool,
-) -> Vec<(&'a Asked<'h>, &'a Asked<'h>)> {
+    fits: impl Fn(&Invocation<'h>, &Invocation<'h>) -> bool,
+) -> Vec<(&'a Invocation<'h>, &'a Invocation<'h>)> {
     let mut places = Vec::new();
-    let reads: Vec<&Asked<'_>> = run
+    let reads: Vec<&Invocation<'_>> = run
         .asked
         .iter()
-        .filter(|read| told_bytes(read) > 0)
+        .filter(|read| data_length_read(read) > 0)
         .collect();
     for read in &reads {
         let Some(stat) = read.stat().filter(|_| run.is_alone(read)) else {
@@ -82,7 +83,7 @@ fn outdated<'a, 'h>(
         else {
             continue;
         };
-        let older = |old: &&&Asked<'_>| {
+        let older = |old: &&&Invocation<'_>| {
             let same_node = old
                 .stat()
                 .is_some_and(|old| old.czxid == stat.czxid && old.mzxid < stat.mzxid);
@@ -98,24 +99,24 @@ fn outdated<'a, 'h>(
 fn missing(
     run: &Run<'_>,
     dice: &mut Dice,
-    fits: impl Fn(&Asked<'_>, &Asked<'_>) -> bool,
+    fits: impl Fn(&Invocation<'_>, &Invocation<'_>) -> bool,
 ) -> Option<History> {
     let (read, old) = dice.pick(&outdated(run, fits))?;
     Some(run.answering(read, read.zxid, old.result?))
 }
 
-fn is_multi(write: &Asked<'_>) -> bool {
+fn is_multi(write: &Invocation<'_>) -> bool {
     matches!(write.op, Op::Multi { .. })
 }
 
-/// P6: a read misses a write that was under way when it was asked.
+/// P6: a read misses a write that was in flight when the read was sent.
 pub fn misses_running_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     missing(run, dice, |read, write| {
         !is_multi(write) && write.ret >= read.call && write.session != read.session
     })
 }
 
-/// P9: a read misses a write that had been answered before it was asked.
+/// P9: a read misses a write that completed before the read was sent.
 pub fn misses_answered_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     missing(run, dice, |read, write| {
         !is_multi(write) && write.ret < read.call

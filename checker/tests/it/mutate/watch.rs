@@ -1,12 +1,12 @@
 //! Mutators of notifications (P10 to P12) and of watches that are registered again (P7).
 
-use super::{Asked, Dice, Run};
+use super::{Dice, Invocation, Run};
 use gamekeeper_checker::history::*;
 use std::collections::BTreeMap;
 
-/// A notification and the read that asked for it, on one connection.
+/// A notification and the client that received it.
 #[derive(Clone, Copy)]
-pub struct Told<'h> {
+pub struct Notified<'h> {
     pub at: usize,
     pub zxid: i64,
     pub event: EventType,
@@ -14,11 +14,11 @@ pub struct Told<'h> {
     pub process: u32,
 }
 
-/// Notifications by answered transactions, of watches set by an answered read on the same
-/// connection, of paths that are clear.
-fn told<'h>(run: &Run<'h>) -> Vec<Told<'h>> {
+/// Returns the notifications that a completed write caused on an unambiguous path, for watches set
+/// by a completed read on the same connection.
+fn told<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
     let mut waiting: BTreeMap<(u32, &str), usize> = BTreeMap::new();
-    let answers: BTreeMap<usize, &Asked<'_>> =
+    let answers: BTreeMap<usize, &Invocation<'_>> =
         run.asked.iter().map(|asked| (asked.done, asked)).collect();
     let mut found = Vec::new();
     let history: &'h History = run.history;
@@ -35,7 +35,7 @@ fn told<'h>(run: &Run<'h>) -> Vec<Told<'h>> {
                 let asked = waiting.remove(&(*process, &**path)).is_some();
                 if asked && run.writes.contains_key(zxid) && run.is_clear(path) {
                     let (zxid, event, process) = (*zxid, *event, *process);
-                    found.push(Told {
+                    found.push(Notified {
                         at,
                         zxid,
                         event,
@@ -50,7 +50,7 @@ fn told<'h>(run: &Run<'h>) -> Vec<Told<'h>> {
     found
 }
 
-/// True if a read asks to be told of the next change.
+/// True if a read sets a watch.
 pub fn watches(op: &Op) -> bool {
     match op {
         Op::Exists { watch, .. } | Op::Get { watch, .. } | Op::Children { watch, .. } => *watch,
@@ -58,8 +58,8 @@ pub fn watches(op: &Op) -> bool {
     }
 }
 
-/// The answer that follows at once, if it shows as much.
-pub fn next_answer(run: &Run<'_>, told: &Told<'_>) -> Option<usize> {
+/// Returns the response that immediately follows a notification, if it shows the notified change.
+pub fn next_answer(run: &Run<'_>, told: &Notified<'_>) -> Option<usize> {
     let later = run.history.records.iter().enumerate().skip(told.at + 1);
     let mut own = later.filter(|(_, record)| record.process == told.process);
     let (at, _) = own.next()?;
@@ -68,8 +68,8 @@ pub fn next_answer(run: &Run<'_>, told: &Told<'_>) -> Option<usize> {
     (counts && answer.zxid >= told.zxid).then_some(at)
 }
 
-/// One of these comes behind the next answer that shows as much or more.
-pub fn delayed(run: &Run<'_>, told: &[Told<'_>], dice: &mut Dice) -> Option<History> {
+/// Moves one of these notifications after the next response that shows its change.
+pub fn delayed(run: &Run<'_>, told: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
     let places = told
         .iter()
         .filter_map(|told| Some((told.at, next_answer(run, told)?)));
@@ -81,8 +81,8 @@ pub fn delayed(run: &Run<'_>, told: &[Told<'_>], dice: &mut Dice) -> Option<Hist
     Some(history)
 }
 
-/// One of these is told again at once.
-pub fn doubled(run: &Run<'_>, told: &[Told<'_>], dice: &mut Dice) -> Option<History> {
+/// Duplicates one of these notifications.
+pub fn doubled(run: &Run<'_>, told: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
     let told = dice.pick(told)?;
     let mut history = run.history.clone();
     let again = history.records[told.at].clone();
@@ -90,8 +90,8 @@ pub fn doubled(run: &Run<'_>, told: &[Told<'_>], dice: &mut Dice) -> Option<Hist
     Some(history)
 }
 
-/// Ahead of one of these comes one of a path that nobody else names.
-pub fn of_unknown_path(run: &Run<'_>, told: &[Told<'_>], dice: &mut Dice) -> Option<History> {
+/// Inserts a notification for an otherwise unused path before one of these notifications.
+pub fn of_unknown_path(run: &Run<'_>, told: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
     let told = dice.pick(told)?;
     let mut history = run.history.clone();
     let mut other = history.records[told.at].clone();

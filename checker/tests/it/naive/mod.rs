@@ -1,14 +1,14 @@
 //! An enumerator: tries every order to decide whether one explains a history.
 //!
-//! It only takes histories of a dozen requests without watches, ACLs and reconnects. Answered writes
-//! are at their zxid. An unanswered write or the end of a session may have any free zxid, or none.
+//! It handles only histories of about a dozen requests without watches, ACLs or reconnects.
+//! Completed writes are placed at their zxid. An indeterminate write or a session end may have any
+//! free zxid, or none.
 
-// Each of two test programs uses a part of this module.
 use crate::small::model::{self, START_ZXID, State};
 use gamekeeper_checker::history::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-struct Asked<'h> {
+struct Invocation<'h> {
     session: i64,
     call: u64,
     ret: Option<u64>,
@@ -25,7 +25,7 @@ enum Maybe {
 }
 
 struct Naive<'h> {
-    asked: Vec<Asked<'h>>,
+    asked: Vec<Invocation<'h>>,
     /// Zxids that a change can have, sorted.
     numbers: Vec<i64>,
     maybes: Vec<Maybe>,
@@ -68,8 +68,8 @@ pub fn consistent(history: &History) -> bool {
         && naive.search(0, &state, &Placed::default())
 }
 
-fn requests(history: &History) -> Vec<Asked<'_>> {
-    let mut asked: Vec<Asked<'_>> = Vec::new();
+fn requests(history: &History) -> Vec<Invocation<'_>> {
+    let mut asked: Vec<Invocation<'_>> = Vec::new();
     let mut open: BTreeMap<(u32, i32), usize> = BTreeMap::new();
     for Record {
         process,
@@ -82,7 +82,7 @@ fn requests(history: &History) -> Vec<Asked<'_>> {
             Body::Invoke { session, xid, op } => {
                 open.insert((*process, *xid), asked.len());
                 let (session, call) = (*session, *time);
-                asked.push(Asked {
+                asked.push(Invocation {
                     session,
                     call,
                     ret: None,
@@ -101,8 +101,8 @@ fn requests(history: &History) -> Vec<Asked<'_>> {
     asked
 }
 
-fn maybes(asked: &[Asked<'_>]) -> Vec<Maybe> {
-    let lost = |asked: &Asked<'_>| {
+fn maybes(asked: &[Invocation<'_>]) -> Vec<Maybe> {
+    let lost = |asked: &Invocation<'_>| {
         asked.answer.is_none() && asked.op.is_transaction() && *asked.op != Op::Close
     };
     let numbers = 0..asked.len();
@@ -126,7 +126,7 @@ fn makes_ephemeral(op: &Op) -> bool {
 
 /// All zxids from the start to the last one seen, and a few more in every epoch, for writes that no
 /// client saw. In a wide gap only as many as can be needed at either end.
-fn numbers(asked: &[Asked<'_>], lapses: usize) -> Vec<i64> {
+fn numbers(asked: &[Invocation<'_>], lapses: usize) -> Vec<i64> {
     let spare = (maybes(asked).len() + lapses) as i64;
     let mut last: BTreeMap<i64, i64> = BTreeMap::from([(0, START_ZXID)]);
     for zxid in asked.iter().flat_map(named_by) {
@@ -144,8 +144,8 @@ fn numbers(asked: &[Asked<'_>], lapses: usize) -> Vec<i64> {
     numbers.into_iter().collect()
 }
 
-/// Every zxid in an answer.
-fn named_by(asked: &Asked<'_>) -> Vec<i64> {
+/// Every zxid in a response.
+fn named_by(asked: &Invocation<'_>) -> Vec<i64> {
     fn of_answer(answer: &Answer) -> Vec<i64> {
         match answer {
             Answer::Created { stat, .. }
@@ -166,19 +166,19 @@ fn named_by(asked: &Asked<'_>) -> Vec<i64> {
 }
 
 impl Naive<'_> {
-    fn transactions(&self) -> impl Iterator<Item = &Asked<'_>> {
+    fn transactions(&self) -> impl Iterator<Item = &Invocation<'_>> {
         self.asked
             .iter()
             .filter(|asked| asked.answer.is_some() && asked.op.is_transaction())
     }
 
-    fn reads(&self) -> impl Iterator<Item = &Asked<'_>> {
+    fn reads(&self) -> impl Iterator<Item = &Invocation<'_>> {
         self.asked
             .iter()
             .filter(|asked| asked.answer.is_some() && !asked.op.is_transaction())
     }
 
-    /// The rules for answered requests, whose zxids are known.
+    /// The rules for completed requests, whose zxids are known.
     fn answered_rules_hold(&self) -> bool {
         let numbers: BTreeSet<i64> = self.transactions().map(|asked| asked.zxid).collect();
         let unique = numbers.len() == self.transactions().count();
@@ -198,9 +198,9 @@ impl Naive<'_> {
         unique && sane && real_time && no_future && self.sessions_hold() && self.syncs_hold()
     }
 
-    /// W2 and R2, and that answers come in the order asked.
+    /// Checks W2 and R2, and that responses arrive in request order.
     fn sessions_hold(&self) -> bool {
-        let answered: Vec<&Asked<'_>> = self
+        let answered: Vec<&Invocation<'_>> = self
             .asked
             .iter()
             .filter(|asked| asked.answer.is_some())
@@ -209,16 +209,19 @@ impl Naive<'_> {
             answered[number + 1..]
                 .iter()
                 .filter(|second| second.session == first.session)
-                .all(|second| match second.op.is_transaction() {
-                    true => first.zxid < second.zxid,
-                    false => first.zxid <= second.zxid,
+                .all(|second| {
+                    if second.op.is_transaction() {
+                        first.zxid < second.zxid
+                    } else {
+                        first.zxid <= second.zxid
+                    }
                 })
         })
     }
 
     /// R4.
     fn syncs_hold(&self) -> bool {
-        let position = |wanted: &Asked<'_>| {
+        let position = |wanted: &Invocation<'_>| {
             self.asked
                 .iter()
                 .position(|asked| std::ptr::eq(asked, wanted))
@@ -228,12 +231,12 @@ impl Naive<'_> {
             .reads()
             .filter(|sight| matches!(sight.op, Op::Sync { .. }));
         syncs.into_iter().all(|sync| {
-            let later = |read: &&Asked<'_>| {
+            let later = |read: &&Invocation<'_>| {
                 read.session == sync.session
                     && position(read) > position(sync)
                     && !matches!(read.op, Op::Sync { .. })
             };
-            let before = |write: &&Asked<'_>| write.ret.is_some_and(|ret| ret < sync.call);
+            let before = |write: &&Invocation<'_>| write.ret.is_some_and(|ret| ret < sync.call);
             self.reads().filter(later).all(|read| {
                 self.transactions()
                     .filter(before)
@@ -242,7 +245,7 @@ impl Naive<'_> {
         })
     }
 
-    /// R1 for the reads from one number to before another.
+    /// Checks R1 for the reads with a zxid in `from..=to`.
     fn reads_hold(&self, state: &State, from: i64, to: i64) -> bool {
         let mut here = self
             .reads()
@@ -263,7 +266,7 @@ impl Naive<'_> {
             .numbers
             .get(index + 1)
             .map_or(i64::MAX, |next| next - 1);
-        let goes_on = |state: &State, placed: &Placed| {
+        let continues = |state: &State, placed: &Placed| {
             self.reads_hold(state, zxid, until) && self.search(index + 1, state, placed)
         };
         if let Some(asked) = self.transactions().find(|asked| asked.zxid == zxid) {
@@ -275,15 +278,15 @@ impl Naive<'_> {
             }
             return !gone
                 && same(&result, asked.answer.expect("answered"))
-                && goes_on(&after, &placed);
+                && continues(&after, &placed);
         }
-        if goes_on(state, placed) {
+        if continues(state, placed) {
             return true;
         }
         let mut lapsing = model::lapsing(state).into_iter();
         let lapsed = lapsing.any(|(path, since)| {
             self.may_lapse(since, zxid, placed)
-                && goes_on(&model::delete_by_server(state, &path, zxid), placed)
+                && continues(&model::delete_by_server(state, &path, zxid), placed)
         });
         lapsed
             || self.maybes.iter().any(|&maybe| {
@@ -312,12 +315,12 @@ impl Naive<'_> {
                         after
                     }
                 };
-                goes_on(&after, &placed)
+                continues(&after, &placed)
             })
     }
 
-    /// W1 and R3 for a node that the servers remove: its time begins with the last write to it, and
-    /// requests that returned before the time is over come before the removal.
+    /// Checks W1 and R3 for a node that the servers delete. Its TTL starts at the last write to it,
+    /// and requests that returned before the TTL elapsed precede the deletion.
     fn may_lapse(&self, since: Option<(i64, u64)>, zxid: i64, placed: &Placed) -> bool {
         let Some((changed, ttl_ms)) = since.filter(|&(changed, _)| changed > START_ZXID) else {
             return true;
@@ -334,7 +337,7 @@ impl Naive<'_> {
         told.all(|asked| asked.ret >= Some(over) || asked.zxid < zxid)
     }
 
-    /// W1, W2, R2 and R3 for unanswered writes; the end of a session comes after all of them.
+    /// W1, W2, R2 and R3 for indeterminate writes; the end of a session comes after all of them.
     fn may_stand(&self, maybe: Maybe, zxid: i64, placed: &Placed) -> bool {
         if placed.at.values().any(|&other| other == maybe) {
             return false;

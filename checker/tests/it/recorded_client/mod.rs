@@ -5,7 +5,7 @@ use gamekeeper_checker::history::{
 };
 use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 
-/// One client that asks one thing after another.
+/// A client that sends requests sequentially.
 pub struct RecordedClient(pub History);
 
 impl RecordedClient {
@@ -105,7 +105,8 @@ pub fn session(id: i64) -> Body {
     })
 }
 
-/// `/p/a`, made at 10, last set at `mzxid` as the `version`th, one byte of data.
+/// Returns the Stat of `/p/a`: created at zxid 10, last set at `mzxid` with this `version`, and
+/// holding one byte of data.
 pub fn stat(mzxid: i64, version: i32) -> Stat {
     Stat {
         czxid: 10,
@@ -122,7 +123,7 @@ pub fn seen() -> RecordedClient {
     RecordedClient::new().get(20, "x", stat(12, 2))
 }
 
-/// Another client, which makes a node.
+/// Adds a second client that creates a node.
 pub fn beside(mut talk: RecordedClient, path: &str, zxid: i64) -> RecordedClient {
     talk.0.push(2, 5, session(8));
     for Record { time, body, .. } in RecordedClient::new()

@@ -64,7 +64,7 @@ struct Client {
     xid: i32,
     identity: Option<Identity>,
     pending: VecDeque<Pending>,
-    ghosts: VecDeque<(i32, Op)>,
+    lost_writes: VecDeque<(i32, Op)>,
     inbox: VecDeque<Message>,
     position: usize,
     last_zxid: i64,
@@ -75,28 +75,29 @@ struct Client {
     my_data: BTreeSet<String>,
     my_exist: BTreeSet<String>,
     my_child: BTreeSet<String>,
-    /// What its server keeps, and what it knows of.
+    /// The persistent watches as the server holds them, and as the client knows them.
     persistent: persistent_watches::Registered,
     my_persistent: persistent_watches::Wanted,
 }
 
-/// What its clients do and how much.
+/// Parameters of the workload.
 #[derive(Clone, Copy)]
 pub struct Shape {
     pub clients: usize,
     pub steps: usize,
     pub paths: usize,
-    /// One step in so many loses a connection; 0 never.
+    /// One step in this many loses a connection; 0 means never.
     pub losses: usize,
-    /// One read in so many watches; 0 never.
+    /// One read in this many sets a watch; 0 means never.
     pub watches: usize,
     pub acls: bool,
-    /// Clients create sequential nodes, which nobody deletes: the tree grows with the history.
+    /// Whether clients create sequential nodes. They are never deleted explicitly, so the tree
+    /// grows with the history.
     pub sequential: bool,
-    /// One read in so many is addWatch or removeWatches instead; 0 never.
+    /// One read in this many is an addWatch or removeWatches instead; 0 means never.
     pub persistent_one_in: usize,
-    /// Notifications carry their zxid, and one path of a connection has room for watches of
-    /// several modes, as since 3.9.
+    /// Whether notifications carry their zxid and a connection can hold watches of several modes on
+    /// one path, as in 3.9 and later.
     pub notify_zxid: bool,
 }
 
@@ -129,9 +130,9 @@ pub struct ReferenceService {
     trees_from: usize,
     clients: Vec<Client>,
     pub history: History,
-    /// What really happened: zxid and words of every transaction.
+    /// The ground truth: the zxid and a description of every transaction.
     pub truth: Vec<(i64, String)>,
-    /// The same as a server's log has it.
+    /// The same transactions as a server's log records them.
     pub txns: Vec<Txn>,
     value: u64,
 }
@@ -234,7 +235,7 @@ impl ReferenceService {
         zxid
     }
 
-    /// One random thing happens.
+    /// Performs one random action.
     pub fn step(&mut self) {
         self.now += self.dice.below(3) as u64 * 1_000_000;
         let client = self.dice.below(self.clients.len());
@@ -250,7 +251,7 @@ impl ReferenceService {
             return;
         }
         if self.dice.one_in(6) {
-            self.let_ghosts_act();
+            self.apply_lost_writes();
         }
         match self.dice.below(10) {
             0..=3 => self.invoke(client),
@@ -265,17 +266,17 @@ impl ReferenceService {
         }
     }
 
-    fn let_ghosts_act(&mut self) {
+    fn apply_lost_writes(&mut self) {
         for client in 0..self.clients.len() {
             if self.dice.one_in(2)
-                && let Some((xid, op)) = self.clients[client].ghosts.pop_front()
+                && let Some((xid, op)) = self.clients[client].lost_writes.pop_front()
             {
                 let _ = self.write(client, xid, &op);
             }
         }
     }
 
-    /// The client's server takes the next request.
+    /// Lets the client's server process the next request.
     fn serve(&mut self, client: usize) {
         let me = &mut self.clients[client];
         let Some(pending) = me.pending.iter_mut().find(|pending| !pending.answered) else {
@@ -284,7 +285,7 @@ impl ReferenceService {
         pending.answered = true;
         let (xid, op) = (pending.xid, pending.op.clone());
         let (zxid, result) = if op.is_transaction() {
-            me.ghosts.clear();
+            me.lost_writes.clear();
             let (zxid, result) = self.write(client, xid, &op);
             let head = self.head();
             self.advance(client, head);
@@ -339,7 +340,7 @@ impl ReferenceService {
             Message::Answer { xid, zxid, result } => {
                 let one_mode = !self.shape.notify_zxid;
                 let me = &mut self.clients[client];
-                let pending = me.pending.pop_front().expect("answers come in order");
+                let pending = me.pending.pop_front().expect("responses arrive in order");
                 assert_eq!(pending.xid, xid);
                 me.last_zxid = me.last_zxid.max(zxid);
                 match (&pending.op, &result) {
@@ -358,7 +359,7 @@ impl ReferenceService {
                     ) => {
                         me.my_child.insert(path.to_string());
                     }
-                    (op, Ok(_)) if op.arranges_watches() => me.told_of_persistent(op, one_mode),
+                    (op, Ok(_)) if op.arranges_watches() => me.update_persistent(op, one_mode),
                     _ => {}
                 }
                 let closed = pending.op == Op::Close;
@@ -371,7 +372,7 @@ impl ReferenceService {
         }
     }
 
-    /// Heals, lets everybody read everything.
+    /// Reconnects all clients and lets each read every node.
     pub fn finish(&mut self) {
         for client in 0..self.clients.len() {
             while !self.clients[client].connected {
@@ -442,7 +443,8 @@ impl ReferenceService {
         self.drop_old_trees();
     }
 
-    /// Only a client that connects again may see an older state than its server had.
+    /// Drops the trees that no client can read any more. Only a client that reconnects may see an
+    /// older state than its previous server had.
     fn drop_old_trees(&mut self) {
         if self.shape.losses > 0 {
             return;

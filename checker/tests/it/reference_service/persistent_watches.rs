@@ -8,7 +8,7 @@ use super::Client;
 use gamekeeper_checker::history::*;
 use std::collections::BTreeSet;
 
-/// On the server.
+/// The persistent watches that the server holds.
 #[derive(Default)]
 pub struct Registered {
     data: BTreeSet<String>,
@@ -16,7 +16,7 @@ pub struct Registered {
     below: BTreeSet<String>,
 }
 
-/// On the client.
+/// The persistent watches that the client knows of.
 #[derive(Default)]
 pub struct Wanted {
     pub persistent: BTreeSet<String>,
@@ -32,7 +32,7 @@ fn upwards(path: &str) -> Vec<String> {
 }
 
 impl Registered {
-    /// True if one of them is told of that.
+    /// True if one of these watches fires on the event.
     pub fn sees(&self, event: EventType, path: &str) -> bool {
         let node = || {
             let mut above = upwards(path).into_iter();
@@ -45,7 +45,7 @@ impl Registered {
         }
     }
 
-    /// A watch that fires once takes the place of what was there.
+    /// On servers with one mode per path, removes the watches that a one-shot watch replaces.
     pub fn replaced(&mut self, path: &str, children: bool, one_mode: bool) {
         match children {
             _ if !one_mode => {}
@@ -79,7 +79,7 @@ impl Client {
         }
     }
 
-    /// The server is asked for one, or to take some away.
+    /// Executes an addWatch or removeWatches on the server.
     pub fn arrange(&mut self, op: &Op, one_mode: bool, older: bool) -> Result<Answer, ErrorCode> {
         let (path, kind) = match op {
             Op::AddWatch { path, mode } => {
@@ -106,14 +106,15 @@ impl Client {
         if all || kind == WatchKind::Recursive || one_mode && kind == WatchKind::Data {
             data |= self.persistent.below.remove(path);
         }
-        match data || child {
-            true => Ok(Answer::Done),
-            false => Err(ErrorCode::NO_WATCHER),
+        if data || child {
+            Ok(Answer::Done)
+        } else {
+            Err(ErrorCode::NO_WATCHER)
         }
     }
 
-    /// The client is told that it was done.
-    pub fn told_of_persistent(&mut self, op: &Op, one_mode: bool) {
+    /// Updates the client's view after a successful addWatch or removeWatches.
+    pub fn update_persistent(&mut self, op: &Op, one_mode: bool) {
         let own = &mut self.my_persistent;
         let (path, kind) = match op {
             Op::AddWatch { path, mode } => {

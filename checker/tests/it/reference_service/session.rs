@@ -57,14 +57,14 @@ impl ReferenceService {
         me.child_watches.clear();
         me.persistent = Default::default();
         let pending: Vec<Pending> = me.pending.drain(..).collect();
-        // What no server had taken yet may still be on its way to the leader, in order.
-        let underway = pending
+        // Writes that no server has processed yet may still be in flight to the leader, in order.
+        let in_flight = pending
             .iter()
             .filter(|pending| !pending.answered && pending.op.is_transaction());
-        me.ghosts
-            .extend(underway.map(|pending| (pending.xid, pending.op.clone())));
-        let reach = self.dice.below(me.ghosts.len() + 1);
-        me.ghosts.truncate(reach);
+        me.lost_writes
+            .extend(in_flight.map(|pending| (pending.xid, pending.op.clone())));
+        let reach = self.dice.below(me.lost_writes.len() + 1);
+        me.lost_writes.truncate(reach);
         for pending in pending {
             self.record(client, Body::Lost { xid: pending.xid });
         }
@@ -73,7 +73,7 @@ impl ReferenceService {
 
     pub(super) fn while_disconnected(&mut self, client: usize) {
         match self.dice.below(12) {
-            0..=3 => self.let_ghosts_act(),
+            0..=3 => self.apply_lost_writes(),
             4 => self.expire(client),
             5..=6 => self.reattach(client),
             _ => {}
@@ -83,13 +83,13 @@ impl ReferenceService {
     pub(super) fn expire(&mut self, client: usize) {
         let session = self.clients[client].session;
         if !self.alive(client) {
-            self.told_expired(client);
+            self.report_expiry(client);
             return;
         }
         self.now = self
             .now
             .max(self.clients[client].last_sent + TIMEOUT_MS * 1_000_000 + 1_000_000);
-        // Everybody else has been pinging meanwhile.
+        // All other clients have been sending pings in the meantime.
         for other in 0..self.clients.len() {
             if other != client {
                 self.clients[other].last_sent = self.now;
@@ -100,11 +100,11 @@ impl ReferenceService {
         }
         self.close_session(client, session);
         if self.dice.one_in(2) {
-            self.told_expired(client);
+            self.report_expiry(client);
         }
     }
 
-    pub(super) fn told_expired(&mut self, client: usize) {
+    pub(super) fn report_expiry(&mut self, client: usize) {
         let (session, last_zxid_seen) =
             (self.clients[client].session, self.clients[client].last_zxid);
         self.record(
@@ -124,7 +124,7 @@ impl ReferenceService {
 
     pub(super) fn reattach(&mut self, client: usize) {
         if !self.alive(client) {
-            return self.told_expired(client);
+            return self.report_expiry(client);
         }
         let last = self.clients[client].last_zxid;
         let lowest = self

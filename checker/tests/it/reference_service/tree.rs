@@ -127,9 +127,9 @@ impl ReferenceService {
         let session = self.clients[client].session;
         let kind = match (op, &result) {
             (Op::Close, _) => TxnKind::Close,
-            (_, Ok(Answer::Multi(parts))) if parts.iter().any(Result::is_err) => TxnKind::Refused,
+            (_, Ok(Answer::Multi(parts))) if parts.iter().any(Result::is_err) => TxnKind::Rejected,
             (_, Ok(_)) => TxnKind::Write,
-            (_, Err(_)) => TxnKind::Refused,
+            (_, Err(_)) => TxnKind::Rejected,
         };
         self.txns.push(Txn {
             zxid,
@@ -165,7 +165,7 @@ impl ReferenceService {
             tree: Rc::new(tree),
         });
         self.clients[client].closing = true;
-        self.clients[client].ghosts.clear();
+        self.clients[client].lost_writes.clear();
     }
 
     pub(super) fn apply(
@@ -181,9 +181,12 @@ impl ReferenceService {
         let parent = parent_of(&path);
         let node = tree.get(&path).cloned();
         let holder = tree.get(&parent).cloned();
-        let version_is = |wanted: i32, actual: i32| match wanted == -1 || wanted == actual {
-            true => Ok(()),
-            false => Err(ErrorCode::BAD_VERSION),
+        let version_is = |wanted: i32, actual: i32| {
+            if wanted == -1 || wanted == actual {
+                Ok(())
+            } else {
+                Err(ErrorCode::BAD_VERSION)
+            }
         };
         match op {
             Op::Create {

@@ -4,7 +4,7 @@
 use super::Dice;
 use gamekeeper_checker::history::*;
 
-/// Changes one thing somewhere, drawn from the dice; some histories offer nothing to change.
+/// Makes one random change. Some histories have nothing to change.
 pub fn corrupt(history: &mut History, dice: &mut Dice) {
     let answers: Vec<usize> = (0..history.records.len())
         .filter(|&index| matches!(history.records[index].body, Body::Return { .. }))
@@ -26,7 +26,7 @@ pub fn corrupt(history: &mut History, dice: &mut Dice) {
         6 => lose(history, at),
         7 => other_question(history, dice),
         8 => {
-            // An old answer again: what another read of the same thing was told.
+            // Replace the response with that of another, identical request.
             let other = answers[dice.below(answers.len())];
             if asked(history, at) == asked(history, other) {
                 let told = history.records[other].body.clone();
@@ -48,7 +48,7 @@ pub fn corrupt(history: &mut History, dice: &mut Dice) {
     }
 }
 
-/// The record that asks what the record at `at` answers.
+/// Returns the invocation record that belongs to the completion at `at`.
 fn invoke_of(history: &History, at: usize) -> Option<usize> {
     let (process, number) = match &history.records[at] {
         Record {
@@ -142,7 +142,7 @@ fn other_stat(stat: &mut Stat, dice: &mut Dice) {
     }
 }
 
-/// Another time for one record, between those of its process before and after it.
+/// Moves one record to another time between the adjacent records of its process.
 fn other_time(history: &mut History, at: usize, dice: &mut Dice) {
     let process = history.records[at].process;
     let own = |records: &[Record]| -> Vec<u64> {
@@ -155,7 +155,7 @@ fn other_time(history: &mut History, at: usize, dice: &mut Dice) {
     history.records[at].time = low + dice.below((high - low + 1) as usize) as u64;
 }
 
-/// Nobody recorded that this was asked.
+/// Removes a request and its response.
 fn forget(history: &mut History, at: usize) {
     if let Some(invoke) = invoke_of(history, at) {
         history.records.remove(at);
@@ -163,7 +163,7 @@ fn forget(history: &mut History, at: usize) {
     }
 }
 
-/// The answer never came.
+/// Turns a response into a lost request.
 fn lose(history: &mut History, at: usize) {
     if let Body::Return { xid, .. } = history.records[at].body {
         history.records[at].body = Body::Lost { xid };
@@ -192,8 +192,8 @@ fn other_question(history: &mut History, dice: &mut Dice) {
     }
 }
 
-/// Two sessions turn out to have been one: their times must not run backwards, so only the
-/// sessions are joined, not the clients.
+/// Merges two sessions. The clients stay separate, because the times of one client must not run
+/// backwards.
 fn other_session(history: &mut History, dice: &mut Dice) {
     let (from, to) = (1 + dice.below(4) as i64, 1 + dice.below(4) as i64);
     for record in &mut history.records {
@@ -205,7 +205,7 @@ fn other_session(history: &mut History, dice: &mut Dice) {
     }
 }
 
-/// Leaves out the request that a record asks or answers.
+/// Removes the request that the record at `at` completes, if any.
 pub fn forget_at(history: &mut History, at: usize) {
     if invoke_of(history, at).is_some() {
         forget(history, at);

@@ -1,15 +1,15 @@
 //! Small histories in which a few nodes are created again and again, often within one multi, with
-//! several unanswered writes and Stats that show their effects.
+//! several indeterminate writes and Stats that show their effects.
 
 use super::model::{self, State};
 use crate::dice::Dice;
 use gamekeeper_checker::history::*;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Sessions that lose requests, and two that only look on.
+/// Number of sessions that lose requests. Two further sessions lose none.
 const LOSERS: usize = 3;
 
-/// Who reads everything at the end.
+/// The session that performs the final reads.
 const LAST: i64 = 6;
 
 struct Dense {
@@ -19,9 +19,9 @@ struct Dense {
     zxid: i64,
     log: Vec<(i64, State)>,
     history: History,
-    /// What each session lost, and perhaps is still to take effect.
+    /// The lost requests of each session, which may still take effect.
     lost: BTreeMap<i64, VecDeque<Op>>,
-    /// How many may yet be lost.
+    /// How many more requests may be lost.
     lost_max: usize,
     /// The last state that a session has seen.
     seen: BTreeMap<i64, usize>,
@@ -103,7 +103,8 @@ impl Dense {
         }
     }
 
-    /// Asks for a write and is answered: nothing that was lost before comes after it.
+    /// Performs a write that completes. No previously lost request of the session takes effect
+    /// after it.
     fn ask(&mut self, session: i64) {
         if self.gone.contains(&session) {
             return;
@@ -154,7 +155,7 @@ impl Dense {
         &self.log[self.log.len() - 1].1
     }
 
-    /// Carries a write out, now and then with a number left free before it.
+    /// Applies a write, occasionally skipping a zxid before it.
     fn apply(&mut self, session: i64, op: &Op) -> (i64, Result<Answer, ErrorCode>) {
         self.zxid += if self.dice.one_in(8) { 2 } else { 1 };
         let (state, result) = model::write(self.state(), op, session, self.zxid);
@@ -170,7 +171,7 @@ impl Dense {
         }
     }
 
-    /// A write, mostly one that would succeed; so many of ten are multis.
+    /// Generates a write, usually one that would succeed. `multis` out of ten are multis.
     fn likely_op(&mut self, session: i64, multis: usize) -> Op {
         let mut op = self.op(multis);
         for _ in 0..5 {
@@ -219,9 +220,10 @@ impl Dense {
         let sequential = self.dice.one_in(3);
         let numbered = ["/a/s-", "/b/s-"][self.dice.below(2)];
         Op::Create {
-            path: match sequential {
-                true => numbered.into(),
-                false => path.clone(),
+            path: if sequential {
+                numbered.into()
+            } else {
+                path.clone()
             },
             data: Some("".into()),
             acl: Acl::open(),
@@ -236,9 +238,10 @@ impl Dense {
         Op::Set {
             path: path.clone(),
             data: Some(["", "", "x", "y"][self.dice.below(4)].into()),
-            version: match self.dice.one_in(8) {
-                true => self.dice.below(3) as i32,
-                false => -1,
+            version: if self.dice.one_in(8) {
+                self.dice.below(3) as i32
+            } else {
+                -1
             },
         }
     }

@@ -14,17 +14,17 @@ struct Pending {
     xid: i32,
     op: Op,
     done: Option<(i64, Result<Answer, ErrorCode>)>,
-    /// What is told before its answer.
+    /// Notifications that are delivered before the response.
     before: Vec<(i64, EventType, String)>,
 }
 
 struct Client {
     session: i64,
     pending: VecDeque<Pending>,
-    /// Lost on the way, and perhaps still to take effect.
-    ghosts: VecDeque<(i32, Op)>,
+    /// Lost requests that may still take effect.
+    lost_writes: VecDeque<(i32, Op)>,
     position: usize,
-    /// Registered watches: of children or not, and the path.
+    /// Registered watches: whether it is a child watch, and the path.
     watches: BTreeSet<(bool, String)>,
     gone: bool,
 }
@@ -40,11 +40,11 @@ struct World {
     lossy: bool,
     ephemeral: bool,
     watching: bool,
-    /// Nodes may go by themselves, so that time goes by in fractions of milliseconds.
+    /// Whether the servers may delete nodes. If so, time advances in fractions of a millisecond.
     lapsing: bool,
     /// When each transaction took place.
     times: BTreeMap<i64, u64>,
-    /// What watches each transaction of the log fires.
+    /// The events that each transaction of the log fires.
     fired: Vec<Vec<(EventType, String)>>,
 }
 
@@ -55,13 +55,14 @@ pub fn valid(seed: u64, requests_max: usize) -> History {
 
 fn grown(seed: u64, requests_max: usize, (watching, lapsing): (bool, bool)) -> History {
     let mut dice = Dice(seed);
-    let server_deletion = match lapsing {
-        true => [
+    let server_deletion = if lapsing {
+        [
             None,
             Some(ServerDeletion::Container),
             Some(ServerDeletion::Ttl(1)),
-        ][dice.below(3)],
-        false => None,
+        ][dice.below(3)]
+    } else {
+        None
     };
     let (state, start) = model::start_with(server_deletion);
     let header = Header {
@@ -95,11 +96,11 @@ fn grown(seed: u64, requests_max: usize, (watching, lapsing): (bool, bool)) -> H
 }
 
 fn client(session: i64) -> Client {
-    let (pending, ghosts) = (VecDeque::new(), VecDeque::new());
+    let (pending, lost_writes) = (VecDeque::new(), VecDeque::new());
     Client {
         session,
         pending,
-        ghosts,
+        lost_writes,
         position: 0,
         watches: BTreeSet::new(),
         gone: false,
@@ -184,13 +185,14 @@ impl World {
             0..=2 => {
                 let sequential = self.dice.one_in(4);
                 let path = if sequential { "/a/s-".into() } else { path };
-                let server_deletion = match self.lapsing && !self.dice.one_in(3) {
-                    true => [
+                let server_deletion = if self.lapsing && !self.dice.one_in(3) {
+                    [
                         Some(ServerDeletion::Container),
                         Some(ServerDeletion::Ttl(1)),
                         Some(ServerDeletion::Ttl(2)),
-                    ][self.dice.below(3)],
-                    false => None,
+                    ][self.dice.below(3)]
+                } else {
+                    None
                 };
                 Op::Create {
                     path,
@@ -226,14 +228,14 @@ impl World {
         let before = &self.log[self.log.len() - 1].1;
         let (state, result) = model::write(before, op, session, zxid);
         self.fired.push(model::events(before, op, session, zxid));
-        let refused = match &result {
+        let rejected = match &result {
             Err(_) => true,
             Ok(Answer::Multi(results)) => results.iter().any(Result::is_err),
             Ok(_) => false,
         };
-        let kind = match (op, refused) {
+        let kind = match (op, rejected) {
             (Op::Close, _) => TxnKind::Close,
-            (_, true) => TxnKind::Refused,
+            (_, true) => TxnKind::Rejected,
             (_, false) => TxnKind::Write,
         };
         self.log.push((zxid, state));
@@ -260,8 +262,8 @@ impl World {
         );
         let from = me.position;
         let done = if op.is_transaction() {
-            // What was sent on an older connection is refused from here on.
-            me.ghosts.clear();
+            // Requests sent on an older connection are rejected from here on.
+            me.lost_writes.clear();
             let done = self.transact(session, xid, &op);
             self.clients[client].position = self.log.len() - 1;
             done
@@ -282,7 +284,8 @@ impl World {
         (pending.done, pending.before) = (Some(done), told);
     }
 
-    /// What a client is told as its server goes on from `from` to where it is.
+    /// Returns the notifications for a client as its server advances from `from` to its current
+    /// position.
     fn told(&mut self, client: usize, from: usize) -> Vec<(i64, EventType, String)> {
         let me = &mut self.clients[client];
         let mut told = Vec::new();
@@ -317,7 +320,7 @@ impl World {
         }
     }
 
-    /// Now and then a server tells of what happened though nobody asks.
+    /// Advances the client's server and delivers notifications without a request.
     fn tell(&mut self, client: usize) {
         let head = self.log.len() - 1;
         let me = &mut self.clients[client];
@@ -351,14 +354,14 @@ impl World {
             op,
             done,
             before,
-        } = me.pending.pop_front().expect("looked at above");
-        let (zxid, result) = done.expect("looked at above");
+        } = me.pending.pop_front().expect("checked above");
+        let (zxid, result) = done.expect("checked above");
         me.gone |= op == Op::Close;
         let gone = me.gone;
         self.notify(client, before);
         self.record(client, Body::Return { xid, zxid, result });
         if gone {
-            self.give_up(client);
+            self.abandon_pending(client);
         }
     }
 
@@ -369,12 +372,12 @@ impl World {
         let late: Vec<(i32, Op)> = late
             .map(|pending| (pending.xid, pending.op.clone()))
             .collect();
-        me.ghosts.extend(late);
+        me.lost_writes.extend(late);
         me.gone |= me.pending.iter().any(|pending| pending.op == Op::Close);
-        self.give_up(client);
+        self.abandon_pending(client);
     }
 
-    fn give_up(&mut self, client: usize) {
+    fn abandon_pending(&mut self, client: usize) {
         for Pending { xid, .. } in std::mem::take(&mut self.clients[client].pending) {
             self.record(client, Body::Lost { xid });
         }
@@ -382,13 +385,13 @@ impl World {
 
     fn act_late(&mut self, client: usize) {
         let session = self.clients[client].session;
-        if let Some((xid, op)) = self.clients[client].ghosts.pop_front() {
-            // Nobody is told.
+        if let Some((xid, op)) = self.clients[client].lost_writes.pop_front() {
+            // No client receives the response.
             let _ = self.transact(session, xid, &op);
         }
     }
 
-    /// The servers remove what has lapsed.
+    /// Deletes one eligible container or TTL node.
     fn delete_by_server(&mut self) {
         let before = &self.log[self.log.len() - 1].1;
         let over = |since: &Option<(i64, u64)>| {
@@ -431,12 +434,12 @@ impl World {
             kind,
         });
         self.clients[client].gone = true;
-        self.clients[client].ghosts.clear();
-        self.give_up(client);
+        self.clients[client].lost_writes.clear();
+        self.abandon_pending(client);
     }
 }
 
-/// Every other history corrupted, once or twice.
+/// Corrupts half of the histories, once or twice each.
 pub fn half_corrupted(mut history: History, seed: u64) -> History {
     let mut dice = Dice(!seed);
     if dice.one_in(2) {
@@ -447,15 +450,16 @@ pub fn half_corrupted(mut history: History, seed: u64) -> History {
     history
 }
 
-/// Leaves out whole requests as long as two still disagree.
+/// Shrinks a history by removing whole requests for as long as `disagree` holds.
 pub fn shrunk(mut history: History, disagree: impl Fn(&History) -> bool) -> History {
     let mut index = 0;
     while index < history.records.len() {
         let mut less = history.clone();
         corrupt::forget_at(&mut less, index);
-        match less.records.len() < history.records.len() && disagree(&less) {
-            true => (history, index) = (less, 0),
-            false => index += 1,
+        if less.records.len() < history.records.len() && disagree(&less) {
+            (history, index) = (less, 0);
+        } else {
+            index += 1;
         }
     }
     history

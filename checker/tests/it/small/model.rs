@@ -4,7 +4,7 @@
 use gamekeeper_checker::history::*;
 use std::collections::BTreeMap;
 
-/// One node; `stat.cversion` is only right in what is shown.
+/// One node. `stat.cversion` is valid only in the Stat that `shown` returns.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Leaf {
     data: Option<Value>,
@@ -19,7 +19,7 @@ pub type State = BTreeMap<String, Leaf>;
 /// The last transaction before every small history.
 pub const START_ZXID: i64 = 4;
 
-/// As [`start`], where `/a` may go by itself.
+/// Returns the start state, in which `/a` has the given `server_deletion`.
 pub fn start_with(server_deletion: Option<ServerDeletion>) -> (State, Start) {
     let mut state = State::new();
     let leaf = |data: &str, zxid: i64, children: i32| Leaf {
@@ -74,8 +74,8 @@ fn parent_of(path: &str) -> String {
     }
 }
 
-/// The state after a transaction, and what it answers. A multi that fails answers with the
-/// errors of its parts; whatever fails changes nothing.
+/// Returns the state after a transaction, and its response. A failed multi returns the errors of
+/// its parts. A failed write changes nothing.
 pub fn write(
     state: &State,
     op: &Op,
@@ -111,7 +111,7 @@ pub fn write(
     }
 }
 
-/// What watches on each path would fire on if this were done, in order; none if it fails.
+/// Returns the events that a write would fire, in order; none if it fails.
 pub fn events(state: &State, op: &Op, session: i64, zxid: i64) -> Vec<(EventType, String)> {
     let (after, result) = write(state, op, session, zxid);
     match (op, result) {
@@ -129,7 +129,7 @@ pub fn events(state: &State, op: &Op, session: i64, zxid: i64) -> Vec<(EventType
     }
 }
 
-/// What watches fire on when one state becomes the other in one step.
+/// Returns the events that fire when `before` becomes `after` in one step.
 pub fn events_between(before: &State, after: &State) -> Vec<(EventType, String)> {
     let mut events = Vec::new();
     let paths: std::collections::BTreeSet<&String> = before.keys().chain(after.keys()).collect();
@@ -218,7 +218,7 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Answer,
         }
         Op::Set { data, version, .. } => {
             version_of(state, *version)?;
-            let leaf = state.get_mut(&path).expect("its version was looked at");
+            let leaf = state.get_mut(&path).expect("checked by version_of");
             leaf.data = data.clone();
             leaf.stat.data_length = data.as_ref().map_or(0, |data| data.bytes().len() as i32);
             leaf.stat.version += 1;
@@ -226,7 +226,7 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Answer,
             Ok(Answer::Stat(shown(leaf)))
         }
         Op::Check { version, .. } => version_of(state, *version).map(|()| Answer::Done),
-        other => unreachable!("{other:?} is no single write of small histories"),
+        other => unreachable!("{other:?} is not a single write used in small histories"),
     }
 }
 
@@ -250,7 +250,8 @@ pub fn end(state: &State, session: i64, zxid: i64) -> State {
     after
 }
 
-/// What may go by itself, but for the time, and how long it has to wait after which zxid.
+/// Returns the nodes that the servers may delete, ignoring time. A TTL node comes with the zxid of
+/// its last write and its TTL.
 pub fn lapsing(state: &State) -> Vec<(String, Option<(i64, u64)>)> {
     let childless = state.iter().filter(|(_, leaf)| leaf.stat.num_children == 0);
     let lapsing = childless.filter_map(|(path, leaf)| match leaf.server_deletion? {
@@ -260,14 +261,14 @@ pub fn lapsing(state: &State) -> Vec<(String, Option<(i64, u64)>)> {
     lapsing.collect()
 }
 
-/// The state after a node has gone by itself.
+/// Returns the state after the servers have deleted a node.
 pub fn delete_by_server(state: &State, path: &str, zxid: i64) -> State {
     let mut after = state.clone();
     remove(&mut after, path, zxid);
     after
 }
 
-/// What a read, or a sync, answers in a state; names in order.
+/// Returns the response to a read or a sync in a state. Child names are sorted.
 pub fn read(state: &State, op: &Op) -> Result<Answer, ErrorCode> {
     if matches!(op, Op::Sync { .. }) {
         return Ok(Answer::Done);

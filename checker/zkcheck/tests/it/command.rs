@@ -1,30 +1,31 @@
-//! zkcheck as a process: the exit code is the verdict, an error is one line, and memory is bounded.
+//! End-to-end tests of zkcheck: the exit code is the verdict, errors are one line, and memory is
+//! bounded.
 
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-/// Most address space a run may take that is fed something hostile, KiB.
+/// Address space limit for runs with hostile input, in KiB.
 const MEMORY_KIB_MAX: u32 = 1_500_000;
 
 const HEADER: &str = r#"{"type":"header","version":1}"#;
-const ASK: &str =
+const REQUEST: &str =
     r#"{"type":"invoke","process":1,"time":10,"session":"0x1","xid":1,"f":"get","path":"/a"}"#;
-const TOLD: &str = r#"{"type":"fail","process":1,"time":20,"xid":1,"zxid":9,"error":"NoNode"}"#;
-const ASK_AGAIN: &str =
+const RESPONSE: &str = r#"{"type":"fail","process":1,"time":20,"xid":1,"zxid":9,"error":"NoNode"}"#;
+const SECOND_REQUEST: &str =
     r#"{"type":"invoke","process":1,"time":30,"session":"0x1","xid":2,"f":"get","path":"/a"}"#;
-const TOLD_OLDER: &str =
+const STALE_RESPONSE: &str =
     r#"{"type":"fail","process":1,"time":40,"xid":2,"zxid":8,"error":"NoNode"}"#;
 
-/// A folder of its own, gone when dropped.
-struct Folder(PathBuf);
+/// A temporary directory that is removed when dropped.
+struct TempDir(PathBuf);
 
-impl Folder {
-    fn new(name: &str) -> Folder {
-        let folder = std::env::temp_dir().join(format!("zkcheck-{}-{name}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        Folder(folder)
+impl TempDir {
+    fn new(name: &str) -> TempDir {
+        let directory = std::env::temp_dir().join(format!("zkcheck-{}-{name}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        TempDir(directory)
     }
 
     fn file(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
@@ -34,9 +35,9 @@ impl Folder {
     }
 }
 
-impl Drop for Folder {
+impl Drop for TempDir {
     fn drop(&mut self) {
-        // Left behind in the temporary folder at worst.
+        // The directory is temporary, so a failure to remove it is harmless.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
@@ -46,11 +47,11 @@ fn lines(lines: &[&str]) -> String {
 }
 
 fn valid() -> String {
-    lines(&[HEADER, ASK, TOLD])
+    lines(&[HEADER, REQUEST, RESPONSE])
 }
 
 fn invalid() -> String {
-    lines(&[HEADER, ASK, TOLD, ASK_AGAIN, TOLD_OLDER])
+    lines(&[HEADER, REQUEST, RESPONSE, SECOND_REQUEST, STALE_RESPONSE])
 }
 
 fn zkcheck() -> Command {
@@ -61,7 +62,7 @@ fn run(arguments: &[&str], files: &[&Path]) -> Output {
     zkcheck().args(arguments).args(files).output().unwrap()
 }
 
-/// Runs it on standard input, with little memory.
+/// Runs zkcheck with `bytes` on standard input, under a memory limit.
 fn fed(arguments: &[&str], bytes: &[u8]) -> Output {
     let limited = format!("ulimit -v {MEMORY_KIB_MAX}; exec \"$0\" \"$@\"");
     let mut child = Command::new("sh")
@@ -73,7 +74,7 @@ fn fed(arguments: &[&str], bytes: &[u8]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // It may have seen enough before it was fed all.
+    // zkcheck may exit before it has read all of the input.
     let _ = child.stdin.take().unwrap().write_all(bytes);
     child.wait_with_output().unwrap()
 }
@@ -82,22 +83,22 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// One line of complaint that holds `named`, exit code 2, nothing else said.
-fn refused(what: &str, output: &Output, named: &str) {
-    let complaint = text(&output.stderr);
-    assert_eq!(output.status.code(), Some(2), "{what}: {complaint}");
-    assert_eq!(complaint.lines().count(), 1, "{what}: {complaint}");
-    assert!(complaint.contains(named), "{what}: {complaint}");
-    assert!(!complaint.contains("panicked"), "{what}: {complaint}");
-    assert!(complaint.len() < 1000, "{what}: {complaint}");
-    assert!(!complaint.trim_end().contains(char::is_control), "{what}");
+/// Asserts exit code 2, one error line that contains `named`, and no other output.
+fn assert_rejected(what: &str, output: &Output, named: &str) {
+    let error_line = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{what}: {error_line}");
+    assert_eq!(error_line.lines().count(), 1, "{what}: {error_line}");
+    assert!(error_line.contains(named), "{what}: {error_line}");
+    assert!(!error_line.contains("panicked"), "{what}: {error_line}");
+    assert!(error_line.len() < 1000, "{what}: {error_line}");
+    assert!(!error_line.trim_end().contains(char::is_control), "{what}");
     assert!(output.stdout.is_empty(), "{what}: {}", text(&output.stdout));
 }
 
-/// Everything hostile that is not too large, with what the complaint must name.
+/// Returns small hostile inputs, each with a substring that its error must contain.
 fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
-    let with = |line: &str| lines(&[HEADER, ASK, line]).into_bytes();
-    let cut = valid().trim_end().as_bytes()[..valid().len() - 12].to_vec();
+    let with = |line: &str| lines(&[HEADER, REQUEST, line]).into_bytes();
+    let truncated = valid().trim_end().as_bytes()[..valid().len() - 12].to_vec();
     let garbage: Vec<u8> = (0..20_000u32)
         .map(|i| (i.wrapping_mul(2_654_435_761) >> 13) as u8)
         .collect();
@@ -111,39 +112,43 @@ fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     vec![
         ("empty", Vec::new(), "empty"),
         ("only blank lines", b"\n\n\n".to_vec(), "empty"),
-        ("cut in a record", cut, "line 3"),
+        ("truncated in a record", truncated, "line 3"),
         (
-            "cut in the header",
+            "truncated in the header",
             HEADER.as_bytes()[..12].to_vec(),
             "line 1",
         ),
         ("garbage", garbage, "zkcheck: -: "),
         ("zeros", vec![0; 100_000], "zkcheck: -: "),
         ("invalid UTF-8", not_utf8, "line 3: invalid UTF-8"),
-        ("no header", lines(&[ASK, TOLD]).into_bytes(), "line 1"),
         (
-            "a version of next year",
+            "no header",
+            lines(&[REQUEST, RESPONSE]).into_bytes(),
+            "line 1",
+        ),
+        (
+            "a future version",
             br#"{"type":"header","version":999}"#.to_vec(),
             "version",
         ),
         (
             "a wrong type",
-            with(&TOLD.replace("20", "\"soon\"")),
+            with(&RESPONSE.replace("20", "\"soon\"")),
             "line 3, field `time`",
         ),
         (
-            "a time before time",
-            with(&TOLD.replace("20", "-20")),
+            "a negative time",
+            with(&RESPONSE.replace("20", "-20")),
             "line 3, field `time`",
         ),
         (
             "a number too large",
-            with(&TOLD.replace(":9", ":9e99")),
+            with(&RESPONSE.replace(":9", ":9e99")),
             "line 3, field `zxid`",
         ),
         (
-            "a word nobody knows",
-            with(&TOLD.replace("NoNode", "NoLuck")),
+            "an unknown error code",
+            with(&RESPONSE.replace("NoNode", "NoLuck")),
             "line 3, field `error`",
         ),
         (
@@ -153,27 +158,27 @@ fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
         ),
         ("deep nesting", with(&nested), "line 3"),
         (
-            "an answer to no question",
-            lines(&[HEADER, TOLD]).into_bytes(),
+            "a response without a request",
+            lines(&[HEADER, RESPONSE]).into_bytes(),
             "record 1",
         ),
         (
-            "time running back",
-            with(&TOLD.replace("20", "5")),
+            "time going backwards",
+            with(&RESPONSE.replace("20", "5")),
             "record 2",
         ),
     ]
 }
 
 #[test]
-fn whatever_is_no_history_is_refused_in_one_line() {
+fn malformed_input_is_rejected_in_one_line() {
     for (what, bytes, named) in hostile() {
-        refused(what, &fed(&[], &bytes), named);
+        assert_rejected(what, &fed(&[], &bytes), named);
     }
 }
 
 #[test]
-fn as_json_a_refusal_is_one_object() {
+fn json_error_is_one_object() {
     for (what, bytes, _) in hostile() {
         let output = fed(&["--json"], &bytes);
         assert_eq!(output.status.code(), Some(2), "{what}");
@@ -183,11 +188,11 @@ fn as_json_a_refusal_is_one_object() {
 }
 
 #[test]
-fn huge_lines_are_refused_and_take_little_memory() {
+fn huge_lines_are_rejected_with_bounded_memory() {
     let long = [HEADER.as_bytes(), b"\n", &vec![b'a'; 40 << 20]].concat();
-    refused("a long line", &fed(&[], &long), "line 2: longer than");
+    assert_rejected("a long line", &fed(&[], &long), "line 2: longer than");
     let no_lines = vec![b'{'; 40 << 20];
-    refused("no line at all", &fed(&[], &no_lines), "line 1");
+    assert_rejected("no line at all", &fed(&[], &no_lines), "line 1");
     for (field, item) in [
         ("results", "{},"),
         ("ops", "{},"),
@@ -197,27 +202,27 @@ fn huge_lines_are_refused_and_take_little_memory() {
         let items = item.repeat((15 << 20) / item.len());
         let line =
             format!(r#"{{"type":"ok","process":1,"time":20,"xid":1,"zxid":9,"{field}":[{items}"#);
-        let bytes = lines(&[HEADER, ASK, &line]);
-        refused(field, &fed(&[], bytes.as_bytes()), "line 3");
+        let bytes = lines(&[HEADER, REQUEST, &line]);
+        assert_rejected(field, &fed(&[], bytes.as_bytes()), "line 3");
     }
 }
 
 #[test]
-fn what_cannot_be_opened_is_named() {
-    let folder = Folder::new("names");
-    let missing = folder.0.join("missing.jsonl");
-    refused("a missing file", &run(&[], &[&missing]), "missing.jsonl");
-    refused("a directory", &run(&[], &[&folder.0]), "is a directory");
-    let odd = folder.0.join("odd\u{1b}[31m\nname");
-    refused("an odd name", &run(&[], &[&odd]), "name");
+fn open_errors_name_the_file() {
+    let directory = TempDir::new("names");
+    let missing = directory.0.join("missing.jsonl");
+    assert_rejected("a missing file", &run(&[], &[&missing]), "missing.jsonl");
+    assert_rejected("a directory", &run(&[], &[&directory.0]), "is a directory");
+    let odd = directory.0.join("odd\u{1b}[31m\nname");
+    assert_rejected("an odd name", &run(&[], &[&odd]), "name");
 }
 
 #[test]
 fn the_worst_of_several_files_is_the_exit_code() {
-    let folder = Folder::new("several");
-    let good = folder.file("good.jsonl", valid());
-    let bad = folder.file("bad.jsonl", invalid());
-    let broken = folder.file("broken.jsonl", "nothing");
+    let directory = TempDir::new("several");
+    let good = directory.file("good.jsonl", valid());
+    let bad = directory.file("bad.jsonl", invalid());
+    let broken = directory.file("broken.jsonl", "nothing");
     let code = |files: &[&Path]| run(&["--json"], files).status.code();
     assert_eq!(code(&[&good]), Some(0));
     assert_eq!(code(&[&good, &bad, &good]), Some(1));
@@ -240,29 +245,32 @@ fn standard_input_is_checked_like_a_file() {
 }
 
 #[test]
-fn wrong_usage_is_told_in_one_line_with_its_cure() {
-    let folder = Folder::new("usage");
-    let good = folder.file("good.jsonl", valid());
-    refused("an unknown flag", &run(&["--jsno"], &[&good]), "--json");
-    refused("nothing to do", &run(&[], &[]), "zkcheck FILE");
-    refused(
+fn usage_errors_are_one_line_with_a_hint() {
+    let directory = TempDir::new("usage");
+    let good = directory.file("good.jsonl", valid());
+    assert_rejected("an unknown flag", &run(&["--jsno"], &[&good]), "--json");
+    assert_rejected("nothing to do", &run(&[], &[]), "zkcheck FILE");
+    assert_rejected(
         "a contradiction",
         &run(&["--open", "--closed"], &[&good]),
         "--closed",
     );
     let two = run(&["--reduce", "out"], &[&good, &good]);
-    refused("one output for two", &two, "--reduce");
-    let bad = folder.file("bad.jsonl", invalid());
-    let nowhere = folder.0.join("no").join("such").join("folder");
+    assert_rejected("one output for two", &two, "--reduce");
+    let bad = directory.file("bad.jsonl", invalid());
+    let nowhere = directory.0.join("no").join("such").join("directory");
     let output = run(&["--html", nowhere.to_str().unwrap()], &[&bad]);
-    refused("an output that cannot be", &output, "folder");
+    assert_rejected("an unwritable output", &output, "directory");
 }
 
 #[test]
-fn a_violation_is_explained_reduced_and_drawn() {
-    let folder = Folder::new("explain");
-    let bad = folder.file("bad.jsonl", invalid());
-    let (small, page) = (folder.0.join("small.jsonl"), folder.0.join("page.html"));
+fn violation_is_explained_reduced_and_rendered() {
+    let directory = TempDir::new("explain");
+    let bad = directory.file("bad.jsonl", invalid());
+    let (small, page) = (
+        directory.0.join("small.jsonl"),
+        directory.0.join("page.html"),
+    );
     let arguments = [
         "--reduce",
         small.to_str().unwrap(),
@@ -271,7 +279,7 @@ fn a_violation_is_explained_reduced_and_drawn() {
     ];
     let output = run(&arguments, &[&bad]);
     assert_eq!(output.status.code(), Some(1));
-    let told = text(&output.stdout);
+    let printed = text(&output.stdout);
     for word in [
         "P5 monotonic-reads",
         "evidence",
@@ -279,7 +287,7 @@ fn a_violation_is_explained_reduced_and_drawn() {
         "zxid 0x8",
         "reduced",
     ] {
-        assert!(told.contains(word), "{word}: {told}");
+        assert!(printed.contains(word), "{word}: {printed}");
     }
     assert_eq!(run(&[], &[&small]).status.code(), Some(1));
     assert!(
@@ -294,14 +302,14 @@ fn a_violation_is_explained_reduced_and_drawn() {
 }
 
 #[test]
-fn a_foreign_violation_is_explained_reduced_and_drawn() {
-    let folder = Folder::new("foreign");
+fn third_party_violation_is_explained_reduced_and_rendered() {
+    let directory = TempDir::new("third-party");
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/FORMATS.md");
     let formats = fs::read_to_string(formats).unwrap();
     for (kind, ending) in [("tsv", "tsv"), ("edn", "edn"), ("log", "tsv")] {
-        let bad = folder.file(kind, block(&formats, &format!("{kind} invalid")));
-        let small = folder.0.join(format!("small.{ending}"));
-        let page = folder.0.join("page.html");
+        let bad = directory.file(kind, block(&formats, &format!("{kind} invalid")));
+        let small = directory.0.join(format!("small.{ending}"));
+        let page = directory.0.join("page.html");
         let arguments = [
             "--reduce",
             small.to_str().unwrap(),
@@ -310,17 +318,17 @@ fn a_foreign_violation_is_explained_reduced_and_drawn() {
         ];
         let output = run(&arguments, &[&bad]);
         assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
-        let told = text(&output.stdout);
+        let printed = text(&output.stdout);
         for word in [
             "invalid: linearizability (model ",
             "evidence",
             "before",
             "reduced",
         ] {
-            assert!(told.contains(word), "{word}: {told}");
+            assert!(printed.contains(word), "{word}: {printed}");
         }
         let object = run(&["--json", "--explain"], &[&small]);
-        assert_eq!(object.status.code(), Some(1), "{told}");
+        assert_eq!(object.status.code(), Some(1), "{printed}");
         let object: serde_json::Value = serde_json::from_slice(&object.stdout).unwrap();
         assert_eq!(object["reduced"]["minimal"], true);
         assert!(object["evidence"][0]["line"].is_u64(), "{object}");
@@ -333,9 +341,9 @@ fn a_foreign_violation_is_explained_reduced_and_drawn() {
 }
 
 #[test]
-fn nobody_listening_is_no_reason_to_panic() {
-    let folder = Folder::new("pipe");
-    let bad = folder.file("bad.jsonl", invalid());
+fn closed_standard_output_does_not_panic() {
+    let directory = TempDir::new("pipe");
+    let bad = directory.file("bad.jsonl", invalid());
     let mut child = zkcheck()
         .arg(&bad)
         .stdout(Stdio::piped())
@@ -349,7 +357,7 @@ fn nobody_listening_is_no_reason_to_panic() {
 }
 
 #[test]
-fn the_help_teaches() {
+fn help_covers_examples_exit_codes_and_options() {
     let help = text(&run(&["--help"], &[]).stdout);
     for word in [
         "Examples",
@@ -365,27 +373,27 @@ fn the_help_teaches() {
     assert_eq!(properties.lines().count(), 20);
 }
 
-/// The first block of that kind in a document.
+/// Returns the first fenced code block of the given kind in a document.
 fn block<'a>(document: &'a str, kind: &str) -> &'a str {
     let (_, rest) = document.split_once(&format!("```{kind}\n")).unwrap();
     rest.split_once("```").unwrap().0
 }
 
 #[test]
-fn the_guide_tells_todays_truth() {
+fn guide_matches_the_actual_output() {
     let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/CHECKER.md");
     let guide = fs::read_to_string(guide).unwrap();
-    let folder = Folder::new("guide");
-    folder.file("lost.jsonl", block(&guide, "jsonl"));
-    folder.file("stale.tsv", block(&guide, "tsv"));
-    let told = |file: &str| {
+    let directory = TempDir::new("guide");
+    directory.file("lost.jsonl", block(&guide, "jsonl"));
+    directory.file("stale.tsv", block(&guide, "tsv"));
+    let printed = |file: &str| {
         let mut run = zkcheck();
-        let run = run.args(["--explain", file]).current_dir(&folder.0);
+        let run = run.args(["--explain", file]).current_dir(&directory.0);
         text(&run.output().unwrap().stdout)
     };
     let (_, after) = guide.split_once("```tsv").unwrap();
-    assert_eq!(told("lost.jsonl"), block(&guide, "text"));
-    assert_eq!(told("stale.tsv"), block(after, "text"));
+    assert_eq!(printed("lost.jsonl"), block(&guide, "text"));
+    assert_eq!(printed("stale.tsv"), block(after, "text"));
     for line in text(&run(&["properties"], &[]).stdout).lines() {
         let mut words = line.split_whitespace();
         let (code, name) = (words.next().unwrap(), words.next().unwrap());
@@ -394,9 +402,9 @@ fn the_guide_tells_todays_truth() {
 }
 
 #[test]
-fn a_history_without_an_answer_was_not_checked() {
+fn history_without_a_response_is_unknown() {
     let registers = b"# client\tcall\treturn\tf\tkey\targ1\targ2\tout\tzxid\n";
-    for empty in [lines(&[HEADER]), lines(&[HEADER, ASK])] {
+    for empty in [lines(&[HEADER]), lines(&[HEADER, REQUEST])] {
         for bytes in [empty.as_bytes(), registers] {
             let output = fed(&[], bytes);
             let said = text(&output.stdout);

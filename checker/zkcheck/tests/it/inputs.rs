@@ -1,5 +1,5 @@
-//! A history gets its verdict from a file, a pipe or standard input, also with a byte order mark or
-//! Windows line ends. Other input is refused with the place and what to do.
+//! Tests input handling. A history can come from a file, a pipe or standard input, and may have a
+//! byte order mark or CRLF line endings. Other input is rejected with its position and a hint.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ const JSON: &str = "{\"process\": 0, \"type\": \"invoke\", \"f\": \"write\", \"v
 const LOG: &str =
     "INFO  jepsen.util - 0\t:invoke\t:write\t1\nINFO  jepsen.util - 0\t:ok\t:write\t1\n";
 
-/// A history in every form that is text.
+/// One history in each text format.
 const FORMS: [(&str, &str); 5] = [
     ("own.jsonl", OWN),
     ("registers.tsv", REGISTERS),
@@ -25,9 +25,9 @@ const FORMS: [(&str, &str); 5] = [
 ];
 
 fn file(name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("inputs");
-    fs::create_dir_all(&folder).unwrap();
-    let file = folder.join(name);
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("inputs");
+    fs::create_dir_all(&directory).unwrap();
+    let file = directory.join(name);
     fs::write(&file, bytes).unwrap();
     file
 }
@@ -37,7 +37,7 @@ fn run(arguments: &[&str], file: &Path) -> Output {
     command.args(arguments).arg(file).output().unwrap()
 }
 
-/// Runs a line of shell; `$0` is zkcheck and `$1` the file.
+/// Runs a shell command in which `$0` is zkcheck and `$1` is the file.
 fn shell(line: &str, file: &Path) -> Output {
     let mut command = Command::new("bash");
     command.args(["-c", line, env!("CARGO_BIN_EXE_zkcheck")]);
@@ -48,27 +48,27 @@ fn words(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into()
 }
 
-/// Exit code 2 and one line that holds all of `named`.
-fn refused(output: &Output, named: &[&str]) {
-    let told = words(output);
-    assert_eq!(output.status.code(), Some(2), "{told}");
-    assert_eq!(told.lines().count(), 1, "{told}");
+/// Asserts exit code 2 and one line of output that contains all of `named`.
+fn assert_rejected(output: &Output, named: &[&str]) {
+    let printed = words(output);
+    assert_eq!(output.status.code(), Some(2), "{printed}");
+    assert_eq!(printed.lines().count(), 1, "{printed}");
     for named in named {
-        assert!(told.contains(named), "{named}: {told}");
+        assert!(printed.contains(named), "{named}: {printed}");
     }
 }
 
 #[test]
-fn what_can_be_read_only_once_is_checked_as_a_file_is() {
+fn streams_are_checked_like_files() {
     for (name, text) in FORMS {
         let file = file(name, text);
         let verdict = |output: &Output| {
-            let told = words(output);
-            let (_, verdict) = told.split_once(": ").expect(name);
+            let printed = words(output);
+            let (_, verdict) = printed.split_once(": ").expect(name);
             (output.status.code(), verdict.to_owned())
         };
-        let told = verdict(&run(&[], &file));
-        assert_eq!(told.0, Some(0), "{}", told.1);
+        let printed = verdict(&run(&[], &file));
+        assert_eq!(printed.0, Some(0), "{}", printed.1);
         for line in [
             r#""$0" <(cat "$1")"#,
             r#"cat "$1" | "$0" /dev/stdin"#,
@@ -76,13 +76,13 @@ fn what_can_be_read_only_once_is_checked_as_a_file_is() {
             r#"{ head -c 5 "$1"; sleep 0.1; tail -c +6 "$1"; } | "$0" -"#,
             r#"rm -f "$1.pipe"; mkfifo "$1.pipe"; cat "$1" > "$1.pipe" & "$0" "$1.pipe""#,
         ] {
-            assert_eq!(verdict(&shell(line, &file)), told, "{name}: {line}");
+            assert_eq!(verdict(&shell(line, &file)), printed, "{name}: {line}");
         }
     }
 }
 
 #[test]
-fn marks_of_editors_and_line_ends_of_windows_change_no_verdict() {
+fn byte_order_marks_and_line_endings_do_not_change_the_verdict() {
     for (name, text) in FORMS {
         for (kind, bytes) in [
             ("marked", format!("\u{feff}{text}")),
@@ -91,8 +91,8 @@ fn marks_of_editors_and_line_ends_of_windows_change_no_verdict() {
             ("endless", text.trim_end().to_owned()),
         ] {
             let output = run(&[], &file(&format!("{kind}-{name}"), bytes));
-            let told = words(&output);
-            assert_eq!(output.status.code(), Some(0), "{kind} {name}: {told}");
+            let printed = words(&output);
+            assert_eq!(output.status.code(), Some(0), "{kind} {name}: {printed}");
         }
     }
 }
@@ -100,32 +100,32 @@ fn marks_of_editors_and_line_ends_of_windows_change_no_verdict() {
 #[test]
 fn standard_input_is_named_once() {
     let file = file("once.jsonl", OWN);
-    refused(&shell(r#""$0" - - < "$1""#, &file), &["standard input"]);
+    assert_rejected(&shell(r#""$0" - - < "$1""#, &file), &["standard input"]);
 }
 
 #[test]
-fn what_is_compressed_is_told_with_what_unpacks_it() {
+fn compressed_input_error_names_the_decompressor() {
     let packed = file("own.jsonl.zst", b"\x28\xb5\x2f\xfd\x04\x58");
-    refused(&run(&[], &packed), &["zstd", "zstdcat", "| zkcheck -"]);
+    assert_rejected(&run(&[], &packed), &["zstd", "zstdcat", "| zkcheck -"]);
     let packed = file("own.jsonl.gz", b"\x1f\x8b\x08\x00");
-    refused(&shell(r#""$0" - < "$1""#, &packed), &["gzip", "zcat"]);
+    assert_rejected(&shell(r#""$0" - < "$1""#, &packed), &["gzip", "zcat"]);
 }
 
 #[test]
-fn what_is_no_history_is_told_how_histories_begin() {
+fn unrecognised_input_error_describes_the_expected_header() {
     let other = file("other.txt", "2024-01-01 INFO something\n");
-    refused(&run(&[], &other), &["line 1", "header", "--format"]);
+    assert_rejected(&run(&[], &other), &["line 1", "header", "--format"]);
     let number = file("number", "{\"type\":\"header\",\"version\":1}\n7\n");
-    refused(&run(&[], &number), &["line 2", "expected an object"]);
+    assert_rejected(&run(&[], &number), &["line 2", "expected an object"]);
     let tail = file("tail.jsonl", OWN.split_once('\n').unwrap().1);
-    refused(
+    assert_rejected(
         &run(&[], &tail),
         &["line 1", "first line must be", "invoke"],
     );
 }
 
 #[test]
-fn what_is_wrong_is_told_in_few_words_however_long_it_is() {
+fn errors_are_short_even_for_long_input() {
     let long = "x".repeat(1_000_000);
     for line in [
         format!("{{\"type\":\"{long}\"}}"),
@@ -137,20 +137,20 @@ fn what_is_wrong_is_told_in_few_words_however_long_it_is() {
             format!("{{\"type\":\"header\",\"version\":1}}\n{line}\n"),
         );
         let output = run(&[], &file);
-        refused(&output, &["line 2"]);
+        assert_rejected(&output, &["line 2"]);
         assert!(words(&output).len() < 1000);
     }
     let header = format!("{{\"type\":\"header\",\"version\":1,\"world\":\"{long}\"}}\n");
     let events = format!("{{:process 0 :type :invoke :f :{long} :value nil}}\n");
     for (name, text) in [("header.jsonl", header), ("long.edn", events)] {
         let output = run(&[], &file(name, text));
-        refused(&output, &["line 1"]);
+        assert_rejected(&output, &["line 1"]);
         assert!(words(&output).len() < 1000);
     }
 }
 
 #[test]
-fn what_holds_no_event_of_a_client_is_not_called_valid() {
+fn history_without_client_events_is_not_valid() {
     let of = |process: &str| EVENTS.replace(":process 0", &format!(":process {process}"));
     for (name, client) in [("named.edn", ":first"), ("texts.edn", "\"0\"")] {
         let output = run(&[], &file(name, of(client)));
@@ -162,39 +162,39 @@ fn what_holds_no_event_of_a_client_is_not_called_valid() {
         Some(0)
     );
     let other = file("other.log", "INFO  jepsen.util - nothing yet\n");
-    refused(&run(&[], &other), &["no line tells of an event"]);
+    assert_rejected(&run(&[], &other), &["no line contains an event"]);
     let empty = file("empty.edn", "[]");
     assert_eq!(run(&[], &empty).status.code(), Some(3));
 }
 
 #[test]
-fn a_record_that_contradicts_others_is_told_by_its_line() {
+fn inconsistent_record_is_reported_with_its_line() {
     let (header, rest) = OWN.split_once('\n').unwrap();
     let log = r#"{"type":"txn","zxid":3,"session":"0x1","xid":1,"f":"write"}"#;
     let again = rest.lines().last().unwrap();
     let twice = file("twice.jsonl", format!("{header}\n{log}\n\n{rest}{again}\n"));
-    refused(&run(&[], &twice), &["line 6: ", "xid 1"]);
+    assert_rejected(&run(&[], &twice), &["line 6: ", "xid 1"]);
 }
 
 #[test]
-fn events_in_an_array_are_told_by_the_line_they_begin_on() {
+fn events_in_an_array_are_reported_with_their_first_line() {
     let array = "[\n  {\"process\": 0,\n   \"type\": \"invoke\", \"f\": \"write\", \"value\": 1},\n\n  {\"process\": 0, \"type\": \"ok\", \"f\": \"write\", \"value\": 1}";
     let whole = file("array.json", format!("{array}\n]\n"));
     assert_eq!(run(&[], &whole).status.code(), Some(0));
     for (tail, named) in [
         (",\n {\"process\": 0}]", "line 6, :type"),
         (",\n {\"process\": 0,\n  \"type\": }]", "line 7, form"),
-        ("\n {", "line 6, form: ends inside"),
+        ("\n {", "line 6, form: the input ends inside"),
         ("\n", "ends inside a sequence"),
-        ("]\n\n7", "line 7, form: something follows"),
+        ("]\n\n7", "line 7, form: unexpected data"),
     ] {
         let array = file("array.json", format!("{array}{tail}"));
-        refused(&run(&[], &array), &[named]);
+        assert_rejected(&run(&[], &array), &[named]);
     }
 }
 
 #[test]
-fn values_that_have_no_order_are_equal_in_any() {
+fn maps_and_sets_are_compared_regardless_of_order() {
     let events = "{:process 0, :type :invoke, :f :write, :value {:a 1, :b #{1 2}}}\n\
         {:process 0, :type :ok, :f :write, :value {:a 1, :b #{1 2}}}\n\
         {:process 1, :type :invoke, :f :read, :value nil}\n";
@@ -209,7 +209,7 @@ fn values_that_have_no_order_are_equal_in_any() {
     }
 }
 
-/// Our own history, and then a read that goes back.
+/// Returns the native history followed by a read of an older state.
 fn older() -> String {
     let rest = OWN.split_once('\n').unwrap().1;
     let older = rest.replace("10", "30").replace("20", "40");
@@ -219,7 +219,7 @@ fn older() -> String {
     format!("{OWN}{older}")
 }
 
-/// The words in backticks of the guide's row that begins so.
+/// Returns the backticked keys in the guide's table row that starts with `row`.
 fn keys_of(guide: &str, row: &str) -> Vec<String> {
     let row = guide.lines().find(|line| line.starts_with(row)).expect(row);
     let words = row.split('`').skip(1).step_by(2);
@@ -229,7 +229,7 @@ fn keys_of(guide: &str, row: &str) -> Vec<String> {
 }
 
 #[test]
-fn json_has_the_keys_that_the_guide_tells() {
+fn json_has_the_documented_keys() {
     let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/CHECKER.md");
     let guide = fs::read_to_string(guide).unwrap();
     let guide = guide.split_once("### As JSON").unwrap().1;
@@ -247,21 +247,21 @@ fn json_has_the_keys_that_the_guide_tells() {
     let undecided = file("undecided.tsv", format!("{REGISTERS}{swap}"));
     let empty = file("empty", "");
     let invalid = "| invalid | ";
-    let theirs = "| invalid, of others | ";
+    let theirs = "| invalid, third-party | ";
     for (arguments, file, rows) in [
         ("", &own, &["| valid | "][..]),
         ("", &wrong, &[invalid]),
         ("--explain", &wrong, &["| invalid, with"]),
         ("", &without_zxids, &["| unknown | "]),
         ("", &empty, &["| unreadable | "]),
-        ("", &other, &["| valid, of others | "]),
+        ("", &other, &["| valid, third-party | "]),
         ("", &wrong_tsv, &[theirs]),
         ("", &wrong_zxid, &[theirs]),
-        ("--explain", &wrong_tsv, &["| invalid, of others, with"]),
+        ("--explain", &wrong_tsv, &["| invalid, third-party, with"]),
         (
             "--configurations 0",
             &undecided,
-            &["| unknown, of others | "],
+            &["| unknown, third-party | "],
         ),
     ] {
         let arguments: Vec<&str> = arguments.split_whitespace().chain(["--json"]).collect();
@@ -270,15 +270,15 @@ fn json_has_the_keys_that_the_guide_tells() {
         let mut keys: Vec<String> = rows.iter().flat_map(|row| keys_of(guide, row)).collect();
         keys.extend(["file".to_owned(), "verdict".to_owned()]);
         keys.sort();
-        let told: Vec<&String> = object.as_object().unwrap().keys().collect();
-        assert_eq!(told, keys.iter().collect::<Vec<_>>(), "{object}");
+        let printed: Vec<&String> = object.as_object().unwrap().keys().collect();
+        assert_eq!(printed, keys.iter().collect::<Vec<_>>(), "{object}");
         let word = rows[0].trim_start_matches("| ").split([' ', ',']).next();
         assert_eq!(object["verdict"].as_str(), word);
     }
 }
 
 #[test]
-fn json_names_records_and_sessions_as_words_do() {
+fn json_identifies_records_and_sessions_like_the_text_output() {
     let wrong = file("older.jsonl", older());
     let object = |arguments: &[&str]| -> serde_json::Value {
         serde_json::from_slice(&run(arguments, &wrong).stdout).unwrap()

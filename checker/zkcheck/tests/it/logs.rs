@@ -1,4 +1,4 @@
-//! `--log`: the directories of servers.
+//! Tests `--log`, which reads the servers' data directories.
 
 use crate::handwritten::*;
 use crate::log_file::file;
@@ -6,25 +6,26 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-fn zkcheck(folder: &Path, arguments: &[&str]) -> (i32, String, String) {
+fn zkcheck(directory: &Path, arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_zkcheck"));
     let output = command
-        .current_dir(folder)
+        .current_dir(directory)
         .args(arguments)
         .output()
         .unwrap();
-    let [told, complaint] =
+    let [printed, error_line] =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
-    (output.status.code().unwrap(), told, complaint)
+    (output.status.code().unwrap(), printed, error_line)
 }
 
-/// An unanswered set that no client saw: only the log shows it. The directories are a `dataDir`
-/// with a `version-2`, that directory itself, and two of which one has the logs.
+/// The history has an indeterminate set that no client observed, so only the log reveals it. The
+/// test covers a `dataDir` with a `version-2` subdirectory, a directory that holds the logs
+/// directly, and a separate `dataLogDir`.
 #[test]
-fn the_command_reads_the_folders_of_servers() {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("logs");
+fn command_reads_server_data_directories() {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("logs");
     let write = |name: &str, bytes: &[u8]| {
-        let path = folder.join(name);
+        let path = directory.join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
     };
@@ -39,7 +40,7 @@ fn the_command_reads_the_folders_of_servers() {
     let mut json = Vec::new();
     gamekeeper_checker::history::write(&mut json, &history(start(), &lines)).unwrap();
     write("history.jsonl", &json);
-    write("foreign.tsv", b"#\n0\t1\t2\tw\tk\t1\t-\t-\t5\n");
+    write("third-party.tsv", b"#\n0\t1\t2\tw\tk\t1\t-\t-\t5\n");
     let log = |third: i64| {
         file(&[
             (1, 1, 5, 5, vec![]),
@@ -54,47 +55,47 @@ fn the_command_reads_the_folders_of_servers() {
     write("torn/log.5", &log(8));
     write("strange/log.5", &file(&[(77, 1, 5, 5, vec![])]));
     write("bad/log.5", b"{}");
-    let checked = |arguments: &[&str]| zkcheck(&folder, arguments);
+    let checked = |arguments: &[&str]| zkcheck(&directory, arguments);
 
     let (_, without, _) = checked(&["--json", "history.jsonl"]);
     assert!(without.contains(r#""resolved":0"#), "{without}");
     for server in ["one", "two", "three/logs,three/data"] {
-        let (code, told, complaint) =
+        let (code, printed, error_line) =
             checked(&["--json", "--log", server, "--log", "one", "history.jsonl"]);
-        assert_eq!((code, complaint.as_str()), (0, ""), "{told}");
-        assert!(told.contains(r#""resolved":1"#), "{told}");
+        assert_eq!((code, error_line.as_str()), (0, ""), "{printed}");
+        assert!(printed.contains(r#""resolved":1"#), "{printed}");
     }
 
-    let (code, told, complaint) = checked(&["--log", "one", "--log", "torn", "history.jsonl"]);
-    assert_eq!(code, 0, "{told}");
+    let (code, printed, error_line) = checked(&["--log", "one", "--log", "torn", "history.jsonl"]);
+    assert_eq!(code, 0, "{printed}");
     assert!(
-        complaint.contains("2 different orders, from 0x7 on"),
-        "{complaint}"
+        error_line.contains("2 different orders, from 0x7 on"),
+        "{error_line}"
     );
 
-    let refused: [(&[&str], &str); 5] = [
+    let rejected: [(&[&str], &str); 5] = [
         (
             &["--log", "three/data", "history.jsonl"],
-            "three/data: holds no `log.*`",
+            "three/data: contains no `log.*`",
         ),
         (&["--log", "nowhere", "history.jsonl"], "nowhere: "),
         (
             &["--log", "bad", "history.jsonl"],
-            "bad/log.5: is no transaction log",
+            "bad/log.5: is not a ZooKeeper transaction log",
         ),
         (
             &["--log", "strange", "history.jsonl"],
             "none of its sessions",
         ),
         (
-            &["--log", "one", "foreign.tsv"],
-            "foreign.tsv: --log is of use",
+            &["--log", "one", "third-party.tsv"],
+            "third-party.tsv: --log does not apply",
         ),
     ];
-    for (arguments, named) in refused {
-        let (code, told, complaint) = checked(arguments);
-        assert_eq!((code, told.as_str()), (2, ""), "{complaint}");
-        assert_eq!(complaint.lines().count(), 1, "{complaint}");
-        assert!(complaint.contains(named), "{complaint}");
+    for (arguments, named) in rejected {
+        let (code, printed, error_line) = checked(arguments);
+        assert_eq!((code, printed.as_str()), (2, ""), "{error_line}");
+        assert_eq!(error_line.lines().count(), 1, "{error_line}");
+        assert!(error_line.contains(named), "{error_line}");
     }
 }

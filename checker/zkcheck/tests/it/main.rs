@@ -1,9 +1,9 @@
-//! Tests of the command as one program.
+//! The integration tests of zkcheck, built as one binary.
 
 mod command;
-mod foreign;
 mod inputs;
 mod logs;
+mod third_party;
 
 #[path = "../../../tests/it/log_file/mod.rs"]
 mod log_file;

@@ -14,9 +14,9 @@ use tokio::task::JoinHandle;
 pub const TICK_MS: u64 = 200;
 pub const SYNC_LIMIT: u64 = 25;
 
-struct Nobody;
+struct NoMonitor;
 
-impl Monitor for Nobody {
+impl Monitor for NoMonitor {
     fn event(&mut self, _: gamekeeper_core::base::Now, _: &gamekeeper_core::base::Event) {}
 }
 
@@ -65,17 +65,17 @@ impl Cluster {
         let peer = Server::new(config(me, members, self.processes << 20));
         let rt = self.rt.clone();
         let task = tokio::spawn(async move {
-            let halted = serve(rt, host_config, peer, Nobody, pending())
+            let halted = serve(rt, host_config, peer, NoMonitor, pending())
                 .await
-                .expect("it opens");
+                .expect("the server starts");
             panic!("server {me} halted: {:?}", halted.reason);
         });
         self.running.insert(me, task);
     }
 
-    /// Drops all tasks at once, as SIGKILL would.
+    /// Aborts all of a server's tasks immediately, as SIGKILL would.
     pub async fn kill(&mut self, id: ServerId) {
-        let task = self.running.remove(&id).expect("it runs");
+        let task = self.running.remove(&id).expect("the server is running");
         task.abort();
         let _ = task.await;
     }

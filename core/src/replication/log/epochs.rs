@@ -1,9 +1,9 @@
 //! The epoch record: the epochs this server has promised, in two files with checksums.
 //!
-//! While the store runs the two copies are overwritten in turn, the second only when the first is
-//! durable. So a power cut damages at most one of them. Both are durable before
-//! [`LogEvent::EpochsDurable`], so one damaged copy loses no promise (row D12). The second file
-//! is created when the first exists durably; so if the second exists, promises were made.
+//! While the store runs, the two copies are overwritten sequentially, the second only after the
+//! first is durable, so a power loss corrupts at most one of them. Both are durable before
+//! [`LogEvent::EpochsDurable`], so one corrupt copy loses no promise (row D12). The second file is
+//! created only after the first is durable, so its existence proves that promises were made.
 //!
 //! In ZooKeeper: the files `acceptedEpoch` and `currentEpoch`.
 
@@ -18,7 +18,7 @@ use crate::base::time::Mono;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 
-/// Longest copy of any format, bytes.
+/// Maximum size of a copy in any format, in bytes.
 pub(super) const COPY_BYTES_MAX: u64 = 512;
 
 const COPY_BYTES: usize = 52;
@@ -72,7 +72,7 @@ impl EpochCopy {
         buf.freeze()
     }
 
-    /// `None` if the copy is corrupt or has another format.
+    /// Decodes a copy. Returns `None` if it is corrupt or has another format.
     pub fn decode(bytes: &[u8]) -> Option<EpochCopy> {
         let is_good = bytes.len() == COPY_BYTES
             && format_of(bytes) == Some(FORMAT)
@@ -124,7 +124,7 @@ pub(super) struct EpochSaver {
 }
 
 impl EpochSaver {
-    /// `found` is the newer copy found by recovery, which has rewritten both.
+    /// Creates the writer. `found` is the newer copy that recovery found and wrote to both files.
     pub fn new(found: Option<EpochCopy>) -> EpochSaver {
         EpochSaver {
             seq: found.map_or(0, |c| c.seq),
@@ -143,7 +143,7 @@ impl EpochSaver {
         self.start_next(jobs, out);
     }
 
-    /// True from the first time the disk was full until a record is durable.
+    /// True from the first disk-full error until a record is durable.
     pub fn full(&self) -> bool {
         self.full
     }
@@ -153,7 +153,7 @@ impl EpochSaver {
         self.retry_at
     }
 
-    /// Tries again after the disk was full.
+    /// Retries after a disk-full error.
     pub fn timer(&mut self, now: Mono, jobs: &mut Jobs, out: &mut StoreOut) {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
@@ -161,8 +161,8 @@ impl EpochSaver {
         }
     }
 
-    /// Handles a finished job. `None` when the job belongs to another module; an error when the
-    /// store must stop.
+    /// Handles a finished job. Returns `None` if the job belongs to another module, and an error if
+    /// the store must stop.
     pub fn finished(
         &mut self,
         job: JobId,
@@ -183,8 +183,8 @@ impl EpochSaver {
                 out.events.push(LogEvent::EpochsDurable(record).into());
                 self.start_next(jobs, out);
             }
-            // It is safe to write this copy again: the other one is durable, and the bytes are
-            // written anew, not just synced again.
+            // Retrying is safe, because the other copy is durable and this one is rewritten, not
+            // merely synced again.
             Err(failure) if failure.no_space() => {
                 self.temps_left = !self.in_place;
                 self.full = true;
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_of_a_copy_is_noticed() {
+    fn every_flipped_bit_of_a_copy_is_detected() {
         let bytes = copy(3).encode();
         assert_eq!(bytes.len(), COPY_BYTES);
         assert_eq!(EpochCopy::decode(&bytes), Some(copy(3)));
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newer_good_copy_counts() {
+    fn the_newer_valid_copy_wins() {
         let (old, new) = (Some(copy(1)), Some(copy(2)));
         assert_eq!(newest(old, new), new);
         assert_eq!(newest(new, old), new);

@@ -1,9 +1,9 @@
 //! The high-water mark: a small file that records how far the log was durable.
 //!
-//! It is written some time after the fact, so it is a lower bound: a log that ends before it has
-//! lost its end (row D14), but a log that reaches it may still lack records. The file has two slots, a page
-//! apart, that are written in turn. A position only counts while the chain of segments still contains it, so
-//! a truncation of the log need not update the mark.
+//! The mark is written with a delay, so it is a lower bound: a log that ends before it has lost its
+//! tail (row D14), but a log that reaches it may still lack records. The file has two slots, a page
+//! apart, that are written alternately. A position is valid only while the chain of segments still
+//! contains it, so a log truncation need not update the mark.
 
 use super::StoreOut;
 use super::jobs::{JobId, JobResult, Jobs};
@@ -75,7 +75,7 @@ impl HighWaterMark {
         (good && mark.seq.max(mark.position.segment) < NUMBER_END).then_some(mark)
     }
 
-    /// The newer good slot of the file.
+    /// Returns the newer valid slot of the file.
     pub fn read(file: &[u8]) -> Option<HighWaterMark> {
         SLOT_AT
             .iter()
@@ -95,7 +95,7 @@ pub(super) struct HighWaterMarkWriter {
 }
 
 impl HighWaterMarkWriter {
-    /// `written` is the mark that recovery wrote.
+    /// Creates the writer. `written` is the mark that recovery wrote.
     pub fn new(written: HighWaterMark) -> HighWaterMarkWriter {
         HighWaterMarkWriter {
             written,
@@ -151,8 +151,8 @@ impl HighWaterMarkWriter {
         self.job = Some((jobs.all(DiskLane::Mark, ops, out), mark));
     }
 
-    /// Handles a finished job. `None` when the job belongs to another module; an error when the
-    /// store must stop. A full disk is no error: the mark may be late.
+    /// Handles a finished job. Returns `None` if the job belongs to another module, and an error if
+    /// the store must stop. A full disk is not an error, because the mark is allowed to lag.
     pub fn finished(
         &mut self,
         job: JobId,
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bad_slot_leaves_the_other() {
+    fn a_corrupt_slot_falls_back_to_the_other() {
         let file = mark(4).file();
         assert_eq!(file.len() as u64, FILE_BYTES);
         for at in SLOT_AT {

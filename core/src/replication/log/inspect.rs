@@ -1,4 +1,4 @@
-//! Reads a single file, for people who want to see what it holds.
+//! Reads a single log or snapshot file for inspection.
 
 use super::names::{self, FileKind};
 use super::{Entry, segment, snapshot_files};
@@ -6,13 +6,14 @@ use bytes::Bytes;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FileContent {
-    /// The good records of a segment, also those that a later segment made void.
+    /// The valid records of a segment, including those that a later segment has superseded.
     Log(Vec<Entry>),
     /// The body of a snapshot.
     Snapshot(Bytes),
 }
 
-/// The content of a log segment or snapshot; `None` for other names, and for a damaged snapshot.
+/// Returns the content of a log segment or snapshot, or `None` for other files and for a corrupt
+/// snapshot.
 pub fn read_file(name: &str, bytes: &Bytes) -> Option<FileContent> {
     match names::parse(name) {
         FileKind::Segment(id) => {

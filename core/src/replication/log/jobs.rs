@@ -3,7 +3,8 @@
 //! The operations of a step are submitted together and take effect in order. The next step is
 //! submitted only when all of them have succeeded. A file therefore gets its final name in the step
 //! after the one that synced it, and a file with its final name is complete. When a job fails, its
-//! later steps do not run. A step marked `best_effort` (deleting files nobody needs) cannot fail.
+//! later steps do not run. A step marked `best_effort`, such as deleting obsolete files, never
+//! fails the job.
 
 use super::StoreOut;
 use crate::base::disk::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
@@ -73,13 +74,13 @@ struct Job {
     failure: Option<Failure>,
 }
 
-/// All jobs under way.
+/// All jobs in flight.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Jobs {
     next_token: u64,
     next_job: u64,
-    /// Oldest first. There are few, and mostly the oldest completes first, so searching a list is
-    /// faster than a map.
+    /// The operations in flight, oldest first. There are few, and the oldest usually completes
+    /// first, so a list is faster than a map.
     tokens: VecDeque<InFlight>,
     jobs: Vec<(JobId, Job)>,
 }
@@ -192,9 +193,8 @@ impl Jobs {
 }
 
 impl Job {
-    /// Keeps the first error, but an error of the device replaces a full disk. (A file that could
-    /// not be created because the disk was full is also not found later; that is not another
-    /// error.)
+    /// Keeps the first error, except that an I/O error overrides a disk-full error. A file that
+    /// could not be created on a full disk also causes not-found errors later, which are ignored.
     fn record_failure(&mut self, failure: Failure) {
         match self.failure {
             None => self.failure = Some(failure),
@@ -242,7 +242,7 @@ pub(super) fn replace_file(name: &str, temp: String, data: bytes::Bytes) -> Vec<
     ]
 }
 
-/// Deletes files that are not needed any more.
+/// A step that deletes obsolete files.
 pub(super) fn delete_files(files: impl IntoIterator<Item = String>) -> JobStep {
     JobStep::best_effort(
         files
@@ -256,7 +256,7 @@ pub(super) fn delete_files(files: impl IntoIterator<Item = String>) -> JobStep {
 mod tests {
     use super::*;
 
-    fn answer(
+    fn complete(
         out: &mut StoreOut,
         jobs: &mut Jobs,
         errors: &[(usize, DiskError)],
@@ -278,13 +278,16 @@ mod tests {
         let steps = replace_file("x", "x.tmp".into(), bytes::Bytes::from_static(b"1"));
         jobs.start(DiskLane::Log, steps, &mut out);
         assert_eq!(out.disk.len(), 3);
-        assert_eq!(answer(&mut out, &mut jobs, &[]), None);
+        assert_eq!(complete(&mut out, &mut jobs, &[]), None);
         assert!(matches!(out.disk[0].op, DiskOp::Rename { .. }));
-        assert_eq!(answer(&mut out, &mut jobs, &[]), Some(Ok(DiskValue::Done)));
+        assert_eq!(
+            complete(&mut out, &mut jobs, &[]),
+            Some(Ok(DiskValue::Done))
+        );
     }
 
     #[test]
-    fn no_step_follows_a_failed_one_and_the_worst_error_counts() {
+    fn a_failed_step_ends_the_job_with_its_worst_error() {
         let (mut jobs, mut out) = (Jobs::default(), StoreOut::default());
         let steps = replace_file("x", "x.tmp".into(), bytes::Bytes::from_static(b"1"));
         jobs.start(DiskLane::Log, steps, &mut out);
@@ -293,7 +296,7 @@ mod tests {
             error: DiskError::Io,
             verb: "sync",
         };
-        assert_eq!(answer(&mut out, &mut jobs, &errors), Some(Err(failure)));
+        assert_eq!(complete(&mut out, &mut jobs, &errors), Some(Err(failure)));
         assert!(out.disk.is_empty());
     }
 
@@ -303,7 +306,7 @@ mod tests {
         jobs.start(DiskLane::Log, vec![delete_files(["gone".into()])], &mut out);
         let errors = [(0, DiskError::NotFound)];
         assert_eq!(
-            answer(&mut out, &mut jobs, &errors),
+            complete(&mut out, &mut jobs, &errors),
             Some(Ok(DiskValue::Done))
         );
     }

@@ -3,28 +3,28 @@
 //!
 //! It does not interpret payloads and does not decide what to keep; [`Replication`](super::Replication) does.
 //!
-//! What always holds: nothing is reported durable ([`LogEvent`]) before the disk has confirmed it.
-//! Recovery keeps every record whose sync returned. It tells a damaged log from one with a torn tail by
-//! what other records and files prove to have been durable, never by a guess (rows D1 to D16 of the
-//! fault model).
+//! Invariants: nothing is reported durable ([`LogEvent`]) before the disk has confirmed it.
+//! Recovery keeps every record whose sync returned. It distinguishes a corrupt log from a torn tail
+//! by what other records and files prove to have been durable, never by a heuristic (rows D1 to D16
+//! of the fault model).
 //!
-//! The modules; each uses only those above it. The file formats are in `docs/FORMATS.md`.
+//! Each module depends only on those above it. The file formats are in `docs/FORMATS.md`.
 //!
 //! | module | content |
 //! |---|---|
 //! | `names` | file names |
 //! | `record` | one log record, whose checksum includes its position |
-//! | `segment` | the header of a log segment, and the search for its good records |
+//! | `segment` | the header of a log segment, and the scan for its valid records |
 //! | `jobs` | disk operations, grouped into steps |
-//! | `snapshot_files` | writing snapshots, and which ones are kept |
+//! | `snapshot_files` | writing and retention of snapshots |
 //! | `epochs` | the two files with the promised epochs |
 //! | `high_water_mark` | a file that records how far the log was durable |
 //! | `writer` | the log while the store runs: batches, new segments, truncations |
 //! | `reader` | reads one file, skipping bad sectors |
-//! | `recovery_plan` | decides from the files found whether the log is complete, torn or damaged |
+//! | `recovery_plan` | decides from the files found whether the log is complete, torn or corrupt |
 //! | `repair` | what recovery writes |
 //! | `recovery` | reads the directory, then applies plan and repair |
-//! | `store` | all of the above as one machine |
+//! | `store` | all of the above as one state machine |
 //!
 //! In ZooKeeper: `FileTxnLog`, `FileSnap`, `FileTxnSnapLog`.
 
@@ -88,15 +88,15 @@ pub struct EpochRecord {
 pub struct StoreConfig {
     /// Size at which a segment is closed, bytes.
     pub segment_bytes: u64,
-    /// Most bytes written between two syncs.
+    /// Maximum number of bytes written between two syncs.
     pub batch_bytes_max: usize,
-    /// Number of snapshots kept, at least 2. The log is kept from the oldest of them on.
+    /// Number of snapshots to retain, at least 2. The log is retained back to the oldest of them.
     pub snapshots_kept: usize,
     /// Bytes per read during recovery.
     pub read_bytes: u64,
-    /// True if `zoo.cfg` lists no other voter. Used if the files do not tell.
+    /// True if `zoo.cfg` lists no other voter. Used if the epoch record names no ensemble.
     pub is_sole_voter: bool,
-    /// The incarnation that the directory gets if it is empty or has lost something.
+    /// The incarnation that the directory gets if it is empty or has lost data.
     pub new_incarnation: Incarnation,
     /// Open a directory in format 1 instead of rejecting it. Only an export does that, on a copy.
     pub reads_format_1: bool,
@@ -116,9 +116,9 @@ impl StoreConfig {
 /// The result of recovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovered {
-    /// If both files are damaged, the epochs of the last entry.
+    /// The epoch record. If both files are corrupt, it is derived from the last entry.
     pub epochs: EpochRecord,
-    /// Zxid and content of the newest good snapshot; `None` when there is none and the state is
+    /// The zxid and content of the newest valid snapshot; `None` if there is none and the state is
     /// empty.
     pub snapshot: Option<(Zxid, Bytes)>,
     /// The log after that snapshot, without a gap. It was synced again before this is reported.
@@ -126,11 +126,12 @@ pub struct Recovered {
     /// A lower bound for what was committed; see [`Store::set_committed`].
     pub committed: Zxid,
     pub condition: DiskCondition,
-    /// Damaged files were left as they are, because no other server has the data.
+    /// Corrupt files were left untouched, because no other server has the data.
     pub unrepaired: bool,
 }
 
-/// Changes of the log. They are carried out in this order, and answered in it, too.
+/// A change to the log. Commands are executed and reported in the order in which they are
+/// submitted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogCommand {
     /// Append an entry, which must directly follow the last one ([`Zxid::precedes`]).
@@ -138,8 +139,8 @@ pub enum LogCommand {
     /// Durably remove everything after this zxid, which must not lie before the newest snapshot. The
     /// next entry follows it.
     Truncate { after: Zxid },
-    /// All chunks of the snapshot of [`StoreCommand::InstallBegin`] were given: it replaces the log, and
-    /// the next entry follows its zxid. A power cut leaves one or the other.
+    /// All chunks since [`StoreCommand::InstallBegin`] have been submitted: the snapshot replaces
+    /// the log, and the next entry follows its zxid. The replacement is atomic under power loss.
     Install { zxid: Zxid },
 }
 
@@ -147,7 +148,7 @@ pub enum LogCommand {
 pub enum StoreCommand {
     /// Make this record durable in both files.
     SaveEpochs(EpochRecord),
-    /// A snapshot from the leader begins. An earlier one that is not complete is dropped.
+    /// Start receiving a snapshot from the leader. An incomplete earlier one is dropped.
     InstallBegin {
         zxid: Zxid,
     },
@@ -156,28 +157,28 @@ pub enum StoreCommand {
     InstallAbort,
 }
 
-/// What has become of the commands.
+/// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogEvent {
     /// The log is durable up to here.
     Durable { upto: Zxid },
-    /// The log was truncated, durably: nothing after `last` is left.
+    /// The log was durably truncated after `last`.
     Truncated { last: Zxid },
     /// A snapshot from the leader is durable and has replaced the log.
     Installed { zxid: Zxid },
-    /// A snapshot from the leader could not be installed. Log and snapshots are as before; what was
-    /// appended after it is dropped.
+    /// A snapshot from the leader could not be installed. The log and the snapshots are unchanged,
+    /// and entries appended after the install command are dropped.
     InstallFailed { reason: &'static str },
     /// This record is durable in both files.
     EpochsDurable(EpochRecord),
-    /// The disk is full (true) or has space again (false). Appends that are not durable yet wait
-    /// and are tried again at the store's deadline.
+    /// The disk is full (true) or has space again (false). Appends that are not durable yet are
+    /// retried at the store's deadline.
     Full(bool),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoreEvent {
-    /// Recovery is done; commands may be given.
+    /// Recovery has finished, and the store accepts commands.
     Recovered(Recovered),
     Log(LogEvent),
     /// A snapshot of this server is durable. Older log segments and snapshots may have been
@@ -185,7 +186,7 @@ pub enum StoreEvent {
     SnapshotDurable {
         zxid: Zxid,
     },
-    /// A snapshot of this server could not be written. Nothing is lost; it can be tried again
+    /// A snapshot of this server could not be written. Nothing is lost, and it can be retried
     /// later.
     SnapshotFailed {
         zxid: Zxid,

@@ -1,13 +1,13 @@
 //! File names of the store.
 //!
-//! Numbers are written as sixteen lower-case hex digits, so names sort like their numbers. A file
-//! with any other name is not ours and is left alone. A name that ends in `.tmp` was never relied
-//! on; recovery deletes the file.
+//! Numbers are written as sixteen lower-case hex digits, so names sort like their numbers. The
+//! store ignores files with any other name. A file whose name ends in `.tmp` was never relied on,
+//! and recovery deletes it.
 
 use crate::base::ids::Zxid;
 
-/// All numbers in names are smaller than this, so there is always a next one. A file with a greater
-/// one was not written by this program.
+/// Exclusive upper bound of the numbers in file names, so that incrementing one cannot overflow. A
+/// file with a greater number was not written by Gamekeeper.
 pub(super) const NUMBER_END: u64 = 1 << 62;
 
 /// The first copy of the epoch record.
@@ -16,7 +16,7 @@ pub(super) const EPOCH_A: &str = "epoch.a";
 pub(super) const EPOCH_B: &str = "epoch.b";
 pub(super) const MARK: &str = "mark";
 
-/// What a file is, according to its name.
+/// The kind of a file, according to its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum FileKind {
     Segment(u64),
@@ -35,9 +35,9 @@ pub(super) enum FileKind {
     },
     /// An epoch file or the high-water mark.
     Small,
-    /// One of these that was not finished.
+    /// An unfinished epoch file or high-water mark.
     SmallTemp,
-    Foreign,
+    Unknown,
 }
 
 pub(super) fn segment(id: u64) -> String {
@@ -91,7 +91,7 @@ pub(super) fn parse(file: &str) -> FileKind {
             .map(|((generation, _), serial)| FileKind::SnapshotTemp { generation, serial }),
         _ => None,
     };
-    known.unwrap_or(FileKind::Foreign)
+    known.unwrap_or(FileKind::Unknown)
 }
 
 fn number(text: &str) -> Option<u64> {
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_foreign() {
+    fn other_names_are_not_recognised() {
         for name in [
             "log.7",
             "log.000000000000000G",
@@ -146,7 +146,7 @@ mod tests {
             "",
             "log.0000000000000001.tmp.tmp",
         ] {
-            assert_eq!(parse(name), FileKind::Foreign, "{name}");
+            assert_eq!(parse(name), FileKind::Unknown, "{name}");
         }
     }
 }

@@ -1,8 +1,9 @@
-//! Reads one file in pieces and skips unreadable sectors.
+//! Reads one file in chunks and skips unreadable sectors.
 //!
-//! When a piece cannot be read, it is read again sector by sector, so that one bad sector does not
-//! hide the good records next to it. Unreadable sectors are replaced by zeroes, which fail every
-//! checksum, and their end is remembered, because unreadable differs from never written.
+//! A chunk that cannot be read is retried sector by sector, so that one bad sector does not hide
+//! the valid records next to it. Unreadable sectors are replaced by zeroes, which fail every
+//! checksum. The end of the last one is recorded, because recovery must distinguish unreadable
+//! bytes from unwritten ones.
 
 use crate::base::disk::{DiskError, DiskOp, DiskValue};
 use bytes::{Bytes, BytesMut};
@@ -124,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_shorter_than_listed_ends_where_it_ends() {
+    fn a_file_shorter_than_listed_is_read_to_its_actual_end() {
         let mut reader = FileReader::new("f".into(), 100, 64);
         reader.completed(Ok(DiskValue::Bytes(Bytes::from_static(b"abc"))));
         reader.completed(Ok(DiskValue::Bytes(Bytes::new())));

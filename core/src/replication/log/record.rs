@@ -1,11 +1,10 @@
 //! One log record.
 //!
 //! The checksum in a record's header covers its segment and offset as well as its zxid and length.
-//! So a record that was written to the wrong position is detected there, and so are the old bytes
-//! at the position it should have been written to (row D13). `synced_upto` is the offset up to
-//! which the segment was durable when the record was written: if anything before it is missing, it
-//! was lost (row D3). The header has a checksum of its own, so it proves this even if the payload
-//! is damaged.
+//! A misdirected write is therefore detected both where it landed and at its intended position,
+//! which holds stale bytes (row D13). `synced_upto` is the offset up to which the segment was
+//! durable when the record was written: anything missing before that offset was lost (row D3). The
+//! header has its own checksum, so it proves this even if the payload is corrupt.
 
 use super::Entry;
 use crate::base::ids::Zxid;
@@ -14,12 +13,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// Length of the header, bytes.
 pub(super) const RECORD_HEADER_BYTES: usize = 32;
-/// Records begin at multiples of this, which makes searching for them faster.
+/// Records are aligned to this many bytes, which speeds up scanning for them.
 pub(super) const ALIGN: u64 = 8;
 
 const MAGIC: u32 = 0x474b_5231;
 
-/// Largest payload in any configuration, bytes. A header with a greater length is damaged.
+/// Maximum payload size in any configuration, in bytes. A header with a greater length is corrupt.
 const PAYLOAD_BYTES_MAX: usize = txn_bytes_max(FRAME_BYTES_CEILING);
 
 /// A position in the log: a segment and an offset in it. There is no segment 0.
@@ -86,7 +85,7 @@ pub(super) fn encode(buf: &mut BytesMut, position: LogPosition, synced_upto: u64
     buf.put_bytes(0, padding);
 }
 
-/// Reads the header at `position`; `None` when it is damaged or belongs to another position.
+/// Reads the header at `position`. Returns `None` if it is corrupt or belongs to another position.
 pub(super) fn header(bytes: &[u8], position: LogPosition) -> Option<RecordHeader> {
     let bytes = bytes.get(..RECORD_HEADER_BYTES)?;
     if u32_at(bytes, 0) != MAGIC {
@@ -103,8 +102,8 @@ pub(super) fn header(bytes: &[u8], position: LogPosition) -> Option<RecordHeader
     good.then_some(head)
 }
 
-/// The record whose header is at the start of `bytes`; `None` when the payload is damaged. It is a copy,
-/// so that keeping one entry does not keep a whole segment in memory.
+/// Reads the record whose header is at the start of `bytes`. Returns `None` if the payload is
+/// corrupt. The payload is copied, so that one entry does not keep a whole segment in memory.
 pub(super) fn body(bytes: &[u8], head: &RecordHeader) -> Option<Entry> {
     let payload = bytes.get(RECORD_HEADER_BYTES..RECORD_HEADER_BYTES + head.len as usize)?;
     (crc32fast::hash(payload) == head.body_crc).then(|| Entry {
@@ -125,14 +124,14 @@ fn header_crc(head: &RecordHeader, position: LogPosition) -> u32 {
     crc32fast::hash(&bytes)
 }
 
-/// The caller has checked the length.
+/// Reads a little-endian `u32`. The caller must have checked the length.
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let mut raw = [0; 4];
     raw.copy_from_slice(&bytes[at..at + 4]);
     u32::from_le_bytes(raw)
 }
 
-/// The caller has checked the length.
+/// Reads a little-endian `u64`. The caller must have checked the length.
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     let mut raw = [0; 8];
     raw.copy_from_slice(&bytes[at..at + 8]);
@@ -182,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_is_detected() {
         let bytes = written(b"a payload");
         for bit in 0..(RECORD_HEADER_BYTES + 9) * 8 {
             let mut bad = bytes.to_vec();

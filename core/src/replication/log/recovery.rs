@@ -1,9 +1,10 @@
 //! Recovery: reads the directory, decides what it contains, and repairs it.
 //!
-//! It reads, in this order: the list of files; the small files and the header of every segment;
-//! snapshots from the newest down to the first good one; the segments from that snapshot on.
-//! `recovery_plan` decides what that means and `repair` writes what is necessary.
-//! [`StoreEvent::Recovered`] is reported at the end. Nothing is written before everything is read.
+//! Recovery reads, in this order: the directory listing; the small files and the header of every
+//! segment; snapshots, newest first, until one is valid; the segments that follow that snapshot.
+//! `recovery_plan` interprets the result and `repair` performs the necessary writes.
+//! [`StoreEvent::Recovered`] is reported at the end. Nothing is written until everything has been
+//! read.
 
 use super::epochs::{COPY_BYTES_MAX, EpochCopy, FORMAT, format_of};
 use super::high_water_mark::{self, HighWaterMark};
@@ -48,15 +49,15 @@ enum RecoveryWork {
     Full(Mono),
 }
 
-/// What the running store starts from.
+/// The initial state of the running store.
 #[derive(Clone, Debug)]
 pub(super) struct RecoveredStore {
     pub repair: Repair,
     /// The epoch record in both files.
     pub epochs: Option<EpochCopy>,
-    /// No generation from this one on was ever used.
+    /// The first generation that has never been used.
     pub next_generation: u64,
-    /// No serial number of a temporary snapshot from this one on was ever used.
+    /// The first serial number that no temporary snapshot has used.
     pub next_serial: u64,
     pub report: Recovered,
 }
@@ -72,12 +73,12 @@ pub(super) struct Recovery {
     format: Option<u32>,
     stage: RecoveryStage,
     work: RecoveryWork,
-    /// True from the first time the disk was full on.
+    /// True once a disk-full error has occurred.
     full: bool,
 }
 
 impl Recovery {
-    /// Starts with the list of files.
+    /// Starts recovery by listing the directory.
     pub fn begin(config: StoreConfig, jobs: &mut Jobs, out: &mut StoreOut) -> Recovery {
         let job = jobs.all(DiskLane::Log, [DiskOp::List], out);
         Recovery {
@@ -109,14 +110,15 @@ impl Recovery {
         }
     }
 
-    /// Tries the repair again after the disk was full.
+    /// Retries the repair after a disk-full error.
     pub fn timer(&mut self, now: Mono, jobs: &mut Jobs, out: &mut StoreOut) {
         if matches!(self.work, RecoveryWork::Full(until) if until <= now) {
             self.repair(jobs, out);
         }
     }
 
-    /// Handles a finished job. `Ok(Some)` when recovery is done, an error when the store must stop.
+    /// Handles a finished job. Returns `Ok(Some)` when recovery is done, and an error if the store
+    /// must stop.
     pub fn finished(
         &mut self,
         job: JobId,
@@ -172,7 +174,7 @@ impl Recovery {
                 }
                 Err(failure) => return Err(failure.reason("recovery")),
             },
-            RecoveryWork::Idle | RecoveryWork::Full(..) => unreachable!("no job is under way"),
+            RecoveryWork::Idle | RecoveryWork::Full(..) => unreachable!("no job is in flight"),
         }
         self.read_next(jobs, out);
         Ok(None)
@@ -235,10 +237,11 @@ impl Recovery {
     }
 
     fn repair(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
-        // On a full disk nothing is written again without need.
-        let moved_bytes_max = match self.full {
-            true => 0,
-            false => self.config.batch_bytes_max as u64,
+        // On a full disk, records are rewritten only if necessary.
+        let moved_bytes_max = if self.full {
+            0
+        } else {
+            self.config.batch_bytes_max as u64
         };
         let plan = Box::new(
             self.contents
@@ -247,7 +250,7 @@ impl Recovery {
         let mut repair = repair::plan_repair(&mut self.listing, &self.contents, &plan);
         let mut steps = std::mem::take(&mut repair.steps);
         if self.is_unrepaired(&plan) {
-            // Listing changes nothing.
+            // A job needs at least one operation, and listing modifies nothing.
             steps = vec![JobStep::all(vec![DiskOp::List])];
         }
         let job = jobs.start(DiskLane::Log, steps, out);
@@ -318,7 +321,7 @@ impl Recovery {
                 }
                 FileKind::SmallTemp => listing.temps.push(file.clone()),
                 FileKind::Small => self.contents.second_copy |= file == EPOCH_B,
-                FileKind::Foreign => {}
+                FileKind::Unknown => {}
             }
             self.lens.insert(file, len);
         }
@@ -326,8 +329,8 @@ impl Recovery {
     }
 
     /// Ignores a last segment that is shorter than a header, unless the mark proves that it was in
-    /// use. This program never leaves such a file under that name, but one left by somebody else
-    /// must not prevent a start (ZOOKEEPER-2332). The repair deletes it.
+    /// use. Gamekeeper never leaves such a file under a final name, but one from another source
+    /// must not prevent startup (ZOOKEEPER-2332). The repair deletes it.
     fn forget_unfinished_segments(&mut self) {
         let marked = self.contents.mark.map(|m| m.position.segment);
         while let Some((id, None)) = self.contents.active_segment()

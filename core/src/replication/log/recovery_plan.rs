@@ -1,23 +1,23 @@
-//! Decides from the files found whether the log is complete, torn or damaged. A pure function.
+//! A pure function that decides from the files found whether the log is complete, torn or corrupt.
 //!
-//! The log is the chain of segments to which the active segment leads back (see `segment`). It is
-//! followed from the newest good snapshot on, record by record, where each zxid must follow the one
-//! before. The point where this stops is either the end of the log or a gap:
+//! The log is the chain of segments that ends in the active segment (see `segment`). Recovery walks
+//! it record by record from the newest valid snapshot, and requires each zxid to follow the
+//! previous one. The walk stops either at the end of the log or at a gap:
 //!
-//! | it stops | meaning |
+//! | the walk stops | meaning |
 //! |---|---|
-//! | in a closed segment before its end | damage: a segment is closed only when it is durable |
-//! | in the active segment, and something proves that more was durable | damage (row D3) |
-//! | in the active segment, at unreadable bytes | damage: unreadable is not the same as torn |
+//! | in a closed segment before its end | corruption: a segment is closed only when it is durable |
+//! | in the active segment, and more is proven to have been durable | corruption (row D3) |
+//! | in the active segment, at unreadable bytes | corruption: unreadable is not the same as torn |
 //! | in the active segment, otherwise | the end of the log: nothing after it was reported durable, so it is removed |
 //! | anywhere, but the snapshot covers what is missing | harmless: continue after the gap |
 //!
 //! Three things prove how far the active segment was durable: `sealed` in its header, the
-//! `synced_upto` of any good record, and the high-water mark. A damaged header of the active
-//! segment is damage and not a crash while it was created, because a segment gets its name only
-//! when its header is durable. Damage that is reported without need only costs time, but a lost
-//! acknowledgement that is not noticed can lose data. So whatever a single fault can have caused
-//! counts as damage.
+//! `synced_upto` of any valid record, and the high-water mark. An invalid header in the active
+//! segment indicates corruption rather than a crash during creation, because a segment gets its
+//! name only when its header is durable. A false report of corruption only costs time, whereas an
+//! undetected loss of an acknowledged record can lose data. Anything that a single fault could have
+//! caused therefore counts as corruption.
 
 use super::epochs::{self, EpochCopy};
 use super::high_water_mark::HighWaterMark;
@@ -48,26 +48,26 @@ pub(super) struct ChainSegment {
 /// Everything found in the directory.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskContents {
-    /// By number; `None` for a damaged header.
+    /// The segment headers by segment id; `None` for a corrupt header.
     pub segments: BTreeMap<u64, Option<SegmentHeader>>,
-    /// By generation and zxid; false for those found damaged.
+    /// The snapshots by generation and zxid; false for those found corrupt.
     pub snapshots: BTreeMap<(u64, Zxid), bool>,
     pub chosen: Option<ChosenSnapshot>,
-    /// `None` when the file is missing or damaged.
+    /// The high-water mark; `None` if the file is missing or corrupt.
     pub mark: Option<HighWaterMark>,
     pub copies: [Option<EpochCopy>; 2],
-    /// True when the second epoch file exists, damaged or not: promises were made.
+    /// True if the second epoch file exists, corrupt or not, which proves that promises were made.
     pub second_copy: bool,
     /// The records of the segments that were read.
     pub scans: BTreeMap<u64, Scan>,
-    /// No generation from this one on was ever used.
+    /// The first generation that has never been used.
     pub next_generation: u64,
 }
 
-/// How the store continues.
+/// The state from which the store resumes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct RecoveryPlan {
-    /// Closed segments that stay, oldest first.
+    /// The closed segments that are retained, oldest first.
     pub closed: Vec<Closed>,
     /// The position that the new active segment follows.
     pub follows: LogPosition,
@@ -75,8 +75,8 @@ pub(super) struct RecoveryPlan {
     pub base: Zxid,
     /// The generation of the new segment.
     pub generation: u64,
-    /// Records that are written again into the new segment: those that are not proven to be durable,
-    /// and all of a short segment.
+    /// Records that are rewritten into the new segment: those that are not proven to be durable,
+    /// and all records of a short segment.
     pub carried: Vec<Entry>,
     /// Records after the snapshot that stay where they are.
     pub index: Vec<Indexed>,
@@ -100,7 +100,7 @@ impl RecoveryPlan {
     }
 }
 
-/// The log as far as it could be followed.
+/// The result of walking the log to its end or to its first gap.
 struct ChainWalk {
     last: Zxid,
     end: LogPosition,
@@ -109,19 +109,19 @@ struct ChainWalk {
     index: Vec<Indexed>,
     in_segment: Vec<FoundRecord>,
     stopped_in: usize,
-    damaged: bool,
+    corrupt: bool,
     covered_hole: bool,
 }
 
 impl DiskContents {
-    /// The segment with the greatest number, and its header unless that is damaged.
+    /// The segment with the greatest id, and its header unless that is corrupt.
     pub fn active_segment(&self) -> Option<(u64, Option<&SegmentHeader>)> {
         let (id, header) = self.segments.last_key_value()?;
         Some((*id, header.as_ref()))
     }
 
-    /// Snapshots to read, newest first: those of the log's generation, or all when the active
-    /// segment is damaged or missing.
+    /// The snapshots to read, newest first: those of the log's generation, or all of them if the
+    /// active segment is corrupt or missing.
     pub fn candidates(&self) -> Vec<(u64, Zxid)> {
         let keys = self.snapshots.keys().rev().copied();
         match self.active_segment() {
@@ -130,7 +130,7 @@ impl DiskContents {
         }
     }
 
-    /// The active segment and those it leads back to, oldest first.
+    /// The active segment and its chain of predecessors, oldest first.
     pub fn chain(&self) -> Vec<ChainSegment> {
         let mut segments = Vec::new();
         let mut next = self
@@ -161,8 +161,8 @@ impl DiskContents {
         first.map_or(Vec::new(), |first| segments.split_off(first))
     }
 
-    /// Segments to read, and how far. An active segment with a damaged header is read as well, for
-    /// the zxids in it.
+    /// The segments to scan, each with its end offset. An active segment with a corrupt header is
+    /// scanned too, to find the zxids in it.
     pub fn to_scan(&self) -> Vec<(u64, u64)> {
         if let Some((id, None)) = self.active_segment() {
             return vec![(id, u64::MAX)];
@@ -185,7 +185,8 @@ impl DiskContents {
             && mark.position == LogPosition::NONE
     }
 
-    /// How far the active segment is proven to have been durable; `None` when not even its name is.
+    /// The offset up to which the active segment is proven to have been durable; `None` if not even
+    /// its directory entry is proven durable.
     fn proven(&self, head: &SegmentHeader) -> Option<u64> {
         let scan = &self.scans[&head.id];
         let position = self.mark.unwrap_or_default().position;
@@ -209,7 +210,7 @@ impl DiskContents {
             index: Vec::new(),
             in_segment: Vec::new(),
             stopped_in: 0,
-            damaged: false,
+            corrupt: false,
             covered_hole: false,
         };
         for (n, segment) in segments.iter().enumerate() {
@@ -222,7 +223,7 @@ impl DiskContents {
                     let proven = self
                         .proven(&segment.header)
                         .unwrap_or(segment.header.sealed);
-                    walk.damaged = proven > at || scan.unreadable_end > at;
+                    walk.corrupt = proven > at || scan.unreadable_end > at;
                 }
                 Some(limit) => {
                     let next = segments[n + 1].header.base;
@@ -230,7 +231,7 @@ impl DiskContents {
                         continue;
                     }
                     if next > floor {
-                        walk.damaged = true;
+                        walk.corrupt = true;
                         return walk;
                     }
                     walk.covered_hole = true;
@@ -252,28 +253,28 @@ impl DiskContents {
         zxids.max().unwrap_or_default().max(mark.zxid)
     }
 
-    /// Makes the plan. All segments of [`DiskContents::to_scan`] must have been read. If the last one has
-    /// at most `moved_bytes_max`, the new one replaces it, so that restarts do not add files. A directory that
-    /// has lost something gets the new `incarnation`.
+    /// Computes the plan. All segments of [`DiskContents::to_scan`] must have been read. If the
+    /// last one holds at most `moved_bytes_max`, the new segment replaces it, so that restarts do
+    /// not accumulate files. A directory that has lost data gets the new `incarnation`.
     pub fn plan_recovery(&self, moved_bytes_max: u64, incarnation: Incarnation) -> RecoveryPlan {
         let segments = self.needed();
         let lost_segment = match self.active_segment() {
             Some((id, _)) => self.mark.is_none_or(|m| m.position.segment > id),
             None => !self.pristine(),
         };
-        let (mut plan, damaged) = if segments.is_empty() {
+        let (mut plan, corrupt) = if segments.is_empty() {
             (self.new_log(), !self.pristine())
         } else {
             let walk = self.walk(&segments);
-            let damaged = walk.damaged;
-            (self.continue_log(&segments, walk, moved_bytes_max), damaged)
+            let corrupt = walk.corrupt;
+            (self.continue_log(&segments, walk, moved_bytes_max), corrupt)
         };
         if self.snapshots.values().any(|good| !good) {
-            plan.probes.push("log: a damaged snapshot is skipped");
+            plan.probes.push("log: corrupt snapshot skipped");
         }
-        plan.condition = self.condition(&plan, damaged || lost_segment);
+        plan.condition = self.condition(&plan, corrupt || lost_segment);
         if plan.condition.lacks_data() {
-            plan.probes.push("log: damage found");
+            plan.probes.push("log: corruption detected");
             let last = plan.last().epoch();
             let copy = plan.epochs.get_or_insert_default();
             copy.seq += 1;
@@ -285,12 +286,12 @@ impl DiskContents {
         plan
     }
 
-    fn condition(&self, plan: &RecoveryPlan, is_log_damaged: bool) -> DiskCondition {
-        if is_log_damaged {
+    fn condition(&self, plan: &RecoveryPlan, is_log_corrupt: bool) -> DiskCondition {
+        if is_log_corrupt {
             let mark = self.known().max(successor(plan.last()));
-            return DiskCondition::Damaged { mark };
+            return DiskCondition::Corrupt { mark };
         }
-        // As `gamekeeper import` leaves it: a snapshot, but no part in any ensemble yet.
+        // `gamekeeper import` leaves a snapshot that belongs to no ensemble yet.
         let imported = plan
             .epochs
             .is_some_and(|c| c.record == EpochRecord::default())
@@ -304,7 +305,7 @@ impl DiskContents {
         } else if plan.epochs.is_none() {
             DiskCondition::PromisesLost
         } else {
-            DiskCondition::Whole
+            DiskCondition::Intact
         }
     }
 
@@ -315,7 +316,7 @@ impl DiskContents {
             closed: Vec::new(),
             follows: LogPosition::NONE,
             base: self.floor(),
-            // Without a good snapshot no old one may be used later.
+            // Without a valid snapshot, start a new generation so that no old one is used later.
             generation: snapshot.map_or(self.next_generation, |c| c.generation),
             carried: Vec::new(),
             index: Vec::new(),
@@ -328,7 +329,7 @@ impl DiskContents {
         }
     }
 
-    /// Continues the log where it could be followed to.
+    /// Plans to continue the log from where the walk stopped.
     fn continue_log(
         &self,
         segments: &[ChainSegment],
@@ -375,7 +376,7 @@ impl DiskContents {
         if !joined || walk.last < self.floor() {
             // The log ends before the snapshot, or there is a gap: start a new log after the
             // snapshot.
-            plan.probes.push("log: begins anew after the snapshot");
+            plan.probes.push("log: restarted after the snapshot");
             plan.carried = plan.tail.clone();
             return plan;
         }
@@ -386,8 +387,8 @@ impl DiskContents {
         plan.index = walk.index;
         plan.index.retain(|i| i.zxid <= base);
         if plan.floor() > base {
-            // The record of the snapshot's last transaction is written again, so its old position
-            // is void.
+            // The record of the snapshot's last transaction is rewritten, so its old position is
+            // obsolete.
             plan.floor_end = LogPosition::NONE;
         }
         plan.closed = self.closed_upto(follows);
@@ -416,7 +417,7 @@ impl DiskContents {
 }
 
 impl ChainWalk {
-    /// Follows one segment. False when it stopped before the last good record.
+    /// Walks one segment. Returns false if the walk stopped before the last valid record.
     fn follow_segment(&mut self, segment: &ChainSegment, scan: &Scan, floor: Zxid) -> bool {
         self.in_segment.clear();
         self.end = LogPosition {
@@ -427,8 +428,8 @@ impl ChainWalk {
             let zxid = found.entry.zxid;
             let follows = found.start == self.end.offset && self.last.precedes(zxid);
             if !follows {
-                // The first record of a later epoch would not show whether the hole had records of the
-                // old one after the snapshot.
+                // The first record of a later epoch cannot show whether the hole held records of
+                // the previous epoch that are newer than the snapshot.
                 let reached = zxid <= floor || (self.last <= floor && zxid == successor(floor));
                 if !reached || zxid <= self.last {
                     return false;

@@ -1,20 +1,21 @@
-//! What recovery writes before the store runs.
+//! The writes that recovery performs before the store runs.
 //!
-//! Every start creates a new active segment and writes into it the records that are not proven to
-//! be durable. They may only be visible because a process stopped after a sync that failed (row D5:
-//! the pages look clean but the disk has the old bytes) or never happened (row D1). Syncing the old
-//! file again would prove nothing. The same holds for the small files. The order:
+//! Every start creates a new active segment and copies into it the records that are not proven to
+//! be durable. Such records may exist only in the page cache, because the previous process stopped
+//! after a sync that failed (row D5: the pages look clean but the disk has the old bytes) or never
+//! happened (row D1). Syncing the old file again would prove nothing. The same applies to the small
+//! files. The steps are:
 //!
-//! 1. Delete temporary files of earlier processes, and the zeroes at the end of the log: on a full disk
-//!    they may have the space that the other steps need.
-//! 2. Replace both epoch files. If something is lost, the directory has a new
-//!    [`Incarnation`](crate::base::Incarnation) from here on.
+//! 1. Delete the temporary files of earlier processes, and the zeroes at the end of the log. On a
+//!    full disk they may occupy the space that the other steps need.
+//! 2. Replace both epoch files. If data was lost, this gives the directory a new
+//!    [`Incarnation`](crate::base::Incarnation).
 //! 3. Replace the mark.
-//! 4. Create the new segment. From here on any later start makes the same decision.
-//! 5. Delete what is void.
+//! 4. Create the new segment. After this step, every later start makes the same decision.
+//! 5. Delete obsolete files.
 //!
-//! After a power cut between two of these, recovery comes to the same result. After a full disk
-//! everything is repeated with another segment.
+//! After a power loss between two steps, recovery reaches the same result. After a disk-full error,
+//! all steps are repeated with a new segment id.
 
 use super::epochs;
 use super::high_water_mark::HighWaterMark;
@@ -23,7 +24,7 @@ use super::names::{self, MARK};
 use super::record::LogPosition;
 use super::recovery_plan::{DiskContents, RecoveryPlan};
 use super::segment::SegmentHeader;
-use super::writer::{Indexed, LogLayout, cut_file, open_steps};
+use super::writer::{Indexed, LogLayout, open_steps, truncate_file};
 use crate::base::disk::DiskOp;
 use crate::base::ids::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,13 +34,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Listing {
     pub segments: BTreeMap<u64, u64>,
     pub temps: Vec<String>,
-    /// No segment number from this one on was ever used.
+    /// The first segment id that has never been used.
     pub next_segment: u64,
-    /// No serial number of a temporary snapshot from this one on was ever used.
+    /// The first serial number that no temporary snapshot has used.
     pub next_serial: u64,
 }
 
-/// One attempt to repair, and the state after it succeeds.
+/// One repair attempt, and the state after it succeeds.
 #[derive(Clone, Debug)]
 pub(super) struct Repair {
     pub steps: Vec<JobStep>,
@@ -95,7 +96,7 @@ pub(super) fn plan_repair(
     }
     steps.extend(replace_file(MARK, names::temp(MARK), mark.file()));
     steps.extend(open_steps(&header, data));
-    steps.extend(remove_void(listing, contents, plan));
+    steps.extend(remove_obsolete(listing, contents, plan));
 
     // If this attempt fails, the next one deletes these.
     listing.temps = vec![
@@ -113,21 +114,25 @@ pub(super) fn plan_repair(
     }
 }
 
-fn remove_void(listing: &Listing, contents: &DiskContents, plan: &RecoveryPlan) -> Vec<JobStep> {
+fn remove_obsolete(
+    listing: &Listing,
+    contents: &DiskContents,
+    plan: &RecoveryPlan,
+) -> Vec<JobStep> {
     let mut steps = Vec::new();
     let follows = plan.follows;
     let longer = |len: &u64| *len > follows.offset;
     if listing.segments.get(&follows.segment).is_some_and(longer) {
-        steps.push(cut_file(follows));
+        steps.push(truncate_file(follows));
     }
     let kept = |id: &u64| plan.closed.iter().any(|c| c.id == *id);
     let segments = listing.segments.keys().filter(|id| !kept(id));
     let snapshots = kept_snapshots(contents, plan);
-    let void = contents.snapshots.keys();
-    let void = void.filter(|key| !snapshots.contains(key));
+    let obsolete = contents.snapshots.keys();
+    let obsolete = obsolete.filter(|key| !snapshots.contains(key));
     let segments = segments.map(|id| names::segment(*id));
-    let void = void.map(|(generation, zxid)| names::snapshot(*generation, *zxid));
-    steps.push(delete_files(segments.chain(void)));
+    let obsolete = obsolete.map(|(generation, zxid)| names::snapshot(*generation, *zxid));
+    steps.push(delete_files(segments.chain(obsolete)));
     steps.push(JobStep::all(vec![DiskOp::SyncDir]));
     steps
 }

@@ -1,19 +1,19 @@
-//! The header of a log segment, and the search for all good records in it.
+//! The header of a log segment, and the scan for all valid records in it.
 //!
-//! The header says what the segment follows: a position in an earlier segment, and the zxid of the
-//! record that ends there. A segment gets its name only when its first bytes are durable. So each
-//! of these is atomic:
+//! The header names the segment's predecessor: a position in an earlier segment, and the zxid of
+//! the record that ends there. A segment gets its name only when its first bytes are durable. Each
+//! of these operations is therefore atomic:
 //!
-//! * Starting a new segment because the last one is full: it follows the end of that segment.
-//! * Truncation (TRUNC): the new segment follows an earlier position, and everything between is
-//!   void.
-//! * Installing a leader's snapshot: the new segment follows nothing, and all older segments are
-//!   void.
+//! * Rolling over a full segment: the new segment follows the end of the full one.
+//! * Truncation (TRUNC): the new segment follows an earlier position, and everything in between is
+//!   obsolete.
+//! * Installing a leader's snapshot: the new segment has no predecessor, and all older segments are
+//!   obsolete.
 //!
-//! The segment with the greatest number is the active one. The log consists of it and the segments
-//! it leads back to. A void segment that reappears after a power cut, because its deletion was not
-//! durable, is not in that chain. `sealed` is the length that was durable when the segment got its
-//! name (see `repair`); like a record's `synced_upto` it proves what was durable.
+//! The segment with the greatest id is the active one. The log consists of that segment and its
+//! chain of predecessors. An obsolete segment that reappears after a power loss, because its
+//! deletion was not durable, is not in that chain. `sealed` is the length that was durable when the
+//! segment got its name (see `repair`); like a record's `synced_upto`, it is proof of durability.
 
 use super::Entry;
 use super::names::NUMBER_END;
@@ -45,8 +45,8 @@ pub(super) struct SegmentHeader {
 }
 
 impl SegmentHeader {
-    /// The bytes of a new segment: this header with `sealed` filled in, and `carried` records. Also
-    /// returns the end offset of each record.
+    /// Encodes a new segment: this header with `sealed` filled in, followed by the `carried`
+    /// records. Also returns the end offset of each record.
     pub fn encode_with(mut self, carried: &[Entry]) -> (SegmentHeader, Bytes, Vec<u64>) {
         let mut records = BytesMut::new();
         let mut ends = Vec::with_capacity(carried.len());
@@ -76,7 +76,8 @@ impl SegmentHeader {
         (self, buf.freeze(), ends)
     }
 
-    /// Reads the header of segment `id`; `None` when it is damaged or belongs to another segment.
+    /// Reads the header of segment `id`. Returns `None` if it is corrupt or belongs to another
+    /// segment.
     pub fn decode(bytes: &[u8], id: u64) -> Option<SegmentHeader> {
         let bytes = bytes.get(..HEADER_BYTES as usize)?;
         if u64_at(bytes, 0) != MAGIC
@@ -100,7 +101,7 @@ impl SegmentHeader {
     }
 }
 
-/// A good record and its position.
+/// A valid record and its position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct FoundRecord {
     pub entry: Entry,
@@ -108,18 +109,18 @@ pub(super) struct FoundRecord {
     pub end: u64,
 }
 
-/// All good records of a segment. Whether something is missing is decided in `recovery_plan`.
+/// All valid records of a segment. `recovery_plan` decides whether any are missing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Scan {
-    /// By offset. There may be gaps.
+    /// The records in order of offset. There may be gaps.
     pub found: Vec<FoundRecord>,
-    /// The greatest `synced_upto` in any good header: the segment was durable up to here.
+    /// The greatest `synced_upto` in any valid header: the segment was durable up to this offset.
     pub synced: u64,
-    /// The greatest zxid in any good header.
+    /// The greatest zxid in any valid header.
     pub zxid_max: Zxid,
     /// The end of the last unreadable sector.
     pub unreadable_end: u64,
-    /// There are only zeroes from here on.
+    /// The offset after which the segment holds only zeroes.
     pub used: u64,
 }
 
@@ -130,7 +131,7 @@ impl Scan {
     }
 }
 
-/// Searches segment `id` from its first record to `limit`.
+/// Scans segment `id` from its first record to `limit`.
 pub(super) fn scan(bytes: &[u8], id: u64, limit: u64, unreadable_end: u64) -> Scan {
     let mut scan = Scan {
         unreadable_end: unreadable_end.min(limit),
@@ -160,9 +161,9 @@ pub(super) fn scan(bytes: &[u8], id: u64, limit: u64, unreadable_end: u64) -> Sc
                 });
                 at = next;
             }
-            // The length in a good header is right, but the damaged payload may hide the start of
-            // another record if it was overwritten. So the search continues with the next aligned
-            // offset.
+            // The length in a valid header is correct, but if the corrupt payload was overwritten
+            // it may contain the start of another record. The scan therefore continues at the next
+            // aligned offset.
             None => at += ALIGN,
         }
     }
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn header_reads_back_and_every_flipped_bit_is_noticed() {
+    fn header_round_trips_and_every_flipped_bit_is_detected() {
         let (written, bytes, _) = header().encode_with(&[]);
         assert_eq!(SegmentHeader::decode(&bytes, 5), Some(written));
         assert_eq!(SegmentHeader::decode(&bytes, 6), None);
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn scan_finds_good_records_before_and_after_a_damaged_one() {
+    fn scan_finds_valid_records_before_and_after_a_corrupt_one() {
         let carried = [entry(11, 40), entry(12, 40), entry(13, 3)];
         let (_, bytes, ends) = header().encode_with(&carried);
         let mut bad = bytes.to_vec();
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn the_header_of_a_damaged_payload_still_counts() {
+    fn the_header_of_a_corrupt_payload_still_counts() {
         let mut buf = BytesMut::from(&header().encode_with(&[]).1[..]);
         let position = LogPosition {
             segment: 5,

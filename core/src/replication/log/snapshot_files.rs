@@ -1,13 +1,14 @@
-//! Snapshot files: their format, writing them, and which of them are kept.
+//! Snapshot files: format, writing and retention.
 //!
-//! A snapshot is written under a temporary name, synced and renamed, and the directory is synced.
-//! Only then is it used (row D4). Its trailer holds length and checksum of the content and repeats
-//! zxid and generation. A snapshot of this server gets its name only when the log is durable up to
-//! its zxid, so the log never ends before a snapshot.
+//! A snapshot is written under a temporary name, synced and renamed, and then the directory is
+//! synced. Only then is it used (row D4). Its trailer holds the length and checksum of the content,
+//! and a checksum that covers the zxid and generation. A local snapshot gets its name only when the
+//! log is durable up to its zxid, so the log never ends before a snapshot.
 //!
-//! As many snapshots are kept as the configuration says, and the log from the oldest of them on (row
-//! D11). The two newest are known to be good when others are deleted: this process has written one of
-//! them, and the other one too, or its recovery has read it (ZOOKEEPER-3231).
+//! The store retains the configured number of snapshots, and the log back to the oldest of them
+//! (row D11). When older snapshots are deleted, the two newest are known to be valid: this process
+//! has written one of them, and has either written the other or read it during recovery
+//! (ZOOKEEPER-3231).
 
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
@@ -49,7 +50,8 @@ fn trailer(generation: u64, zxid: Zxid, body_len: u64, body_crc: u32) -> Bytes {
     buf.freeze()
 }
 
-/// The content of a snapshot file; `None` when it is damaged or has another zxid or generation.
+/// Returns the content of a snapshot file, or `None` if it is corrupt or has another zxid or
+/// generation.
 pub(super) fn read(file: &Bytes, generation: u64, zxid: Zxid) -> Option<Bytes> {
     let body_len = (file.len() as u64).checked_sub(HEADER_BYTES + TRAILER_BYTES)?;
     let end = (HEADER_BYTES + body_len) as usize;
@@ -64,8 +66,8 @@ pub(super) fn read(file: &Bytes, generation: u64, zxid: Zxid) -> Option<Bytes> {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum SnapshotStage {
     Filling,
-    /// All chunks were given. Waits for its writes, and for the log if it is a snapshot of this
-    /// server.
+    /// All chunks have been submitted. The writer waits for its writes and, for a local snapshot,
+    /// for the log.
     Ended,
     Naming(JobId),
     /// Durable under its final name.
@@ -78,8 +80,8 @@ struct SnapshotWriter {
     generation: u64,
     temp: String,
     offset: u64,
-    /// Bytes written since the last sync. A sync of the log may have to wait until the disk has them,
-    /// so they are synced in small parts.
+    /// Bytes written since the last sync. A log sync may have to wait for them to reach the disk,
+    /// so they are synced in small increments.
     unsynced: usize,
     body_crc: crc32fast::Hasher,
     writes: BTreeMap<JobId, usize>,
@@ -218,7 +220,8 @@ pub(super) struct Snapshots {
 }
 
 impl Snapshots {
-    /// No generation and no serial number from the `next` ones on was ever used.
+    /// Creates the set. `next_generation` and `next_serial` are the first values that have never
+    /// been used.
     pub fn new(
         kept: usize,
         unsynced_max: usize,
@@ -258,7 +261,7 @@ impl Snapshots {
         }
     }
 
-    /// Called after the last chunk.
+    /// Ends the local snapshot after its last chunk.
     pub fn end(&mut self) {
         if let Some(local) = &mut self.local {
             assert_eq!(
@@ -294,7 +297,7 @@ impl Snapshots {
         install.chunk(data, self.unsynced_max, jobs, out);
     }
 
-    /// Called after the last chunk.
+    /// Ends the leader's snapshot after its last chunk.
     pub fn install_end(&mut self, zxid: Zxid) {
         let install = self.install.as_mut().expect("an install has begun");
         assert_eq!(
@@ -302,7 +305,10 @@ impl Snapshots {
             SnapshotStage::Filling,
             "the snapshot has already ended"
         );
-        assert_eq!(install.zxid, zxid, "another snapshot was given");
+        assert_eq!(
+            install.zxid, zxid,
+            "the zxid differs from that of the received snapshot"
+        );
         install.stage = SnapshotStage::Ended;
     }
 
@@ -313,24 +319,27 @@ impl Snapshots {
         }
     }
 
-    /// The log now starts from the leader's snapshot: deletes all other snapshots.
+    /// Deletes all other snapshots once the log starts from the leader's snapshot.
     pub fn installed(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
-        let install = self.install.take().expect("an install is under way");
+        let install = self.install.take().expect("an install is in progress");
         if let Some(local) = self.local.take() {
             out.events
                 .push(StoreEvent::SnapshotFailed { zxid: local.zxid });
             local.remove_temp(jobs, out);
         }
-        let void = std::mem::take(&mut self.files);
-        let void: Vec<String> = void.iter().map(|(g, z)| names::snapshot(*g, *z)).collect();
+        let obsolete = std::mem::take(&mut self.files);
+        let obsolete: Vec<String> = obsolete
+            .iter()
+            .map(|(g, z)| names::snapshot(*g, *z))
+            .collect();
         self.files.insert((install.generation, install.zxid));
-        if !void.is_empty() {
-            jobs.start(DiskLane::Snapshot, vec![delete_files(void)], out);
+        if !obsolete.is_empty() {
+            jobs.start(DiskLane::Snapshot, vec![delete_files(obsolete)], out);
         }
     }
 
-    /// Handles a finished job. `None` when the job belongs to another module; an error when the
-    /// store must stop.
+    /// Handles a finished job. Returns `None` if the job belongs to another module, and an error if
+    /// the store must stop.
     pub fn finished(
         &mut self,
         job: JobId,
@@ -353,7 +362,7 @@ impl Snapshots {
             if failure.directory_unsynced() {
                 return Some(Err(failure.reason("snapshot")));
             }
-            return Some(Ok(self.give_up(local, jobs, out)));
+            return Some(Ok(self.abandon(local, jobs, out)));
         }
         if writer.stage != SnapshotStage::Named {
             return Some(Ok(SnapshotProgress::None));
@@ -367,7 +376,7 @@ impl Snapshots {
         Some(Ok(SnapshotProgress::LocalNamed(zxid)))
     }
 
-    /// Continues what waited for the log, which is durable up to `durable`.
+    /// Resumes snapshots that were waiting for the log, which is now durable up to `durable`.
     pub fn advance(&mut self, durable: Zxid, jobs: &mut Jobs, out: &mut StoreOut) {
         if let Some(local) = self.local.as_mut().filter(|w| w.zxid <= durable) {
             local.advance(jobs, out);
@@ -377,8 +386,8 @@ impl Snapshots {
         }
     }
 
-    /// Removes snapshots older than the kept ones. Returns their names and the zxid from which the
-    /// log is still needed, or `None` while there are fewer.
+    /// Removes the snapshots beyond the retention count. Returns their names and the zxid from
+    /// which the log is still needed, or `None` while there are fewer snapshots than that count.
     pub fn retire(&mut self) -> Option<(Vec<String>, Zxid)> {
         let oldest = *self.files.iter().rev().nth(self.kept - 1)?;
         let newer = self.files.split_off(&oldest);
@@ -387,7 +396,7 @@ impl Snapshots {
         Some((names, oldest.1))
     }
 
-    fn give_up(&mut self, local: bool, jobs: &mut Jobs, out: &mut StoreOut) -> SnapshotProgress {
+    fn abandon(&mut self, local: bool, jobs: &mut Jobs, out: &mut StoreOut) -> SnapshotProgress {
         if local {
             let writer = self.local.take().expect("the snapshot that failed");
             writer.remove_temp(jobs, out);

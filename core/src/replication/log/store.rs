@@ -1,10 +1,10 @@
-//! The store as one machine: first recovery, then log, snapshots, epochs and high-water mark
-//! together.
+//! The store as one state machine: recovery first, then the log, snapshots, epochs and high-water
+//! mark together.
 //!
-//! It takes completions ([`Store::step`]) and timeouts ([`Store::timer`]) and returns disk
-//! operations and events. Each module works on its own. This file passes on what one must know of
-//! another: a durable log lets a snapshot get its name, and a durable snapshot lets old log
-//! segments be deleted. After [`StoreEvent::Failed`] it does nothing any more.
+//! The store takes completions ([`Store::step`]) and timeouts ([`Store::timer`]) and returns disk
+//! operations and events. Its modules are independent, and this file coordinates them: a durable
+//! log allows a snapshot to get its final name, and a durable snapshot allows old log segments to
+//! be deleted. After [`StoreEvent::Failed`] the store ignores all input.
 
 use super::epochs::EpochSaver;
 use super::high_water_mark::HighWaterMarkWriter;
@@ -35,8 +35,8 @@ enum StorePhase {
 
 /// Log, snapshots and epochs of one server.
 ///
-/// Commands may be given after [`StoreEvent::Recovered`]. They are carried out in order, and each
-/// is answered by an event once it is durable.
+/// The store accepts commands after [`StoreEvent::Recovered`]. It executes them in order, and
+/// reports each with an event once it is durable.
 #[derive(Clone, Debug)]
 pub struct Store {
     config: StoreConfig,
@@ -93,7 +93,7 @@ impl Store {
         }
     }
 
-    /// To be called at [`Store::deadline`]; an earlier call does no harm.
+    /// Handles a timeout. Call it at [`Store::deadline`]; an earlier call is harmless.
     pub fn timer(&mut self, now: Mono, out: &mut StoreOut) {
         let jobs = &mut self.jobs;
         match &mut self.phase {
@@ -121,8 +121,9 @@ impl Store {
         }
     }
 
-    /// Changes the log; a [`LogEvent`] follows. Unless a sync is under way, an entry is written at the next
-    /// [`Store::timer`], which is due at once: entries that come together share a sync.
+    /// Submits a change to the log; a [`LogEvent`] follows. Unless a sync is in flight, an entry is
+    /// written at the next [`Store::timer`], which is due immediately. Entries that arrive together
+    /// therefore share a sync (group commit).
     pub fn log(&mut self, command: LogCommand, out: &mut StoreOut) {
         self.with(|running, jobs| match command {
             LogCommand::Append(_) => running.log.command(command),
@@ -167,14 +168,14 @@ impl Store {
         });
     }
 
-    /// Adds a chunk; [`Store::snapshot_backlog_bytes`] tells when to wait.
+    /// Adds a chunk. Use [`Store::snapshot_backlog_bytes`] for backpressure.
     pub fn snapshot_chunk(&mut self, data: Bytes, out: &mut StoreOut) {
         self.with(|running, jobs| running.snapshots.chunk(data, jobs, out));
     }
 
-    /// To be called after the last chunk. [`StoreEvent::SnapshotDurable`] or
+    /// Ends the snapshot after its last chunk. [`StoreEvent::SnapshotDurable`] or
     /// [`StoreEvent::SnapshotFailed`] follows; the latter may also come earlier. The snapshot
-    /// becomes durable only after the log up to its zxid.
+    /// becomes durable only after the log is durable up to its zxid.
     pub fn snapshot_end(&mut self, out: &mut StoreOut) {
         self.with(|running, jobs| {
             running.snapshots.end();
@@ -246,7 +247,7 @@ impl Store {
         out.events.push(StoreEvent::Recovered(ready.report));
     }
 
-    /// Starts what has become possible, and reports whether the disk is full.
+    /// Starts any work that is no longer blocked, and reports whether the disk is full.
     fn advance(&mut self, now: Mono, out: &mut StoreOut) {
         let full = match &mut self.phase {
             StorePhase::Recovering(recovery) => recovery.full(),

@@ -1,7 +1,8 @@
-//! A disk for the tests of the store: a chosen operation fails, or the power is cut after it.
+//! A disk for the store's tests, on which a chosen operation fails or is followed by a power loss.
 //!
-//! A failed sync keeps, drops or tears (by 512-byte sector) what was not durable, and a later sync
-//! has nothing left to write (row D5). Not simulated: time, and power cuts within one operation.
+//! A failed sync keeps, drops or tears (by 512-byte sector) the writes that were not durable, and a
+//! later sync has nothing left to write (row D5). Time, and power loss within one operation, are
+//! not simulated.
 
 use crate::base::disk::{DiskError, DiskOp, DiskValue};
 use gamekeeper_disk::{Error, Key, SECTOR_BYTES, Store};
@@ -25,10 +26,10 @@ impl Prng {
     }
 }
 
-/// What a power cut does to changes that are not durable.
+/// The effect of a power loss on changes that are not durable.
 #[derive(Clone, Debug)]
 pub enum PowerCut {
-    /// Everything was durable after all.
+    /// All changes survive.
     Keep,
     Drop,
     /// Random for each operation, and for each sector of a torn one.
@@ -51,11 +52,11 @@ pub struct TestDisk {
     store: Store,
     key: Key,
     pub executed: u64,
-    /// The number of the operation that fails, and how.
+    /// The faults to inject, by operation index.
     pub faults: BTreeMap<u64, Fault>,
     /// While true, operations that need space fail.
     pub full: bool,
-    /// Bytes of all files that the disk has room for.
+    /// The capacity of the disk, in bytes.
     pub bytes_max: u64,
 }
 
@@ -72,8 +73,8 @@ impl TestDisk {
     }
 
     pub fn execute(&mut self, op: &DiskOp) -> Result<DiskValue, DiskError> {
-        let needs_room = matches!(op, DiskOp::Create { .. } | DiskOp::Write { .. });
-        let full = (self.full && needs_room).then_some(Fault::NoSpace);
+        let needs_space = matches!(op, DiskOp::Create { .. } | DiskOp::Write { .. });
+        let full = (self.full && needs_space).then_some(Fault::NoSpace);
         let fault = self.faults.remove(&self.executed).or(full);
         self.executed += 1;
         let result = match fault {
@@ -158,7 +159,7 @@ impl TestDisk {
         Ok(DiskValue::Done)
     }
 
-    /// What a failed operation may still have done.
+    /// Applies the partial effect of a failed operation.
     fn fail(&mut self, op: &DiskOp) -> Result<(), Error> {
         let key = self.key.and(self.executed);
         match op {

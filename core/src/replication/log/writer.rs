@@ -1,15 +1,15 @@
 //! The log while the store runs: batches, new segments, truncations, and snapshots from the leader.
 //!
-//! Commands are queued and carried out one at a time, each only when everything written before is
-//! durable. Appends are written and synced in batches; the next batch fills meanwhile. Zeroes are
-//! written ahead of them, so that a sync need not change the file's length. All other changes create
-//! a new segment whose header says what it follows (see `segment`): when the active segment is full,
-//! for a truncation, for a leader's snapshot, and after the disk was full. Then what became void is
-//! deleted, and only then the change is reported.
+//! Commands are queued and executed one at a time, each only after all earlier writes are durable.
+//! Appends are written and synced in batches, and the next batch fills in the meantime. The file is
+//! preallocated with zeroes, so that a sync need not change its length. Every other change creates
+//! a new segment whose header names its predecessor (see `segment`): rolling over a full segment,
+//! truncating, installing a leader's snapshot, and resuming after a disk-full error. The writer
+//! then deletes the obsolete data, and only then reports the change.
 //!
-//! What always holds: everything before the active segment's `active_end` is durable; no sync is
-//! tried twice; a batch that failed because the disk was full is written again into a new segment
-//! only, so nothing relies on pages of the failed attempt (rows D5 to D7).
+//! Invariants: everything before the active segment's `active_end` is durable; a failed sync is
+//! never retried; a batch that failed on a full disk is rewritten only into a new segment, so
+//! nothing relies on the pages of the failed attempt (rows D5 to D7).
 
 use super::jobs::{JobId, JobResult, JobStep, Jobs, delete_files, replace_file};
 use super::names;
@@ -57,7 +57,7 @@ pub(super) struct LogLayout {
     /// The position at which the record `floor` ends.
     pub floor_end: LogPosition,
     pub last: Zxid,
-    /// No segment from this number on has ever existed.
+    /// The first segment id that has never been used.
     pub next_segment: u64,
 }
 
@@ -99,14 +99,15 @@ pub(super) struct LogWriter {
     layout: LogLayout,
     index: VecDeque<Indexed>,
     queue: VecDeque<LogCommand>,
-    /// The leader's snapshot that is to replace the log is durable, and starts this generation.
+    /// The generation of the leader's snapshot, once that snapshot is durable and can replace the
+    /// log.
     installable: Option<u64>,
     work: LogWork,
-    /// True from the first time the disk was full until something is durable again.
+    /// True from the first disk-full error until a write is durable again.
     full: bool,
-    /// The last zxid once all queued commands are carried out.
+    /// The last zxid once all queued commands have been executed.
     last: Zxid,
-    /// The active segment is written up to here, with records and then zeroes, bytes.
+    /// The offset up to which the active segment is written, with records and then zeroes.
     filled: u64,
     reported: Zxid,
     /// While a truncation is queued, nothing after this zxid is reported durable, because it will
@@ -165,7 +166,7 @@ impl LogWriter {
     pub fn deadline(&self) -> Option<Mono> {
         match &self.work {
             LogWork::Full { until, .. } => Some(*until),
-            // At once, but after the other records that came together with it.
+            // Due immediately, so that records that arrived together form one batch.
             LogWork::Idle if matches!(self.queue.front(), Some(LogCommand::Append(_))) => {
                 Some(Mono(0))
             }
@@ -193,7 +194,8 @@ impl LogWriter {
         self.queue.push_back(command);
     }
 
-    /// Nothing after this zxid, which must be in the log or before its first record, is needed.
+    /// Discards queued appends after this zxid and stops reporting later entries as durable. The
+    /// zxid must be in the log or directly before its first record.
     fn limit_to(&mut self, after: Zxid) {
         let floor = self
             .queue
@@ -215,12 +217,13 @@ impl LogWriter {
         self.limit = Some(self.limit.map_or(after, |l| l.min(after)));
     }
 
-    /// The snapshot is durable: the log may be replaced.
+    /// Allows the log to be replaced, because the leader's snapshot is durable.
     pub fn install_ready(&mut self, generation: u64) {
         self.installable = Some(generation);
     }
 
-    /// The snapshot could not be written: drops it and everything queued after it.
+    /// Drops an install command whose snapshot could not be written, and everything queued after
+    /// it.
     pub fn install_failed(&mut self, out: &mut StoreOut) {
         let install = |c: &LogCommand| matches!(c, LogCommand::Install { .. });
         let Some(at) = self.queue.iter().position(install) else {
@@ -235,7 +238,7 @@ impl LogWriter {
         self.report_durable(out);
     }
 
-    /// A snapshot is durable: the log will not be truncated before it, nor read from before it.
+    /// Records that a snapshot at `zxid` is durable. The log is never truncated or read before it.
     pub fn raise_floor(&mut self, zxid: Zxid) {
         while let Some(first) = self.index.front().copied().filter(|i| i.zxid <= zxid) {
             self.index.pop_front();
@@ -276,7 +279,7 @@ impl LogWriter {
                 Some(LogCommand::Truncate { after }) if *after == self.layout.last => {
                     let after = *after;
                     self.queue.pop_front();
-                    self.report_cut(after, out);
+                    self.report_truncation(after, out);
                 }
                 Some(LogCommand::Truncate { after }) => {
                     self.open(OpenReason::Truncate(*after), None, jobs, out);
@@ -292,7 +295,7 @@ impl LogWriter {
         }
     }
 
-    /// Tries again after the disk was full.
+    /// Retries after a disk-full error.
     pub fn timer(&mut self, now: Mono, jobs: &mut Jobs, out: &mut StoreOut) {
         if let LogWork::Full {
             until,
@@ -305,8 +308,8 @@ impl LogWriter {
         }
     }
 
-    /// Handles a finished job. `None` when the job belongs to another module; an error when the
-    /// store must stop. `Ok(Some)` is the zxid of a snapshot that has now replaced the log.
+    /// Handles a finished job. Returns `None` if the job belongs to another module, and an error if
+    /// the store must stop. `Ok(Some)` holds the zxid of a snapshot that has just replaced the log.
     pub fn finished(
         &mut self,
         job: JobId,
@@ -350,7 +353,7 @@ impl LogWriter {
                 LogWork::Batch { .. } | LogWork::Opening { .. } | LogWork::Clearing { .. },
                 Err(failure),
             ) => Err(failure.reason("log")),
-            (LogWork::Idle | LogWork::Full { .. }, _) => unreachable!("no job is under way"),
+            (LogWork::Idle | LogWork::Full { .. }, _) => unreachable!("no job is in flight"),
         })
     }
 
@@ -405,9 +408,10 @@ impl LogWriter {
         self.work = LogWork::Batch { job, entries };
     }
 
-    /// Writes zeroes where the next batches will be, if this one passes the last of them: a sync takes
-    /// half the time when it need not change the file's length or allocate blocks. They begin at
-    /// `start`, so that a disk that is almost full still has the blocks that the batch needs.
+    /// Preallocates space with zeroes if this batch extends past the preallocated range. A sync
+    /// takes half the time when it need not change the file's length or allocate blocks. The zeroes
+    /// begin at `start`, so that on an almost full disk the batch still gets the blocks that it
+    /// needs.
     fn fill(&mut self, file: &str, start: u64, len: u64) -> Option<JobStep> {
         let end = start + len;
         let until = (start + ZEROES.len() as u64).min(self.config.segment_bytes);
@@ -481,7 +485,7 @@ impl LogWriter {
         let (header, data, _) = header.encode_with(&[]);
         let mut steps = Vec::new();
         if reason == OpenReason::AfterFullDisk {
-            // What the failed batch wrote is void. Removing it may free the space that is needed.
+            // The bytes of the failed batch are obsolete. Removing them may free enough space.
             steps.push(JobStep::best_effort(vec![DiskOp::Truncate {
                 file: names::segment(head.id),
                 len: self.layout.active_end,
@@ -515,7 +519,7 @@ impl LogWriter {
         };
     }
 
-    /// The new segment is durable: whatever it does not follow is void.
+    /// Switches to the new segment, which is durable. Data outside its chain is now obsolete.
     fn opened(
         &mut self,
         header: SegmentHeader,
@@ -537,22 +541,22 @@ impl LogWriter {
                 self.full &= !self.queue.is_empty();
             }
             OpenReason::Truncate(_) | OpenReason::Install { .. } => {
-                let steps = self.clear_void();
+                let steps = self.clear_obsolete();
                 let job = jobs.start(DiskLane::Log, steps, out);
                 self.work = LogWork::Clearing { job, reason };
             }
         }
     }
 
-    /// Forgets the void segments. Returns the steps that delete them and the void end of the
-    /// segment that the active one follows.
-    fn clear_void(&mut self) -> Vec<JobStep> {
+    /// Forgets the obsolete segments. Returns the steps that delete them and truncate the active
+    /// segment's predecessor.
+    fn clear_obsolete(&mut self) -> Vec<JobStep> {
         let layout = &mut self.layout;
         let follows = layout.active.follows;
         layout.last = layout.active.base;
         self.index
             .truncate(self.index.partition_point(|i| i.zxid <= layout.last));
-        let (kept, void): (Vec<Closed>, Vec<Closed>) =
+        let (kept, obsolete): (Vec<Closed>, Vec<Closed>) =
             layout.closed.iter().partition(|c| c.id <= follows.segment);
         layout.closed = kept;
         let mut steps = Vec::new();
@@ -560,9 +564,9 @@ impl LogWriter {
             && last.end > follows.offset
         {
             last.end = follows.offset;
-            steps.push(cut_file(follows));
+            steps.push(truncate_file(follows));
         }
-        steps.push(delete_files(void.iter().map(|c| names::segment(c.id))));
+        steps.push(delete_files(obsolete.iter().map(|c| names::segment(c.id))));
         steps.push(JobStep::all(vec![DiskOp::SyncDir]));
         steps
     }
@@ -572,11 +576,11 @@ impl LogWriter {
         self.queue.pop_front();
         match reason {
             OpenReason::Truncate(after) => {
-                self.report_cut(after, out);
+                self.report_truncation(after, out);
                 None
             }
             OpenReason::Install { zxid, .. } => {
-                // What it lists is void, also what is older than the snapshot.
+                // All indexed records are obsolete, including those older than the snapshot.
                 self.index.clear();
                 self.layout.floor = zxid;
                 self.layout.floor_end = LogPosition::NONE;
@@ -585,11 +589,13 @@ impl LogWriter {
                 out.events.push(LogEvent::Installed { zxid }.into());
                 Some(zxid)
             }
-            OpenReason::Roll | OpenReason::AfterFullDisk => unreachable!("nothing becomes void"),
+            OpenReason::Roll | OpenReason::AfterFullDisk => {
+                unreachable!("no data becomes obsolete")
+            }
         }
     }
 
-    fn report_cut(&mut self, last: Zxid, out: &mut StoreOut) {
+    fn report_truncation(&mut self, last: Zxid, out: &mut StoreOut) {
         if self.reported < last && self.limit.is_none_or(|l| last <= l) {
             self.report_durable(out);
         }
@@ -599,11 +605,11 @@ impl LogWriter {
     }
 
     fn lift_limit(&mut self) {
-        let cut_waits = self
+        let truncation_pending = self
             .queue
             .iter()
             .any(|c| !matches!(c, LogCommand::Append(_)));
-        if !cut_waits {
+        if !truncation_pending {
             self.limit = None;
         }
     }
@@ -619,7 +625,7 @@ pub(super) fn open_steps(header: &SegmentHeader, data: Bytes) -> Vec<JobStep> {
 }
 
 /// A step that durably removes everything after `end` in its segment.
-pub(super) fn cut_file(end: LogPosition) -> JobStep {
+pub(super) fn truncate_file(end: LogPosition) -> JobStep {
     let file = names::segment(end.segment);
     assert!(
         end.offset >= HEADER_BYTES,

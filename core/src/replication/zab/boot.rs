@@ -1,4 +1,4 @@
-//! What Zab starts from, and the checks of a data directory against the server's configuration.
+//! Zab's initial state, and the checks of a data directory against the server's configuration.
 
 use super::ZabConfig;
 use super::local_state::RETIRED;
@@ -9,7 +9,7 @@ use crate::replication::log::{EpochRecord, Recovered};
 use std::sync::Arc;
 use thiserror::Error;
 
-/// Why a server does not start on a data directory.
+/// Why a server cannot start on a data directory.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum BootError {
     #[error("the configuration at zxid {0} does not parse: {1}")]

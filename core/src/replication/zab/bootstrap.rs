@@ -1,4 +1,5 @@
-//! What an empty server does: it joins an ensemble, or bootstraps one together with every other listed voter.
+//! Bootstrap: an empty server either joins an ensemble, or creates one together with all other
+//! listed voters.
 //!
 //! Invariant: of the voters that see each other empty, only one writes the first configuration, so the ensemble
 //! id is never revised.
@@ -21,7 +22,8 @@ fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     peers.filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
 }
 
-/// The ensemble that an empty server may join: the one that lists it, or else the only one in sight.
+/// The ensemble that an empty server may join: the one that lists it, or else the only reachable
+/// one.
 pub(super) fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
     let claiming = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
     let mut ensembles: BTreeSet<_> = claiming.filter_map(|peer| peer.ensemble).collect();
@@ -31,7 +33,8 @@ pub(super) fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
     ensembles.first().copied().filter(|_| ensembles.len() == 1)
 }
 
-/// Until when an empty server that lists no other voter waits for an ensemble that has grown from it.
+/// The deadline until which an empty server that lists no other voter waits to be contacted by an
+/// existing ensemble that has grown from it.
 pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
     let file = &local.config.file;
     let until = local.after_ticks(local.started_at, local.config.sync_limit);

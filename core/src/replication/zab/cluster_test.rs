@@ -1,11 +1,11 @@
 //! Small clusters with random schedules and faults, derived from a seed.
 //!
 //! The seed decides what happens next: which message arrives, which disk operation completes, how
-//! far time advances, which server crashes, whose disk is wiped or damaged (within what the
-//! protocol must survive), and which reconfigurations clients request. Safety is checked at every step by
-//! [`super::test_invariants::InvariantChecker`]. At the end all faults are repaired; then one
-//! leader, a cluster that serves, and a new transaction delivered by all are required within a
-//! limited virtual time.
+//! far time advances, which server crashes, whose disk is wiped or corrupted (within what the
+//! protocol must survive), and which reconfigurations clients request.
+//! [`super::test_invariants::InvariantChecker`] checks safety at every step. At the end all faults
+//! are healed and liveness is checked: within a bounded virtual time there must be one leader, all
+//! servers must serve, and all must deliver a new transaction.
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Position, Status};
@@ -197,7 +197,7 @@ impl RandomRun {
     fn fault(&mut self) {
         let id = self.fault_target();
         if self.rng.one_in(2) {
-            // Proposals of the leader that may reach nobody.
+            // Proposals that may never reach a follower.
             self.cluster.propose(id);
             self.cluster.propose(id);
             let most = self.rng.below(4);
@@ -214,7 +214,7 @@ impl RandomRun {
             0..2 if up => self.crash(id),
             2 if up => {
                 self.crash(id);
-                self.damage_disk(id);
+                self.corrupt_disk(id);
             }
             3 if self.rng.one_in(6) => {
                 for id in self.cluster.ids() {
@@ -231,26 +231,26 @@ impl RandomRun {
                 }
             }
             7 if self.rng.one_in(2) => self.isolate(id),
-            7 => self.cluster.cuts.clear(),
+            7 => self.cluster.partitions.clear(),
             _ if !up => self.cluster.start(id),
             _ => {}
         }
     }
 
-    /// Disconnects a server from all others, or from some; in some cases only one side notices.
+    /// Partitions a server from all or some of the others. In some cases only one side notices.
     fn isolate(&mut self, id: ServerId) {
         let known = self.rng.one_in(2);
         for other in self.cluster.ids() {
             if other == id || self.rng.one_in(4) {
                 continue;
             }
-            self.cluster.cuts.insert((id, other));
+            self.cluster.partitions.insert((id, other));
             if !known {
-                self.cluster.cuts.insert((other, id));
+                self.cluster.partitions.insert((other, id));
             }
         }
         for (link, end) in self.cluster.servers[&id].ends.clone() {
-            if known && self.cluster.cuts.contains(&(id, end.peer)) {
+            if known && self.cluster.partitions.contains(&(id, end.peer)) {
                 self.cluster.break_link(id, link, (0, 9));
             }
         }
@@ -260,7 +260,7 @@ impl RandomRun {
         let kept = self.rng.below(4);
         let saves = self.rng.below(3);
         if self.rng.one_in(2) {
-            // Messages under way are lost as well.
+            // Messages in flight are lost as well.
             let links: Vec<LinkId> = self.cluster.servers[&id].ends.keys().copied().collect();
             for link in links {
                 let delivered_there = self.rng.below(3);
@@ -268,13 +268,13 @@ impl RandomRun {
             }
         }
         if self.rng.one_in(4) {
-            self.cluster.go_silent(id);
+            self.cluster.leave_half_open(id);
         }
         self.cluster.crash(id, kept, saves);
     }
 
-    /// Damages the disk of a stopped server, if the other replicas are a quorum.
-    fn damage_disk(&mut self, id: ServerId) {
+    /// Corrupts the disk of a stopped server, provided that the other replicas are a quorum.
+    fn corrupt_disk(&mut self, id: ServerId) {
         // A leader that has not noticed the crash may still admit the replica.
         let mut leaders = self
             .cluster
@@ -296,7 +296,7 @@ impl RandomRun {
         let (kind, keep) = (self.rng.below(3), self.rng.next() as usize);
         self.cluster
             .log_line(|| format!("s{id} loses data, kind {kind}"));
-        self.cluster.damage(id, |disk| match kind {
+        self.cluster.corrupt(id, |disk| match kind {
             0 => *disk = Disk::default(),
             1 => disk.epochs = None,
             _ => {
@@ -308,7 +308,7 @@ impl RandomRun {
 
     fn repair_all(&mut self) {
         self.cluster.log_line(|| "all faults are repaired".into());
-        self.cluster.cuts.clear();
+        self.cluster.partitions.clear();
         for id in self.cluster.ids() {
             self.cluster.fill_disk(id, false);
         }
@@ -327,14 +327,17 @@ impl RandomRun {
         }
         self.check_stable("all serve");
         let leader = self.cluster.leader().expect("there is a leader");
-        let zxid = self.cluster.propose(leader).expect("it takes proposals");
+        let zxid = self
+            .cluster
+            .propose(leader)
+            .expect("the leader accepts proposals");
         self.cluster
             .run_until(1_000, "all deliver something new", |cluster| {
                 cluster.servers.values().all(|s| last_of(&s.state) == zxid)
             });
     }
 
-    /// Some servers that the others can do without.
+    /// Picks servers whose absence leaves a quorum.
     fn dispensable(&mut self) -> Vec<ServerId> {
         let mut down = Vec::new();
         for id in self.cluster.ids() {
@@ -349,8 +352,8 @@ impl RandomRun {
         down
     }
 
-    /// Requires one leader that all running servers follow, that every voter has its vote, and no further
-    /// election.
+    /// Checks that all running servers follow one leader, that every voter is admitted, and that no
+    /// further election occurs.
     fn check_stable(&mut self, what: &str) {
         self.cluster.run_until(10_000, what, |cluster| {
             cluster.is_serving() && cluster.all_vote()
@@ -377,7 +380,7 @@ fn run_seed(seed: u64, logging: bool) -> TestCluster {
     run.cluster
 }
 
-#[allow(clippy::disallowed_methods)] // For running other seeds than usual.
+#[allow(clippy::disallowed_methods)] // Selects other seeds than the default ones.
 fn setting(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
@@ -441,7 +444,7 @@ fn forge(cluster: &mut TestCluster, kind: LinkKind, message: Message) {
 }
 
 #[test]
-fn no_server_can_use_up_the_epochs() {
+fn no_server_can_exhaust_the_epochs() {
     for epoch in [EPOCHS_AHEAD_MAX + 2, 1 << 31, u32::MAX].map(Epoch) {
         let mut cluster = TestCluster::new(3, 0);
         cluster.ids().into_iter().for_each(|id| cluster.start(id));
@@ -449,7 +452,7 @@ fn no_server_can_use_up_the_epochs() {
         cluster.crash(ServerId(1), 0, 0);
         cluster.crash(ServerId(2), 0, 0);
         cluster.wait(1500);
-        // It elects server 3, and claims to have accepted this epoch.
+        // The forged server votes for server 3, and claims to have accepted this epoch.
         let zab = cluster.servers[&ServerId(3)].zab.as_ref();
         let ensemble = zab.and_then(|zab| Some(zab.configuration()?.ensemble));
         let replica = |server: u16| ReplicaId {
@@ -492,10 +495,13 @@ fn no_server_can_use_up_the_epochs() {
         });
         forge(&mut cluster, LinkKind::Learner, info);
         cluster.wait(500);
-        // Then it wants to lead itself.
+        // Then the forged server votes for itself.
         forge(&mut cluster, LinkKind::Election, vote(2, 1, epoch));
         cluster.wait(500);
         let disk = &cluster.servers[&ServerId(3)].disk;
-        assert_eq!(disk.epochs.expect("it has had a leader").accepted, Epoch(1));
+        assert_eq!(
+            disk.epochs.expect("server 3 has had a leader").accepted,
+            Epoch(1)
+        );
     }
 }

@@ -1,11 +1,11 @@
-//! Ensembles whose disks are full, or were emptied or filled by an operator.
+//! Ensembles whose disks are full, or were wiped or restored by an operator.
 
 use super::test_cluster::{Disk, TestCluster, last_of};
 use crate::base::ServerId;
 
 const IDS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 
-/// Three servers that serve and have delivered something, led by the third.
+/// Three serving servers, led by server 3, that have delivered a transaction.
 fn ensemble() -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.logging = true;
@@ -18,7 +18,9 @@ fn ensemble() -> TestCluster {
 
 fn write(cluster: &mut TestCluster) {
     let leader = cluster.leader().expect("there is a leader");
-    let zxid = cluster.propose(leader).expect("it takes proposals");
+    let zxid = cluster
+        .propose(leader)
+        .expect("the leader accepts proposals");
     cluster.run_until(100, "all deliver it", |cluster| {
         cluster.servers.values().all(|s| last_of(&s.state) == zxid)
     });
@@ -29,10 +31,11 @@ fn stop_all(cluster: &mut TestCluster) {
 }
 
 fn replace_disk(cluster: &mut TestCluster, id: ServerId, disk: &Disk) {
-    cluster.damage(id, |old| *old = disk.clone());
+    cluster.corrupt(id, |old| *old = disk.clone());
 }
 
-/// Starts all with this disk in the first two. They cannot do anything with the third, and all say so.
+/// Restarts all servers, the first two with this disk. Checks that they cannot form a quorum with
+/// the third, and that both sides report the problem.
 fn start_with_a_majority_replaced(cluster: &mut TestCluster, disk: &Disk) {
     stop_all(cluster);
     cluster.transcript.clear();
@@ -70,12 +73,12 @@ fn a_restore_that_was_forgotten_on_one_server_can_be_finished() {
 }
 
 #[test]
-fn a_leader_whose_disk_is_full_hands_over_at_once() {
+fn a_leader_whose_disk_is_full_steps_down_immediately() {
     let mut cluster = ensemble();
     let full = IDS[2];
     cluster.fill_disk(full, true);
-    cluster.propose(full).expect("it takes proposals");
-    // No longer than one server waits for a better vote than the other's.
+    cluster.propose(full).expect("the leader accepts proposals");
+    // Failover takes no longer than the election's finalize wait.
     let ms = cluster.config.finalize_wait_ms + 5;
     cluster.run_until(ms, "another one leads", |cluster| {
         cluster.leader().is_some_and(|leader| leader != full)
@@ -87,10 +90,12 @@ fn a_leader_whose_disk_is_full_hands_over_at_once() {
 }
 
 #[test]
-fn a_follower_whose_disk_is_full_lets_its_clients_go() {
+fn a_follower_whose_disk_is_full_stops_serving() {
     let mut cluster = ensemble();
     cluster.fill_disk(IDS[0], true);
-    cluster.propose(IDS[2]).expect("it takes proposals");
+    cluster
+        .propose(IDS[2])
+        .expect("the leader accepts proposals");
     cluster.run_until_idle();
     assert!(!cluster.servers[&IDS[0]].serving && cluster.servers[&IDS[1]].serving);
     cluster.fill_disk(IDS[0], false);
@@ -102,7 +107,9 @@ fn a_follower_whose_disk_is_full_lets_its_clients_go() {
 fn full_disks_everywhere_cause_no_elections() {
     let mut cluster = ensemble();
     IDS.iter().for_each(|id| cluster.fill_disk(*id, true));
-    cluster.propose(IDS[2]).expect("it takes proposals");
+    cluster
+        .propose(IDS[2])
+        .expect("the leader accepts proposals");
     cluster.wait(60_000);
     assert_eq!(cluster.invariants.established.len(), 1);
     IDS.iter().for_each(|id| cluster.fill_disk(*id, false));

@@ -19,9 +19,10 @@ use crate::base::{Mono, Now, ReplicaId, earlier};
 #[derive(Clone, Debug, Default)]
 pub struct Election {
     vote: Option<ReplicaId>,
-    /// When the vote wins although some connected voters disagree. Set while a quorum agrees.
+    /// When the vote wins even if some connected voters disagree. Set while a quorum agrees.
     finalize_at: Option<Mono>,
-    /// Until when a server that has just started waits for its peers, instead of bootstrapping or standing.
+    /// The deadline until which a newly started server waits for its peers, instead of
+    /// bootstrapping or becoming a candidate.
     listens_until: Option<Mono>,
 }
 
@@ -82,10 +83,11 @@ impl Election {
     }
 }
 
-/// Until when a server that has just started waits for its first dials. One of the peers may have retired its
-/// ensemble, and old servers that return together must not elect each other before they learn that.
+/// The deadline until which a newly started server waits for its first dials. One of the peers may
+/// have retired its ensemble, and old servers that return together must not elect each other before
+/// they learn that.
 fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
-    let until = (local.started_at).plus_ms(local.config.leader_silence_ms_max());
+    let until = (local.started_at).plus_ms(local.config.leader_timeout_ms());
     (now < until && !local.links.has_tried_all()).then_some(until)
 }
 

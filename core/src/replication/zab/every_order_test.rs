@@ -1,16 +1,18 @@
-//! Every order in which messages arrive, disks confirm and servers crash, for small clusters.
+//! Exhaustive exploration of the orders in which messages arrive, disk writes complete and servers
+//! crash, for small clusters.
 //!
-//! A breadth-first search from a few start states. The invariants of [`super::test_invariants`] are
-//! checked at every step, and in the end all servers must serve the same state. A violation is
-//! printed as the transcript of one of the shortest ways to it.
+//! This is a breadth-first search from a few initial states. The invariants of
+//! [`super::test_invariants`] are checked at every step, and in the end all servers must serve the
+//! same state. A violation is printed as the transcript of a shortest path to it.
 //!
-//! What keeps the searches small:
+//! These reductions keep the state space small:
 //!
-//! * Connecting, pings and statuses are handled at once, in one order. A search may exempt the statuses that reach
-//!   one server while it is looking for a leader, so that this server acts on stale votes.
-//! * An epoch record that changes only flags is durable at once.
-//! * A server crashes only directly after one of its own steps: nobody could tell a later crash from
-//!   that one.
+//! * Connecting, pings and statuses are handled immediately, in a fixed order. A search may exempt
+//!   the statuses that reach one server while it is looking for a leader, so that this server acts
+//!   on stale votes.
+//! * An epoch record that changes only flags is durable immediately.
+//! * A server crashes only directly after one of its own steps, because a later crash would be
+//!   indistinguishable.
 //! * Time passes only when nothing else can happen, so no timeout overtakes a message.
 
 use super::message::Message;
@@ -29,7 +31,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 enum Step {
     /// The next event of a link.
     Receive(ServerId, LinkId),
-    /// The service answers with a chunk of a snapshot.
+    /// The service returns a snapshot chunk.
     ReadSnapshot(ServerId),
     FinishSave(ServerId),
     FinishOp(ServerId),
@@ -38,19 +40,20 @@ enum Step {
     Start(ServerId),
     /// Time passes until the next deadline.
     Wait,
-    /// So many operations on the log, and epoch records, became durable.
+    /// A server crashes after this many pending log operations and epoch records have become
+    /// durable.
     Crash(ServerId, usize, usize),
 }
 
-/// A cluster, and what may still happen to it.
+/// A cluster, and its remaining budget of requests and faults.
 #[derive(Clone)]
 struct State {
     cluster: TestCluster,
     proposals: u8,
     crashes: u8,
-    /// What the first server had before its disk was replaced. With the first crash it is back.
+    /// The first server's disk before it was replaced. The first crash restores it.
     old_disk: Option<Disk>,
-    /// The voters that a client asks the leader for.
+    /// The voters of a pending `reconfig` request.
     request: Option<Roles>,
     /// The server that may receive statuses late.
     lagging: Option<ServerId>,
@@ -71,7 +74,7 @@ impl State {
         }
     }
 
-    /// What can happen next, except crashes.
+    /// The enabled steps, except crashes.
     fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
         let mut requests = Vec::new();
@@ -171,7 +174,7 @@ impl State {
                 cluster.propose(id);
             }
             Step::Reconfigure(id) => {
-                cluster.reconfigure(id, &self.request.take().expect("there is one"));
+                cluster.reconfigure(id, &self.request.take().expect("a request is pending"));
             }
             Step::Start(id) => cluster.start(id),
             Step::Wait => self.wait(),
@@ -187,7 +190,7 @@ impl State {
                     if id != IDS[0] {
                         cluster.crash(IDS[0], 0, 0);
                     }
-                    cluster.damage(IDS[0], |new| *new = disk);
+                    cluster.corrupt(IDS[0], |new| *new = disk);
                 }
             }
         }
@@ -228,7 +231,7 @@ impl State {
     }
 }
 
-/// Hashes text instead of keeping it: every type can be printed, few can be hashed.
+/// A writer that hashes text, because every type implements `Debug` but few implement `Hash`.
 struct HashedText(DefaultHasher);
 
 impl Write for HashedText {
@@ -249,10 +252,10 @@ fn is_routine(end: &End, is_lagging: bool) -> bool {
 /// A breadth-first search.
 struct Search {
     start: State,
-    /// Every step taken, with the number of the step before it.
+    /// Every step taken, with the index of its predecessor.
     steps: Vec<(Option<usize>, Step)>,
     seen: BTreeSet<u64>,
-    /// States from which the search goes on, with the number of the step to them.
+    /// The frontier: unexplored states, each with the index of the step that reached it.
     open: VecDeque<(Option<usize>, State)>,
 }
 
@@ -262,7 +265,7 @@ impl Search {
         self.steps.push((before, step));
         let mut next = state.clone();
         if catch_unwind(AssertUnwindSafe(|| next.take(step))).is_err() {
-            self.print_way(at);
+            self.print_path(at);
         }
         for crash in next.crashes_after(step) {
             self.visit(at, &next, crash);
@@ -272,8 +275,8 @@ impl Search {
         }
     }
 
-    /// Takes the steps to a violation again, and prints what happens.
-    fn print_way(&self, mut at: Option<usize>) -> ! {
+    /// Replays the path to a violation and prints its transcript.
+    fn print_path(&self, mut at: Option<usize>) -> ! {
         let mut way = Vec::new();
         while let Some(number) = at {
             let (before, step) = self.steps[number];
@@ -295,7 +298,7 @@ impl Search {
 /// Far more than any search here needs.
 const STATES_MAX: usize = 1_000_000;
 
-/// Visits all that can happen with so many proposals and crashes.
+/// Explores all executions with up to this many proposals and crashes.
 fn search(cluster: TestCluster, proposals: u8, crashes: u8) {
     search_from(State::new(cluster, proposals, crashes));
 }
@@ -330,7 +333,7 @@ fn started(history_entries_max: usize) -> TestCluster {
     cluster
 }
 
-/// All serve, led by the third.
+/// A serving cluster led by server 3.
 fn serving(history_entries_max: usize) -> TestCluster {
     let mut cluster = started(history_entries_max);
     cluster.run_until(1_000, "all serve", TestCluster::is_serving);
@@ -342,19 +345,21 @@ fn serving(history_entries_max: usize) -> TestCluster {
 fn one_missed_a_transaction(history_entries_max: usize) -> TestCluster {
     let mut cluster = serving(history_entries_max);
     cluster.crash(IDS[0], 0, 0);
-    cluster.propose(IDS[2]).expect("it takes proposals");
+    cluster
+        .propose(IDS[2])
+        .expect("the leader accepts proposals");
     cluster.run_until_idle();
     cluster
 }
 
 #[test]
-fn first_start_and_one_transaction() {
+fn bootstrap_and_one_transaction() {
     search(started(8), 1, 0);
 }
 
 #[test]
 #[ignore = "long; part of ci/nightly.sh"]
-fn first_start_and_one_crash() {
+fn bootstrap_and_one_crash() {
     search(started(8), 0, 1);
 }
 
@@ -377,13 +382,13 @@ fn a_server_that_needs_a_snapshot_returns_and_one_crashes() {
     search(cluster, 0, 1);
 }
 
-/// The others admit its new incarnation. With the crash, its old disk is back.
+/// The others admit the server's new incarnation. The crash restores its old disk.
 #[test]
 fn a_server_with_a_new_disk_returns_and_one_crashes() {
     let mut cluster = serving(8);
     cluster.crash(IDS[0], 0, 0);
     let old_disk = Some(cluster.servers[&IDS[0]].disk.clone());
-    cluster.damage(IDS[0], |disk| *disk = Disk::default());
+    cluster.corrupt(IDS[0], |disk| *disk = Disk::default());
     cluster.start(IDS[0]);
     search_from(State {
         old_disk,
@@ -391,7 +396,7 @@ fn a_server_with_a_new_disk_returns_and_one_crashes() {
     });
 }
 
-/// Only one of the two that start first has the transaction.
+/// Of the two servers that start first, only one has the transaction.
 #[test]
 fn all_restart_after_one_missed_a_transaction_and_one_crashes() {
     let mut cluster = one_missed_a_transaction(8);
@@ -405,14 +410,18 @@ fn all_restart_after_one_missed_a_transaction_and_one_crashes() {
 #[test]
 fn an_old_leader_returns_with_a_transaction_of_its_own_and_one_crashes() {
     let mut cluster = serving(8);
-    cluster.propose(IDS[2]).expect("it takes proposals");
+    cluster
+        .propose(IDS[2])
+        .expect("the leader accepts proposals");
     for link in cluster.servers[&IDS[2]].ends.clone().into_keys() {
         cluster.break_link(IDS[2], link, (0, 0));
     }
     cluster.crash(IDS[2], 1, 0);
     cluster.run_until(1_000, "the others serve", TestCluster::is_serving);
     let leader = cluster.leader().expect("just seen");
-    cluster.propose(leader).expect("it takes proposals");
+    cluster
+        .propose(leader)
+        .expect("the leader accepts proposals");
     cluster.run_until_idle();
     cluster.start(IDS[2]);
     search(cluster, 0, 1);
@@ -499,25 +508,29 @@ fn a_stale_vote_meets_a_corrupt_candidate() {
     cluster.start(IDS[2]);
     cluster.held.insert(IDS[2]);
     cluster.wait(100);
-    cluster.cuts.extend([(IDS[0], IDS[1]), (IDS[0], IDS[2])]);
+    cluster
+        .partitions
+        .extend([(IDS[0], IDS[1]), (IDS[0], IDS[2])]);
     cluster.held.clear();
     cluster.start(IDS[1]);
     cluster.run_until(2_000, "the third leads", |cluster| {
         cluster.leader() == Some(IDS[2])
     });
-    let zxid = cluster.propose(IDS[2]).expect("it takes proposals");
+    let zxid = cluster
+        .propose(IDS[2])
+        .expect("the leader accepts proposals");
     cluster.run_until_idle();
     assert_eq!(
         cluster.invariants.order.last().map(|(last, _)| *last),
         Some(zxid)
     );
     IDS[1..].iter().for_each(|id| cluster.crash(*id, 0, 0));
-    cluster.damage(IDS[2], |disk| {
+    cluster.corrupt(IDS[2], |disk| {
         disk.log.pop();
         disk.lacks_records = true;
     });
     cluster.start(IDS[2]);
-    cluster.cuts.clear();
+    cluster.partitions.clear();
     search_from(State {
         lagging: Some(IDS[0]),
         ..State::new(cluster, 0, 0)

@@ -1,6 +1,6 @@
 //! The leader: discovery, synchronisation and broadcast.
 //!
-//! What always holds:
+//! Invariants:
 //!
 //! * A new epoch is durable on the leader before any learner is synchronised (ZOOKEEPER-1291). The
 //!   leader counts itself only when its log and current epoch are durable.
@@ -12,12 +12,12 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | this one | the leader's state, learners that connect and disconnect, dispatch of messages |
-//! | [`learner_progress`] | one learner |
+//! | this one | the leader's state, connecting and disconnecting learners, message dispatch |
+//! | [`learner_progress`] | the replication state of one learner |
 //! | [`sync`] | from the accepted epochs of a quorum to an established epoch |
 //! | [`broadcast`] | proposals, acknowledgements, commits |
 //! | [`membership`] | when the leader begins to serve, and when it proposes a configuration |
-//! | [`heartbeat`] | pings, and when the leader gives up |
+//! | [`heartbeat`] | pings, and when the leader steps down |
 //!
 //! In ZooKeeper: `Leader` and `LearnerHandler`.
 
@@ -69,7 +69,8 @@ pub struct Leader {
     promised: BTreeSet<ReplicaId>,
     /// The replicas that have stored the epoch and its history.
     synced: BTreeSet<ReplicaId>,
-    /// The service has been told to lead. A sole voter may be established long before that.
+    /// True once the service has received [`Update::Lead`]. A sole voter may be established long
+    /// before that.
     serves: bool,
     committed: Zxid,
     next_counter: u32,
@@ -77,10 +78,10 @@ pub struct Leader {
     round: u64,
     /// The configuration that is repeated before a joint one.
     trial_after: Option<Zxid>,
-    /// The confirmations that were asked for: the round of pings that each waits for, and what was
-    /// committed before.
+    /// The pending confirmations: the ping round that each waits for, and the commit index at the
+    /// time of the request.
     confirming: VecDeque<(u64, Zxid)>,
-    /// Before the epoch is established: when this server's log, or that of a learner, last got further.
+    /// Until the epoch is established: when this server's log, or a learner's, last made progress.
     progress_at: Mono,
     elected_at: Mono,
     /// Since when the current phase has waited only for this server's disk.
@@ -149,7 +150,7 @@ impl Leader {
                 .voters()
                 .is_quorum(|voter| self.may_count_on(local, voter))
             {
-                return Transition::Elect("the votes have changed");
+                return Transition::Elect("candidate lost its quorum of votes");
             }
             return Transition::None;
         }
@@ -181,7 +182,7 @@ impl Leader {
             || local.peer(replica).is_some_and(is_coming)
     }
 
-    /// A server has at most one admitted link.
+    /// The progress of a replica. A server has at most one admitted link.
     fn learner(&self, replica: ReplicaId) -> Option<&LearnerProgress> {
         let mut learners = self.learners.values();
         learners.find(|learner| learner.replica == replica)
@@ -226,8 +227,8 @@ impl Leader {
 
     // --- learners connect and disconnect ------------------------------------------------
 
-    /// Admits a learner, in place of an older link of the same server. A rejected learner gets no response, so
-    /// it tries again only after `initLimit`.
+    /// Admits a learner, replacing any older link of the same server. A rejected learner gets no
+    /// response, so it retries only after `initLimit`.
     fn admit(
         &mut self,
         local: &mut LocalState,
@@ -237,8 +238,8 @@ impl Leader {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        let is_foreign = info.ensemble.is_some() && info.ensemble != local.ensemble();
-        if is_foreign || !local.believes(server, info.accepted, now, out) {
+        let is_other_ensemble = info.ensemble.is_some() && info.ensemble != local.ensemble();
+        if is_other_ensemble || !local.is_epoch_plausible(server, info.accepted, now, out) {
             return Transition::None;
         }
         let mut learners = self.learners.iter();
@@ -305,8 +306,8 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link) else {
             return Transition::None;
         };
-        learner.heard_at = now.mono;
-        // It says nothing else while it cuts its log or loads a snapshot.
+        learner.last_contact = now.mono;
+        // While a learner truncates its log or loads a snapshot, any message counts as progress.
         if learner.stage == SyncStage::Resetting && self.phase != LeaderPhase::Broadcast {
             self.progress_at = now.mono;
         }
@@ -345,7 +346,7 @@ impl Leader {
                 Transition::None
             }
             (Message::Pong { round, sent }, _) => {
-                (learner.pong, learner.answered) = (round, sent);
+                (learner.pong, learner.ping_sent_at) = (round, sent);
                 self.count_pongs(local, now, out);
                 Transition::None
             }
@@ -360,7 +361,7 @@ impl Leader {
                 Transition::None
             }
             (_, _) => {
-                out.push(Event::Probe("learner spoke out of its turn").into());
+                out.push(Event::Probe("unexpected message from a learner").into());
                 self.drop_learner(local, link, now, out);
                 Transition::None
             }

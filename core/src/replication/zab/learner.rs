@@ -8,9 +8,9 @@
 //!      → UpToDate → serving: Propose → (durable) → Ack, Commit → deliver
 //! ```
 //!
-//! What always holds: nothing after a step in brackets is sent before the disk has confirmed that
-//! step (ZOOKEEPER-3023, 3911, 4643, 4646, 4785); nothing is delivered before UpToDate; the
-//! leader sends no entries while a truncation or a snapshot is written.
+//! Invariants: no message that follows a step in parentheses is sent before the disk has confirmed
+//! that step (ZOOKEEPER-3023, 3911, 4643, 4646, 4785); nothing is delivered before UpToDate; the
+//! leader sends no entries while a truncation or a snapshot is being written.
 //!
 //! In ZooKeeper: `Learner`, `Follower`, `Observer`.
 
@@ -69,9 +69,9 @@ pub struct Learner {
     committed: Zxid,
     /// This server has committed entries that the leader lacks.
     is_ahead: bool,
-    /// When the learner gives up: first a limit for discovery as a whole, later for the leader's
-    /// silence.
-    give_up_at: Mono,
+    /// When the learner times out: initially a deadline for all of discovery, later one for the
+    /// leader's next message.
+    timeout_at: Mono,
     /// The last pong, and when it was sent.
     pong: (Message, Mono),
     snapshot: Zxid,
@@ -100,7 +100,7 @@ impl Learner {
             epoch: Epoch::ZERO,
             committed: Zxid::ZERO,
             is_ahead: false,
-            give_up_at: local.after_ticks(now.mono, local.config.init_limit),
+            timeout_at: local.after_ticks(now.mono, local.config.init_limit),
             pong: (
                 Message::Pong {
                     round: 0,
@@ -138,7 +138,8 @@ impl Learner {
         matches!(self.stage, LearnerStage::Dialling | LearnerStage::InfoSent)
     }
 
-    /// Until the leader has sent its epoch, this server's vote may still be needed.
+    /// The state reported to peers. Until the leader has sent its epoch, this server's vote may
+    /// still be needed.
     pub(super) fn state(&self, local: &LocalState) -> PeerState {
         if self.is_connecting() {
             let (position, vote) = (local.position(), Some(self.leader));
@@ -148,7 +149,8 @@ impl Learner {
         PeerState::Following { leader }
     }
 
-    /// Gives up on a leader that has withdrawn before it has sent its epoch.
+    /// Returns to the election if the leader has withdrawn before sending its epoch, or is
+    /// established without entries that are committed here.
     pub(super) fn review(&self, local: &mut LocalState) -> Transition {
         let stands = |peer: &Status| peer.process == self.process && may_follow(local, peer);
         if self.is_connecting() && !local.peer(self.leader).is_some_and(stands) {
@@ -162,12 +164,12 @@ impl Learner {
     }
 
     pub(super) fn deadline(&self) -> Mono {
-        self.give_up_at
+        self.timeout_at
     }
 
     pub(super) fn timer(&self, now: Now) -> Transition {
-        if self.give_up_at <= now.mono {
-            return Transition::Elect("no word from the leader");
+        if self.timeout_at <= now.mono {
+            return Transition::Elect("leader timed out");
         }
         Transition::None
     }
@@ -184,7 +186,8 @@ impl Learner {
         Transition::None
     }
 
-    /// The link has ended. If it never came up, the leader may have moved its port while the election link stayed open.
+    /// Handles the end of the link. If it never came up, the leader may have moved its port while
+    /// the election link stayed open.
     pub(super) fn link_down(
         &self,
         local: &mut LocalState,
@@ -203,13 +206,13 @@ impl Learner {
         }
     }
 
-    /// The snapshot could not be loaded; nothing of it is on disk.
+    /// Handles a snapshot that could not be installed. No part of it remains on disk.
     pub(super) fn install_failed(&mut self) {
         self.stage = LearnerStage::EpochAcked;
     }
 
-    /// True while a truncation or a snapshot is being written. The role must not end before: the
-    /// next one must know what is on disk.
+    /// True while a truncation or a snapshot is being written. The role must not end during that
+    /// time, because the next role must know what is on disk.
     pub(super) fn is_writing_to_disk(&self) -> bool {
         matches!(
             self.stage,
@@ -217,12 +220,13 @@ impl Learner {
         )
     }
 
-    /// Bytes have arrived from the leader. Its pings may be queued behind a long message, so the last pong is repeated.
+    /// Records that bytes have arrived from the leader. Its pings may be queued behind a long
+    /// message, so the learner resends its last pong.
     pub(super) fn link_active(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
-        let Some(ms) = self.stage.silence_ms_max(&local.config) else {
+        let Some(ms) = self.stage.timeout_ms(&local.config) else {
             return;
         };
-        self.give_up_at = now.mono.plus_ms(ms);
+        self.timeout_at = now.mono.plus_ms(ms);
         let (pong, sent_at) = &mut self.pong;
         if sent_at.plus_ms(2 * local.config.ping_ms()) <= now.mono {
             *sent_at = now.mono;
@@ -265,7 +269,7 @@ impl Learner {
             }
             (Message::SnapEnd { crc }, LearnerStage::ReceivingSnapshot { .. }) => {
                 if crc != self.snapshot_crc.clone().finalize() {
-                    return Transition::Elect("the leader's snapshot was damaged on the way");
+                    return Transition::Elect("the leader's snapshot was corrupted in transit");
                 }
                 out.push(
                     LogCommand::Install {
@@ -322,7 +326,7 @@ impl Learner {
                 );
                 Transition::None
             }
-            (_, _) => Transition::Elect("a message out of its turn"),
+            (_, _) => Transition::Elect("unexpected message from the leader"),
         }
     }
 
@@ -334,11 +338,11 @@ impl Learner {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         let epoch = info.epoch;
-        if !local.believes(self.leader(), epoch, now, out) {
-            return Transition::Elect("the leader's epoch cannot be right");
+        if !local.is_epoch_plausible(self.leader(), epoch, now, out) {
+            return Transition::Elect("the leader's epoch is implausibly high");
         }
         if Some(info.ensemble) != self.ensemble {
-            return Transition::Elect("another ensemble answers at the leader's address");
+            return Transition::Elect("another ensemble responds at the leader's address");
         }
         if local.configuration().is_some() && !contains(&info.epoch_ends, local.committed()) {
             // The leader may merely be stale. Then it finds no quorum and withdraws.
@@ -350,7 +354,7 @@ impl Learner {
         }
         self.epoch = epoch;
         if epoch < local.epochs.accepted {
-            return Transition::Elect("the leader's epoch is older than a promise");
+            return Transition::Elect("the leader's epoch is older than the accepted epoch");
         }
         self.stage = LearnerStage::SavingAcceptedEpoch;
         if epoch == local.epochs.accepted {
@@ -361,7 +365,8 @@ impl Learner {
         Transition::None
     }
 
-    /// Keeps this server's data from a leader whose history lacks something that is committed here.
+    /// Rejects a leader whose history lacks an entry that is committed here, so that this server
+    /// keeps its data.
     fn reject_leader(&self, local: &mut LocalState) -> Transition {
         local.contradicting.insert(self.leader(), self.process);
         Transition::Elect("the leader contradicts the committed history")
@@ -395,7 +400,7 @@ impl Learner {
         if after < local.committed() {
             return self.reject_leader(local);
         }
-        out.push(Event::Probe("log cut by the leader").into());
+        out.push(Event::Probe("log truncated by the leader").into());
         local.truncate(after, out);
         out.push(LogCommand::Truncate { after }.into());
         self.stage = LearnerStage::Truncating;
@@ -456,7 +461,7 @@ impl Learner {
         }
     }
 
-    /// Takes over the new epoch once its whole history is durable.
+    /// Saves the new epoch as the current epoch once its whole history is durable.
     fn save_current_epoch(
         &mut self,
         local: &mut LocalState,
@@ -509,14 +514,18 @@ impl Learner {
         }
     }
 
-    /// The truncation is durable.
+    /// Handles a durable truncation.
     pub(super) fn truncated(
         &mut self,
         local: &mut LocalState,
         last: Zxid,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        assert_eq!(last, local.log.last(), "another truncation was asked for");
+        assert_eq!(
+            last,
+            local.log.last(),
+            "a different truncation was requested"
+        );
         local.durable = last;
         out.push(Event::Truncated { zxid: last }.into());
         self.stage = LearnerStage::Syncing;
@@ -536,7 +545,7 @@ impl Learner {
         local.send(self.link, Message::Ack { zxid }, out);
     }
 
-    /// The snapshot is durable and loaded.
+    /// Handles a snapshot that is durable and loaded.
     pub(super) fn installed(
         &mut self,
         local: &mut LocalState,
@@ -544,7 +553,7 @@ impl Learner {
         lineage: Lineage,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        assert_eq!(zxid, self.snapshot, "another snapshot was asked for");
+        assert_eq!(zxid, self.snapshot, "a different snapshot was requested");
         local.reset(zxid, lineage, out);
         self.committed = self.committed.max(zxid);
         self.stage = LearnerStage::Syncing;
@@ -553,7 +562,8 @@ impl Learner {
     }
 }
 
-/// True if a log with these epoch ends contains `zxid`, or if the list does not reach back far enough to tell.
+/// True if a log with these epoch ends contains `zxid`, or if the list does not reach back far
+/// enough to decide.
 fn contains(epoch_ends: &[Zxid], zxid: Zxid) -> bool {
     let is_forgotten = epoch_ends.len() > EPOCH_ENDS_MAX && zxid.epoch() < epoch_ends[0].epoch();
     let covers = |end: &Zxid| end.epoch() == zxid.epoch() && *end >= zxid;
@@ -561,10 +571,10 @@ fn contains(epoch_ends: &[Zxid], zxid: Zxid) -> bool {
 }
 
 impl LearnerStage {
-    /// The longest silence of the leader in this stage, ms. `None` during discovery, which is
-    /// limited as a whole. Sending a long history or a snapshot may take any time as long as the
-    /// leader is heard.
-    fn silence_ms_max(self, config: &ZabConfig) -> Option<u64> {
+    /// The leader timeout in this stage, in ms. `None` during discovery, which has one overall
+    /// deadline. Transferring a long history or a snapshot may take arbitrarily long, provided that
+    /// the leader keeps sending.
+    fn timeout_ms(self, config: &ZabConfig) -> Option<u64> {
         match self {
             LearnerStage::Dialling | LearnerStage::InfoSent | LearnerStage::SavingAcceptedEpoch => {
                 None
@@ -578,7 +588,7 @@ impl LearnerStage {
             | LearnerStage::SavingCurrentEpoch
             | LearnerStage::NewLeaderAcked => Some(config.init_limit * config.tick_ms),
             LearnerStage::CatchingUp { .. } | LearnerStage::Serving => {
-                Some(config.leader_silence_ms_max())
+                Some(config.leader_timeout_ms())
             }
         }
     }

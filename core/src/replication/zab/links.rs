@@ -1,9 +1,10 @@
 //! The links of one server, and the peers behind them.
 //!
-//! Every server dials an election link to every peer, and both ends send their [`Status`] on it. The process
-//! that answers at a peer's address is that peer. A process that only dials in is trusted after a dial to the
-//! peer's address has failed, and is a duplicate if a later dial reaches another process. A link on which nothing
-//! arrives is closed, because a link whose other end is gone may look healthy forever.
+//! Every server dials an election link to every peer, and both ends send their [`Status`] on it.
+//! The process that responds at a peer's address is taken to be that peer. A process that only
+//! dials in is trusted after a dial to the peer's address has failed, and is a duplicate if a later
+//! dial reaches another process. An idle link is closed, because a half-open connection may look
+//! healthy forever.
 //!
 //! Dialling one server never delays another (ZOOKEEPER-822). In ZooKeeper: `QuorumCnxManager`.
 
@@ -19,7 +20,7 @@ use std::sync::Arc;
 /// How many duplicate processes are remembered.
 const DUPLICATES_MAX: usize = 64;
 
-/// Most addresses that are tried for one peer.
+/// Maximum number of addresses that are tried for one peer.
 const ADDRESSES_MAX: usize = 4;
 
 /// Whether the process at the other end of an election link is the server that it claims to be.
@@ -27,9 +28,9 @@ const ADDRESSES_MAX: usize = 4;
 enum Trust {
     Unverified,
     Trusted,
-    /// Another process answered at the server's address, so this one is dead or a duplicate.
+    /// Another process responded at the server's address, so this one is dead or a duplicate.
     Displaced,
-    /// The process spoke after it was displaced.
+    /// The process sent a status after it was displaced.
     Duplicate,
 }
 
@@ -42,10 +43,10 @@ struct Link {
     is_up: bool,
     source: Option<IpAddr>,
     opened_at: Mono,
-    heard_at: Mono,
+    last_contact: Mono,
     trust: Trust,
     status: Option<Arc<Status>>,
-    /// The other end takes this process for a duplicate.
+    /// The other end considers this process a duplicate.
     rejects: bool,
     /// The first message of a learner that no leader has admitted yet.
     waiting: Option<LearnerInfo>,
@@ -56,7 +57,7 @@ struct Link {
 struct Dialler {
     /// The addresses to try, in order. Never empty.
     addresses: Vec<Arc<str>>,
-    /// Dials that have failed in a row.
+    /// The number of consecutive failed dials.
     failures: usize,
     /// The election link that is up or being dialled, and its address.
     link: Option<(LinkId, Arc<str>)>,
@@ -71,7 +72,7 @@ struct Dialler {
 #[derive(Clone, Debug)]
 pub struct Links {
     me: ServerId,
-    /// First and longest wait before a redial, ms.
+    /// Initial and maximum backoff before a redial, in ms.
     wait_ms: (u64, u64),
     /// How long a process that dials in waits for the verification of its address, ms.
     verify_ms: u64,
@@ -83,7 +84,8 @@ pub struct Links {
     links: BTreeMap<LinkId, Link>,
     /// The latest status of each peer that is empty or belongs to this server's ensemble.
     peers: BTreeMap<ServerId, Arc<Status>>,
-    /// Processes that ran beside the one at their server's address. They are trusted only if they answer there.
+    /// Processes that ran concurrently with the one at their server's address. They are trusted
+    /// only if they respond at that address.
     duplicates: VecDeque<ProcessId>,
     /// The earliest `dial_at`, which is read far more often than it changes.
     dial_at: Option<Mono>,
@@ -97,7 +99,7 @@ impl Links {
         Links {
             me: config.me,
             wait_ms: (first_ms.min(longest_ms).max(1), longest_ms.max(1)),
-            verify_ms: config.leader_silence_ms_max(),
+            verify_ms: config.leader_timeout_ms(),
             serial: 0,
             ensemble: None,
             configured: Addresses::new(),
@@ -114,7 +116,7 @@ impl Links {
         (self.ensemble, self.configured) = (ensemble, addresses);
     }
 
-    // --- what the peers say -------------------------------------------------------------------
+    // --- peer statuses ------------------------------------------------------------------------
 
     /// The status of a peer that is empty or belongs to this server's ensemble.
     pub fn peer(&self, server: ServerId) -> Option<&Status> {
@@ -126,10 +128,10 @@ impl Links {
     }
 
     /// The trusted servers of other ensembles, each with whether it has dialled this server.
-    pub fn foreigners(&self) -> impl Iterator<Item = (&Status, bool)> {
+    pub fn other_ensemble_peers(&self) -> impl Iterator<Item = (&Status, bool)> {
         self.links.iter().filter_map(|(id, link)| {
             let status = link.status.as_deref()?;
-            let counts = link.trust == Trust::Trusted && status.is_foreign_to(self.ensemble);
+            let counts = link.trust == Trust::Trusted && status.is_outside_of(self.ensemble);
             counts.then_some((status, !id.is_dialled()))
         })
     }
@@ -146,18 +148,18 @@ impl Links {
         statuses.any(|status| status.process == peer.process)
     }
 
-    /// True once every known server has answered or has failed to answer.
+    /// True once a dial to every known server has either returned a status or failed.
     pub fn has_tried_all(&self) -> bool {
         self.diallers.values().all(|dialler| dialler.was_tried)
     }
 
-    /// The servers of which a duplicate is connected.
+    /// The servers for which a duplicate process is connected.
     pub fn duplicated(&self) -> impl Iterator<Item = ServerId> {
         let links = self.links.values();
         links.filter_map(|link| (link.trust == Trust::Duplicate).then_some(link.peer))
     }
 
-    /// The servers that take this process for a duplicate.
+    /// The servers that consider this process a duplicate.
     pub fn rejecting(&self) -> impl Iterator<Item = ServerId> {
         let links = self.links.values();
         links.filter_map(|link| link.rejects.then_some(link.peer))
@@ -170,17 +172,18 @@ impl Links {
         })
     }
 
-    /// The serial of the link to the server's address and the status on it, unless a foreigner answers there.
+    /// The serial of the link to the server's address and the status on it, unless a server of
+    /// another ensemble responds there.
     fn dialled_peer(&self, server: ServerId) -> Option<(u64, &Arc<Status>)> {
         let (id, _) = self.diallers.get(&server)?.link.as_ref()?;
         let link = &self.links[id];
         let status = link.status.as_ref()?;
-        (!status.is_foreign_to(self.ensemble)).then_some((link.serial, status))
+        (!status.is_outside_of(self.ensemble)).then_some((link.serial, status))
     }
 
     // --- inputs ---------------------------------------------------------------------------------
 
-    /// A link is up. Returns false if it was closed while it was being dialled.
+    /// Records that a link is up. Returns false if it was closed while it was being dialled.
     pub fn up(
         &mut self,
         id: LinkId,
@@ -195,11 +198,11 @@ impl Links {
         let Some(link) = self.links.get_mut(&id) else {
             return false;
         };
-        (link.is_up, link.source, link.heard_at) = (true, source, now);
+        (link.is_up, link.source, link.last_contact) = (true, source, now);
         true
     }
 
-    /// A link has ended. Returns its kind if it was open.
+    /// Removes a link that has ended. Returns its kind if it was open.
     pub fn down(&mut self, id: LinkId, now: Mono) -> Option<LinkKind> {
         let link = self.links.remove(&id)?;
         if let Some(dialler) = self.diallers.get_mut(&link.peer)
@@ -215,7 +218,8 @@ impl Links {
         Some(link.kind)
     }
 
-    /// The peer is not at the address that was dialled, so a process that dials in may take its place.
+    /// Records that the peer is not at the dialled address, so a process that dials in may take its
+    /// place.
     fn dial_failed(&mut self, server: ServerId) {
         if let Some(dialler) = self.diallers.get_mut(&server) {
             dialler.failures += 1;
@@ -229,17 +233,18 @@ impl Links {
         }
     }
 
-    /// Records a heartbeat if a trusted link repeats its status. Returns false if the status is news.
+    /// Records a heartbeat if a trusted link repeats its status. Returns false if the status has
+    /// changed.
     pub fn repeated(&mut self, id: LinkId, status: &Arc<Status>, now: Mono) -> bool {
         let link = self.links.get_mut(&id).expect("the link is open");
         let is_repeated = link.trust == Trust::Trusted && link.status.as_ref() == Some(status);
         if is_repeated {
-            link.heard_at = now;
+            link.last_contact = now;
         }
         is_repeated
     }
 
-    /// A status has arrived on an election link.
+    /// Handles a status that has arrived on an election link.
     pub fn received(
         &mut self,
         id: LinkId,
@@ -249,11 +254,11 @@ impl Links {
     ) {
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
-        let is_foreign = status.is_foreign_to(self.ensemble);
+        let is_other_ensemble = status.is_outside_of(self.ensemble);
         // A sole voter is fenced only while this server's link to it stays open.
         let may_hang_up = status.voters.len() > 1 || self.peers.contains_key(&server);
         let is_first = link.status.replace(status).is_none();
-        (link.heard_at, link.rejects) = (now, false);
+        (link.last_contact, link.rejects) = (now, false);
         let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
         let dialler = self.diallers.get_mut(&server);
         link.trust = match link.trust {
@@ -266,7 +271,7 @@ impl Links {
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
             dialler.was_tried = true;
-            if is_foreign {
+            if is_other_ensemble {
                 let has_other_addresses = dialler.addresses.len() > 1;
                 self.dial_failed(server);
                 if has_other_addresses && !is_first {
@@ -278,7 +283,7 @@ impl Links {
             } else {
                 dialler.failures = 0;
             }
-        } else if is_first && !is_foreign {
+        } else if is_first && !is_other_ensemble {
             // A dial that began before the peer was up may take seconds to time out.
             let is_new = dialler.called_back.replace(process) != Some(process);
             let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
@@ -288,10 +293,10 @@ impl Links {
         }
     }
 
-    /// The other end of an election link takes this process for a duplicate.
+    /// Records that the other end of an election link considers this process a duplicate.
     pub fn rejected(&mut self, id: LinkId, now: Mono) {
         let link = self.links.get_mut(&id).expect("the link is open");
-        (link.status, link.heard_at, link.rejects) = (None, now, true);
+        (link.status, link.last_contact, link.rejects) = (None, now, true);
     }
 
     /// Keeps a learner's first message until [`Links::take_learners`].
@@ -361,7 +366,8 @@ impl Links {
         self.dial_at = idle.map(|dialler| dialler.dial_at).min();
     }
 
-    /// Compares the processes that have dialled in as `server` with the one that answers at its address.
+    /// Compares the processes that have dialled in as `server` with the one that responds at its
+    /// address.
     fn verify(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
         let Some((serial, dialled)) = self.dialled_peer(server) else {
             return;
@@ -374,7 +380,7 @@ impl Links {
             if status.process == dialled.process {
                 link.trust = Trust::Trusted;
                 self.duplicates.retain(|process| *process != status.process);
-            } else if status.is_foreign_to(self.ensemble) {
+            } else if status.is_outside_of(self.ensemble) {
                 link.trust = Trust::Unverified;
             } else if matches!(link.trust, Trust::Displaced | Trust::Duplicate) {
                 continue;
@@ -400,7 +406,7 @@ impl Links {
         for (id, link) in &self.links {
             if let Some(status) = &link.status
                 && link.trust == Trust::Trusted
-                && !status.is_foreign_to(self.ensemble)
+                && !status.is_outside_of(self.ensemble)
             {
                 trusted.push((id.is_dialled(), link.serial, status));
             }
@@ -418,12 +424,12 @@ impl Links {
                 *chosen = status.clone();
             }
         }
-        peers.retain(|_, status| !status.is_foreign_to(self.ensemble));
+        peers.retain(|_, status| !status.is_outside_of(self.ensemble));
         self.peers = peers;
     }
 
-    /// The addresses from which peers have dialled in that call themselves by a wildcard address. No file may name
-    /// such a peer any more although it is still a voter.
+    /// The source addresses of peers that have dialled in and list themselves with a wildcard
+    /// address. Such a peer may still be a voter although no file has its address any more.
     fn source_addresses(&self) -> Addresses {
         let address = |(id, status): (&ServerId, &Arc<Status>)| {
             let own = status.file.0.get(id).filter(|own| own.is_wildcard())?;
@@ -483,7 +489,8 @@ impl Links {
         }
     }
 
-    /// Gives up the link to a server's address, so that the next dial begins now with the first address.
+    /// Closes the link to a server's address and resets the backoff, so that the next dial starts
+    /// immediately with the first address.
     fn redial(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
         let dialler = self.diallers.get_mut(&server).expect("it has an address");
         (dialler.failures, dialler.dial_at) = (0, now);
@@ -492,7 +499,8 @@ impl Links {
         }
     }
 
-    /// Closes the link to a server's address, which may be out of date. The server is dialled again after a wait.
+    /// Closes the link to a server's address, which may be out of date. The server is redialled
+    /// after a backoff.
     pub fn hang_up(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
         let dialler = self.diallers.get(&server);
         if let Some((link, _)) = dialler.and_then(|dialler| dialler.link.clone()) {
@@ -541,7 +549,7 @@ impl Links {
             is_up: false,
             source: None,
             opened_at: now,
-            heard_at: now,
+            last_contact: now,
             trust: Trust::Unverified,
             status: None,
             rejects: false,
@@ -575,10 +583,10 @@ impl Links {
         self.links.get(&id).map(|link| (link.peer, link.kind))
     }
 
-    /// The election links on which nothing has arrived for `silence_ms`.
-    pub fn silent(&self, now: Mono, silence_ms: u64) -> Vec<LinkId> {
-        let is_silent = |link: &Link| link.is_up && link.heard_at.plus_ms(silence_ms) <= now;
-        self.ids(|_, link| link.kind == LinkKind::Election && is_silent(link))
+    /// The election links on which nothing has arrived for `timeout_ms`.
+    pub fn idle_links(&self, now: Mono, timeout_ms: u64) -> Vec<LinkId> {
+        let is_idle = |link: &Link| link.is_up && link.last_contact.plus_ms(timeout_ms) <= now;
+        self.ids(|_, link| link.kind == LinkKind::Election && is_idle(link))
     }
 
     /// The learner links that other servers opened at `before` or earlier.

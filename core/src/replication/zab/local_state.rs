@@ -48,7 +48,7 @@ pub struct LocalState {
     recovered_commit: Zxid,
     /// The last durable zxid.
     pub(super) durable: Zxid,
-    /// Entries after `durable` wait for space.
+    /// True if the entries after `durable` are waiting for disk space.
     pub(super) disk_full: bool,
     /// Since when a write has been outstanding without any write completing.
     pub(super) disk_waiting_since: Option<Mono>,
@@ -184,8 +184,8 @@ impl LocalState {
         })
     }
 
-    /// True if this server was a member and is not one any more. Without `reconfigEnabled`, a restarted server
-    /// that lists itself is a request to add it again.
+    /// True if this server was a member and no longer is. Without `reconfigEnabled`, restarting a
+    /// server that lists itself counts as a request to add it again.
     pub(super) fn is_removed(&self) -> bool {
         let was_member = self.has_served_as_member
             || self.config.file.reconfig_enabled && self.epochs.was_member;
@@ -206,7 +206,7 @@ impl LocalState {
     /// while it is the sole voter.
     pub(super) fn check_peers(&mut self, out: &mut Vec<ZabOutput>) {
         let (mut is_retired, mut is_claimed, mut has_claimant) = (false, false, false);
-        for (peer, has_dialled) in self.links.foreigners() {
+        for (peer, has_dialled) in self.links.other_ensemble_peers() {
             is_retired |= self
                 .ensemble()
                 .is_some_and(|own| peer.retired.contains(&own));
@@ -220,7 +220,7 @@ impl LocalState {
                 && peer.voters.iter().any(|voter| *voter != self.me())
                 && self.configuration().is_some_and(is_alone);
             has_claimant |= claims;
-            // A claimant without a leader may be the leftover of an ensemble that was given up.
+            // A claimant without a leader may be a remnant of an abandoned ensemble.
             is_claimed |= claims
                 && matches!(
                     peer.state,
@@ -339,9 +339,9 @@ impl LocalState {
         }
     }
 
-    /// True if another server may be in this epoch. One that claims more has corrupt files or is hostile. A server
-    /// that has never had a leader has to believe the others.
-    pub(super) fn believes(
+    /// True if a peer can plausibly be in this epoch. A peer that claims a greater one has corrupt
+    /// files or is malicious. A server that has never had a leader must trust its peers.
+    pub(super) fn is_epoch_plausible(
         &self,
         server: ServerId,
         epoch: Epoch,
@@ -355,7 +355,7 @@ impl LocalState {
             _ => EPOCH_MAX.min(likely.0.saturating_add(EPOCHS_AHEAD_MAX)),
         };
         if epoch.0 > most {
-            let notice = Notice::EpochRefused {
+            let notice = Notice::EpochRejected {
                 server,
                 epoch,
                 known,
@@ -407,9 +407,10 @@ impl LocalState {
         !self.is_writing() && !self.is_fenced() && self.rests_until.is_none()
     }
 
-    /// Makes this server unavailable for a while after its disk has failed it, so that it does not try in a tight loop.
+    /// Makes this server unavailable for a backoff period after a disk problem, so that it does not
+    /// retry in a tight loop.
     pub(super) fn rest(&mut self, now: Mono) {
-        self.rests_until = Some(now.plus_ms(self.config.quorum_silence_ms_max()));
+        self.rests_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
     }
 
     /// True while an entry or the epoch record is not durable.
@@ -452,7 +453,7 @@ impl LocalState {
         }
     }
 
-    /// The leader's snapshot has replaced everything.
+    /// Replaces the log and the configuration with the leader's snapshot.
     pub(super) fn reset(&mut self, zxid: Zxid, lineage: Lineage, out: &mut Vec<ZabOutput>) {
         self.log.reset(zxid);
         (self.durable, self.recovered_commit) = (zxid, zxid);
@@ -462,8 +463,8 @@ impl LocalState {
         self.save_membership(out);
     }
 
-    /// Delivers what is committed and also durable on this server, in order. A connected learner lacks what is
-    /// after `needed`.
+    /// Delivers, in order, the entries that are committed and durable on this server. Entries after
+    /// `needed` are retained for a connected learner.
     pub(super) fn deliver(&mut self, committed: Zxid, needed: Zxid, out: &mut Vec<ZabOutput>) {
         let upto = committed.min(self.durable);
         let mut last = self.log.delivered();

@@ -36,7 +36,7 @@ pub struct LeaderInfo {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     Status(Arc<Status>),
-    /// Sent instead of the status: another process answers at the receiver's address.
+    /// Sent instead of the status: another process responds at the receiver's address.
     Duplicate,
     LearnerInfo(LearnerInfo),
     LeaderInfo(LeaderInfo),
@@ -49,11 +49,11 @@ pub enum Message {
         /// The last one is its last zxid. Empty if the learner holds an import, which a snapshot has to replace.
         history: Vec<Zxid>,
     },
-    /// Leader to learner: your log is a prefix of mine.
+    /// Leader to learner: the learner's log is a prefix of the leader's.
     Diff {
         from: Zxid,
     },
-    /// Leader to learner: truncate your log after this zxid, the last that both have.
+    /// Leader to learner: truncate the log after this zxid, the last one that both logs share.
     Trunc {
         after: Zxid,
     },
@@ -62,7 +62,7 @@ pub enum Message {
         zxid: Zxid,
     },
     SnapChunk(Bytes),
-    /// Learner to leader: how many chunks have arrived. Limits the number under way.
+    /// Learner to leader: how many chunks have arrived. This bounds the number in flight.
     SnapAck {
         chunks: u32,
     },
@@ -77,8 +77,8 @@ pub enum Message {
     /// (NEWLEADER).
     NewLeader {
         epoch: Epoch,
-        /// Where that history ends. A learner whose log ends elsewhere has missed something, which
-        /// the first zxid of a new epoch would not show.
+        /// The last zxid of that history. A learner whose log ends elsewhere has missed entries,
+        /// which the first zxid of a new epoch would not reveal.
         last: Zxid,
     },
     /// Learner to leader: that history and the current epoch are durable.
@@ -98,10 +98,10 @@ pub enum Message {
     Commit {
         zxid: Zxid,
     },
-    /// Leader to learner: a heartbeat; the learner answers with Pong.
+    /// Leader to learner: a heartbeat. The learner replies with Pong.
     Ping {
         round: u64,
-        /// When it was sent, on the leader's clock. Pong returns it.
+        /// The send time on the leader's clock. Pong echoes it.
         sent: Mono,
     },
     Pong {

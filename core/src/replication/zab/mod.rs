@@ -1,15 +1,14 @@
 //! Zab: leader election, discovery, synchronisation and broadcast. The transactions are opaque
 //! bytes to it.
 //!
-//! It is a pure state machine. It owns the votes, the end of the log that is kept in memory
-//! ([`recent_log`]) and the links between servers. It does not own the disk: it asks for appends,
-//! truncations and epoch records, and is told when they are durable. Nor does it know the service: it
-//! emits committed entries in order, and asks for a snapshot when a learner needs one.
+//! Zab is a pure state machine. It owns the votes, the in-memory tail of the log ([`recent_log`])
+//! and the links between servers. It does not own the disk: it requests appends, truncations and
+//! epoch records, and is notified when they are durable. It is also independent of the service: it
+//! emits committed entries in order, and requests a snapshot when a learner needs one.
 //!
-//! What always holds: an epoch promise, a vote or an acknowledgement is only sent when the data
-//! behind it is durable; entries are delivered in order of their zxids, each once per process, and
-//! only once a quorum of voters has them and the leader is established; a delivered entry is never
-//! truncated.
+//! Invariants: an epoch promise, a vote or an acknowledgement is sent only when the data behind it
+//! is durable; entries are delivered in zxid order, each once per process, and only after a quorum
+//! of voters has them and the leader is established; a delivered entry is never truncated.
 //!
 //! In ZooKeeper: `QuorumPeer`, `FastLeaderElection`, `Leader`, `Learner`.
 
@@ -38,7 +37,7 @@ mod disk_test;
 #[cfg(test)]
 mod every_order_test;
 #[cfg(test)]
-mod story_test;
+mod script_test;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]
@@ -56,7 +55,7 @@ use crate::base::Event;
 pub use crate::base::LinkKind;
 use crate::base::Output;
 use crate::base::ids::{EnsembleId, LinkId, ProcessId, ServerId};
-use crate::base::limits::{LEADER_SILENCE_MS_MIN, Limits};
+use crate::base::limits::{LEADER_TIMEOUT_MS_MIN, Limits};
 use crate::committed_log::Update;
 use crate::members::Members;
 use crate::replication::log::{LogCommand, LogEvent, StoreCommand};
@@ -74,43 +73,46 @@ pub struct ZabConfig {
     pub new_ensemble: EnsembleId,
     /// `tickTime`, ms.
     pub tick_ms: u64,
-    /// `initLimit`, ticks: the longest time for connecting, discovery and synchronisation.
+    /// `initLimit`, in ticks: the timeout for connecting, discovery and synchronisation.
     pub init_limit: u64,
-    /// `syncLimit`, ticks: the longest silence of a follower, and the longest wait for the disk of a server that serves.
+    /// `syncLimit`, in ticks: the timeout for an unresponsive follower, and for a stalled disk on a
+    /// serving server.
     pub sync_limit: u64,
     /// `minSessionTimeout`, ms.
     pub session_ms_min: u64,
     /// How long a server that a quorum votes for waits for a better vote, ms (200). It does not
     /// wait when every connected voter agrees.
     pub finalize_wait_ms: u64,
-    /// First and longest wait before an election link is dialled again, ms.
+    /// Initial and maximum backoff before an election link is redialled, in ms.
     pub redial_wait_ms: (u64, u64),
-    /// Most delivered entries kept in memory, so that a learner can get a DIFF.
+    /// Maximum number of delivered entries kept in memory, so that a learner can get a DIFF.
     pub history_entries_max: usize,
-    /// Most bytes of their payloads.
+    /// Maximum total payload size of those entries, in bytes.
     pub history_bytes_max: usize,
-    /// Bytes of a snapshot that are written, or sent to a learner, at once.
+    /// Size of the chunks in which a snapshot is written or sent to a learner, in bytes.
     pub snapshot_chunk_bytes: usize,
     pub limits: Limits,
 }
 
 impl ZabConfig {
-    /// Silence after which a learner that serves looks for another leader, ms. It is short, because a wrong
-    /// suspicion only costs an election, which takes milliseconds.
-    pub fn leader_silence_ms_max(&self) -> u64 {
+    /// The leader timeout: how long a serving learner waits for a message from its leader before it
+    /// starts an election, in ms. It is short because a false suspicion only costs an election,
+    /// which takes milliseconds.
+    pub fn leader_timeout_ms(&self) -> u64 {
         let most = self.sync_limit * self.tick_ms;
-        (self.tick_ms / 2).max(LEADER_SILENCE_MS_MIN).min(most)
+        (self.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN).min(most)
     }
 
-    /// Silence of its quorum after which a leader steps down, ms. By then the followers have given it up.
-    pub fn quorum_silence_ms_max(&self) -> u64 {
-        (2 * self.leader_silence_ms_max()).min(self.sync_limit * self.tick_ms)
+    /// The quorum timeout: how long a leader waits for responses from a quorum before it steps
+    /// down, in ms. By then its followers have timed out.
+    pub fn quorum_timeout_ms(&self) -> u64 {
+        (2 * self.leader_timeout_ms()).min(self.sync_limit * self.tick_ms)
     }
 
     /// Time between two pings of the leader, ms. Renewing a session lease takes two pings, which must fit into a third of
     /// the shortest session.
     pub fn ping_ms(&self) -> u64 {
-        (self.leader_silence_ms_max() / 5)
+        (self.leader_timeout_ms() / 5)
             .min(self.session_ms_min / 6)
             .max(1)
     }
@@ -119,12 +121,12 @@ impl ZabConfig {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ZabInput {
     Timer,
-    /// A link is up: a dialled one was answered, or an accepted one has introduced itself.
+    /// A link is up: a dial has succeeded, or the peer on an accepted link has identified itself.
     LinkUp {
         link: LinkId,
         peer: ServerId,
         kind: LinkKind,
-        /// Where an accepted link comes from.
+        /// The remote address of an accepted link.
         source: Option<IpAddr>,
     },
     /// A part of a message has arrived.
@@ -143,7 +145,7 @@ pub enum ZabInput {
     Log(LogEvent),
     /// See [`Input::FileRewritten`](crate::base::Input::FileRewritten).
     FileRewritten(Members),
-    /// The chunk asked for by [`Update::SnapshotNext`].
+    /// The chunk requested by [`Update::SnapshotNext`].
     SnapshotChunk {
         link: LinkId,
         chunk: Bytes,
@@ -151,7 +153,7 @@ pub enum ZabInput {
     },
 }
 
-/// Outputs, to be carried out in order.
+/// An output of Zab. Outputs must be executed in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ZabOutput {
     Send {
@@ -161,9 +163,9 @@ pub enum ZabOutput {
     Log(LogCommand),
     Store(StoreCommand),
     Service(Update),
-    /// To dial or close a link, or an event.
+    /// A request to dial or close a link, or an event.
     Out(Output),
-    /// Another server violated the protocol: stop.
+    /// The server must stop after a fatal error, such as a protocol violation by a peer.
     Halt {
         reason: String,
     },

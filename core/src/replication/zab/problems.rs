@@ -1,4 +1,4 @@
-//! Explains to the operator why a server does not serve, or what is wrong although it does.
+//! Diagnoses for the operator why a server does not serve, and what is wrong with one that does.
 
 use super::bootstrap;
 use super::local_state::LocalState;
@@ -19,8 +19,10 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     problems.extend(some_of(links.rejecting()).map(Problem::Duplicate));
     let contradicting = links.peers().filter(|peer| local.is_contradicted_by(peer));
     problems.extend(contradicting.map(|peer| Problem::Contradicted(peer.replica.server)));
-    let foreign = links.foreigners().map(|(peer, _)| peer.replica.server);
-    problems.extend(some_of(foreign).map(Problem::OtherEnsemble));
+    let outsiders = links
+        .other_ensemble_peers()
+        .map(|(peer, _)| peer.replica.server);
+    problems.extend(some_of(outsiders).map(Problem::OtherEnsemble));
     let duplicated = some_of(links.duplicated()).into_iter().flatten();
     problems.extend(duplicated.map(Problem::DuplicatePeer));
     let Some(configuration) = local.configuration() else {

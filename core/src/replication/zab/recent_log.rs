@@ -1,8 +1,7 @@
-//! The end of the log, kept in memory: all entries that are not delivered, and the last delivered
-//! ones.
+//! The in-memory tail of the log: all undelivered entries, and the most recent delivered ones.
 //!
-//! What always holds: the entries after `floor` have no gap; the last delivered entry lies between
-//! `floor` and the end; delivered entries are never truncated.
+//! Invariants: the entries after `floor` have no gap; the last delivered entry lies between `floor`
+//! and the end; delivered entries are never truncated.
 //!
 //! In ZooKeeper: `ZKDatabase.committedLog`, `Leader.outstandingProposals` and a follower's pending
 //! transactions, which are one list here.
@@ -22,18 +21,18 @@ pub struct RecentLog {
     limits: HistoryLimits,
 }
 
-/// How many delivered entries are kept, so that a learner that was away need not get a snapshot.
+/// How many delivered entries are retained, so that a lagging learner does not need a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HistoryLimits {
     pub entries: usize,
-    /// Of their payloads.
+    /// Maximum total payload size, in bytes.
     pub bytes: usize,
-    /// The same while a connected learner lacks them.
+    /// Maximum total payload size while a connected learner still needs the entries, in bytes.
     pub bytes_for_learners: usize,
 }
 
 impl RecentLog {
-    /// `floor` is the zxid of the loaded state, `tail` the log after it.
+    /// Creates the log. `floor` is the zxid of the loaded state, and `tail` is the log after it.
     pub fn new(floor: Zxid, tail: Vec<Entry>, limits: HistoryLimits) -> RecentLog {
         let mut log = RecentLog {
             floor,
@@ -81,7 +80,8 @@ impl RecentLog {
         self.entries.push_back(entry);
     }
 
-    /// Delivers everything up to `upto`, in order. A connected learner lacks what is after `needed`.
+    /// Delivers everything up to `upto`, in order. Entries after `needed` are retained for a
+    /// connected learner.
     ///
     /// # Panics
     /// When `upto` is beyond the log.
@@ -139,7 +139,7 @@ impl RecentLog {
         self.entries.truncate(keep);
     }
 
-    /// A snapshot has replaced everything.
+    /// Discards all entries, because a snapshot at `zxid` has replaced them.
     pub fn reset(&mut self, zxid: Zxid) {
         self.entries.clear();
         self.floor = zxid;
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_learner_lacks_is_kept_longer_but_not_for_ever() {
+    fn entries_that_a_learner_needs_are_retained_up_to_a_limit() {
         let tail = (1..=9).map(|counter| entry(1, counter)).collect();
         let mut log = RecentLog::new(Zxid::ZERO, tail, limits(2));
         log.deliver(z(1, 5), z(1, 2), |_| {});

@@ -115,8 +115,8 @@ pub(super) fn refresh_addresses(
     let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
     let mut by_hand = edited.clone();
     by_hand.retain(|server, _| !draft.has_addresses_for(*server, &[UNKNOWN_FILE]));
-    // A new member may lead before its fingerprint is recorded. The stored lines are still this deployment's if
-    // they are valid for a synced peer, which would relay them anyway.
+    // A new member may become leader before its fingerprint is recorded. The stored lines still
+    // belong to this deployment if they are valid for a synced peer, which would relay them anyway.
     let is_vouched_for = (reports.iter())
         .any(|(server, report)| draft.has_addresses_for(*server, report.fingerprints));
     let keeps_stored = is_vouched_for && local.config.file.reconfig_enabled;
@@ -125,7 +125,8 @@ pub(super) fn refresh_addresses(
         let stored = seat.line.as_ref().filter(|_| is_vouched_for);
         let own = reports.get(&server);
         let chosen = if keeps_stored && stored.is_some() {
-            // The member's own edit counts. Other files count if it is absent or calls itself by a wildcard address.
+            // An edit in the member's own file takes precedence. Other files count only if the
+            // member is absent or lists itself with a wildcard address.
             let edit = match own.and_then(|own| own.line(server)) {
                 Some(line) => edited.contains_key(&server).then_some(line),
                 None => by_hand.values().find_map(|report| report.line(server)),

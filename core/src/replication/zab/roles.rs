@@ -18,9 +18,9 @@ use std::mem::{replace, take};
 use std::sync::Arc;
 
 /// An election link is closed after this many ticks without a message.
-const SILENT_TICKS_MAX: u64 = 3;
+const IDLE_TICKS_MAX: u64 = 3;
 
-/// A lasting problem is reported again after this time, ms.
+/// Interval at which a persistent problem is reported again, in ms.
 const REMINDER_MS: u64 = 60_000;
 
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub struct Zab {
     expects_leader: bool,
     /// The status that the peers were sent last.
     status: Arc<Status>,
-    /// When the status is sent again, silent links are closed and problems are reported.
+    /// When the status is next resent, idle links are closed and problems are reported.
     tick_at: Mono,
     /// The problems that were reported, and when to repeat each.
     reported: Vec<(Problem, Mono)>,
@@ -83,7 +83,8 @@ impl Zab {
             .any(|o| matches!(o, ZabOutput::Halt { .. }));
     }
 
-    /// Changes roles until no further change is wanted, then tells the peers what has changed.
+    /// Applies role transitions until the role is stable, then broadcasts the status if it has
+    /// changed.
     fn settle(&mut self, mut next: Transition, now: Now, out: &mut Vec<ZabOutput>) {
         let mut was_changed = false;
         loop {
@@ -132,11 +133,11 @@ impl Zab {
             RoleState::Leading(leader) => leader.committed(),
         };
         match &mut self.state {
-            // It waits for space without a role, and its clients go elsewhere.
+            // The server waits for disk space without a role, and its clients fail over.
             _ if local.disk_full && committed > local.durable => {
                 Transition::Elect("the disk is full, and a quorum has space")
             }
-            _ if is_disk_stuck => Transition::Elect("the own disk is stuck"),
+            _ if is_disk_stuck => Transition::Elect("local disk stalled"),
             _ if !is_changed => Transition::None,
             _ if local.is_fenced() => Transition::Elect("fenced by another ensemble"),
             RoleState::Looking(_) => Transition::None,
@@ -145,8 +146,9 @@ impl Zab {
         }
     }
 
-    /// True if the disk has completed no write for `syncLimit` ticks, or `initLimit` during synchronisation. Such a
-    /// server gives up its role, and is unavailable until its writes are durable (ZOOKEEPER-2247, row D8).
+    /// True if the disk has completed no write for `syncLimit` ticks, or `initLimit` during
+    /// synchronisation. Such a server steps down, and is unavailable until its writes are durable
+    /// (ZOOKEEPER-2247, row D8).
     fn is_disk_stuck(&self, now: Now) -> bool {
         let config = &self.local.config;
         let ticks = if matches!(self.role, Role::Electing { .. }) {
@@ -158,7 +160,7 @@ impl Zab {
         since.is_some_and(|since| self.local.after_ticks(since, ticks) <= now.mono)
     }
 
-    /// Tells the service whether its clients should wait for a leader.
+    /// Notifies the service whether its clients should wait for a leader.
     fn report_prospect(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         let local = &self.local;
         let expects_leader = match self.state {
@@ -239,7 +241,9 @@ impl Zab {
             }
             LogEvent::Truncated { last } => match &mut self.state {
                 RoleState::Learning(learner) => learner.truncated(&mut self.local, last, out),
-                RoleState::Looking(_) | RoleState::Leading(_) => unreachable!("only learners cut"),
+                RoleState::Looking(_) | RoleState::Leading(_) => {
+                    unreachable!("only learners truncate")
+                }
             },
             LogEvent::Installed { zxid } => match &mut self.state {
                 RoleState::Learning(learner) => {
@@ -279,12 +283,12 @@ impl Zab {
                 }
                 learner.end(out);
                 local.suspect = Some(learner.leader());
-                out.extend([Event::Probe(reason).into(), Update::Stop.into()]);
+                report_role_end(reason, out);
                 RoleState::Looking(Election::default())
             }
             (Transition::Elect(reason), RoleState::Leading(leader)) => {
                 leader.end(local, now, out);
-                out.extend([Event::Probe(reason).into(), Update::Stop.into()]);
+                report_role_end(reason, out);
                 RoleState::Looking(Election::default())
             }
             (Transition::Lead, _) => RoleState::Leading(Box::new(Leader::new(local, now))),
@@ -379,17 +383,17 @@ impl Zab {
         out: &mut Vec<ZabOutput>,
     ) {
         let (local, peer) = (&mut self.local, status.replica.server);
-        let is_foreign = status.is_foreign_to(local.ensemble());
-        if !is_foreign && !local.believes(peer, status.state.epoch(), now, out) {
+        let is_other_ensemble = status.is_outside_of(local.ensemble());
+        if !is_other_ensemble && !local.is_epoch_plausible(peer, status.state.epoch(), now, out) {
             return;
         }
         local.is_changed |= local.suspect.take_if(|suspect| *suspect == peer).is_some();
         // A server that has left this leader ignores its last status.
-        let may_ignore = !is_foreign && matches!(status.state, PeerState::Looking { .. });
+        let may_ignore = !is_other_ensemble && matches!(status.state, PeerState::Looking { .. });
         if may_ignore && matches!(self.state, RoleState::Leading(_)) && !link.is_dialled() {
             local.send(link, Message::Status(self.status.clone()), out);
         }
-        if is_foreign || !local.links.repeated(link, &status, now.mono) {
+        if is_other_ensemble || !local.links.repeated(link, &status, now.mono) {
             local.links.received(link, status, now.mono, out);
             local.is_changed = true;
         }
@@ -407,14 +411,15 @@ impl Zab {
         }
     }
 
-    /// Closes silent links and those of learners that were never admitted, repeats the status, and reports problems.
+    /// Closes idle links and those of learners that were never admitted, resends the status, and
+    /// reports problems.
     fn tick(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         let local = &mut self.local;
         let tick_ms = local.config.tick_ms;
         self.tick_at = now.mono.plus_ms(tick_ms);
         local.is_changed = true;
-        for link in local.links.silent(now.mono, SILENT_TICKS_MAX * tick_ms) {
-            out.push(Event::Probe("silent election link given up").into());
+        for link in local.links.idle_links(now.mono, IDLE_TICKS_MAX * tick_ms) {
+            out.push(Event::Probe("election link timed out").into());
             local.links.close(link, now.mono, out);
         }
         let init_ns = local.after_ticks(Mono(0), local.config.init_limit).0;
@@ -490,16 +495,16 @@ impl Zab {
         }
     }
 
-    /// Asks a quorum whether it still follows. [`Update::Confirmed`] is the answer; it never comes if the
-    /// leadership ends.
+    /// Asks a quorum whether it still follows this leader. [`Update::Confirmed`] follows, unless
+    /// the leadership ends first.
     pub fn confirm(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         if let RoleState::Leading(leader) = &mut self.state {
             leader.confirm(&mut self.local, now, out);
         }
     }
 
-    /// The operator stops this server: it takes part in nothing any more. The others notice at once that
-    /// its links have ended, and elect a successor if it has led.
+    /// Leaves the ensemble for a graceful shutdown. The peers notice immediately that the links are
+    /// closed, and elect a successor if this server was the leader.
     pub fn leave(&mut self, out: &mut Vec<ZabOutput>) {
         if !replace(&mut self.halted, true) {
             self.local.links.close_all(out);
@@ -530,11 +535,11 @@ impl Zab {
         }
     }
 
-    /// False on a leader that a quorum has not answered for half the time after which it gives up.
-    pub fn hears_quorum(&self, now: Now) -> bool {
-        let within_ms = self.local.config.quorum_silence_ms_max().div_ceil(2);
+    /// False on a leader to which no quorum has responded for half of the quorum timeout.
+    pub fn has_quorum_contact(&self, now: Now) -> bool {
+        let within_ms = self.local.config.quorum_timeout_ms().div_ceil(2);
         match &self.state {
-            RoleState::Leading(leader) => leader.hears_quorum(&self.local, within_ms, now),
+            RoleState::Leading(leader) => leader.has_quorum_contact(&self.local, within_ms, now),
             RoleState::Looking(_) | RoleState::Learning(_) => true,
         }
     }
@@ -562,7 +567,7 @@ impl Zab {
         }
     }
 
-    /// True when its votes and acknowledgements count in quorums.
+    /// True if this server's votes and acknowledgements count in quorums.
     #[cfg(test)]
     pub fn may_vote(&self) -> bool {
         self.local.is_settled_voter()
@@ -578,7 +583,7 @@ impl Zab {
         &self.local.config.file
     }
 
-    /// What the operator has to know about this server's membership, the most specific problem first.
+    /// This server's membership problems, the most specific first.
     pub fn problems(&self, now: Now) -> Vec<Problem> {
         diagnose(&self.local, self.role(), now.mono)
     }
@@ -592,4 +597,9 @@ impl Zab {
         let committed = self.local.configuration().map(|_| self.local.committed());
         committed.unwrap_or_default()
     }
+}
+
+fn report_role_end(reason: &'static str, out: &mut Vec<ZabOutput>) {
+    out.push(Event::Notice(Notice::RoleEnded(reason)).into());
+    out.extend([Event::Probe(reason).into(), Update::Stop.into()]);
 }

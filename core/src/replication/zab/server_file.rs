@@ -57,8 +57,9 @@ impl ServerFile {
         self.roles().voters.iter().any(|voter| *voter != self.me)
     }
 
-    /// A file with nothing but a wildcard line is the same in every deployment, and keeps that line while its ensemble
-    /// grows by `reconfig`. It must not make the addresses valid that another process has stored.
+    /// Makes the fingerprint of a generic file unique to this process. A file with only a wildcard
+    /// line is the same in every deployment, and keeps that line while its ensemble grows by
+    /// `reconfig`. It must not validate addresses that another process has stored.
     pub(super) fn bind_to(&mut self, process: ProcessId) {
         let is_generic = !self.is_standalone() && self.members.0.values().all(Member::is_wildcard);
         if is_generic && self.reconfig_enabled {

@@ -21,7 +21,7 @@ pub struct Position {
 pub enum PeerState {
     /// Waits for its disk, or has stopped taking part.
     Unavailable,
-    /// Has not heard a leader's epoch yet. A server that votes for itself is a candidate.
+    /// Has not received a leader's epoch yet. A server that votes for itself is a candidate.
     Looking {
         position: Position,
         vote: Option<ReplicaId>,
@@ -51,7 +51,8 @@ impl PeerState {
     }
 }
 
-/// Everything that a server tells its peers about itself. Each status replaces the previous one.
+/// Everything that a server reports to its peers about itself. Each status replaces the previous
+/// one.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Status {
     pub process: ProcessId,
@@ -66,7 +67,7 @@ pub struct Status {
     pub state: PeerState,
     /// The members of the sender's configuration.
     pub members: Vec<ServerId>,
-    /// Those of them that vote.
+    /// The members that vote.
     pub voters: Vec<ServerId>,
     /// The server lines of the sender's file.
     pub file: Members,
@@ -90,8 +91,9 @@ impl fmt::Debug for Status {
 }
 
 impl Status {
-    /// True if the sender and a server of `ensemble` both have data, and of different ensembles.
-    pub fn is_foreign_to(&self, ensemble: Option<EnsembleId>) -> bool {
+    /// True if the sender and a server of `ensemble` both have data, but belong to different
+    /// ensembles.
+    pub fn is_outside_of(&self, ensemble: Option<EnsembleId>) -> bool {
         (self.ensemble.zip(ensemble)).is_some_and(|(theirs, ours)| theirs != ours)
     }
 

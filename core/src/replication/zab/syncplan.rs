@@ -1,11 +1,11 @@
 //! Chooses DIFF, TRUNC or SNAP by comparing the histories of learner and leader.
 //!
-//! A history is made by [`super::recent_log::RecentLog`]: a base, up to which everything is in the
-//! state (the leader's floor, or the learner's last delivered zxid), then the last zxid of every
-//! later epoch. The zxids of one epoch are contiguous from counter 1 and come from one leader. So
-//! two servers that have (epoch, counter) have the same transactions of that epoch up to it. The
-//! last common zxid is therefore computed, not assumed from "between min and max" (ZOOKEEPER-1154,
-//! ZOOKEEPER-2832).
+//! [`super::recent_log::RecentLog`] produces a history: a base, up to which everything is in the
+//! state (the leader's floor, or the learner's last delivered zxid), followed by the last zxid of
+//! every later epoch. The zxids of one epoch are contiguous from counter 1 and come from one
+//! leader, so two servers that have (epoch, counter) have the same transactions of that epoch up to
+//! that counter. The last common zxid is therefore computed, not inferred from lying "between min
+//! and max" (ZOOKEEPER-1154, ZOOKEEPER-2832).
 //!
 //! In ZooKeeper: `LearnerHandler.syncFollower`.
 
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn plans_for_typical_histories() {
         use SyncPlan::{Diff, Snap, Trunc};
-        for (story, learner, leader, expected) in [
+        for (case, learner, leader, expected) in [
             (
                 "equal",
                 vec![ZERO, z(1, 3)],
@@ -123,7 +123,7 @@ mod tests {
                 Snap,
             ),
         ] {
-            assert_eq!(plan(&learner, &leader), expected, "{story}");
+            assert_eq!(plan(&learner, &leader), expected, "{case}");
         }
     }
 

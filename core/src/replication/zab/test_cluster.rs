@@ -1,7 +1,7 @@
 //! A test cluster: a few [`Zab`] machines, their disks and the links between them.
 //!
 //! Every message, disk completion and timeout is one call, so that a random driver (`cluster_test`)
-//! and a script (`story_test`) can both control it. The state of a server is the list of entries it
+//! and a script (`script_test`) can both control it. The state of a server is the list of entries it
 //! has delivered, and a snapshot is that list as bytes. Links are FIFO, and each end learns of a
 //! break separately. A disk completes appends, truncations and installations in order, and epoch
 //! records independently; a crash keeps a prefix.
@@ -28,12 +28,12 @@ use std::sync::Arc;
 pub enum LogOp {
     Append(Entry),
     /// Truncate after this zxid.
-    Cut(Zxid),
+    Truncate(Zxid),
     /// A snapshot from the leader replaces everything.
     Install(Vec<Entry>),
 }
 
-/// One server's disk: what is durable, and the operations under way.
+/// One server's disk: the durable state and the operations in flight.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     pub epochs: Option<EpochRecord>,
@@ -77,7 +77,7 @@ impl Disk {
         let op = self.ops.pop_front()?;
         match &op {
             LogOp::Append(entry) => self.log.push(entry.clone()),
-            LogOp::Cut(after) => self.log.retain(|entry| entry.zxid <= *after),
+            LogOp::Truncate(after) => self.log.retain(|entry| entry.zxid <= *after),
             LogOp::Install(entries) => {
                 self.snapshot = entries.clone();
                 self.log.clear();
@@ -182,20 +182,20 @@ pub struct TestCluster {
     /// The server lines that each server reads at its next start.
     pub files: BTreeMap<ServerId, Members>,
     pub reconfig_enabled: bool,
-    /// Pairs (a, b): nothing from b reaches a for now.
-    pub cuts: BTreeSet<(ServerId, ServerId)>,
+    /// Partitions as pairs (a, b): messages from b do not reach a.
+    pub partitions: BTreeSet<(ServerId, ServerId)>,
     pub invariants: InvariantChecker,
     /// What the servers did and sent, as text.
     pub transcript: Vec<String>,
     pub logging: bool,
-    /// Print it as well, with the time.
+    /// Also print the transcript, with timestamps.
     pub printing: bool,
     /// Servers whose disk operations do not complete.
     pub held: BTreeSet<ServerId>,
-    /// Leave out elections and pings.
+    /// Omit elections and pings from the transcript.
     pub terse: bool,
     payloads: u64,
-    /// Links that were accepted.
+    /// The number of links accepted so far.
     accepted: u64,
 }
 
@@ -249,7 +249,7 @@ impl TestCluster {
             servers: ids().map(|id| (id, Server::default())).collect(),
             files: ids().map(|id| (id, members.clone())).collect(),
             reconfig_enabled: false,
-            cuts: BTreeSet::new(),
+            partitions: BTreeSet::new(),
             invariants: InvariantChecker::default(),
             transcript: Vec::new(),
             logging: false,
@@ -324,7 +324,7 @@ impl TestCluster {
     }
 
     /// Changes the disk of a stopped server in a way that loses data.
-    pub fn damage(&mut self, id: ServerId, change: impl FnOnce(&mut Disk)) {
+    pub fn corrupt(&mut self, id: ServerId, change: impl FnOnce(&mut Disk)) {
         let disk = &mut self.servers.get_mut(&id).expect("a member").disk;
         self.invariants.remember(id, disk);
         change(disk);
@@ -343,8 +343,8 @@ impl TestCluster {
         deciding.all(|configuration| configuration.is_quorum(counts))
     }
 
-    /// Stops a server at once. Of its operations under way, the first `kept` on the log and `saves`
-    /// epoch records became durable.
+    /// Crashes a server. Of its writes in flight, the first `kept` log operations and the first
+    /// `saves` epoch records become durable.
     pub fn crash(&mut self, id: ServerId, kept: usize, saves: usize) {
         self.log_line(|| format!("s{id} crashes"));
         let server = self.server(id);
@@ -368,8 +368,8 @@ impl TestCluster {
         self.invariants.crashed(id);
     }
 
-    /// A server stops and its links stay open at the other side.
-    pub fn go_silent(&mut self, id: ServerId) {
+    /// Leaves a server's links half-open, so that its peers do not notice when it stops.
+    pub fn leave_half_open(&mut self, id: ServerId) {
         for (peer, far) in self.ends_at(id) {
             if let Some(end) = self.server(peer).ends.get_mut(&far) {
                 end.far = None;
@@ -385,7 +385,7 @@ impl TestCluster {
         ends.filter_map(|end| Some((end.peer, end.far?))).collect()
     }
 
-    /// The other side learns, after all messages under way, that the link has ended.
+    /// Notifies the other side, after all messages in flight, that the link has ended.
     fn part(&mut self, end: End) {
         if let Some(far) = end.far
             && let Some(other) = self.server(end.peer).ends.get_mut(&far)
@@ -395,7 +395,7 @@ impl TestCluster {
         }
     }
 
-    /// Breaks a link. Of the messages under way to each side only the first `kept` arrive.
+    /// Breaks a link. Of the messages in flight to each side, only the first `kept` arrive.
     pub fn break_link(&mut self, id: ServerId, link: LinkId, kept: (usize, usize)) {
         let Some(end) = self.server(id).ends.get_mut(&link) else {
             return;
@@ -413,10 +413,10 @@ impl TestCluster {
         }
     }
 
-    /// Accepts a dialled link, or refuses it when the server is not running.
+    /// Accepts a dialled link, or fails the dial if the peer is not running.
     pub fn connect(&mut self, id: ServerId, link: LinkId) {
         let end = self.servers[&id].ends[&link].clone();
-        assert!(end.dialling, "answered before");
+        assert!(end.dialling, "the link is already connected");
         let up = self.servers[&end.peer].zab.is_some();
         let near = self.server(id).ends.get_mut(&link).expect("just seen");
         near.dialling = false;
@@ -471,7 +471,7 @@ impl TestCluster {
         }
     }
 
-    /// The disk completes the next operation on the log, or several appends.
+    /// Completes the next log operation, or a batch of appends.
     pub fn finish_ops(&mut self, id: ServerId, most: usize) {
         let server = self.server(id);
         let mut upto = None;
@@ -482,7 +482,7 @@ impl TestCluster {
             match server.disk.finish_op() {
                 None => break,
                 Some(LogOp::Append(entry)) => upto = Some(entry.zxid),
-                Some(LogOp::Cut(last)) => {
+                Some(LogOp::Truncate(last)) => {
                     self.step(id, ZabInput::Log(LogEvent::Truncated { last }));
                     return;
                 }
@@ -503,7 +503,7 @@ impl TestCluster {
         }
     }
 
-    /// The disk completes the next epoch record.
+    /// Completes the write of the next epoch record.
     pub fn finish_save(&mut self, id: ServerId) {
         let disk = &mut self.server(id).disk;
         if let Some(record) = disk.saves.pop_front() {
@@ -512,7 +512,7 @@ impl TestCluster {
         }
     }
 
-    /// Handles one input and carries out the outputs.
+    /// Handles one input and executes the outputs.
     pub fn step(&mut self, id: ServerId, input: ZabInput) {
         let clock = self.clock();
         let timer = input == ZabInput::Timer;
@@ -552,13 +552,13 @@ impl TestCluster {
         is_ready.then(|| last.joint(roles, &server.synced))
     }
 
-    /// Carries out a `reconfig` request. Returns false if it is rejected.
+    /// Executes a `reconfig` request. Returns false if it is rejected.
     pub fn reconfigure(&mut self, id: ServerId, roles: &Roles) -> bool {
         let draft = self.draft(id, roles);
         draft.map(|draft| self.configure(id, draft)).is_some()
     }
 
-    /// Proposes a transaction on a leader. `None` when it accepts none.
+    /// Proposes a transaction on a leader. Returns `None` if the server accepts no proposals.
     pub fn propose(&mut self, id: ServerId) -> Option<Zxid> {
         self.payloads += 1;
         let payload = Bytes::copy_from_slice(&self.payloads.to_be_bytes());
@@ -594,7 +594,7 @@ impl TestCluster {
         self.execute_all(id, out);
     }
 
-    /// Nothing more is written to a server's disk until it has space again.
+    /// Marks a server's disk as full, which blocks its writes, or frees it again.
     pub fn fill_disk(&mut self, id: ServerId, full: bool) {
         if full {
             self.held.insert(id);
@@ -623,7 +623,7 @@ impl TestCluster {
         }
     }
 
-    /// Carries out the outputs of one step.
+    /// Executes the outputs of one step.
     fn execute_all(&mut self, id: ServerId, out: Vec<ZabOutput>) {
         for output in out {
             self.invariants.check_output(id, &output, &self.servers);
@@ -674,7 +674,7 @@ impl TestCluster {
                 }
             }
             Output::Event(_) | Output::PeerAddresses(_) | Output::Listen(_) => {}
-            other => unreachable!("not for Zab to say: {other:?}"),
+            other => unreachable!("unexpected output from Zab: {other:?}"),
         }
     }
 
@@ -682,12 +682,12 @@ impl TestCluster {
         let server = self.server(id);
         server.disk.ops.push_back(match command {
             LogCommand::Append(entry) => LogOp::Append(entry),
-            LogCommand::Truncate { after } => LogOp::Cut(after),
+            LogCommand::Truncate { after } => LogOp::Truncate(after),
             LogCommand::Install { zxid } => {
                 let (begun, bytes) = server.incoming.take().expect("a snapshot has begun");
                 let state = decode_state(bytes);
                 assert_eq!(begun, zxid, "another snapshot");
-                assert_eq!(last_of(&state), zxid, "the snapshot stands for its zxid");
+                assert_eq!(last_of(&state), zxid, "the snapshot ends at another zxid");
                 LogOp::Install(state)
             }
         });
@@ -709,7 +709,7 @@ impl TestCluster {
         }
     }
 
-    /// The service of this test: its state is a list.
+    /// Applies an update to the test's service, whose state is a list of entries.
     fn update(&mut self, id: ServerId, update: Update) {
         let server = self.server(id);
         match update {
@@ -737,7 +737,7 @@ impl TestCluster {
             }
             Update::SnapshotNext { reader, bytes_max } => {
                 let SnapshotReader::Learner(link) = reader else {
-                    unreachable!("Zab asks for learners only")
+                    unreachable!("Zab requests snapshots only for learners")
                 };
                 if let Some(rest) = server.feeds.get_mut(&reader) {
                     let chunk = rest.split_to(bytes_max.min(rest.len()));
@@ -758,7 +758,7 @@ impl TestCluster {
             | Update::Pinged
             | Update::ExpectsLeader(_)
             | Update::Confirmed { .. } => {}
-            Update::Load { .. } | Update::Restore => unreachable!("not for Zab to say"),
+            Update::Load { .. } | Update::Restore => unreachable!("unexpected output from Zab"),
         }
     }
 
@@ -811,7 +811,7 @@ fn voters_text(configuration: &Configuration) -> String {
     format!("{:?}: {sides}", configuration.zxid)
 }
 
-/// A leader sends entries when a timer ends that is due at once.
+/// Fires the timer if it is due immediately, which makes a leader send its entries.
 fn send_entries(zab: &mut Zab, clock: Now, out: &mut Vec<ZabOutput>) {
     if zab.deadline() == Some(Mono(0)) {
         zab.step(clock, ZabInput::Timer, out);

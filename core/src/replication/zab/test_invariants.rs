@@ -13,9 +13,10 @@
 //! | a delivered entry is never truncated | (Raft, figure 3) |
 //! | the history of an established epoch contains everything delivered in earlier epochs | PrimaryIntegrity |
 //! | what is acknowledged, promised or voted on is durable | (durable ack) |
-//! | a confirmation means that no later epoch was established when it was asked for | (sync) |
+//! | a confirmation means that no later epoch was established when it was requested | (sync) |
 //!
-//! Quorums are counted here without the code under test: in replicas, from their disks and the logged configurations.
+//! Quorums are counted independently of the code under test, from the replicas' disks and the
+//! logged configurations.
 
 use super::ZabOutput;
 use super::message::Message;
@@ -35,11 +36,13 @@ pub struct InvariantChecker {
     /// The total order, as far as any server has delivered it.
     pub order: Vec<(Zxid, u32)>,
     pub established: BTreeMap<Epoch, (ServerId, Vec<(Zxid, u32)>)>,
-    /// For each confirmation that a leader waits for: the highest epoch established when it asked.
+    /// For each pending confirmation of a leader: the highest epoch established at the time of the
+    /// request.
     asked: BTreeMap<ServerId, VecDeque<Epoch>>,
     leads: BTreeMap<ServerId, Epoch>,
     promised: BTreeSet<(Option<Incarnation>, Epoch)>,
-    /// The disks that were damaged or replaced, as they were before. What they acknowledged still counts.
+    /// Copies of disks from before they were corrupted or replaced. Their acknowledgements still
+    /// count.
     former_disks: Vec<(ServerId, Disk)>,
     /// Every configuration that was appended to a log.
     configurations: BTreeMap<Zxid, Arc<Configuration>>,
@@ -56,13 +59,13 @@ fn facts(entries: &[Entry]) -> Vec<(Zxid, u32)> {
 }
 
 impl InvariantChecker {
-    /// A leader asks whether a quorum still follows.
+    /// Records that a leader has requested a confirmation.
     pub fn confirm_requested(&mut self, id: ServerId) {
         let highest = self.established.keys().max().copied().unwrap_or_default();
         self.asked.entry(id).or_default().push_back(highest);
     }
 
-    /// It gets no answers any more.
+    /// Forgets a server's leadership and its pending confirmations.
     pub fn crashed(&mut self, id: ServerId) {
         self.asked.remove(&id);
         self.leads.remove(&id);
@@ -72,7 +75,7 @@ impl InvariantChecker {
         let state = facts(state);
         assert!(
             self.order.starts_with(&state),
-            "s{id} installed a state that is no prefix of the order"
+            "s{id} installed a state that is not a prefix of the order"
         );
     }
 
@@ -112,7 +115,7 @@ impl InvariantChecker {
         }
     }
 
-    /// Checks an output before it is carried out.
+    /// Checks an output before it is executed.
     pub fn check_output(&mut self, id: ServerId, output: &ZabOutput, all: &Servers) {
         let server = &all[&id];
         match output {
@@ -165,7 +168,8 @@ impl InvariantChecker {
         }
     }
 
-    /// True if the disks of which this holds, or held before they were damaged, are a majority on every side.
+    /// True if the disks that satisfy `holds`, now or before they were corrupted, are a majority on
+    /// every side.
     fn is_quorum(
         &self,
         configuration: &Configuration,
@@ -189,7 +193,8 @@ impl InvariantChecker {
         })
     }
 
-    /// An entry is committed by the last configuration up to it, or by one that its leader has logged since.
+    /// Checks that an entry is held by a quorum of the last configuration up to it, or of one that
+    /// its leader has logged since.
     fn check_commit(&self, entry: &Entry, server: &Server, all: &Servers) {
         let zxid = entry.zxid;
         let before =
@@ -286,7 +291,7 @@ impl InvariantChecker {
     fn confirmed(&mut self, id: ServerId) {
         let epoch = self.leads[&id];
         let asked = self.asked.get_mut(&id).and_then(VecDeque::pop_front);
-        let highest = asked.expect("it has asked");
+        let highest = asked.expect("a confirmation was requested");
         assert!(
             highest <= epoch,
             "s{id} of {epoch:?} is confirmed, but {highest:?} had been established"
@@ -294,7 +299,7 @@ impl InvariantChecker {
     }
 }
 
-/// What a message states must be durable at its sender.
+/// Checks that everything a message states is durable on its sender.
 fn check_message(id: ServerId, message: &Message, server: &Server) {
     let disk = &server.disk;
     let epochs = disk.epochs.unwrap_or_default();

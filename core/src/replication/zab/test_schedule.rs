@@ -1,4 +1,4 @@
-//! Runs a [`TestCluster`]: what can happen next, letting all of it happen, letting time pass.
+//! Scheduling for a [`TestCluster`]: finds the enabled events, runs them, and advances time.
 
 use super::ZabInput;
 use super::test_cluster::TestCluster;
@@ -6,10 +6,10 @@ use crate::base::event::Role;
 use crate::base::{LinkId, Mono, ServerId};
 
 impl TestCluster {
-    /// Links of a server on which something can happen.
+    /// The links of a server that have a deliverable event.
     pub fn ready(&self, id: ServerId) -> Vec<LinkId> {
         let ends = self.servers[&id].ends.iter();
-        let open = |peer| !self.cuts.contains(&(id, peer));
+        let open = |peer| !self.partitions.contains(&(id, peer));
         ends.filter(|(_, end)| open(end.peer) && (end.dialling || !end.inbox.is_empty()))
             .map(|(link, _)| *link)
             .collect()
@@ -27,7 +27,7 @@ impl TestCluster {
         self.servers[&id].zab.as_ref()?.deadline()
     }
 
-    /// Runs until nothing more happens without time passing.
+    /// Runs until only timeouts are pending.
     pub fn run_until_idle(&mut self) {
         for round in 0.. {
             let mut quiet = true;
@@ -57,7 +57,7 @@ impl TestCluster {
         }
     }
 
-    /// Lets time pass until `done` is true, at most `ms`.
+    /// Advances time until `done` is true, for at most `ms`.
     pub fn run_until(&mut self, ms: u64, what: &str, done: impl Fn(&TestCluster) -> bool) {
         let end = self.now.plus_ms(ms);
         loop {

@@ -1,9 +1,9 @@
-//! The encoding of [`Message`]. The first bytes of a link carry its version; `server` adds framing
-//! and checksums.
+//! The encoding of [`Message`]. The first bytes of a link carry the protocol version; the `server`
+//! crate adds framing and checksums.
 //!
-//! One byte for the kind, then the fields, big-endian. Flags and states take one byte, lists begin
-//! with a 4-byte count, and what comes last has no length. Decoded payloads share the memory of their
-//! frame. Malformed bytes are an error value.
+//! A message is one byte for the kind, followed by the fields in big-endian order. Flags and states
+//! take one byte, lists begin with a 4-byte count, and the last field has no length prefix. Decoded
+//! payloads share the memory of their frame. Malformed bytes yield an error, never a panic.
 
 use super::message::{LeaderInfo, LearnerInfo, Message};
 use super::status::Status;
@@ -387,12 +387,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn messages_come_back_as_written(message in message()) {
+        fn messages_round_trip(message in message()) {
             prop_assert_eq!(decode(&encode(&message)), Ok(message));
         }
 
         #[test]
-        fn hostile_bytes_are_an_error_or_a_message_never_a_panic(
+        fn arbitrary_bytes_never_cause_a_panic(
             bytes in prop::collection::vec(any::<u8>(), 0..80)
         ) {
             let _ = decode(&Bytes::from(bytes));

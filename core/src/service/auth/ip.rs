@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-/// `None` when malformed.
+/// Parses an address with an optional prefix length. Returns `None` if it is malformed.
 fn parse(id: &str) -> Option<(IpAddr, u32)> {
     let (addr, bits) = match id.split_once('/') {
         Some((addr, bits)) => (addr, Some(bits)),
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_not_an_address() {
+    fn malformed_addresses_are_invalid() {
         for id in ["", "10.0.0", "10.0.0.1/33", "10.0.0.1/-1", "::/129", "host"] {
             assert!(!is_valid(id), "{id}");
         }

@@ -1,8 +1,8 @@
-//! Identities of clients, and what an access-control list grants them.
+//! Client identities, and the permissions that an ACL grants them.
 //!
 //! Supported schemes: `world`; `ip`, added to every connection; `x509`, added to those with a
-//! certificate; `digest`; `sasl`; and the pseudo scheme `auth`. A connection with the identity `super`
-//! passes every check.
+//! certificate; `digest`; `sasl`; and the pseudo scheme `auth`. A connection with the identity
+//! `super` passes every check.
 //!
 //! In ZooKeeper: `ZooKeeperServer.checkACL`, `PrepRequestProcessor.fixupACL`,
 //! `DigestAuthenticationProvider`, `IPAuthenticationProvider`, `X509AuthenticationProvider`.
@@ -20,24 +20,24 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// What the operator's configuration says of clients.
+/// The authentication settings from the server's configuration.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Accounts {
-    /// `NAME:base64(SHA1("NAME:PASSWORD"))`: who has the password passes every ACL. `None`: nobody
-    /// does.
+    /// `NAME:base64(SHA1("NAME:PASSWORD"))` of the superuser, who passes every ACL check. `None` if
+    /// there is no such user.
     pub super_digest: Option<String>,
-    /// The subject of a certificate: who has that passes every ACL, too.
+    /// The certificate subject of a superuser.
     pub super_subject: Option<String>,
     /// `skipACL=yes`: every client passes every ACL.
     pub skips_acls: bool,
-    /// The users of SASL. Without any there is no SASL.
+    /// The SASL users. SASL is disabled if there are none.
     pub passwords: sasl::Passwords,
-    /// Clients have to prove an identity of one of these schemes before they may do anything else.
-    /// Empty: they need not.
+    /// Clients must authenticate with one of these schemes before sending any other request. If it
+    /// is empty, authentication is optional.
     pub required_schemes: Vec<String>,
-    /// Unpredictable, for the nonces of SASL and the passwords of new sessions.
+    /// A random secret from which SASL nonces and the passwords of new sessions are derived.
     pub secret: u128,
-    /// New sessions get the passwords that ZooKeeper computes, so that they can move there.
+    /// Gives new sessions the passwords that ZooKeeper computes, so that they can migrate to it.
     pub computed_passwords: bool,
 }
 
@@ -66,29 +66,30 @@ impl fmt::Debug for Accounts {
 pub struct Identities(Arc<Vec<Id>>);
 
 impl Identities {
-    /// A new connection has the identity of its address.
+    /// The initial identities of a connection: only its IP address.
     pub fn of_address(addr: IpAddr) -> Identities {
         // An IPv4 client on an IPv6 socket still matches IPv4 entries.
         let id = Id::new("ip", addr.to_canonical().to_string());
         Identities(Arc::new(vec![id]))
     }
 
-    /// Adding an identity again changes nothing.
+    /// Adds an identity unless it is already present.
     pub fn add(&mut self, id: Id) {
         if !self.0.contains(&id) {
             Arc::make_mut(&mut self.0).push(id);
         }
     }
 
-    /// Adds an identity that the client has proved.
+    /// Adds an identity that the client has authenticated as.
     ///
     /// # Errors
     /// [`ErrorCode::AuthFailed`] when there are too many.
     pub fn prove(&mut self, id: Id) -> Result<(), ErrorCode> {
         self.add(id);
-        match self.len() > IDENTITIES_MAX || self.bytes() > IDENTITIES_BYTES_MAX {
-            true => Err(ErrorCode::AuthFailed),
-            false => Ok(()),
+        if self.len() > IDENTITIES_MAX || self.bytes() > IDENTITIES_BYTES_MAX {
+            Err(ErrorCode::AuthFailed)
+        } else {
+            Ok(())
         }
     }
 
@@ -145,8 +146,8 @@ fn matches(entry: &Id, identities: &Identities) -> bool {
     })
 }
 
-/// The ACL as it will be stored: without duplicates, and with the client's identities in place of
-/// `auth`.
+/// Returns the ACL as it will be stored: without duplicates, and with the client's identities in
+/// place of `auth`.
 ///
 /// # Errors
 /// [`ErrorCode::InvalidAcl`] for an empty ACL or one with more than [`ACL_ENTRIES_MAX`] entries, an
@@ -190,7 +191,7 @@ pub fn normalise(acl: &[Acl], requester: &Identities) -> Result<Vec<Acl>, ErrorC
     }
 }
 
-/// `user:digest`, both not empty.
+/// True for `user:digest` with both parts non-empty.
 fn is_digest_id(id: &str) -> bool {
     let mut parts = id.split(':');
     matches!(
@@ -199,12 +200,12 @@ fn is_digest_id(id: &str) -> bool {
     )
 }
 
-/// Adds the identity that an auth packet proves.
+/// Adds the identity that an auth packet authenticates.
 ///
 /// # Errors
 /// [`ErrorCode::AuthFailed`] for an unknown scheme, a null credential, or too many identities
 /// ([`IDENTITIES_MAX`], [`IDENTITIES_BYTES_MAX`]); the connection is closed after that reply. A
-/// wrong password is no error: it yields another identity.
+/// wrong password is not an error: it yields a different identity.
 pub fn authenticate(identities: &mut Identities, packet: &AuthPacket) -> Result<(), ErrorCode> {
     match (packet.scheme.as_deref(), &packet.auth) {
         (Some("digest"), Some(credential)) => {
@@ -225,8 +226,8 @@ pub fn digest_id(credential: &[u8]) -> String {
     format!("{user}:{hash}")
 }
 
-/// Adds the identity `super` if the client has the operator's digest or certificate. To be called
-/// after [`authenticate`].
+/// Adds the identity `super` if the client has the superuser's digest or certificate, or if ACLs
+/// are skipped. Call this after [`authenticate`].
 pub fn promote(identities: &mut Identities, accounts: &Accounts) {
     let promoted = identities.iter().find_map(|id| match &*id.scheme {
         "digest" if accounts.super_digest.as_deref() == Some(&*id.id) => Some(Id::new("super", "")),
@@ -240,7 +241,7 @@ pub fn promote(identities: &mut Identities, accounts: &Accounts) {
     }
 }
 
-/// The ACL for clients that may not administer the node: the digests are hidden (CVE-2019-0201).
+/// Returns the ACL with its digests hidden, for clients without ADMIN permission (CVE-2019-0201).
 pub fn redact(acl: &[Acl]) -> Vec<Acl> {
     acl.iter()
         .map(|entry| {
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_of_the_documentation() {
+    fn digest_matches_the_example_in_the_documentation() {
         assert_eq!(
             digest_id(b"super:admin"),
             "super:xQJmxLMiHGwaqBvst5y6rkB6HQs="
@@ -320,7 +321,7 @@ mod tests {
         for i in 0..IDENTITIES_MAX {
             assert_eq!(add(format!("u{i}:p")), Ok(()));
         }
-        assert_eq!(add("u1:p".into()), Ok(()), "known already");
+        assert_eq!(add("u1:p".into()), Ok(()), "a duplicate does not count");
         assert_eq!(add("one:more".into()), Err(ErrorCode::AuthFailed));
     }
 
@@ -337,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_the_wanted_bits_is_enough() {
+    fn one_matching_permission_bit_is_enough() {
         let ids = Identities::of_address("10.0.0.1".parse().unwrap());
         let acl = [Acl::new(perms::READ, Id::anyone())];
         assert_eq!(check(&acl, perms::READ | perms::ADMIN, &ids), Ok(()));
@@ -365,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_lists_are_refused() {
+    fn malformed_acls_are_rejected() {
         let ids = digest("u:p");
         for id in [
             Id::new("world", "someone"),

@@ -1,7 +1,7 @@
-//! SASL with the mechanism DIGEST-MD5 (RFC 2831), the one of ZooKeeper's that needs no Kerberos.
+//! SASL with DIGEST-MD5 (RFC 2831), ZooKeeper's mechanism that does not need Kerberos.
 //!
-//! The client asks with an empty token and gets a challenge. Its response proves that it knows the
-//! password, and the answer to that proves the same of the server.
+//! The client sends an empty token and receives a challenge. Its response proves that it knows the
+//! password, and the server's final reply proves that the server does too.
 //!
 //! In ZooKeeper: `ZooKeeperSaslServer` and `SaslServerCallbackHandler`.
 
@@ -10,13 +10,13 @@ use md5::{Digest, Md5};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// What ZooKeeper's clients take for the host, and the realm.
+/// The host name and realm that ZooKeeper's clients assume.
 const HOST: &str = "zk-sasl-md5";
 
 /// The passwords by user.
 pub type Passwords = BTreeMap<String, String>;
 
-/// `number` is new each time.
+/// Derives a nonce. `number` must differ in every call.
 pub fn nonce(secret: u128, number: u64) -> String {
     let mut hash = Md5::new();
     hash.update(secret.to_be_bytes());
@@ -29,8 +29,8 @@ pub fn challenge(nonce: &str) -> Bytes {
     format!("{realm},qop=\"auth\",charset=utf-8,algorithm=md5-sess").into()
 }
 
-/// The user who gave this response to the challenge, and the answer to it. `None` if the client does
-/// not know the password.
+/// Verifies a client's response to the challenge. Returns the user and the server's final reply, or
+/// `None` if the client does not know the password.
 pub fn verify(passwords: &Passwords, nonce: &str, response: &[u8]) -> Option<(String, Bytes)> {
     let response = std::str::from_utf8(response).ok()?;
     let fields = fields(response);
@@ -66,7 +66,7 @@ pub fn verify(passwords: &Passwords, nonce: &str, response: &[u8]) -> Option<(St
     is_proved.then(|| (user.to_string(), answer.into()))
 }
 
-/// `name=value,name="value"`; a quoted value may hold commas, and `\` before any character.
+/// Parses `name=value,name="value"`. A quoted value may contain commas and backslash escapes.
 fn fields(text: &str) -> BTreeMap<String, String> {
     let mut fields = BTreeMap::new();
     let mut rest = text;
@@ -105,14 +105,15 @@ fn hex(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// The response of `pure-sasl` 0.6.2 to the nonce `n1`, and the answer that it expects.
+    /// Uses the response of `pure-sasl` 0.6.2 to the nonce `n1`, and the reply that it expects.
     #[test]
-    fn another_implementation_gives_the_same_proofs() {
+    fn proofs_match_another_implementation() {
         let passwords = |password: &str| Passwords::from([("bob".into(), password.into())]);
         let response = br#"qop=auth,realm="zk-sasl-md5",username="bob",nonce="n1",cnonce="12345",
             nc=00000001,digest-uri="zookeeper/zk-sasl-md5",
             response=58bfe982146942f35e6b5523f9097852"#;
-        let (user, answer) = verify(&passwords("se,\"cret"), "n1", response).expect("it is right");
+        let (user, answer) =
+            verify(&passwords("se,\"cret"), "n1", response).expect("the response is valid");
         let expected: &[u8] = b"rspauth=2bd05bdf86c8763939232d187bd98da7";
         assert_eq!((&*user, &*answer), ("bob", expected));
         assert_eq!(verify(&passwords("other"), "n1", response), None);

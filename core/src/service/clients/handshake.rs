@@ -1,4 +1,4 @@
-//! How a client gets a session on a connection: a new one, or one that it had on another.
+//! The handshake, in which a client opens a new session or reattaches an existing one.
 
 use super::{ClientConnections, Serving};
 use crate::base::Output;
@@ -15,7 +15,11 @@ use std::mem::replace;
 impl ClientConnections {
     pub(super) fn handshake(&mut self, conn: ConnId, frame: Bytes, out: &mut StepContext<'_>) {
         let Ok(request) = ConnectRequest::from_slice(&frame) else {
-            self.refuse(conn, "it does not speak ZooKeeper's protocol", out.outbox);
+            self.reject(
+                conn,
+                "the client did not send a valid ZooKeeper connect request",
+                out.outbox,
+            );
             return;
         };
         let c = self.conns.get_mut(&conn).expect("a known connection");
@@ -29,21 +33,25 @@ impl ClientConnections {
             return self.hold(out.now.mono);
         }
         if self.serving == Serving::Everything && !self.credit.is_available() {
-            return self.line_up(conn);
+            return self.join_fair_queue(conn);
         }
         if self.leads && !self.leader_serves {
-            return self.refuse(conn, "this server leads, and leaderServes=no", out.outbox);
+            return self.reject(
+                conn,
+                "this server is the leader and has leaderServes=no",
+                out.outbox,
+            );
         }
         // This server is behind what the client has seen, so the client must not attach
         // (GEN-zxid-ahead).
         if Zxid::from_wire(request.last_zxid_seen.max(0)) > out.database.last_zxid() {
-            let reason = "it has seen newer data than this server has";
-            self.refuse(conn, reason, out.outbox);
+            let reason = "the client has seen a newer zxid than this server has applied";
+            self.reject(conn, reason, out.outbox);
             return;
         }
         let allows_old_data = request.read_only == Some(true);
         if self.serving == Serving::Reads && !allows_old_data {
-            self.refuse(conn, "this server has no leader", out.outbox);
+            self.reject(conn, "this server has no leader", out.outbox);
             return;
         }
         self.traffic.reconnects += u64::from(request.session != SessionId::NONE);
@@ -66,7 +74,7 @@ impl ClientConnections {
             return self.read_only_handshake(conn, &request, out);
         }
         let id = self.next_id(conn);
-        let c = self.conns.get_mut(&conn).expect("it was there");
+        let c = self.conns.get_mut(&conn).expect("a known connection");
         c.stage = ConnectionStage::Handshaking { id };
         let request = if attach {
             ForwardedRequest::AttachSession {
@@ -87,8 +95,8 @@ impl ClientConnections {
         self.forward(request, 0, out);
     }
 
-    /// Without a leader nobody knows whether a session has expired, so its client may read on. A new
-    /// session is known to this server alone.
+    /// Completes a handshake in read-only mode. Without a leader it is unknown whether a session
+    /// has expired, so its client may continue to read. A new session is local to this server.
     fn read_only_handshake(
         &mut self,
         conn: ConnId,
@@ -96,20 +104,22 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
-        let password = match out.database.sessions().contains(c.session) {
-            true => out.database.sessions().password(c.session),
-            false => Password::new(self.accounts.secret, c.session),
+        let password = if out.database.sessions().contains(c.session) {
+            out.database.sessions().password(c.session)
+        } else {
+            Password::new(self.accounts.secret, c.session)
         };
         // After a restart this server has only what is in its last snapshot.
         if out.database.last_zxid() == Zxid::ZERO {
             let reason = "this server has no leader and no snapshot";
-            self.refuse(conn, reason, out.outbox);
+            self.reject(conn, reason, out.outbox);
             return;
         }
         let given = Password::given(request.password.as_deref());
         if request.session != SessionId::NONE && given != password {
-            let reason = "this server has no leader and does not know its session";
-            self.refuse(conn, reason, out.outbox);
+            let reason =
+                "this server has no leader and does not know the session, or the password is wrong";
+            self.reject(conn, reason, out.outbox);
             return;
         }
         c.stage = ConnectionStage::Open;
@@ -126,14 +136,15 @@ impl ClientConnections {
             return;
         };
         if c.stage == (ConnectionStage::Handshaking { id }) {
-            let frame = reply::refused(c.read_only_byte);
+            let frame = reply::rejected(c.read_only_byte);
             self.send(id.conn, frame, out.outbox);
-            let reason = "its session has expired, or has another password";
-            self.refuse(id.conn, reason, out.outbox);
+            let reason = "the session has expired, or the password is wrong";
+            self.reject(id.conn, reason, out.outbox);
         }
     }
 
-    /// A session is opened, or its client has reconnected: it has one connection in the whole ensemble.
+    /// Handles an opened or reattached session, and closes its previous connection: a session has
+    /// only one connection in the whole ensemble.
     pub(super) fn session_opened(
         &mut self,
         session: SessionId,
@@ -145,9 +156,10 @@ impl ClientConnections {
             asked && c.session == session && owner.server == self.me
         };
         let is_here = self.conns.get(&owner.conn).is_some_and(owns);
-        let older = match is_here {
-            true => self.by_session.insert(session, owner.conn),
-            false => self.by_session.remove(&session),
+        let older = if is_here {
+            self.by_session.insert(session, owner.conn)
+        } else {
+            self.by_session.remove(&session)
         };
         if let Some(older) = older {
             self.close(older, out.outbox);
@@ -157,7 +169,7 @@ impl ClientConnections {
         }
     }
 
-    /// The session is open here: answers the connect request and reads on.
+    /// Sends the connect response and resumes reading from the connection.
     pub(super) fn finish_handshake(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         c.stage = ConnectionStage::Open;
@@ -176,7 +188,7 @@ impl ClientConnections {
         );
         let (end, reason) = self.end_of(&self.conns[&conn]);
         if end <= out.now.mono {
-            return self.refuse(conn, reason, out.outbox);
+            return self.reject(conn, reason, out.outbox);
         }
         self.expiries.insert((end, conn));
         self.record_activity(conn, out.now.mono);

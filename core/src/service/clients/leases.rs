@@ -1,4 +1,4 @@
-//! When connections end: leases, staleness, and the wait for a leader.
+//! Connection deadlines: session leases, bounded staleness, and the wait for a leader.
 
 use super::{ClientConnections, Serving};
 use crate::base::limits::{FRESH_CONN_MS_MAX, LEADER_WAIT_MS_MAX};
@@ -15,16 +15,16 @@ impl ClientConnections {
             let end = c
                 .opened_at
                 .plus_ms(FRESH_CONN_MS_MAX.max(c.timeout_ms.into()));
-            (end, "it did not get a session in time")
+            (end, "the handshake timed out")
         } else if lease <= freshness || self.serving == Serving::Reads {
-            (lease, "its session may have expired")
+            (lease, "the session lease has expired")
         } else {
             (freshness, "this server may be more than syncLimit behind")
         }
     }
 
-    /// Closes the connections that must not be served at `now`. Runs first in every step, so nothing else has to
-    /// check a lease.
+    /// Closes the connections that must not be served at `now`. Runs first in every step, so
+    /// nothing else has to check a lease.
     pub(super) fn close_expired(&mut self, now: Mono, outbox: &mut Outbox) {
         while let Some(&(at, conn)) = self.expiries.first()
             && at <= now
@@ -32,13 +32,13 @@ impl ClientConnections {
             self.expiries.pop_first();
             match self.conns.get(&conn).map(|c| self.end_of(c)) {
                 Some((end, _)) if end > now => drop(self.expiries.insert((end, conn))),
-                Some((_, reason)) => self.refuse(conn, reason, outbox),
+                Some((_, reason)) => self.reject(conn, reason, outbox),
                 None => {}
             }
         }
     }
 
-    /// The client has shown that it is alive.
+    /// Records a heartbeat from the client.
     pub(super) fn record_activity(&mut self, conn: ConnId, now: Mono) {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
@@ -51,8 +51,8 @@ impl ClientConnections {
         }
     }
 
-    /// Reports the active sessions to the leader. The reply also tells how recent this server's state is, so a server
-    /// with idle clients sends an empty report from time to time.
+    /// Reports the active sessions to the leader. The reply also bounds the staleness of this
+    /// server's state, so a server whose clients are idle periodically sends an empty report.
     pub fn report_activity(&mut self, out: &mut StepContext<'_>) {
         let at = out.now.mono;
         if self.touched.is_empty() && (self.by_session.is_empty() || at < self.report_at) {
@@ -78,15 +78,18 @@ impl ClientConnections {
         out: &StepContext<'_>,
     ) {
         for conn in sessions.iter().filter_map(|id| self.by_session.get(id)) {
-            let c = self.conns.get_mut(conn).expect("it has a session");
+            let c = self
+                .conns
+                .get_mut(conn)
+                .expect("a session's connection exists");
             c.lease.confirm(at, out.now.mono);
         }
         self.freshness
             .confirm(at, committed, out.database.last_zxid());
     }
 
-    /// See [`LeaderReply::Begun`](crate::service::forwarding::LeaderReply::Begun). Reports to the previous leader may
-    /// have been lost, so they are repeated.
+    /// See [`LeaderReply::Begun`](crate::service::forwarding::LeaderReply::Begun). Reports to the
+    /// previous leader may have been lost, so they are repeated.
     pub(super) fn renew_all(&mut self, led_at: Mono, last_proposed: Zxid, out: &StepContext<'_>) {
         for c in self.conns.values_mut().filter(|c| c.has_session()) {
             c.lease.confirm(led_at, out.now.mono);
@@ -106,7 +109,8 @@ impl ClientConnections {
         self.hold(now);
     }
 
-    /// Clients wait for a leader. If this server expects none, they are released soon: another server may have one.
+    /// Holds clients while there is no leader. If this server expects none, it disconnects them
+    /// soon, because another server may have a leader.
     pub(super) fn hold(&mut self, now: Mono) {
         if !self.expects_leader && self.serving != Serving::Reads && !self.conns.is_empty() {
             self.release_at

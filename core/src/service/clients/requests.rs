@@ -1,8 +1,8 @@
-//! Requests: which are sent to the leader, which wait, and in which order they are answered.
+//! Requests: which are forwarded to the leader, which wait, and in which order they complete.
 
 use super::{ClientConnections, Serving};
 use crate::base::Output;
-use crate::base::limits::{MULTI_OP_BYTES, SHORT_ANSWER_BYTES, TURN_BYTES};
+use crate::base::limits::{MULTI_OP_BYTES, REQUEST_OVERHEAD_BYTES, SMALL_RESPONSE_BYTES};
 use crate::base::{ConnId, Zxid};
 use crate::jute::Reader;
 use crate::proto::{
@@ -44,10 +44,11 @@ impl ClientConnections {
             }
             Err(error) => {
                 self.enqueue(conn, header, bytes, Waiting::Code(error.code()), out);
-                // It is known, and missing without users.
+                // SASL is a known operation that is merely disabled when there are no users, so the
+                // connection stays open.
                 let missing = OpCode::Sasl.to_wire();
                 if matches!(error, DecodeError::Unimplemented(op) if op != missing) {
-                    self.enqueue(conn, header, 0, Waiting::Refused, out);
+                    self.enqueue(conn, header, 0, Waiting::Rejected, out);
                     let c = self.conns.get_mut(&conn).expect("a known connection");
                     c.stage = ConnectionStage::Ending;
                 }
@@ -62,8 +63,8 @@ impl ClientConnections {
                 self.advance(conn, out);
             }
             Request::Ping => {
-                // At once: while a write takes long, its client must see that this server is there. The reply
-                // has the reserved xid whatever the request had.
+                // Reply immediately, so that a client with a slow write can see that this server is
+                // alive. The reply has the reserved xid regardless of the request's xid.
                 let zxid = out.database.last_zxid();
                 let pong = reply::header(xid::PING, zxid, ErrorCode::Ok);
                 self.send(conn, pong, out.outbox);
@@ -79,7 +80,7 @@ impl ClientConnections {
             }
             Request::Write(_) | Request::Sync { .. } if self.serving == Serving::Reads => {
                 let ends = request == WriteRequest::CloseSession.into();
-                self.refuse_write(conn, header, bytes, ends, out);
+                self.reject_write(conn, header, bytes, ends, out);
             }
             Request::Write(write) => {
                 if write == WriteRequest::CloseSession {
@@ -96,9 +97,9 @@ impl ClientConnections {
         }
     }
 
-    /// Without a leader there are no writes and no syncs. A session that only this server knows can
-    /// end.
-    fn refuse_write(
+    /// Rejects a write or sync in read-only mode. The one exception is closing a session that is
+    /// local to this server.
+    fn reject_write(
         &mut self,
         conn: ConnId,
         header: RequestHeader,
@@ -108,13 +109,14 @@ impl ClientConnections {
     ) {
         let session = self.conns[&conn].session;
         let ends = ends && !out.database.sessions().contains(session);
-        let code = match ends {
-            true => ErrorCode::Ok,
-            false => ErrorCode::NotReadOnly,
+        let code = if ends {
+            ErrorCode::Ok
+        } else {
+            ErrorCode::NotReadOnly
         };
         self.enqueue(conn, header, bytes, Waiting::Code(code), out);
         if ends {
-            self.enqueue(conn, header, 0, Waiting::Refused, out);
+            self.enqueue(conn, header, 0, Waiting::Rejected, out);
             let c = self.conns.get_mut(&conn).expect("a known connection");
             c.stage = ConnectionStage::Ending;
         }
@@ -132,7 +134,7 @@ impl ClientConnections {
         let id = self.next_id(conn);
         let c = &self.conns[&conn];
         let identities = c.identities.clone();
-        // They are kept with the request, and sent along.
+        // The identities are stored and forwarded with the request, so they count toward its size.
         let mut bytes = bytes + identities.bytes();
         if let WriteRequest::Multi(ops) = &request {
             bytes += ops.len() * MULTI_OP_BYTES;
@@ -149,8 +151,8 @@ impl ClientConnections {
         self.send_waiting(conn, out);
     }
 
-    /// Sends the next requests of a connection to the leader, as far as nothing before delays them. If the
-    /// leader has enough of this server's, clients take turns.
+    /// Forwards a connection's next requests to the leader, unless an earlier request blocks them.
+    /// When this server runs out of credit, the connection enters the fair queue.
     pub(super) fn send_waiting(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         while self.serving == Serving::Everything
             && self.credit.is_available()
@@ -159,37 +161,38 @@ impl ClientConnections {
         {
             self.forward(request, bytes, out);
         }
-        self.line_up(conn);
+        self.join_fair_queue(conn);
     }
 
-    /// The leader has handled some requests: each client whose next one waits may send it.
-    pub(super) fn give_turns(&mut self, out: &mut StepContext<'_>) {
+    /// Forwards requests from the fair queue while credit is available.
+    pub(super) fn drain_fair_queue(&mut self, out: &mut StepContext<'_>) {
         while self.credit.is_available()
-            && let Some(conn) = self.turns.take_next()
+            && let Some(conn) = self.fair_queue.take_next()
         {
             let Some(c) = self.conns.get_mut(&conn) else {
                 continue;
             };
-            c.waits_for_turn = false;
+            c.in_fair_queue = false;
             if c.stage == ConnectionStage::Fresh
                 && let Some(frame) = c.connect.take()
             {
                 self.handshake(conn, frame, out);
             } else if let Some((request, bytes)) = c.queue.take_next(c.session) {
                 self.forward(request, bytes, out);
-                self.line_up(conn);
+                self.join_fair_queue(conn);
             }
         }
     }
 
-    /// Lets a connection wait for its turn if it has something for the leader.
-    pub(super) fn line_up(&mut self, conn: ConnId) {
+    /// Adds a connection to the fair queue if it has a request to forward.
+    pub(super) fn join_fair_queue(&mut self, conn: ConnId) {
         if self.serving == Serving::Everything
             && let Some(c) = self.conns.get_mut(&conn)
             && let Some(bytes) = c.waits_to_send()
-            && !replace(&mut c.waits_for_turn, true)
+            && !replace(&mut c.in_fair_queue, true)
         {
-            self.turns.wait(conn, c.addr.ip(), bytes + TURN_BYTES);
+            self.fair_queue
+                .wait(conn, c.addr.ip(), bytes + REQUEST_OVERHEAD_BYTES);
         }
     }
 
@@ -204,7 +207,7 @@ impl ClientConnections {
         self.mark(out);
     }
 
-    /// Asks the leader to tell when it has handled all requests so far, if these are many.
+    /// Sends a mark if one is due. The leader's reply returns the credit of all earlier requests.
     pub(super) fn mark(&mut self, out: &mut StepContext<'_>) {
         if self.credit.try_mark() {
             out.requests.push(ForwardedRequest::Mark);
@@ -230,7 +233,7 @@ impl ClientConnections {
         }
     }
 
-    /// Tells the client why, and closes its connection.
+    /// Sends the error to the client and closes its connection.
     fn not_authenticated(
         &mut self,
         conn: ConnId,
@@ -239,10 +242,10 @@ impl ClientConnections {
         out: &mut StepContext<'_>,
     ) {
         self.send(conn, reply::header(xid, Zxid::ZERO, code), out.outbox);
-        self.refuse(conn, "it has not authenticated itself", out.outbox);
+        self.reject(conn, "the client is not authenticated", out.outbox);
     }
 
-    /// One step of the exchange that proves a user. Like an auth packet it is answered at once.
+    /// Handles one step of the SASL exchange. As for an auth packet, the reply is sent immediately.
     fn sasl(&mut self, conn: ConnId, xid: i32, body: &[u8], out: &mut StepContext<'_>) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         let token = Reader::new(body).slice().ok().flatten().unwrap_or_default();
@@ -267,9 +270,10 @@ impl ClientConnections {
                 self.send(conn, reply::sasl(xid, &token), out.outbox);
             }
             None => {
-                let code = match self.accounts.requires("sasl") {
-                    true => ErrorCode::SessionClosedRequireSaslAuth,
-                    false => ErrorCode::AuthFailed,
+                let code = if self.accounts.requires("sasl") {
+                    ErrorCode::SessionClosedRequireSaslAuth
+                } else {
+                    ErrorCode::AuthFailed
                 };
                 self.not_authenticated(conn, xid, code, out);
             }
@@ -286,10 +290,11 @@ impl ClientConnections {
     ) {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         let response_bytes = match &waiting {
-            // A read that is first in the queue is answered before the next request arrives, or waits for room.
+            // A read at the front of the queue needs no reservation: it either completes before the
+            // next request arrives or waits for capacity.
             Waiting::Read(ReadRequest::GetData(read)) if !c.queue.is_empty() => {
                 let node = out.database.tree().get(&read.path);
-                SHORT_ANSWER_BYTES + node.map_or(0, |node| node.data_len())
+                SMALL_RESPONSE_BYTES + node.map_or(0, |node| node.data_len())
             }
             _ => 0,
         };

@@ -24,8 +24,9 @@ impl SessionIds {
         }
     }
 
-    /// The next free id; never 0 or `i64::MIN`. Its high byte is the low one of the server's number,
-    /// as in ZooKeeper, but never 0xff, with which the owner of a node with a time to live begins.
+    /// Returns the next free id, which is never 0 or `i64::MIN`. As in ZooKeeper, its high byte is
+    /// the low byte of the server id. That byte is never 0xff, which marks the owner field of a TTL
+    /// node.
     pub fn next(&mut self, taken: impl Fn(SessionId) -> bool) -> SessionId {
         let server = match self.server.0 as u8 {
             0xff => 0,
@@ -61,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_byte_is_the_low_one_of_the_servers_number() {
+    fn the_high_byte_is_the_low_byte_of_the_server_id() {
         for (server, byte) in [(0, 0), (254, 254), (1001, 0xe9), (255, 0), (1023, 0)] {
             let id = SessionIds::new(ServerId(server), 7).next(|_| false);
             assert_eq!(id.0 as u64 >> 56, byte, "{server}");

@@ -6,9 +6,9 @@
 //! | [`SessionTracker`] | the established leader | time, and requests of the sessions; new in each epoch |
 //! | [`SessionIds`] | every server process | each new session |
 //!
-//! What always holds: a session begins and ends with a committed transaction (only the leader's
-//! tracker knows it from its proposal on); only the leader expires sessions; a closing session gets
-//! no further transaction; every timeout starts anew with a new leader.
+//! Invariants: a session begins and ends with a committed transaction (only the leader's tracker
+//! knows it from its proposal on); only the leader expires sessions; a closing session gets no
+//! further transaction; a new leader restarts every timeout.
 
 pub mod ids;
 pub mod table;

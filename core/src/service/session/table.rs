@@ -33,7 +33,7 @@ impl SessionTable {
         self.digest = self.digest.wrapping_add(hash(session, new));
     }
 
-    /// Removes a session. False when it did not exist.
+    /// Removes a session. Returns false if it did not exist.
     pub fn close(&mut self, session: SessionId) -> bool {
         match self.sessions.remove(&session) {
             Some(old) => {
@@ -64,7 +64,7 @@ impl SessionTable {
             .map(|(session, timeout_ms, _)| (session, timeout_ms))
     }
 
-    /// The same with the stored passwords.
+    /// Like [`SessionTable::iter`], with the stored passwords.
     pub fn stored(&self) -> impl Iterator<Item = (SessionId, u32, Option<Password>)> + '_ {
         let sessions = self.sessions.iter();
         sessions.map(|(session, open)| (*session, open.timeout_ms, open.password))
@@ -78,7 +78,7 @@ impl SessionTable {
         self.sessions.is_empty()
     }
 
-    /// Equal tables have equal digests.
+    /// The digest of the table. Equal tables have equal digests.
     pub fn digest(&self) -> u64 {
         self.digest
     }
@@ -122,9 +122,9 @@ mod tests {
         assert_ne!(a.digest(), b.digest());
     }
 
-    /// Snapshots of versions that stored no passwords hold this number.
+    /// Snapshots written by versions that stored no passwords contain this digest.
     #[test]
-    fn without_passwords_the_digest_is_as_before() {
+    fn the_digest_without_passwords_is_backward_compatible() {
         let mut table = SessionTable::default();
         table.open(SessionId(7), 4000, None);
         assert_eq!(table.digest(), 0xfaf6_90da_ea5a_12e8);

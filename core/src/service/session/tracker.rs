@@ -4,9 +4,8 @@
 //! bucket, so checking costs one lookup per tick. A session expires between its timeout and one
 //! tick later.
 //!
-//! What always holds: no session expires before its full timeout after its last request; a closing
-//! session stays closing until its transaction is applied, whatever arrives for it
-//! (ZOOKEEPER-1496).
+//! Invariants: no session expires before its full timeout after its last request; a closing session
+//! stays closing until its transaction is applied, whatever arrives for it (ZOOKEEPER-1496).
 //!
 //! In ZooKeeper: `SessionTrackerImpl`, `ExpiryQueue`, `LeaderSessionTracker`.
 
@@ -44,12 +43,12 @@ pub struct SessionTracker {
 }
 
 impl SessionTracker {
-    /// Without sessions.
+    /// Creates a tracker without sessions.
     ///
     /// # Panics
     /// When the tick is 0.
     pub fn new(tick_ms: u64, now: Mono) -> SessionTracker {
-        assert!(tick_ms > 0, "a tick must have a length");
+        assert!(tick_ms > 0, "the tick must be positive");
         SessionTracker {
             tick_ns: tick_ms * 1_000_000,
             awake_at: now,
@@ -79,9 +78,9 @@ impl SessionTracker {
         self.buckets.entry(deadline).or_default().insert(session);
     }
 
-    /// A new session is about to be proposed. It counts from now on: a follower may apply the
-    /// transaction, and the client move on to a third server, before the leader's own disk has the
-    /// transaction. Returns false when the id is in use.
+    /// Adds a session that is about to be proposed. It is tracked from now on, because a follower
+    /// may apply the transaction, and the client may move to a third server, before the transaction
+    /// is on the leader's own disk. Returns false if the id is in use.
     pub fn open(
         &mut self,
         session: SessionId,
@@ -96,7 +95,7 @@ impl SessionTracker {
         true
     }
 
-    /// The transaction that closes the session was applied.
+    /// Removes a session whose closeSession transaction was applied.
     pub fn remove(&mut self, session: SessionId) {
         if let Some(tracked) = self.sessions.remove(&session) {
             self.leave_bucket(session, tracked.deadline);
@@ -112,7 +111,7 @@ impl SessionTracker {
         }
     }
 
-    /// Extends a session's timeout. False when it does not exist or is closing.
+    /// Extends a session's timeout. Returns false if the session does not exist or is closing.
     pub fn touch(&mut self, session: SessionId, now: Mono) -> bool {
         let Some(tracked) = self.sessions.get(&session).copied() else {
             return false;
@@ -135,8 +134,9 @@ impl SessionTracker {
         true
     }
 
-    /// A client reconnected. From now on its new connection owns the session. The timeout never
-    /// shrinks, because another server may still hold a lease with the longer one. False when the session does not exist, is closing or has another password.
+    /// Reattaches a session: the new connection becomes its owner. The timeout never shrinks,
+    /// because another server may still hold a lease with the longer one. Returns false if the
+    /// session does not exist or is closing, or the password is wrong.
     pub fn attach(
         &mut self,
         session: SessionId,
@@ -160,7 +160,8 @@ impl SessionTracker {
         Some(self.sessions.get(&session)?.timeout_ms)
     }
 
-    /// Checks a request that came on a connection. The first one with a request owns the session.
+    /// Checks a request from a connection. If the session has no owner, that connection becomes the
+    /// owner.
     pub fn check(&mut self, session: SessionId, from: SessionOwner) -> SessionCheck {
         let Some(tracked) = self.sessions.get_mut(&session) else {
             return SessionCheck::Unknown;
@@ -174,7 +175,7 @@ impl SessionTracker {
         }
     }
 
-    /// The session is being closed: its further requests are refused.
+    /// Marks a session as closing, so that its further requests are rejected.
     pub fn set_closing(&mut self, session: SessionId) {
         if let Some(tracked) = self.sessions.get_mut(&session) {
             tracked.closing = true;
@@ -183,8 +184,8 @@ impl SessionTracker {
         }
     }
 
-    /// The end of a session takes several transactions. From the first on its timeout is 0, and no client
-    /// can attach it. Returns the password if this is the first.
+    /// Begins closing a session in several transactions. From the first one on, the session's
+    /// timeout is 0 and no client can attach it. Returns the password on the first call.
     pub fn begin_end(&mut self, session: SessionId) -> Option<Password> {
         let tracked = self.sessions.get_mut(&session)?;
         let is_first = std::mem::replace(&mut tracked.timeout_ms, 0) != 0;
@@ -196,9 +197,10 @@ impl SessionTracker {
         Mono(self.awake_at.0 + self.tick_ns / 2)
     }
 
-    /// Must be called by [`SessionTracker::awake_by`]. A gap of more than a tick means that this server stood still, and
-    /// what the clients sent meanwhile has not arrived yet. No session expires for that: every one
-    /// gets the lost time back.
+    /// Detects pauses of this server; must be called by the time [`SessionTracker::awake_by`]
+    /// returns. A gap of more than a tick means that this server was paused and has not yet
+    /// received the heartbeats sent in the meantime. All deadlines are postponed by the gap, so
+    /// that no session expires because of the pause.
     pub fn awake(&mut self, now: Mono) {
         let gap = now.0.saturating_sub(self.awake_at.0);
         self.awake_at = now;
@@ -297,7 +299,7 @@ mod tests {
         assert_eq!(
             t.check(S, ONE),
             SessionCheck::Moved,
-            "its owner is not forgotten"
+            "the session keeps its owner"
         );
     }
 
@@ -317,7 +319,10 @@ mod tests {
         assert!(!t.touch(S, at(1)));
         assert!(!t.attach(S, password(), 1000, ONE, at(1)));
         assert_eq!(t.check(S, ONE), SessionCheck::Closing);
-        assert!(t.expire_due(at(10_000)).is_empty(), "it is closing already");
+        assert!(
+            t.expire_due(at(10_000)).is_empty(),
+            "the session is already closing"
+        );
         t.remove(S);
         assert_eq!(t.check(S, ONE), SessionCheck::Unknown);
     }
@@ -334,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_an_older_connection_to_the_same_server_is_refused() {
+    fn a_request_from_an_older_connection_to_the_same_server_is_rejected() {
         let mut t = SessionTracker::new(100, at(0));
         t.add(S, 1000, password(), at(0));
         assert_eq!(t.check(S, ONE), SessionCheck::Ok);
@@ -367,14 +372,14 @@ mod tests {
     }
 
     #[test]
-    fn no_session_expires_because_the_leader_stood_still() {
+    fn no_session_expires_because_the_leader_was_paused() {
         let mut t = SessionTracker::new(100, at(0));
         t.add(S, 250, password(), at(30));
         t.awake(at(90));
         t.awake(at(310));
         assert!(
             t.expire_due(at(310)).is_empty(),
-            "due at 300, but a ping may be on its way"
+            "due at 300, but a ping may be in flight"
         );
         t.awake(at(400));
         assert!(t.expire_due(at(400)).is_empty());
@@ -391,7 +396,7 @@ mod tests {
     }
 
     proptest! {
-        /// An expired session was silent for its timeout, and for at most a tick more.
+        /// A session expires after being idle for its timeout, and at most one tick later.
         #[test]
         fn no_session_expires_early_or_never(
             tick in 1u64..3000, timeout in 1u32..10_000,

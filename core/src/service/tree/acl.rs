@@ -1,8 +1,8 @@
 //! Access-control lists. Each distinct list is stored once.
 //!
-//! Most nodes share a few lists. A node holds a reference, and the table counts the uses; a list is
-//! removed with its last node. Lists are found by their content: clients can choose some with equal
-//! hashes.
+//! Most nodes share a few lists. A node holds a reference, and the table counts the references; a
+//! list is removed with its last node. The table is keyed by content, not by hash, because clients
+//! can construct lists with colliding hashes.
 //!
 //! In ZooKeeper: `ReferenceCountedACLCache`.
 

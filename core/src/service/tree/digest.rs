@@ -1,8 +1,8 @@
 //! The hash behind the digests of tree and sessions.
 //!
 //! A digest is the wrapping sum of one 64-bit hash per item, so it depends only on the set of
-//! items, and a change costs O(1): subtract the old hash, add the new one. It detects accidental
-//! differences only: whoever can choose the data can construct collisions.
+//! items, and a change costs O(1): subtract the old hash, add the new one. It detects only
+//! accidental differences, because a client that chooses the data can construct collisions.
 //!
 //! The hash folds 128-bit products: `state = fold((word ^ A) * (state ^ B))`. Every field is a
 //! word; a byte string is its length followed by little-endian words, padded with zeroes.

@@ -1,11 +1,11 @@
 //! The tree of znodes, built from the committed transactions.
 //!
-//! It applies transactions, answers lookups and reports changes ([`TreeEvent`]). A snapshot of one
-//! moment can be read while transactions go on ([`point_in_time`]). Whether a request is allowed
-//! was decided before its transaction was proposed. Of sessions the tree knows only the id that
-//! owns an ephemeral node.
+//! The tree applies transactions, serves lookups and reports changes ([`TreeEvent`]). A
+//! point-in-time snapshot can be read while transactions continue ([`point_in_time`]). Requests are
+//! validated before their transactions are proposed, not here. The tree knows nothing about
+//! sessions except the id that owns each ephemeral node.
 //!
-//! What always holds: the tree reflects exactly the transactions up to [`DataTree::last_zxid`]. A
+//! Invariants: the tree reflects exactly the transactions up to [`DataTree::last_zxid`]. A
 //! transaction that does not fit is therefore an [`ApplyError`]. Equal trees have equal digests.
 //! `/`, `/zookeeper`, `/zookeeper/quota` and `/zookeeper/config` always exist. Nothing recurses, so
 //! deep trees need no stack.
@@ -37,10 +37,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A transaction does not fit the tree: this server and the leader have diverged. A part of it may
-/// have been applied, so the server must stop.
+/// A transaction is inconsistent with the tree, so this server and the leader have diverged. The
+/// transaction may have been partially applied, so the server must stop.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("transaction {zxid:?} does not fit the tree: {what} ({path:?})")]
+#[error("transaction {zxid:?} is inconsistent with the tree: {what} ({path:?})")]
 pub struct ApplyError {
     pub zxid: Zxid,
     pub what: &'static str,
@@ -51,13 +51,13 @@ pub struct ApplyError {
 pub struct TreeEvent {
     pub kind: EventType,
     pub path: Arc<str>,
-    /// The ACL of the node, also of a deleted one: clients without READ do not get the event.
+    /// The node's ACL, even if the node was deleted. Clients without READ do not get the event.
     pub acl: Arc<AclList>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TreeChanges {
-    /// The answer to the client. A failed multi is an `Ok` with the results of its operations.
+    /// The response to the client. A failed multi is an `Ok` with the results of its operations.
     pub response: Result<Response, ErrorCode>,
     /// Events for the watches, in order.
     pub events: Vec<TreeEvent>,
@@ -68,7 +68,7 @@ pub struct DataTree {
     nodes: Nodes,
     acls: AclTable,
     ephemerals: BTreeMap<SessionId, BTreeSet<Arc<str>>>,
-    /// Containers and nodes with a time to live.
+    /// Container and TTL nodes.
     expiring: BTreeSet<Arc<str>>,
     /// The usage of each path that has a quota.
     usages: Usages,
@@ -86,7 +86,7 @@ impl DataTree {
         DataTree::keyed(0)
     }
 
-    /// `hash_key` is that of the configuration.
+    /// Creates the initial tree. `hash_key` is the path hashing key from the configuration.
     pub fn keyed(hash_key: u64) -> DataTree {
         let mut tree = DataTree::empty(Zxid::ZERO, hash_key);
         let plain = StoredStat::default();
@@ -130,8 +130,8 @@ impl DataTree {
         self.last_zxid
     }
 
-    /// Equal trees have equal digests. It is the sum of one hash per node over path, data, ACL and
-    /// metadata.
+    /// The sum of one hash per node over its path, data, ACL and metadata. Equal trees have equal
+    /// digests.
     pub fn digest(&self) -> u64 {
         self.digest
     }
@@ -153,7 +153,7 @@ impl DataTree {
         self.acls.len()
     }
 
-    /// In ascending order of their paths.
+    /// All nodes, in ascending order of their paths.
     pub fn nodes(&self) -> Vec<&Node> {
         let mut nodes: Vec<&Node> = self.nodes.iter().collect();
         nodes.sort_by_key(|node| node.path());
@@ -182,13 +182,13 @@ impl DataTree {
         }
     }
 
-    /// Containers and nodes with a time to live after this path, in order.
+    /// The container and TTL nodes after this path, in order.
     pub fn expiring_after<'a>(
         &'a self,
         path: &Arc<str>,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Node)> + use<'a> {
         let after = (Bound::Excluded(path.clone()), Bound::Unbounded);
-        let node = |path| self.get(path).expect("it is in the tree");
+        let node = |path| self.get(path).expect("every expiring node is in the tree");
         let paths = self.expiring.range(after);
         paths.map(move |path| (path, node(path)))
     }
@@ -237,7 +237,7 @@ impl DataTree {
         out
     }
 
-    /// Adds a node without a parent.
+    /// Adds a node without linking it to its parent.
     fn insert(&mut self, node: Node) -> Result<u32, &'static str> {
         let n = self.nodes.insert(node).ok_or("the node exists")?;
         self.snapshots.before_write(n, None);
@@ -279,7 +279,7 @@ impl DataTree {
         node
     }
 
-    /// Adds a node that [`DataTree::complete`] will give its place.
+    /// Adds a node that [`DataTree::complete`] will index and link to its parent.
     fn load(&mut self, path: &str, data: Option<&[u8]>, acl: &[Acl], stat: StoredStat) {
         let acl = self.acls.intern(acl);
         let n = self.nodes.push(Node::new(path, data, acl, stat));
@@ -377,7 +377,7 @@ impl TxnApplier<'_> {
             CreateOp::Create | CreateOp::Create2 => Owner::Nobody,
         };
         if create.ephemeral && header.session == SessionId::NONE {
-            return Err(self.error("an ephemeral has no owner", path));
+            return Err(self.error("an ephemeral node has no owner", path));
         }
         path::validate(path).map_err(|_| self.error("the path is invalid", path))?;
         if &**path == path::ROOT {
@@ -391,7 +391,7 @@ impl TxnApplier<'_> {
             }
             let counter = parent.stat.cversion.wrapping_add(1);
             if create.parent_cversion != counter && create.parent_cversion != -1 {
-                return Err("the parent has another child counter");
+                return Err("the parent's cversion does not match");
             }
             parent.stat.cversion = counter;
             parent.stat.pzxid = header.zxid;
@@ -457,7 +457,7 @@ impl TxnApplier<'_> {
         let n = self.find(path)?;
         let changed = self.tree.edit(n, |node| {
             if version != next_version(node.stat.version) && !uncounted {
-                return Err("the node has another version");
+                return Err("the node's version does not match");
             }
             let old = Usage::of(node);
             node.set_data(data.as_deref());
@@ -478,7 +478,7 @@ impl TxnApplier<'_> {
         let acl = self.tree.acls.intern(acl);
         let changed = self.tree.edit(n, |node| {
             if version != next_version(node.stat.aversion) {
-                return Err("the node has another ACL version");
+                return Err("the node's ACL version does not match");
             }
             let old = node.replace_acl(acl);
             node.stat.aversion = version;
@@ -493,7 +493,7 @@ impl TxnApplier<'_> {
         match self.tree.get(path) {
             None => Err(self.error("the node is missing", path)),
             Some(node) if version != -1 && version != node.stat.version => {
-                Err(self.error("the node has another version", path))
+                Err(self.error("the node's version does not match", path))
             }
             Some(_) => Ok(()),
         }

@@ -1,6 +1,6 @@
 //! One znode: data, ACL, metadata, children.
 //!
-//! There may be millions, so each has one allocation, for path and data.
+//! A tree may hold millions of nodes, so each node uses a single allocation for its path and data.
 //!
 //! In ZooKeeper: `DataNode` and `StatPersisted`.
 
@@ -30,13 +30,13 @@ pub struct StoredStat {
     pub cversion: i32,
     /// Number of changes of the ACL.
     pub aversion: i32,
-    /// What ends the node, as ZooKeeper encodes it (`EphemeralType`); see [`StoredStat::owner`].
+    /// The node's owner in ZooKeeper's encoding (`EphemeralType`); see [`StoredStat::owner`].
     pub ephemeral_owner: i64,
     /// The transaction that last created or deleted a child.
     pub pzxid: Zxid,
 }
 
-/// What deletes a node besides a request.
+/// What deletes a node, other than a client's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
     /// Nothing.
@@ -45,7 +45,7 @@ pub enum Owner {
     Session(SessionId),
     /// The leader, once the last child is gone.
     Container,
-    /// The leader, when there are no children and the data was not set for this time.
+    /// The leader, when the node has no children and its data has not been set for `ttl_ms`.
     Ttl { ttl_ms: i64 },
 }
 
@@ -130,10 +130,11 @@ pub const fn next_version(version: i32) -> i32 {
 pub struct Node {
     /// The path, then the data.
     text: Box<[u8]>,
-    /// Where the data begins. Null begins after the end.
+    /// The offset of the data in `text`. For null data, it is past the end.
     data_at: u32,
     pub(super) child_count: u32,
-    /// Stored, since each child created changes the parent's digest, and its data may have a megabyte.
+    /// The hash of path and data. Cached, because creating a child changes the parent's digest, and
+    /// the parent's data may be as large as a megabyte.
     content_hash: u64,
     pub(super) links: Links,
     acl: Arc<AclList>,
@@ -168,10 +169,10 @@ impl Node {
     }
 
     pub fn path(&self) -> &str {
-        str::from_utf8(self.path_bytes()).expect("the path was a text")
+        str::from_utf8(self.path_bytes()).expect("paths are valid UTF-8")
     }
 
-    /// Null differs from empty.
+    /// The node's data. Null (`None`) differs from empty.
     pub fn data(&self) -> Option<&[u8]> {
         self.text.get(self.data_at as usize..)
     }
@@ -217,13 +218,13 @@ impl Node {
         self.stat.session() != SessionId::NONE
     }
 
-    /// True when the leader may have to delete this node some time.
+    /// True for container and TTL nodes, which the leader may eventually delete.
     pub fn is_expiring(&self) -> bool {
         matches!(self.stat.owner(), Owner::Container | Owner::Ttl { .. })
     }
 
-    /// True when the leader has to delete this node, if its data was last set so long ago. A container
-    /// that never had a child stays.
+    /// True if the leader must delete this node, given that its data was last set `unchanged_ms`
+    /// ago. A container that never had a child does not expire.
     pub fn is_expired(&self, unchanged_ms: u64) -> bool {
         self.child_count == 0
             && match self.stat.owner() {
@@ -277,7 +278,7 @@ fn content_hash(path: &[u8], data: Option<&[u8]>) -> u64 {
     content.finish()
 }
 
-/// The same content. Where the children are stored does not count.
+/// Compares content only. The links to children and siblings are ignored.
 impl PartialEq for Node {
     fn eq(&self, other: &Node) -> bool {
         (self.path(), self.data(), &self.acl) == (other.path(), other.data(), &other.acl)

@@ -1,9 +1,10 @@
-//! Where the nodes are stored. Each has a number, and is found by its path or from its parent.
+//! Slab storage for nodes. Each node has a slot number and can be found by its path or from its
+//! parent.
 //!
-//! The place of a deleted node is used again; it is only given back with a restart.
+//! The slot of a deleted node is reused. Its memory is released only by a restart.
 //!
-//! What always holds: a node keeps its number. Siblings are linked in the order in which they came.
-//! Nothing depends on the order in a hash table.
+//! Invariants: a node keeps its slot number; siblings are linked in insertion order; nothing
+//! depends on the iteration order of a hash table.
 
 use super::Node;
 use hashbrown::HashTable;
@@ -12,17 +13,18 @@ use std::iter::{from_fn, successors};
 use std::mem::replace;
 use std::ops::{Index, IndexMut};
 
-/// Nodes in a piece of memory. A single one would be copied whenever it is full.
+/// Nodes per chunk. A single vector would have to be copied every time it grows.
 const CHUNK_NODES: usize = 4096;
 
-/// A hash table grows in one step. Many small ones do so at different times.
+/// Number of shards of the path index. A hash table is resized in one step, so many small tables
+/// spread that cost over time.
 const TABLES: usize = 256;
 
-/// In place of a child or sibling: there is none. It is the number of the root.
+/// Marks a missing child or sibling. This is the root's number, and the root is never either.
 const NONE: u32 = 0;
 
-/// Hashes paths together with a key that clients do not know, so that they cannot choose paths that
-/// slow a search down.
+/// Hashes paths with a secret key, so that clients cannot slow lookups down by choosing colliding
+/// paths.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct PathHasher(pub u64);
 
@@ -41,7 +43,7 @@ impl BuildHasher for PathHasher {
 pub(super) struct Links {
     first_child: u32,
     next: u32,
-    /// That of the first child is the last one.
+    /// The previous sibling. For the first child, this is the last child.
     previous: u32,
 }
 
@@ -51,8 +53,8 @@ pub(super) struct Nodes {
     /// All numbers are below this one.
     end: u32,
     free: Vec<u32>,
-    /// Numbers, by the hash of the path. It is stored too, so that a table can grow without a look at
-    /// the nodes.
+    /// The path index: pairs of path hash and slot number. Storing the hash lets a table grow
+    /// without reading the nodes.
     by_path: Vec<HashTable<(u32, u32)>>,
     hasher: PathHasher,
 }
@@ -84,7 +86,7 @@ impl Nodes {
         &mut self.chunks[n as usize / CHUNK_NODES][n as usize % CHUNK_NODES]
     }
 
-    /// In the order of their numbers.
+    /// All nodes, in slot order.
     pub fn iter(&self) -> impl Iterator<Item = &Node> {
         self.chunks.iter().flatten().flatten()
     }
@@ -103,7 +105,7 @@ impl Nodes {
         found.map(|(_, n)| *n)
     }
 
-    /// Returns the node's number; `None` if there is one with this path.
+    /// Inserts a node and returns its number, or `None` if a node with this path exists.
     pub fn insert(&mut self, node: Node) -> Option<u32> {
         let hash = self.hash(node.path_bytes());
         if self.find_hashed(hash, || node.path_bytes()).is_some() {
@@ -120,19 +122,19 @@ impl Nodes {
         Some(n)
     }
 
-    /// Adds a node that will be found after [`Nodes::index`].
+    /// Appends a node without indexing it. It can be found by path only after [`Nodes::index`].
     pub fn push(&mut self, node: Node) -> u32 {
         if self.end as usize == self.chunks.len() * CHUNK_NODES {
             self.chunks.push(Vec::new());
         }
-        let last = self.chunks.last_mut().expect("just seen");
+        let last = self.chunks.last_mut().expect("there is at least one chunk");
         last.push(Some(node));
         self.end += 1;
         self.end - 1
     }
 
-    /// Fills one table after the other, which is faster than to insert the nodes in their order.
-    /// Returns a node whose path another one has, too.
+    /// Builds the path index one shard at a time, which is faster than inserting the nodes in slot
+    /// order. Returns a node with a duplicate path, if there is one.
     pub fn index(&mut self) -> Option<&Node> {
         let mut entries = vec![Vec::new(); TABLES];
         for (n, node) in (0..).zip(self.iter()) {
@@ -159,7 +161,7 @@ impl Nodes {
         let entry = table.find_entry(in_table(hash), |entry| entry.1 == n);
         entry.expect("every node is found by its path").remove();
         self.free.push(n);
-        self.slot(n).take().expect("just seen")
+        self.slot(n).take().expect("the node exists")
     }
 
     /// Makes a node the last child of its parent.
@@ -223,7 +225,7 @@ fn table_of(hash: u32) -> usize {
     (hash >> 16) as usize % TABLES
 }
 
-/// A table uses the lowest and the highest bits.
+/// Widens a hash to 64 bits, because a table uses both the lowest and the highest bits.
 fn in_table(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)
 }

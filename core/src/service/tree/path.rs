@@ -13,15 +13,15 @@ pub use crate::members::CONFIG;
 pub enum PathError {
     #[error("path is empty")]
     Empty,
-    #[error("path does not start at the root")]
+    #[error("path does not start with a slash")]
     Relative,
     #[error("path ends with a slash")]
     TrailingSlash,
-    #[error("path has an empty name in it")]
+    #[error("path contains an empty node name")]
     EmptyName,
-    #[error("path has a relative name in it")]
+    #[error("path contains . or .. as a node name")]
     RelativeName,
-    #[error("path has a forbidden character")]
+    #[error("path contains a forbidden character")]
     Character,
 }
 

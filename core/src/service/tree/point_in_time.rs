@@ -1,14 +1,15 @@
-//! Snapshots of the tree at one moment, read node by node while transactions go on; and loading
+//! Writes point-in-time snapshots of the tree, node by node while transactions continue, and loads
 //! them.
 //!
-//! Several snapshots may be open. Before a node changes that an open snapshot has not reached yet,
-//! a copy of the node is saved for it. Snapshots share these copies.
+//! Snapshots are copy-on-write, and several may be open. Before a node that an open snapshot has
+//! not reached yet is changed, a copy of it is saved for that snapshot. Snapshots share these
+//! copies.
 //!
-//! What always holds: a snapshot is the tree at the moment it was opened; one step visits a limited
-//! number of nodes; [`TreeLoader`] accepts only nodes that form a tree with the expected digest.
+//! Invariants: a snapshot is the tree at the moment it was opened; one step visits a limited number
+//! of nodes; [`TreeLoader`] accepts only nodes that form a tree with the expected digest.
 //!
-//! The layout of a node is in `docs/FORMATS.md`. (ZooKeeper's own snapshots are not of one moment,
-//! but fuzzy.)
+//! The layout of a node is in `docs/FORMATS.md`. (ZooKeeper's own snapshots are fuzzy, not
+//! point-in-time.)
 
 use super::node::{Node, StoredStat};
 use super::{DataTree, path};
@@ -33,7 +34,7 @@ pub enum LoadError {
     Misplaced { what: &'static str, path: Arc<str> },
     #[error("a node that must exist is missing")]
     Incomplete,
-    #[error("digest {found:#x}, expected {expected:#x}")]
+    #[error("digest mismatch: found {found:#x}, expected {expected:#x}")]
     Digest { found: u64, expected: u64 },
 }
 
@@ -45,9 +46,9 @@ fn misplaced(what: &'static str, path: &str) -> LoadError {
 /// An open snapshot: its position, and the ACLs written so far.
 #[derive(Clone, Debug)]
 struct OpenSnapshot {
-    /// The numbers of the nodes that it has not reached yet.
+    /// The slot numbers that the snapshot has not reached yet.
     left: Range<u32>,
-    /// Those of them that have changed, as they were. `None`: there was no node.
+    /// The original contents of those slots that have since changed; `None` if the slot was empty.
     saved: BTreeMap<u32, Option<Arc<Node>>>,
     /// ACLs written so far, and their numbers.
     acls: BTreeMap<Arc<[Acl]>, i32>,
@@ -123,7 +124,7 @@ impl DataTree {
         open.left.is_empty()
     }
 
-    /// A tree from all its nodes.
+    /// Builds a tree from all its nodes.
     pub fn of_nodes(
         zxid: Zxid,
         nodes: impl IntoIterator<Item = (Arc<str>, Option<Bytes>, Arc<Vec<Acl>>, StoredStat)>,
@@ -140,7 +141,7 @@ impl DataTree {
         Ok(tree)
     }
 
-    /// Puts every node below its parent. The parents' metadata already counts them.
+    /// Indexes all nodes and links each to its parent. The parents' metadata already counts them.
     pub(super) fn complete(mut self) -> Result<DataTree, LoadError> {
         if let Some(node) = self.nodes.index() {
             return Err(misplaced("the node exists", node.path()));
@@ -148,7 +149,7 @@ impl DataTree {
         if self.nodes.find(path::ROOT) != Some(0) {
             return Err(LoadError::Incomplete);
         }
-        // Most have the same parent as the one before.
+        // Most nodes have the same parent as the previous one.
         let mut parent = 0;
         for n in 1..self.nodes.end() {
             let path = self.nodes[n].path();
@@ -163,9 +164,10 @@ impl DataTree {
             self.nodes.link(parent, n);
         }
         let always = [path::ZOOKEEPER, path::QUOTA, path::CONFIG];
-        match always.iter().all(|path| self.get(path).is_some()) {
-            true => Ok(self),
-            false => Err(LoadError::Incomplete),
+        if always.iter().all(|path| self.get(path).is_some()) {
+            Ok(self)
+        } else {
+            Err(LoadError::Incomplete)
         }
     }
 
@@ -198,7 +200,7 @@ pub struct TreeLoader {
 }
 
 impl TreeLoader {
-    /// `digest` is that of the tree at `zxid`.
+    /// Creates a loader. `digest` is the expected digest of the tree at `zxid`.
     pub fn new(zxid: Zxid, digest: u64, hash_key: u64) -> TreeLoader {
         TreeLoader {
             tree: DataTree::empty(zxid, hash_key),

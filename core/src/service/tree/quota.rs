@@ -1,12 +1,11 @@
-//! Quotas: how many nodes and how many bytes of data there may be at and below a path.
+//! Quotas: limits on the number of nodes and the bytes of data in a subtree.
 //!
 //! The limits of `/app` are the data of `/zookeeper/quota/app/zookeeper_limits`, which clients
-//! write. Its usage is the data of `zookeeper_stats` beside it, which the tree writes whenever it
-//! changes, without a new version. Both nodes make the quota.
+//! write. Its usage is the data of the sibling node `zookeeper_stats`, which the tree updates on
+//! every change without incrementing its version. A quota exists only if both nodes do.
 //!
-//! What always holds: the usage in `zookeeper_stats` is that of the tree, whatever clients write
-//! there. Nodes below an
-//! inner quota count only for the inner one.
+//! Invariants: `zookeeper_stats` holds the actual usage, regardless of what clients write to it.
+//! Nodes under a nested quota count only toward the innermost quota.
 //!
 //! In ZooKeeper: `Quotas`, `StatsTrack`, `DataTree.updateQuotaStat`, `ZooKeeperServer.checkQuota`.
 
@@ -18,10 +17,10 @@ use std::ops::Bound::{Included, Unbounded};
 use std::ops::{Add, AddAssign, Neg};
 use std::sync::Arc;
 
-/// Every write below a limited path reads its limits.
+/// Maximum length of a quota's limits, which every write in its subtree has to parse.
 const TEXT_BYTES_MAX: usize = 200;
 
-/// Nodes and bytes of data, or a change of them.
+/// A node count and a data size, or a change in them.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Usage {
     pub count: i64,
@@ -69,21 +68,21 @@ impl Usage {
     }
 }
 
-/// By path.
+/// Usage by quota path.
 pub type Usages = BTreeMap<Arc<str>, Usage>;
 
-/// Without a limit: [`i64::MAX`].
+/// The limits of a quota. [`i64::MAX`] means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Above these the operator is told.
+    /// Exceeding these limits is logged.
     pub soft: Usage,
-    /// Writes that would exceed these are refused, if the server is configured so.
+    /// Writes that would exceed these limits are rejected if `enforceQuota` is set.
     pub hard: Usage,
 }
 
 impl Limits {
-    /// Reads `count=5,bytes=-1=;byteHardLimit=100;countHardLimit=-1`. What is malformed, negative or
-    /// longer than any such text is no limit.
+    /// Parses `count=5,bytes=-1=;byteHardLimit=100;countHardLimit=-1`. A malformed or negative
+    /// value means unlimited, and so does an oversized text.
     fn parse(text: &[u8]) -> Limits {
         let text = if text.len() > TEXT_BYTES_MAX {
             &[]
@@ -119,8 +118,8 @@ pub struct Quota<'a> {
     pub usage: Usage,
 }
 
-/// The path whose usage is in `node`, if it is a `zookeeper_stats`. The root, ZooKeeper's own nodes
-/// and very deep ones have no quotas.
+/// Returns the path whose usage `node` holds, if `node` is a `zookeeper_stats`. The root,
+/// ZooKeeper's own nodes and very deep nodes cannot have quotas.
 pub fn limited_path(node: &str) -> Option<&str> {
     limited_by(node, "/zookeeper_stats")
 }
@@ -140,7 +139,7 @@ fn limited_by<'p>(node: &'p str, name: &str) -> Option<&'p str> {
 }
 
 impl DataTree {
-    /// The quota for which a node at this path counts.
+    /// The quota toward which a node at this path counts.
     pub fn quota_of(&self, path: &str) -> Option<Quota<'_>> {
         let (path, usage) = self.counted_above(path)?;
         let limits = self.get(&format!("{}{path}/zookeeper_limits", path::QUOTA))?;
@@ -169,8 +168,8 @@ impl DataTree {
         None
     }
 
-    /// Number of nodes at and below a path, and of quotas below it, or `visits_max` if there are more:
-    /// what a new quota for the path costs.
+    /// Returns the cost of creating a quota for `path`: the number of nodes and nested quotas in
+    /// its subtree, capped at `visits_max`.
     pub fn count_up_to(&self, path: &str, visits_max: usize) -> usize {
         let nodes = self.at_and_below(path).map(|_| ());
         let quotas = self.usages_below(path).map(|_| ());
@@ -189,7 +188,8 @@ impl DataTree {
         node.flat_map(|node| once(node).chain(self.nodes.below(node)))
     }
 
-    /// `old` was the node at this path before a transaction changed it, `new` is it now.
+    /// Updates quota usage for a changed node. `old` and `new` are the node's own usage before and
+    /// after the change, or `None` if it did not or does not exist.
     pub(super) fn count_change(&mut self, path: &str, old: Option<Usage>, new: Option<Usage>) {
         let change = new.unwrap_or_default() + -old.unwrap_or_default();
         self.add_usage(path, change);
@@ -208,7 +208,7 @@ impl DataTree {
         {
             self.add_usage(limited, usage);
         }
-        // Clients can write it, too.
+        // Overwrite whatever a client has written to the stats node.
         self.add_usage(limited, Usage::default());
     }
 
@@ -224,8 +224,8 @@ impl DataTree {
         self.usages.insert(counted, usage);
     }
 
-    /// Counts the usage of every quota, after the tree was loaded. (Other versions and ZooKeeper
-    /// leave other numbers.)
+    /// Recomputes the usage of every quota after the tree was loaded, because ZooKeeper and other
+    /// versions of this server may have stored different numbers.
     pub(super) fn count_all(&mut self) {
         let nodes = self.at_and_below(path::QUOTA);
         let limited = nodes.filter_map(|node| limited_path(node.path()));
@@ -287,7 +287,7 @@ mod tests {
         })
     }
 
-    /// Counts every node again, and gives it to the longest path with a `zookeeper_stats`.
+    /// Recomputes all usage, attributing each node to the longest path with a `zookeeper_stats`.
     fn expected(tree: &DataTree) -> BTreeMap<String, Usage> {
         let nodes = tree.nodes().into_iter();
         let limited = nodes.filter_map(|node| limited_path(node.path()));
@@ -308,9 +308,9 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever is created, written and deleted, in whatever order.
+        /// Holds for any sequence of creates, writes and deletes.
         #[test]
-        fn the_usage_shown_is_that_of_the_tree(
+        fn the_reported_usage_matches_the_tree(
             steps in prop::collection::vec((0usize..22, 0u8..4, 0u8..20), 1..120),
         ) {
             let plain = ["/a", "/a/b", "/a/b/c", "/a/b/c/d", "/a/b-x", "/a/b-x/ä", "/a/c", "/a0", "/a0/b"];
@@ -322,7 +322,7 @@ mod tests {
             let mut apply = |tree: &mut DataTree, txn: Txn| {
                 zxid = Zxid(zxid.0 + 1);
                 let header = TxnHeader { session: SessionId(1), cxid: 1, zxid, time_ms: 0 };
-                tree.apply(&header, &txn).expect("it fits");
+                tree.apply(&header, &txn).expect("the transaction is valid");
             };
             for path in limited {
                 apply(&mut tree, create(&format!("/zookeeper/quota{path}"), 0));

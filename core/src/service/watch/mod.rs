@@ -1,18 +1,19 @@
 //! The watches of the connections of one server.
 //!
 //! As in ZooKeeper there are two tables: *data* (set by exists and getData) and *child* (set by
-//! getChildren). A persistent watch is in both, a recursive one only in *data*. A watch belongs to a
-//! connection and is removed with it. Events come from applied transactions in order, so a
-//! notification leaves before any reply that reflects the change.
+//! getChildren). A persistent watch is in both, a recursive one only in *data*. A watch belongs to
+//! a connection and is removed with it. Events come from applied transactions in order, so a
+//! notification is sent before any reply that reflects the change.
 //!
-//! What always holds:
+//! Invariants:
 //!
-//! * What the watches take is limited in bytes. One address gets no more of the last half than it leaves
-//!   free, so there is always room for others.
+//! * The memory of all watches is limited. Once half of it is used, one client address may hold no
+//!   more than remains free, so there is always capacity for other addresses.
 //! * An event costs one pass over its path, however many paths above it are watched: paths are
 //!   hashed and not compared ([`PathId`]).
-//! * Long lists are registered in parts ([`SetWatchesProgress`]), and the watches of a closed connection
-//!   are removed in parts ([`WatchTable::clean_up`]), so that other clients need not wait.
+//! * Long lists are registered in batches ([`SetWatchesProgress`]), and the watches of a closed
+//!   connection are removed in batches ([`WatchTable::clean_up`]), so that other clients are not
+//!   blocked.
 //!
 //! In ZooKeeper: `WatchManager`, `WatcherMode` and `DataTree.setWatches`.
 
@@ -33,12 +34,12 @@ pub enum WatchKind {
     Child,
 }
 
-/// Which watches one connection has at one path: a set of the constants.
+/// The watches that one connection has on one path, as a bit set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Modes(u8);
 
 impl Modes {
-    /// These two fire once.
+    /// This and `CHILD` are one-shot watches.
     const DATA: Modes = Modes(1);
     const CHILD: Modes = Modes(2);
     const PERSISTENT: Modes = Modes(4);
@@ -46,7 +47,7 @@ impl Modes {
     const RECURSIVE: Modes = Modes(8);
     const ONCE: Modes = Modes(1 | 2);
     const ALL: Modes = Modes(15);
-    /// Those that are in each table.
+    /// The modes that belong to each table.
     const IN_DATA: Modes = Modes(1 | 4 | 8);
     const IN_CHILD: Modes = Modes(2 | 4);
 
@@ -64,7 +65,7 @@ impl Modes {
         }
     }
 
-    /// In how many tables they are.
+    /// The number of tables that these modes belong to.
     fn tables(self) -> usize {
         usize::from(self.has(Modes::IN_DATA)) + usize::from(self.has(Modes::IN_CHILD))
     }
@@ -75,15 +76,14 @@ impl Modes {
 pub struct NodeZxids {
     pub mzxid: Zxid,
     pub pzxid: Zxid,
-    /// May the client know of changes?
+    /// Whether the client has READ permission, which it needs to learn of changes.
     pub is_readable: bool,
 }
 
-/// Stands for a path: its hash, with a key that clients do not know. It is long enough that no two paths
-/// ever have the same.
+/// Identifies a path by its hash under a secret key. At 128 bits, collisions are negligible.
 type PathId = u128;
 
-/// Hashes a path from its beginning, so that one pass finds all paths above it, too.
+/// Hashes a path incrementally, so that one pass also yields the ids of all its ancestors.
 #[derive(Clone, Debug)]
 struct IdHasher([DefaultHasher; 2]);
 
@@ -115,7 +115,7 @@ struct Watcher {
 #[derive(Clone, Debug)]
 struct WatchedPath {
     path: Box<str>,
-    /// In the order of their connections; at least one.
+    /// Sorted by connection id, and never empty.
     watchers: Vec<Watcher>,
 }
 
@@ -124,7 +124,7 @@ struct WatchedPath {
 struct Client {
     addr: IpAddr,
     paths: BTreeSet<PathId>,
-    /// What its watches would take if nobody else watched the same paths.
+    /// The memory that its watches would use if no other connection watched the same paths.
     bytes: usize,
 }
 
@@ -137,23 +137,23 @@ pub struct WatchTable {
     limits: WatchLimits,
     hasher: IdHasher,
     paths: BTreeMap<PathId, WatchedPath>,
-    /// Who has recursive watches, by the lengths of the paths. An event looks only for paths above its own
-    /// that have one of these lengths.
+    /// The recursive watches, ordered by path length. An event checks only those ancestors of its
+    /// path that have one of these lengths.
     recursive: BTreeSet<(usize, PathId, ConnId)>,
     clients: BTreeMap<ConnId, Client>,
     /// Closed connections whose watches are to be removed.
     closed: Vec<ConnId>,
     /// [`Client::bytes`] of all connections from an address.
     addr_bytes: BTreeMap<IpAddr, usize>,
-    /// What all watches take.
+    /// The memory used by all watches, in bytes.
     bytes: usize,
     /// Number of watches in both tables.
     len: usize,
-    /// Watches that were refused since the start.
-    refused: u64,
+    /// Watches that were rejected since the start.
+    rejected: u64,
 }
 
-/// How much of a client's lists was handled.
+/// How far a setWatches request has been processed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SetWatchesProgress(usize);
 
@@ -165,7 +165,7 @@ impl SetWatchesProgress {
 }
 
 impl WatchTable {
-    /// `hash_key` is that of the configuration.
+    /// Creates an empty table. `hash_key` is the path hashing key from the configuration.
     pub fn new(limits: WatchLimits, hash_key: u64) -> WatchTable {
         WatchTable {
             limits,
@@ -177,18 +177,18 @@ impl WatchTable {
             addr_bytes: BTreeMap::new(),
             bytes: 0,
             len: 0,
-            refused: 0,
+            rejected: 0,
         }
     }
 
-    /// What all watches take, bytes.
+    /// The memory used by all watches, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// How many watches were refused since the start.
-    pub fn refused(&self) -> u64 {
-        self.refused
+    /// How many watches were rejected since the start.
+    pub fn rejected(&self) -> u64 {
+        self.rejected
     }
 
     fn id(&self, path: &str) -> PathId {
@@ -197,13 +197,13 @@ impl WatchTable {
         hasher.id()
     }
 
-    /// A connection that may set watches from now on.
+    /// Registers a connection, so that it can set watches.
     pub fn add_conn(&mut self, conn: ConnId, addr: IpAddr) {
         let (paths, bytes) = (BTreeSet::new(), 0);
         self.clients.insert(conn, Client { addr, paths, bytes });
     }
 
-    /// Adds a watch that fires once. Adding it again changes nothing.
+    /// Adds a one-shot watch. Adding it again changes nothing.
     pub fn add(&mut self, conn: ConnId, path: &str, kind: WatchKind) -> Result<(), TooManyWatches> {
         let modes = match kind {
             WatchKind::Data => Modes::DATA,
@@ -228,12 +228,16 @@ impl WatchTable {
 
     fn insert(&mut self, conn: ConnId, path: &str, modes: Modes) -> Result<(), TooManyWatches> {
         let id = self.id(path);
-        let client = self.clients.get_mut(&conn).expect("it was added");
+        let client = self
+            .clients
+            .get_mut(&conn)
+            .expect("the connection is registered");
         if !client.paths.contains(&id) {
             let alone = path_bytes(path) + WATCH_BYTES;
-            let more = match self.paths.contains_key(&id) {
-                true => WATCH_BYTES,
-                false => alone,
+            let more = if self.paths.contains_key(&id) {
+                WATCH_BYTES
+            } else {
+                alone
             };
             let of_addr = self.addr_bytes.get(&client.addr).copied().unwrap_or(0);
             let after = self.bytes + more;
@@ -241,7 +245,7 @@ impl WatchTable {
             if client.bytes + alone > self.limits.conn_bytes
                 || is_scarce && of_addr + alone > self.limits.bytes.saturating_sub(after)
             {
-                self.refused += 1;
+                self.rejected += 1;
                 return Err(TooManyWatches);
             }
             client.paths.insert(id);
@@ -282,16 +286,17 @@ impl WatchTable {
             EventType::NodeCreated | EventType::NodeDataChanged => Modes::IN_DATA,
         };
         let (mut conns, mut hasher, mut read) = (Vec::new(), self.hasher.clone(), 0);
-        let mut len = match fires.has(Modes::RECURSIVE) {
-            true => 1,
-            false => path.len(),
+        let mut len = if fires.has(Modes::RECURSIVE) {
+            1
+        } else {
+            path.len()
         };
         while let Some((next, ..)) = self.recursive.range((len, 0, ConnId(0))..).next()
             && *next < path.len()
         {
             let end = *next;
             len = end + 1;
-            // The path above ends before a slash; the root is one.
+            // An ancestor's path ends just before a slash, except for the root, which is the slash.
             if end == 1 || path.as_bytes()[end] == b'/' {
                 hasher.push(&path[read..end]);
                 read = end;
@@ -313,7 +318,8 @@ impl WatchTable {
         conns
     }
 
-    /// Removes these modes at a path from one connection, or from all. False when there were none.
+    /// Removes these modes at a path from one connection, or from all. Returns false if none were
+    /// set.
     fn take(&mut self, id: PathId, conn: Option<ConnId>, modes: Modes) -> bool {
         let Some(WatchedPath { path, watchers }) = self.paths.get_mut(&id) else {
             return false;
@@ -337,12 +343,15 @@ impl WatchTable {
             after == Modes(0)
         });
         for Watcher { conn, .. } in gone {
-            let client = self.clients.get_mut(&conn).expect("it has watches");
+            let client = self
+                .clients
+                .get_mut(&conn)
+                .expect("a watcher's connection is registered");
             client.paths.remove(&id);
             client.bytes -= path_bytes + WATCH_BYTES;
             self.bytes -= WATCH_BYTES;
             let of_addr = self.addr_bytes.get_mut(&client.addr);
-            let of_addr = of_addr.expect("it has watches");
+            let of_addr = of_addr.expect("a watcher's address is accounted for");
             *of_addr -= path_bytes + WATCH_BYTES;
             if *of_addr == 0 {
                 self.addr_bytes.remove(&client.addr);
@@ -355,7 +364,8 @@ impl WatchTable {
         found
     }
 
-    /// Removes a connection's watches of this type at exactly this path. False when there are none.
+    /// Removes a connection's watches of this type at exactly this path. Returns false if there are
+    /// none.
     pub fn remove(&mut self, conn: ConnId, path: &str, kind: WatcherType) -> bool {
         self.take(self.id(path), Some(conn), Modes::of(kind))
     }
@@ -371,8 +381,8 @@ impl WatchTable {
         found.map_or(Modes(0), |at| watchers[at].modes)
     }
 
-    /// Removes the watches of a closed connection (ZOOKEEPER-3131) with the next calls of
-    /// [`WatchTable::clean_up`]. Until then events still name the connection.
+    /// Schedules the watches of a closed connection for removal by [`WatchTable::clean_up`]
+    /// (ZOOKEEPER-3131). Until they are removed, events still list the connection.
     pub fn remove_conn(&mut self, conn: ConnId) {
         match self.clients.get(&conn) {
             Some(client) if client.paths.is_empty() => drop(self.clients.remove(&conn)),
@@ -406,10 +416,10 @@ impl WatchTable {
         !self.closed.is_empty()
     }
 
-    /// Registers some more of a client's watches after a reconnect, at most [`WATCHES_PER_STEP`]. Those
-    /// whose change the client has missed fire at once: their events are returned, in the order of the
-    /// lists. `None` once nothing is left. Each watch is compared with the tree of that moment, so
-    /// transactions may come between two calls.
+    /// Registers the next batch of a client's watches after a reconnect, at most
+    /// [`WATCHES_PER_STEP`]. Watches whose change the client has missed fire immediately, and their
+    /// events are returned in list order. Returns `None` once no watches are left. Each watch is
+    /// compared with the current tree, so transactions may be applied between two calls.
     ///
     /// | list | the node does not exist | the node exists |
     /// |---|---|---|
@@ -418,7 +428,7 @@ impl WatchTable {
     /// | child | fires: deleted | fires if `pzxid` is newer: children changed; else registered |
     /// | persistent, recursive | registered | registered |
     ///
-    /// Changes of a node that the client may not read are not told.
+    /// Changes to a node that the client may not read are not reported.
     pub fn set_watches(
         &mut self,
         conn: ConnId,
@@ -477,7 +487,7 @@ impl WatchTable {
         Ok(Some(missed))
     }
 
-    /// The paths in the data table in their order, and who watches each.
+    /// The paths in the data table in ascending order, each with the connections that watch it.
     pub fn data(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = ConnId>)> {
         let in_data = |watcher: &&Watcher| watcher.modes.has(Modes::IN_DATA);
         let mut paths: Vec<&WatchedPath> = self.paths.values().collect();
@@ -518,7 +528,7 @@ enum List {
     Recursive,
 }
 
-/// What a path takes that is watched, besides [`WATCH_BYTES`] for each connection.
+/// The memory used by a watched path, in addition to [`WATCH_BYTES`] for each connection.
 fn path_bytes(path: &str) -> usize {
     path.len() + WATCHED_PATH_BYTES
 }
@@ -611,7 +621,7 @@ mod tests {
         assert_eq!(w.len(), 3, "data and child of /old, existence of /gone");
     }
 
-    /// The events of all parts.
+    /// Runs setWatches to completion and returns the events of all batches.
     fn set_watches(
         w: &mut WatchTable,
         lists: &SetWatches,
@@ -625,7 +635,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lists_are_registered_and_removed_in_parts() {
+    fn long_lists_are_registered_and_removed_in_batches() {
         let mut w = table(WatchLimits::default());
         let paths = (0..2 * WATCHES_PER_STEP + 1).map(|i| format!("/{i}").into());
         let lists = SetWatches {
@@ -651,7 +661,7 @@ mod tests {
     }
 
     #[test]
-    fn no_address_takes_what_others_need() {
+    fn one_address_cannot_exhaust_the_watch_memory() {
         let one = path_bytes("/00") + WATCH_BYTES;
         let (conn_bytes, bytes) = (8 * one, 20 * one);
         let mut w = table(WatchLimits { conn_bytes, bytes });
@@ -661,7 +671,7 @@ mod tests {
             paths.take_while(added).count()
         };
         assert_eq!([add(A), add(B), add(C)], [7, 2, 5]);
-        assert_eq!(add(B), 2, "what is there can be added again");
+        assert_eq!(add(B), 2, "existing watches can be added again");
     }
 
     /// Thousands of clients may watch the same paths.
@@ -678,7 +688,7 @@ mod tests {
             (path_bytes(&path) + 3 * WATCH_BYTES, 6)
         );
         assert_eq!(w.trigger(EventType::NodeDeleted, &path), [A, B, C]);
-        assert_eq!((w.bytes(), w.refused()), (0, 0));
+        assert_eq!((w.bytes(), w.rejected()), (0, 0));
     }
 
     #[test]

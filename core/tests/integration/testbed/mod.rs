@@ -1,6 +1,6 @@
-//! A cluster of servers in one process, with links and disks that never fail or delay. Time moves
-//! only when told to. For tests of whole servers and for the benchmarks of the commit path; the
-//! simulator tests faults.
+//! An in-process cluster whose links and disks never fail or delay, and whose clock advances only
+//! on request. It is used by end-to-end tests and by the benchmarks of the commit path. Faults are
+//! tested in the simulator.
 
 #![allow(dead_code)] // Tests and benchmarks use different parts of it.
 
@@ -86,18 +86,18 @@ pub struct Cluster {
     hosts: BTreeMap<ServerId, Host>,
     now: Now,
     queue: VecDeque<(ServerId, Input)>,
-    /// Servers whose process stands still, and what waits for them.
+    /// Paused servers and their queued inputs.
     paused: BTreeMap<ServerId, Vec<Input>>,
     /// The other end of each link.
     links: BTreeMap<(ServerId, LinkId), (ServerId, LinkId)>,
     accepted: u64,
     conns: u64,
-    /// From where clients connect.
+    /// The source address of new client connections.
     pub client_ip: IpAddr,
     /// Frames sent to each client connection.
     pub inbox: BTreeMap<ConnId, VecDeque<Bytes>>,
-    /// Most frames that a server has sent to clients in one step.
-    pub most_answers: usize,
+    /// The largest number of frames that a server has sent to clients in one step.
+    pub responses_per_step_max: usize,
     /// All events of the servers.
     pub events: Vec<(ServerId, Event)>,
     keep_events: bool,
@@ -130,7 +130,7 @@ impl Cluster {
             conns: 0,
             client_ip: IpAddr::from([10, 0, 0, 9]),
             inbox: BTreeMap::new(),
-            most_answers: 0,
+            responses_per_step_max: 0,
             events: Vec::new(),
             keep_events: true,
             halted: Vec::new(),
@@ -173,7 +173,7 @@ impl Cluster {
         self.execute(id, out);
     }
 
-    /// The process crashes; its disk remains.
+    /// Crashes a server's process. Its disk survives.
     pub fn crash(&mut self, id: ServerId) {
         self.hosts.get_mut(&id).expect("a member").server = None;
         self.queue.retain(|(to, _)| *to != id);
@@ -186,17 +186,18 @@ impl Cluster {
         }
     }
 
-    /// The operator stops this server.
+    /// Shuts a server down gracefully.
     pub fn stop(&mut self, id: ServerId) {
         self.queue.push_back((id, Input::Stop));
     }
 
-    /// The process stands still. Its inputs wait.
+    /// Pauses a server's process. Its inputs are queued.
     pub fn pause(&mut self, id: ServerId) {
         self.paused.entry(id).or_default();
     }
 
-    /// What clients sent comes first: it may overtake what came from other servers.
+    /// Resumes a paused server. Queued client input is delivered first, ahead of messages from
+    /// other servers.
     pub fn resume(&mut self, id: ServerId) {
         let mut waiting = self.paused.remove(&id).expect("it is paused");
         waiting.sort_by_key(|input| {
@@ -219,7 +220,7 @@ impl Cluster {
         self.paused[&id].iter().map(bytes).sum()
     }
 
-    /// Messages from and to this server are lost from now on, and its links stay open.
+    /// Drops all further messages from and to this server, without closing its links.
     pub fn mute(&mut self, id: ServerId) {
         self.links
             .retain(|(at, _), (other, _)| *at != id && *other != id);
@@ -245,12 +246,12 @@ impl Cluster {
             .map(|(id, _)| *id)
     }
 
-    /// Handles all queued inputs and what follows from them at the same time.
+    /// Handles all queued inputs and their consequences without advancing the clock.
     pub fn run_until_idle(&mut self) {
         self.run_until(|_| false);
     }
 
-    /// The same until this holds. False if it never did.
+    /// Like `run_until_idle`, but stops as soon as `holds` is true. Returns false if it never was.
     pub fn run_until(&mut self, holds: impl Fn(&Cluster) -> bool) -> bool {
         let mut steps = 0_u64;
         while !holds(self) {
@@ -287,11 +288,13 @@ impl Cluster {
         let mut out = Outbox::new();
         server.step(self.now, input, &mut out);
         let is_answer = |output: &&Output| matches!(output, Output::ClientSend { .. });
-        self.most_answers = self.most_answers.max(out.iter().filter(is_answer).count());
+        self.responses_per_step_max = self
+            .responses_per_step_max
+            .max(out.iter().filter(is_answer).count());
         self.execute(to, out);
     }
 
-    /// Advances the time from deadline to deadline, `ms` in all.
+    /// Advances the clock by `ms`, from deadline to deadline.
     pub fn run(&mut self, ms: u64) {
         let end = self.now.mono.plus_ms(ms);
         loop {
@@ -315,10 +318,10 @@ impl Cluster {
                     self.inbox.entry(conn).or_default().push_back(Bytes::new());
                 }
                 Output::ClientPause { .. } | Output::PeerAddresses(_) | Output::Listen(_) => {}
-                Output::ClientNeedsRoom { conn } => {
-                    let has_room = true;
+                Output::ClientNeedsCapacity { conn } => {
+                    let has_capacity = true;
                     self.queue
-                        .push_back((id, Input::ClientReads { conn, has_room }));
+                        .push_back((id, Input::ClientReads { conn, has_capacity }));
                 }
                 Output::Dial { link, to, kind, .. } => self.dial(id, link, to, kind),
                 Output::LinkSend { link, message } => {
@@ -418,7 +421,7 @@ impl Cluster {
         self.send_frame(to, conn, request.frame(xid));
     }
 
-    /// The client closes its connection.
+    /// Closes a connection from the client's side.
     pub fn hang_up(&mut self, from: ServerId, conn: ConnId) {
         self.queue.push_back((from, Input::ClientClosed { conn }));
     }
@@ -443,7 +446,7 @@ impl Cluster {
         self.send_frame(to, conn, frame);
     }
 
-    /// Sends and takes the next frame that comes back.
+    /// Sends a request and returns the next frame that the client receives.
     pub fn ask(
         &mut self,
         to: ServerId,
@@ -453,10 +456,11 @@ impl Cluster {
     ) -> (ReplyHeader, Bytes) {
         self.send(to, conn, xid, request);
         self.run_until_idle();
-        self.reply(conn).expect("an answer")
+        self.reply(conn).expect("a response")
     }
 
-    /// The next frame a client was sent; an empty one says that it was closed.
+    /// Takes the next frame sent to a client. Returns `None` if there is none, or for the empty
+    /// frame that marks a closed connection.
     pub fn reply(&mut self, conn: ConnId) -> Option<(ReplyHeader, Bytes)> {
         let frame = self.inbox.get_mut(&conn)?.pop_front()?;
         if frame.is_empty() {
@@ -466,7 +470,7 @@ impl Cluster {
         Some((header, frame.slice(16..)))
     }
 
-    /// True when every server that is up has applied the same.
+    /// True if all running servers have the same last zxid and digest.
     pub fn agrees(&self) -> bool {
         let states: Vec<(Zxid, u64)> = self
             .hosts

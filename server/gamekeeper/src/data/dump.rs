@@ -1,4 +1,4 @@
-//! `gamekeeper dump`: a log or snapshot as JSON lines, of this server or of Apache ZooKeeper.
+//! `gamekeeper dump`: prints a Gamekeeper or Apache ZooKeeper log or snapshot as JSON lines.
 
 use super::zookeeper;
 use bytes::Bytes;
@@ -50,7 +50,7 @@ pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
     };
     for line in lines {
         match writeln!(out, "{line}") {
-            // A reader that has seen enough, like `head`, is no error.
+            // A reader such as `head` may close the pipe early.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
             done => done.map_err(|error| error.to_string())?,
         }
@@ -58,7 +58,7 @@ pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
     Ok(())
 }
 
-/// An object with its keys in this order; the values are JSON.
+/// Formats a JSON object with its keys in this order. The values must already be JSON.
 fn object(fields: &[(&str, &dyn fmt::Display)]) -> String {
     let fields = fields
         .iter()
@@ -182,7 +182,7 @@ fn seats_list(seats: &Seats) -> String {
     }))
 }
 
-/// Text, or the bytes as `\xNN` where they are not UTF-8.
+/// Converts node data to a JSON string, with `\xNN` escapes if it is not UTF-8.
 fn text(data: Option<&[u8]>) -> Value {
     data.map_or(Value::Null, |data| match std::str::from_utf8(data) {
         Ok(text) => text.into(),
@@ -197,7 +197,7 @@ fn acl_line(acl: &[Acl]) -> String {
     }))
 }
 
-/// As `zkCli.sh` writes them.
+/// Formats permissions as `zkCli.sh` does.
 fn letters(perms: i32) -> String {
     let all = [(4, 'c'), (8, 'd'), (1, 'r'), (2, 'w'), (16, 'a')];
     let held = all.iter().filter(|(bit, _)| perms & bit != 0);

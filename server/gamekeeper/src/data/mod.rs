@@ -1,7 +1,7 @@
-//! Data that moves: from Apache ZooKeeper to this server, and back.
+//! Data migration from Apache ZooKeeper to Gamekeeper and back.
 //!
-//! `import` and `export` work on the directories that a `zoo.cfg` names: Apache ZooKeeper keeps its
-//! files in `version-2`, this server in `gamekeeper`, beside it.
+//! `import` and `export` work on the directories that a `zoo.cfg` names. Within them, Apache
+//! ZooKeeper keeps its files in `version-2` and Gamekeeper in `gamekeeper`.
 
 mod dump;
 mod replay;
@@ -32,13 +32,14 @@ use zookeeper::{Snapshot, StoredNode};
 
 /// Apache ZooKeeper's directory within `dataDir` and `dataLogDir`.
 pub const APACHE_DIR: &str = "version-2";
-/// How temporary directories begin. The rest is random: nobody else can have put something there.
+/// Prefixes of temporary directories. The suffix is random, so another user cannot plant files
+/// there in advance.
 const EXPORT_COPY: &str = "gamekeeper-export.";
 const SNAPSHOT_COPY: &str = "gamekeeper-snapshot.";
-/// A running server may delete files while they are copied.
+/// Maximum number of copy attempts. A running server may delete files while they are copied.
 const COPIES_MAX: usize = 10;
 
-/// The directory of this server's files within `dataDir` or `dataLogDir`; `myid` lies beside it.
+/// The directory of this server's files within `dataDir` or `dataLogDir`; `myid` is next to it.
 pub fn own_dir(dir: &Path) -> PathBuf {
     dir.join("gamekeeper")
 }
@@ -57,8 +58,8 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
         .any(|name| name.starts_with("log.") || name.starts_with("snap."))
 }
 
-/// Run by root, the program goes on as the owner of the data. Else the service, which runs as that
-/// user, could not open the files that it leaves.
+/// Switches to the owner of the data directory if the process runs as root. Otherwise the service,
+/// which runs as that owner, could not open the files that this process creates.
 pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
     let own = own_dir(&cfg.data_dir).metadata();
     let Ok(dir) = own.or_else(|_| cfg.data_dir.metadata()) else {
@@ -73,13 +74,19 @@ pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
         setgid(group)?;
         setuid(user)
     };
-    become_user().map_err(|error| at(&cfg.data_dir, format!("cannot run as its owner: {error}")))
+    become_user().map_err(|error| {
+        at(
+            &cfg.data_dir,
+            format!("cannot switch to its owner: {error}"),
+        )
+    })
 }
 
-/// Reads the files of an Apache server, which must not be running, and writes this server's.
+/// Converts the files of a stopped Apache ZooKeeper server into this server's data.
 ///
-/// `from` holds the directory `version-2`, and `from_logs` as well if the logs lie elsewhere. Or it is
-/// one snapshot, taken while nothing changed, as `/commands/snapshot` gives it.
+/// `from` contains the directory `version-2`, and so does `from_logs` if the logs are stored
+/// separately. Alternatively, `from` is a single consistent (not fuzzy) snapshot, as returned by
+/// `/commands/snapshot`.
 pub async fn import(
     cfg: &ZooCfg,
     config: StoreConfig,
@@ -89,19 +96,20 @@ pub async fn import(
 ) -> Result<String, String> {
     if has_data(cfg) {
         let dir = own_dir(&cfg.data_dir);
-        let cure = "move it away if it may be replaced";
-        return Err(format!("{} holds data already: {cure}", dir.display()));
+        let hint = "move it away to replace it";
+        return Err(format!("{} already contains data: {hint}", dir.display()));
     }
-    let mut database = match from.is_file() {
-        true => read_single(from)?,
-        false => read_apache(&from.join(APACHE_DIR), &from_logs.join(APACHE_DIR))?,
+    let mut database = if from.is_file() {
+        read_single(from)?
+    } else {
+        read_apache(&from.join(APACHE_DIR), &from_logs.join(APACHE_DIR))?
     };
     if ends_sessions {
         close_sessions(&mut database, 0);
     }
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
     become_owner(cfg)?;
-    // The record is that of a server which has not been in an ensemble yet.
+    // The default record is that of a server that has never been in an ensemble.
     replace(cfg, config, database, EpochRecord::default()).await?;
     let to = own_dir(&cfg.data_dir);
     let to = to.display();
@@ -128,7 +136,7 @@ pub async fn read_stopped(
 ) -> Result<(TokioDisk, ServerData), String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
     if !has_data(cfg) {
-        return Err(format!("{} holds no data", dir.display()));
+        return Err(format!("{} contains no data", dir.display()));
     }
     become_owner(cfg)?;
     let lock = TokioDisk::open(&dir, log_dir.as_deref());
@@ -162,22 +170,25 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
     let files = |dir: &Path, prefix| {
         zookeeper::files(dir, prefix).map_err(|error| at(dir, error.to_string()))
     };
-    let mut damaged = Vec::new();
+    let mut corrupt = Vec::new();
     let newest = files(dir, "snapshot")?.into_iter().rev();
     let found = newest.into_iter().find_map(|(zxid, path)| {
         let read = zookeeper::read_snapshot(&path);
-        read.map_err(|error| damaged.push(at(&path, error)))
+        read.map_err(|error| corrupt.push(at(&path, error)))
             .ok()
             .map(|snapshot| (zxid, snapshot))
     });
-    let (mut last, mut state) = found.ok_or_else(|| match damaged.is_empty() {
-        true => at(dir, "there is no snapshot".into()),
-        false => damaged.join("\n"),
+    let (mut last, mut state) = found.ok_or_else(|| {
+        if corrupt.is_empty() {
+            at(dir, "no snapshot found".into())
+        } else {
+            corrupt.join("\n")
+        }
     })?;
     let logs = files(log_dir, "log")?;
     if logs.is_empty() && last != Zxid::ZERO {
-        let cure = "name the dataLogDir with --from-logs";
-        return Err(at(log_dir, format!("there is no log: {cure}")));
+        let hint = "specify the dataLogDir with --from-logs";
+        return Err(at(log_dir, format!("no transaction log found: {hint}")));
     }
     // The newest log that begins before the first missing transaction, and all later ones.
     let first = logs.iter().rposition(|(zxid, _)| zxid.0 <= last.0 + 1);
@@ -189,11 +200,12 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
             }
         }
     }
-    // A snapshot may hold a part of what happened while it was written. The rest is in the log.
+    // A fuzzy snapshot may contain some of the transactions applied while it was written. The log
+    // must contain the rest.
     let newest = newest_change(&state);
     if newest > last {
-        let cure = "name the newest dataLogDir with --from-logs";
-        let missing = format!("the log ends at zxid {last}, but must reach {newest}: {cure}");
+        let hint = "specify the newest dataLogDir with --from-logs";
+        let missing = format!("the log ends at zxid {last}, but must reach {newest}: {hint}");
         return Err(at(log_dir, missing));
     }
     imported(state, last, dir)
@@ -203,8 +215,8 @@ fn imported(mut state: Snapshot, last: Zxid, from: &Path) -> Result<Database, St
     state.end_lost_sessions(last);
     let lacks_acl = |(_, node): &(&Arc<str>, &StoredNode)| node.acl.is_empty();
     if let Some((path, _)) = state.nodes.iter().find(lacks_acl) {
-        let cure = "take the data of another server";
-        return Err(at(from, format!("the ACL of {path} is missing: {cure}")));
+        let hint = "import the data of another server";
+        return Err(at(from, format!("the ACL of {path} is missing: {hint}")));
     }
     let epoch = |name: &str| {
         let text = fs::read_to_string(from.join(name)).unwrap_or_default();
@@ -217,10 +229,10 @@ fn imported(mut state: Snapshot, last: Zxid, from: &Path) -> Result<Database, St
     database_of(state, Zxid::new(epoch_of_import(known), last.counter()))
 }
 
-/// That of the time, unless the data has had more epochs.
+/// Chooses the epoch for imported data: derived from the current time, but always above `known`.
 ///
-/// What is imported begins a history of its own. A server that still has the old one, or that of an
-/// earlier import, must not take its own transactions for those of the new one.
+/// An import starts a new history. A server that still has the old history, or that of an earlier
+/// import, must not mistake its own transactions for those of the new one.
 fn epoch_of_import(known: Epoch) -> Epoch {
     let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now = Epoch::of_import(i64::try_from(unix.as_millis()).unwrap_or(0));
@@ -230,7 +242,8 @@ fn epoch_of_import(known: Epoch) -> Epoch {
 fn database_of(mut state: Snapshot, last: Zxid) -> Result<Database, String> {
     for node in DataTree::new().nodes() {
         let path = node.path();
-        // The members are those of the new `zoo.cfg`. Old versions lack some of the others.
+        // The membership comes from the new `zoo.cfg`. Old ZooKeeper versions lack some of the
+        // other system nodes.
         if path == path::CONFIG || !state.nodes.contains_key(path) {
             let node = StoredNode {
                 data: node.data().map(Bytes::copy_from_slice),
@@ -247,7 +260,7 @@ fn database_of(mut state: Snapshot, last: Zxid) -> Result<Database, String> {
 
 /// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
 ///
-/// `accept_loss`: a damaged log is exported up to the damage.
+/// With `accept_loss`, a corrupt log is exported up to the first corrupt record.
 pub async fn export(
     cfg: &ZooCfg,
     config: StoreConfig,
@@ -256,7 +269,7 @@ pub async fn export(
 ) -> Result<String, String> {
     if !has_data(cfg) {
         let dir = own_dir(&cfg.data_dir);
-        return Err(format!("{} holds no data", dir.display()));
+        return Err(format!("{} contains no data", dir.display()));
     }
     if to == cfg.data_dir {
         become_owner(cfg)?;
@@ -264,8 +277,8 @@ pub async fn export(
     let dir = to.join(APACHE_DIR);
     fs::create_dir_all(to).map_err(|error| io_at(to, error))?;
     if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
-        let cure = "move it away, or name another directory with --to";
-        return Err(format!("{} is not empty: {cure}", dir.display()));
+        let hint = "move it away, or choose another directory with --to";
+        return Err(format!("{} is not empty: {hint}", dir.display()));
     }
     check_exclusive(to)?;
     let config = StoreConfig {
@@ -277,7 +290,7 @@ pub async fn export(
     let files = [
         ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
         ("currentEpoch".into(), data.current.0.to_string().into()),
-        // Empty, which says that no log is missing.
+        // An empty log shows that no log file is missing.
         (format!("log.{:x}", zxid.0 + 1), zookeeper::empty_log()),
         (
             format!("snapshot.{:x}", zxid.0),
@@ -295,26 +308,27 @@ pub async fn export(
     ))
 }
 
-/// Refuses a directory in which another user could exchange what this one makes.
+/// Rejects a directory in which another user could replace the exported files.
 fn check_exclusive(dir: &Path) -> Result<(), String> {
-    let cure = "name a directory of your own with --to";
+    let hint = "choose a directory that you own with --to";
     for found in [dir.symlink_metadata(), dir.metadata()] {
         let found = found.map_err(|error| io_at(dir, error))?;
         let shown = dir.display();
         if ![0, Uid::effective().as_raw()].contains(&found.uid()) {
-            return Err(format!("{shown} belongs to another user: {cure}"));
+            return Err(format!("{shown} belongs to another user: {hint}"));
         }
-        // In /tmp everybody may write, but only rename what is his own.
+        // A world-writable directory is safe with the sticky bit, as on /tmp: users can rename only
+        // their own files.
         if found.is_dir() && found.mode() & 0o1002 == 0o002 {
-            return Err(format!("others may rename what is in {shown}: {cure}"));
+            return Err(format!("other users can rename files in {shown}: {hint}"));
         }
     }
     Ok(())
 }
 
-/// Makes a directory with these files. It is there when all of them are durable.
+/// Creates a directory with these files. It appears atomically, once all of them are durable.
 fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
-    let parent = dir.parent().expect("it is in another one");
+    let parent = dir.parent().expect("the directory has a parent");
     let new = Builder::new().prefix(EXPORT_COPY).tempdir_in(parent)?;
     for (name, bytes) in files {
         let mut file = File::create_new(new.path().join(name))?;
@@ -328,7 +342,7 @@ fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
 
 /// The zxid and the content of a snapshot for Apache ZooKeeper. The server may be running.
 pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<(Zxid, Bytes), String> {
-    // A process that was killed has left its copy.
+    // Remove copies left behind by a killed process.
     for left in cfg.data_dir.read_dir().into_iter().flatten().flatten() {
         if left
             .file_name()
@@ -341,8 +355,8 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<(Zxid, Bytes)
     let read = async || read_copy(cfg, config, &cfg.data_dir, SNAPSHOT_COPY, false).await;
     let data = match read().await {
         Ok(data) => data,
-        // The server writes over zeroes. A copy of a file can have such a record and lack the one before
-        // it, which looks like damage.
+        // The server overwrites preallocated zeroes, so a concurrent copy can contain a record and
+        // miss the one before it. That looks like corruption, so retry once.
         Err(_) => read().await?,
     };
     Ok((
@@ -351,7 +365,7 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<(Zxid, Bytes)
     ))
 }
 
-/// Reads a copy of a server's files. It is made in `within`, and removed.
+/// Reads a temporary copy of a server's files, created in `within`.
 async fn read_copy(
     cfg: &ZooCfg,
     config: StoreConfig,
@@ -363,7 +377,7 @@ async fn read_copy(
     store::read(copy.path(), config, accept_loss).await
 }
 
-/// Copies a server's files so that recovery finds them as after a crash.
+/// Copies a server's files. The copy is crash-consistent.
 fn copy_files(cfg: &ZooCfg, within: &Path, prefix: &str) -> io::Result<TempDir> {
     for tries in 1.. {
         let to = Builder::new().prefix(prefix).tempdir_in(within)?;
@@ -395,7 +409,7 @@ fn copy_once(cfg: &ZooCfg, to: &Path) -> io::Result<()> {
             .into_owned()
     };
     files.retain(|path| !name(path).starts_with('.') && !name(path).ends_with(".tmp"));
-    // What says how much must be there comes before that, which may only grow.
+    // Copy the high-water mark first: it states how long the log must be, and the log only grows.
     files.sort_by_key(|path| (name(path) != "mark", name(path)));
     for path in files {
         fs::copy(&path, to.join(name(&path)))?;

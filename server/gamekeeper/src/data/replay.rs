@@ -1,7 +1,7 @@
-//! The state of an Apache server from a snapshot and the log after it.
+//! Rebuilds the state of an Apache ZooKeeper server from a snapshot and the log after it.
 //!
-//! Such a snapshot is taken while transactions go on, so it may already hold a part of what the log
-//! repeats. Every transaction is therefore applied so that it does no harm the second time.
+//! The snapshot is fuzzy: it is taken while transactions are applied, so it may already contain
+//! some of the transactions in the log. Replay is therefore idempotent.
 //!
 //! In ZooKeeper: `FileTxnSnapLog.restore` and `DataTree.processTxn`.
 
@@ -56,11 +56,12 @@ impl Snapshot {
     fn create(&mut self, header: &TxnHeader, create: &CreateTxn) {
         let above = path::parent(&create.path).and_then(|parent| self.nodes.get_mut(parent));
         let Some(parent) = above else {
-            // It was deleted while the snapshot was taken; the log does that next.
+            // The parent was deleted while the snapshot was taken. A later transaction in the log
+            // deletes it.
             return;
         };
         let counter = match create.parent_cversion {
-            // Old logs do not have it, and a repeated create must not count twice.
+            // Old logs lack the parent's cversion, and a replayed create must not count twice.
             -1 if header.zxid > { parent.stat.pzxid } => parent.stat.cversion.wrapping_add(1),
             counter => counter,
         };
@@ -138,9 +139,9 @@ mod tests {
         })
     }
 
-    /// A snapshot may hold any part of what the log repeats, at most all of it.
+    /// A fuzzy snapshot may contain any part of the replayed log, up to all of it.
     #[test]
-    fn transactions_do_no_harm_the_second_time() {
+    fn replay_is_idempotent() {
         let set = |path: &str, version| Txn::SetData {
             path: path.into(),
             data: Some(vec![version as u8].into()),

@@ -27,10 +27,11 @@ pub struct ServerData {
 
 /// Reads a data directory. Recovery may repair its files.
 ///
-/// Everything in the log is applied, also what may not have been committed yet: a server that was
-/// stopped does not know.
+/// The whole log is applied, including transactions that may be uncommitted, because a stopped
+/// server does not know which are committed.
 ///
-/// A damaged log is an error unless the loss is accepted. Then it ends before the damage.
+/// A corrupt log is an error unless `accept_loss` is set, in which case it is read up to the
+/// corruption.
 pub async fn read(
     dir: &Path,
     config: StoreConfig,
@@ -38,13 +39,16 @@ pub async fn read(
 ) -> Result<ServerData, String> {
     let (_, recovered) = OpenStore::open(dir, None, config).await?;
     match recovered.condition {
-        DiskCondition::Whole | DiskCondition::Empty | DiskCondition::PromisesLost => {}
-        DiskCondition::Damaged { mark } if accept_loss => {
-            warn!("the log is damaged: some or all of the transactions up to zxid {mark} are lost");
+        DiskCondition::Intact | DiskCondition::Empty | DiskCondition::PromisesLost => {}
+        DiskCondition::Corrupt { mark } if accept_loss => {
+            warn!(
+                logged_zxid = %mark,
+                "the transaction log is corrupt; transactions up to this zxid may be lost"
+            );
         }
-        DiskCondition::Damaged { mark } => {
-            let cure = "use another server's, or accept the loss with --accept-loss";
-            return Err(format!("the log is damaged before zxid {mark}: {cure}"));
+        DiskCondition::Corrupt { mark } => {
+            let hint = "use another server's data, or accept the loss with --accept-loss";
+            return Err(format!("the log is corrupt before zxid {mark}: {hint}"));
         }
     }
     let mut database = match &recovered.snapshot {
@@ -97,7 +101,7 @@ pub async fn write(
     if !installed.contains(&LogEvent::Installed { zxid }.into()) {
         return Err(format!("{}: the snapshot was not written", dir.display()));
     }
-    // Last, so that an incomplete import is recognised as corrupt.
+    // Save the epochs last, so that an incomplete import is recognised as corrupt.
     open.command(StoreCommand::SaveEpochs(record));
     open.settle().await?;
     Ok(())
@@ -143,11 +147,11 @@ impl OpenStore {
     /// Runs until the store has nothing more to do, and returns what it reported.
     async fn settle(&mut self) -> Result<Vec<StoreEvent>, String> {
         let mut events = Vec::new();
-        let mut under_way = 0_usize;
+        let mut in_flight = 0_usize;
         loop {
             for request in self.out.disk.drain(..) {
                 self.disk.submit(request);
-                under_way += 1;
+                in_flight += 1;
             }
             for event in self.out.events.drain(..) {
                 match event {
@@ -157,7 +161,7 @@ impl OpenStore {
                 }
             }
             let deadline = self.store.deadline();
-            if under_way == 0 && deadline.is_none() {
+            if in_flight == 0 && deadline.is_none() {
                 return Ok(events);
             }
             let timeout = async {
@@ -171,7 +175,7 @@ impl OpenStore {
             let now: Mono = self.runtime.now().mono;
             match woken {
                 Either::First(done) => {
-                    under_way -= 1;
+                    in_flight -= 1;
                     self.store.step(now, done, &mut self.out);
                 }
                 Either::Second(()) => self.store.timer(now, &mut self.out),

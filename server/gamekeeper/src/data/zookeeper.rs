@@ -19,7 +19,7 @@ const SNAPSHOT_MAGIC: &[u8; 4] = b"ZKSN";
 const VERSION: i32 = 2;
 /// Follows every record of a log.
 const RECORD_END: u8 = b'B';
-/// The number that stands for the open ACL.
+/// The ACL reference that denotes the open ACL.
 const OPEN_ACL: i64 = -1;
 
 /// One znode as it is stored.
@@ -30,7 +30,7 @@ pub struct StoredNode {
     pub stat: StoredStat,
 }
 
-/// The content of a snapshot. It may hold a part of the transactions after its zxid.
+/// The content of a fuzzy snapshot, which may include some transactions after its zxid.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Snapshot {
     pub nodes: BTreeMap<Arc<str>, StoredNode>,
@@ -73,7 +73,7 @@ pub fn files(dir: &Path, prefix: &str) -> io::Result<Vec<(Zxid, PathBuf)>> {
 /// Reads a snapshot, plain or gzip.
 ///
 /// # Errors
-/// When it is incomplete or damaged, as one left by a crash may be.
+/// If the snapshot is incomplete or corrupt, as it may be after a crash.
 pub fn read_snapshot(path: &Path) -> Result<Snapshot, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     let bytes = match path.extension().and_then(|end| end.to_str()) {
@@ -84,8 +84,8 @@ pub fn read_snapshot(path: &Path) -> Result<Snapshot, String> {
             plain
         }
         Some("snappy") => {
-            let cure = "start ZooKeeper once with snapshot.compression.method empty";
-            return Err(format!("Snappy is not supported: {cure}"));
+            let hint = "start ZooKeeper once with snapshot.compression.method empty";
+            return Err(format!("Snappy is not supported: {hint}"));
         }
         _ => bytes,
     };
@@ -117,8 +117,9 @@ fn read_body(bytes: &[u8], mut from: Reader<'_>) -> Result<Snapshot, JuteError> 
         }
         let data = from.buffer()?;
         let number = from.long()?;
-        // The list was written before a node with a new ACL was created. The log has it
-        // (ZOOKEEPER-4846), and an empty one marks the place: ZooKeeper refuses those.
+        // The ACL is missing if the node was created after the ACL table was written
+        // (ZOOKEEPER-4846). Log replay restores it. An empty ACL marks such a node, because
+        // ZooKeeper rejects empty ACLs.
         let acl = acls.get(&number).cloned().unwrap_or_default();
         let stat = StoredStat::read(&mut from)?;
         // The root is stored as the empty path.
@@ -143,7 +144,7 @@ pub fn snapshot_of(database: &Database) -> Bytes {
         out.long(session.0);
         out.int(*timeout_ms as i32);
     });
-    // Equal lists are shared, so their addresses tell them apart.
+    // Equal ACLs are interned, so their addresses identify them.
     let mut lists = Vec::new();
     let mut numbers = BTreeMap::new();
     let nodes = database.tree().nodes();
@@ -186,7 +187,7 @@ pub fn empty_log() -> Bytes {
 /// The transactions of a log file, in order. The file may end with an incomplete record.
 ///
 /// # Errors
-/// At a damaged record.
+/// If a record is corrupt.
 pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     // A server that stopped early leaves an empty file.
@@ -198,7 +199,7 @@ pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
     while let Some((sum, payload)) = next_record(&mut from) {
         let at = bytes.len() - from.left();
         if sum != i64::from(adler2::adler32_slice(payload)) {
-            return Err(format!("the record that ends at byte {at} is damaged"));
+            return Err(format!("the record that ends at byte {at} is corrupt"));
         }
         let txn = txn::decode(payload);
         txns.push(txn.map_err(|error| format!("the record that ends at byte {at}: {error}"))?);
@@ -206,7 +207,8 @@ pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
     Ok(txns)
 }
 
-/// `None` at the end: zeros, or a record that was not written completely.
+/// Returns the next record's checksum and payload, or `None` at the end of the log: zeros, or a
+/// torn record.
 fn next_record<'a>(from: &mut Reader<'a>) -> Option<(i64, &'a [u8])> {
     let sum = from.long().ok()?;
     let payload = from.slice().ok()??;
@@ -214,11 +216,11 @@ fn next_record<'a>(from: &mut Reader<'a>) -> Option<(i64, &'a [u8])> {
     whole.then_some((sum, payload))
 }
 
-/// A reader of what follows the header.
+/// Checks the file header and returns a reader positioned after it.
 fn content<'a>(bytes: &'a [u8], magic: &[u8; 4]) -> Result<Reader<'a>, String> {
     let mut from = Reader::new(bytes);
     if from.take(4) != Ok(magic) || from.int() != Ok(VERSION) || from.long().is_err() {
-        return Err("is neither a log nor a snapshot".into());
+        return Err("not a log or snapshot file".into());
     }
     Ok(from)
 }
@@ -228,10 +230,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_written_snapshot_reads_back_and_every_damaged_byte_is_noticed() {
+    fn snapshot_round_trips_and_every_corrupt_byte_is_detected() {
         let database = Database::new();
         let bytes = snapshot_of(&database);
-        let snapshot = parse_snapshot(&bytes).expect("it is whole");
+        let snapshot = parse_snapshot(&bytes).expect("the snapshot is intact");
         assert_eq!(snapshot.nodes.len(), database.tree().node_count());
         let root = database.tree().get("/").expect("there is a root");
         assert_eq!(snapshot.nodes["/"].stat, *root.stored());

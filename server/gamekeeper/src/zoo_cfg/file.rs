@@ -1,4 +1,4 @@
-//! Reads the values of `zoo.cfg`, each with an error that names the line.
+//! Parses the values in `zoo.cfg`. Errors name the line.
 
 use super::keys::{Effect, USED, effect};
 use super::{
@@ -17,7 +17,7 @@ use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-/// The file while it is read.
+/// A configuration file that is being parsed.
 pub(super) struct File<'a> {
     /// The lines by key, without those already used.
     lines: BTreeMap<String, (usize, String)>,
@@ -39,7 +39,9 @@ impl File<'_> {
                 continue;
             };
             if key.starts_with("server.") && other != value {
-                return wrong(format!("line {line}: {key} is also in line {earlier}"));
+                return wrong(format!(
+                    "line {line}: {key} is already defined in line {earlier}"
+                ));
             }
             file.warn(format!("line {earlier}: {key} is set again in line {line}"));
         }
@@ -51,7 +53,7 @@ impl File<'_> {
         self.notes.warnings.push(what);
     }
 
-    /// Finds the lines without effect. An error if the operator relies on some.
+    /// Classifies the settings that have no effect. Fails if the operator relies on any of them.
     fn sort_out(&mut self) -> Result<()> {
         let admin = self.lines.get("admin.enableServer");
         let no_admin = admin.is_some_and(|(_, value)| value == "false");
@@ -60,14 +62,15 @@ impl File<'_> {
             match effect(key, value) {
                 _ if no_admin && key.starts_with("admin.") => {}
                 Effect::Full => {}
-                Effect::NoMatter => self.notes.no_matter.push(key.clone()),
+                Effect::Irrelevant => self.notes.irrelevant.push(key.clone()),
                 Effect::Missing(why) => self.notes.warnings.push(format!("line {line}: {why}")),
                 Effect::Relied(why) => relied.push(format!("line {line}: {why}")),
             }
         }
-        match relied.is_empty() {
-            true => Ok(()),
-            false => wrong(relied.join("\n")),
+        if relied.is_empty() {
+            Ok(())
+        } else {
+            wrong(relied.join("\n"))
         }
     }
 
@@ -85,11 +88,11 @@ impl File<'_> {
     pub(super) fn number<T: TryFrom<i64> + PartialOrd + Display>(
         &mut self,
         key: &str,
-        usual: T,
+        default: T,
         range: RangeInclusive<T>,
     ) -> Result<T> {
         let Some((line, value)) = self.take(key) else {
-            return Ok(usual);
+            return Ok(default);
         };
         let number = match value.strip_prefix("0x") {
             Some(digits) => i64::from_str_radix(digits, 16),
@@ -106,16 +109,17 @@ impl File<'_> {
         }
     }
 
-    /// A number that ZooKeeper does not insist on.
+    /// Parses a number for which ZooKeeper tolerates invalid values. These produce a warning and
+    /// the default.
     pub(super) fn property<T: TryFrom<i64> + PartialOrd + Display + Copy>(
         &mut self,
         key: &str,
-        usual: T,
+        default: T,
         range: RangeInclusive<T>,
     ) -> T {
-        self.number(key, usual, range).unwrap_or_else(|error| {
-            self.warn(format!("{error}; {usual} is used"));
-            usual
+        self.number(key, default, range).unwrap_or_else(|error| {
+            self.warn(format!("{error}; {default} is used"));
+            default
         })
     }
 
@@ -123,7 +127,7 @@ impl File<'_> {
         let wanted = self.property("jute.maxbuffer", FRAME_BYTES_MAX, 0..=usize::MAX);
         if wanted > FRAME_BYTES_CEILING {
             self.warn(format!(
-                "jute.maxbuffer={wanted}: the greatest is {FRAME_BYTES_CEILING}"
+                "jute.maxbuffer={wanted}: the maximum is {FRAME_BYTES_CEILING}"
             ));
         }
         wanted.clamp(1024, FRAME_BYTES_CEILING)
@@ -133,7 +137,7 @@ impl File<'_> {
         let Some((line, list)) = self.lines.remove("4lw.commands.whitelist") else {
             let mut allowed = BTreeSet::from(["srvr".to_string()]);
             if read_only_mode {
-                // Clients of a read-only server look for another one with it.
+                // Clients of a read-only server use `isro` to find a read-write server.
                 allowed.insert("isro".to_string());
             }
             return allowed;
@@ -145,13 +149,13 @@ impl File<'_> {
         }
         let unknown = |name: &&String| !FOUR_LETTER_COMMANDS.contains(&name.as_str());
         for name in names.iter().filter(unknown) {
-            let why = format!("line {line}: there is no four-letter word {name:?}");
+            let why = format!("line {line}: unknown four-letter command {name:?}");
             self.warn(why);
         }
         names
     }
 
-    /// The address for clients without TLS; `secure` if there is none.
+    /// The plaintext client address, or `secure` if none is configured.
     pub(super) fn client_addr(
         &mut self,
         this_server: Option<&Member>,
@@ -185,9 +189,9 @@ impl File<'_> {
         self.flag_or(key, false)
     }
 
-    pub(super) fn flag_or(&mut self, key: &str, usual: bool) -> Result<bool> {
+    pub(super) fn flag_or(&mut self, key: &str, default: bool) -> Result<bool> {
         match self.take(key) {
-            None => Ok(usual),
+            None => Ok(default),
             Some((line, value)) => value.to_lowercase().parse().map_err(|_| {
                 ConfigError(format!(
                     "line {line}: {key}={value}: it must be true or false"
@@ -196,7 +200,7 @@ impl File<'_> {
         }
     }
 
-    /// A flag that ZooKeeper takes for false if it is not exactly true.
+    /// Parses a flag that ZooKeeper treats as false unless it is `true`.
     pub(super) fn switch(&mut self, key: &str) -> bool {
         self.flag(key).unwrap_or_else(|error| {
             self.warn(format!("{error}; false is used"));
@@ -237,7 +241,7 @@ impl File<'_> {
         }))
     }
 
-    /// The files that these keys name; an error if they are needed and incomplete.
+    /// The TLS files configured under `prefix`. Fails if they are needed but not fully configured.
     pub(super) fn tls_files(&mut self, prefix: &str, needed: bool) -> Result<Option<TlsFiles>> {
         let keys = self.text(&format!("{prefix}keyStore.location"));
         let trust = self.text(&format!("{prefix}trustStore.location"));
@@ -259,20 +263,21 @@ impl File<'_> {
         }
         if keys.is_none() {
             return wrong(format!(
-                "{prefix}keyStore.location is missing: name a PEM file with the private key and \
+                "{prefix}keyStore.location is missing: specify a PEM file with the private key and \
                  its certificates"
             ));
         }
-        // A member connects to others, so it always has to know whom to trust.
+        // A member also makes outgoing connections, so it always needs a trust store.
         let is_member = prefix == "ssl.quorum.";
         if trust.is_none() && (is_member || peer != PeerCertificate::Ignored) {
-            let none = match is_member {
-                true => "",
-                false => ", or set ssl.clientAuth=none",
+            let none = if is_member {
+                ""
+            } else {
+                ", or set ssl.clientAuth=none"
             };
             return wrong(format!(
-                "{prefix}trustStore.location is missing: name a PEM file with the authorities that \
-                 sign for the other side{none}"
+                "{prefix}trustStore.location is missing: specify a PEM file with the trusted CA \
+                 certificates{none}"
             ));
         }
         Ok(Some(TlsFiles {
@@ -296,12 +301,12 @@ impl File<'_> {
     pub(super) fn super_digest(&mut self) -> Option<String> {
         let key = "DigestAuthenticationProvider.superDigest";
         let (line, value) = self.take(key)?;
-        // A SHA-1 has 20 bytes, in base64 28 characters.
+        // A SHA-1 digest has 20 bytes, which is 28 characters in base64.
         match value.split_once(':') {
             Some((name, hash)) if !name.is_empty() && hash.len() == 28 => Some(value),
             _ => {
                 self.warn(format!(
-                    "line {line}: {key}: nobody is super user: the value must be NAME:HASH, where \
+                    "line {line}: {key}: no super user is set: the value must be NAME:HASH, where \
                      HASH is printed by printf NAME:PASSWORD | openssl sha1 -binary | base64"
                 ));
                 None
@@ -314,7 +319,7 @@ impl File<'_> {
             return false;
         };
         self.warn(format!(
-            "line {line}: skipACL=yes: no ACL is checked, so every client may do everything"
+            "line {line}: skipACL=yes: ACLs are not checked, so every client has full access"
         ));
         true
     }
@@ -325,13 +330,13 @@ impl File<'_> {
             None => Ok(false),
             Some((_, value)) if value == "computed" => Ok(true),
             Some((line, value)) => wrong(format!(
-                "line {line}: {key}={value}: it must be computed; without the line passwords are \
-                 random"
+                "line {line}: {key}={value}: it must be computed; remove the line to use random \
+                 passwords"
             )),
         }
     }
 
-    /// The users of SASL.
+    /// The SASL users and their passwords.
     pub(super) fn passwords(&mut self) -> Result<Passwords> {
         let section = self.text("sasl.serverconfig");
         let section = section.as_deref().unwrap_or("Server");
@@ -340,7 +345,7 @@ impl File<'_> {
             let sasl = lines.find(|(_, (_, value))| value.ends_with(".SASLAuthenticationProvider"));
             if let Some((key, (line, _))) = sasl {
                 self.warn(format!(
-                    "line {line}: {key}: there is no SASL without java.security.auth.login.config, \
+                    "line {line}: {key}: SASL requires java.security.auth.login.config, \
                      which names the file with its users"
                 ));
             }
@@ -359,7 +364,7 @@ impl File<'_> {
         }
     }
 
-    /// The schemes of which clients have to prove one.
+    /// The authentication schemes of which a client must use at least one.
     pub(super) fn required_schemes(
         &mut self,
         users: &Passwords,
@@ -381,29 +386,31 @@ impl File<'_> {
                 "x509" if client_tls.is_none() => "secureClientPort",
                 "digest" | "ip" => {
                     self.warn(format!(
-                        "clients have to authenticate themselves by {scheme}, which proves nothing: \
-                         everybody can. Use sasl or x509"
+                        "required authentication by {scheme} gives no protection, because any \
+                         client can pass it: use sasl or x509"
                     ));
                     continue;
                 }
                 "sasl" | "x509" => continue,
                 _ => {
                     return wrong(format!(
-                        "clients have to authenticate themselves, but enforce.auth.schemes is \
+                        "client authentication is required, but enforce.auth.schemes is \
                          {scheme:?}: it must be sasl, x509, digest or ip"
                     ));
                 }
             };
             return wrong(format!(
-                "clients have to authenticate themselves by {scheme}: this needs {needed}"
+                "required client authentication by {scheme} needs {needed}"
             ));
         }
         Ok(schemes)
     }
 
-    /// The ports for operators. If both are the same, the admin server's is opened.
+    /// The HTTP ports. If the admin server and the metrics share an address, only the admin
+    /// server's port is opened.
     pub(super) fn http(&mut self) -> Result<Vec<HttpPort>> {
-        // Who names its port wants it, as in ZooKeeper, where it is on by default.
+        // Setting the port or address enables the admin server, because in ZooKeeper it is on by
+        // default.
         let keys = ["admin.serverPort", "admin.serverAddress"];
         let admin = match self.text("admin.enableServer") {
             Some(value) => value != "false",
@@ -432,7 +439,7 @@ impl File<'_> {
             Some("DefaultMetricsProvider" | "NullMetricsProvider") => return Ok(ports),
             _ => {
                 self.warn(format!(
-                    "line {line}: metricsProvider.className={class}: there is only \
+                    "line {line}: metricsProvider.className={class}: the only supported provider is \
                      org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"
                 ));
                 return Ok(ports);
@@ -461,8 +468,8 @@ impl File<'_> {
             return self.server_lines();
         };
         let bytes = fs::read(&path).map_err(|error| {
-            let cure = "put its lines server.N into this file instead";
-            ConfigError(format!("line {line}: cannot read {path}: {error}; {cure}"))
+            let hint = "put its server.N lines into this file instead";
+            ConfigError(format!("line {line}: cannot read {path}: {error}; {hint}"))
         })?;
         let mut notes = Notes::default();
         let servers = File::parse(&bytes, &mut notes).and_then(|mut file| file.server_lines());
@@ -481,7 +488,7 @@ impl File<'_> {
             let Some(id) = id.filter(|id| *id <= ServerId::MAX) else {
                 let most = ServerId::MAX;
                 return wrong(format!(
-                    "line {line}: {key}: N is a number from 0 to {most}"
+                    "line {line}: {key}: the server id must be a number from 0 to {most}"
                 ));
             };
             if value.contains('|') {
@@ -497,12 +504,12 @@ impl File<'_> {
             servers.insert(id, server);
         }
         if !servers.is_empty() && servers.values().all(|line| line.observes) {
-            return wrong("every server is an observer: nobody can lead");
+            return wrong("every server is an observer: at least one must be a participant");
         }
         Ok(servers)
     }
 
-    /// All lines but the secret ones.
+    /// All settings except those that contain secrets.
     pub(super) fn settings(&self) -> BTreeMap<String, String> {
         let is_secret = |key: &str| {
             let key = key.to_lowercase();

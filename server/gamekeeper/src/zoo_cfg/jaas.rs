@@ -1,7 +1,8 @@
-//! The users of SASL, in a file of Java's login configuration (JAAS).
+//! Parses SASL users from a Java login configuration (JAAS) file.
 //!
-//! Read as Java reads it, with two differences: a string that is not closed is an error, and `${NAME}`
-//! in a password stands for an environment variable, because there are no properties of a JVM.
+//! The parser follows Java's, with two differences: an unterminated string is an error, and
+//! `${NAME}` in a password expands to an environment variable, because there are no JVM system
+//! properties.
 //!
 //! In Java: `ConfigFile`, `StreamTokenizer`, `PropertyExpander`.
 
@@ -47,7 +48,7 @@ fn read(text: &str) -> Result<BTreeMap<String, Options>> {
         tokens.sign(';')?;
         if sections.insert(name.clone(), options).is_some() {
             return wrong(format!(
-                "line {line}: there is another section {name} before: put all users into one"
+                "line {line}: duplicate section {name}: put all users into one section"
             ));
         }
     }
@@ -72,7 +73,7 @@ impl Tokens<'_> {
     }
 
     fn expected<T>(&self, what: &str) -> Result<T> {
-        // Not more than one character: it may be a password.
+        // Show only one character, because the token may be a password.
         let found = match self.text[self.at..].chars().next() {
             None => "the end of the file".to_string(),
             Some(first) => format!("{first:?}"),
@@ -181,7 +182,7 @@ impl Tokens<'_> {
     }
 }
 
-/// The character that stands behind a backslash, and the text behind that.
+/// Decodes the escape sequence after a backslash. Returns the character and the remaining text.
 fn escaped(text: &str) -> (Option<char>, &str) {
     let most = if text.starts_with(['0', '1', '2', '3']) {
         3
@@ -223,11 +224,11 @@ fn expand(line: usize, value: &str) -> Result<String> {
         match env::var(name) {
             _ if name == "/" => expanded += name,
             _ if name.starts_with('{') => expanded += &format!("${{{name}}}"),
-            // An empty password would let everybody in.
+            // An empty password would let any client authenticate.
             Ok(value) if !value.is_empty() => expanded += &value,
             Ok(_) | Err(_) => {
                 return wrong(format!(
-                    "line {line}: there is no environment variable {name} for ${{{name}}}: set it, \
+                    "line {line}: environment variable {name} for ${{{name}}} is unset or empty: set it, \
                      or write the password itself"
                 ));
             }
@@ -241,9 +242,9 @@ fn expand(line: usize, value: &str) -> Result<String> {
 mod tests {
     use super::*;
 
-    /// What Java 17 reads from the same text, or refuses.
+    /// The expected values are what Java 17 parses from the same text.
     #[test]
-    fn users_are_those_that_java_reads() {
+    fn users_are_parsed_as_in_java() {
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
         for (options, expected) in [
             (r#"user_a="1";"#, "a:1"),
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_commented_section_does_not_count() {
+    fn commented_out_section_is_ignored() {
         let text =
             "/* Server { m required user_old=\"1\"; }; */ Server { m required user_new=\"2\"; };";
         let users = users(text, "Server").expect("good");
@@ -317,7 +318,7 @@ mod tests {
             ("Server { m required; /* };\n", "not the end of the file"),
             (
                 "Server { };\nServer { };",
-                "line 2: there is another section Server",
+                "line 2: duplicate section Server",
             ),
             (
                 "# Server\nServer { };",
@@ -325,7 +326,7 @@ mod tests {
             ),
             (
                 "Server { m required user_a=\"${NO_SUCH}\"; };",
-                "no environment variable NO_SUCH",
+                "environment variable NO_SUCH",
             ),
         ] {
             match users(text, "Server") {

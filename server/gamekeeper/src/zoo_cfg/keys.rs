@@ -1,6 +1,6 @@
 //! The keys of `zoo.cfg`.
 
-/// The keys that are used.
+/// The supported keys.
 pub(super) const USED: &[&str] = &[
     "4lw.commands.whitelist",
     "DigestAuthenticationProvider.superDigest",
@@ -63,13 +63,13 @@ pub(super) const USED: &[&str] = &[
     "znode.container.checkIntervalMs",
 ];
 
-/// A key that protects something and is not supported. The start stops, because the operator relies on
+/// An unsupported security setting. Requesting it fails the start, because the operator relies on
 /// it.
 struct Protection {
     key: &'static str,
-    /// True for a value that asks for the protection.
+    /// Returns true for a value that requests the protection.
     asks: fn(&str) -> bool,
-    /// Why it is not there, and what there is instead.
+    /// What the server does instead.
     reason: &'static str,
 }
 
@@ -81,7 +81,7 @@ fn is_given(value: &str) -> bool {
     !value.is_empty()
 }
 
-/// The server offers this version and the next one.
+/// Whether a protocol list excludes TLS 1.2. The server always offers TLS 1.2 and 1.3.
 fn excludes_tls_1_2(value: &str) -> bool {
     is_given(value) && value != "TLS" && !value.contains("TLSv1.2")
 }
@@ -90,7 +90,7 @@ const fn protects(key: &'static str, asks: fn(&str) -> bool, reason: &'static st
     Protection { key, asks, reason }
 }
 
-const NO_ADMIN_TLS: &str = "the admin server has no TLS (admin.enableServer=false closes it)";
+const NO_ADMIN_TLS: &str = "the admin server has no TLS (admin.enableServer=false disables it)";
 const NO_REVOCATION: &str = "revoked certificates are accepted";
 const NO_SASL: &str = "servers authenticate each other by certificates only (sslQuorum=true)";
 const OWN_CHECKS: &str = "certificates are checked against the trust store only";
@@ -101,7 +101,7 @@ const PROTECTIONS: &[Protection] = &[
     protects(
         "DigestAuthenticationProvider.digestAlg",
         |value| is_given(value) && value != "SHA1",
-        "digests are always made with SHA1",
+        "digests always use SHA1",
     ),
     protects(
         "DigestAuthenticationProvider.enabled",
@@ -113,7 +113,7 @@ const PROTECTIONS: &[Protection] = &[
     protects(
         "metricsProvider.httpsPort",
         is_given,
-        "metrics have no TLS (metricsProvider.httpHost=127.0.0.1 keeps them on this machine)",
+        "metrics have no TLS (metricsProvider.httpHost=127.0.0.1 restricts them to this host)",
     ),
     protects("quorum.auth.enableSasl", is_true, NO_SASL),
     protects("quorum.auth.learnerRequireSasl", is_true, NO_SASL),
@@ -123,7 +123,7 @@ const PROTECTIONS: &[Protection] = &[
     protects(
         "ssl.clientHostnameVerification",
         is_true,
-        "the names in certificates of clients are not compared with their addresses",
+        "host names in client certificates are not verified against client addresses",
     ),
     protects("ssl.context.supplier.class", is_given, OWN_CHECKS),
     protects("ssl.crl", is_true, NO_REVOCATION),
@@ -168,7 +168,7 @@ const NOT_YET: &[(&str, &str)] = &[
 /// Prefixes of such keys.
 const NOT_YET_PREFIXES: &[&str] = &["authProvider.", "group.", "ssl.", "superUser.", "weight."];
 
-/// The classes for `authProvider.` whose schemes are there.
+/// The `authProvider.` classes whose schemes are built in.
 const PROVIDERS: [&str; 4] = [
     ".DigestAuthenticationProvider",
     ".IPAuthenticationProvider",
@@ -176,9 +176,9 @@ const PROVIDERS: [&str; 4] = [
     ".X509AuthenticationProvider",
 ];
 
-/// Keys that make no difference: they concern the JVM, threads or caches, have no equivalent, or are
-/// for clients.
-const NO_MATTER: &str = "
+/// Irrelevant keys: they concern the JVM, threads or caches, have no equivalent, or are for
+/// clients.
+const IRRELEVANT: &str = "
     advancedFlowControlEnabled authProvider.sasl bitHashCacheSize client.certReload client.secure
     clientCnxnSocket clientPortListenBacklog clientTcpKeepAlive closeSessionTxn.enabled commitLogCount
     connectToLearnerMasterLimit connectionDecreaseRatio connectionDropDecrease connectionDropIncrease
@@ -205,7 +205,7 @@ const NO_MATTER: &str = "
 ";
 
 /// Prefixes of such keys.
-const NO_MATTER_PREFIXES: &[&str] = &[
+const IRRELEVANT_PREFIXES: &[&str] = &[
     "DigestAuthenticationProvider.",
     "admin.",
     "audit.",
@@ -229,7 +229,7 @@ const NO_MATTER_PREFIXES: &[&str] = &[
     "znode.container.",
 ];
 
-/// Other keys that protect something. If one of these is misspelt, the server must not start either.
+/// Supported keys that affect security. A misspelling of one of these also fails the start.
 const RELIED_ON: &[&str] = &[
     "audit.enable",
     "clientPortAddress",
@@ -241,41 +241,43 @@ const RELIED_ON: &[&str] = &[
     "sslQuorum",
 ];
 
-/// What a line of the file does here.
+/// The effect of a setting in Gamekeeper.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Effect {
-    /// What it asks for.
+    /// The setting has its intended effect.
     Full,
-    /// None, and nobody notices.
-    NoMatter,
-    /// None. The text says why.
+    /// The setting has no effect, and needs none.
+    Irrelevant,
+    /// The setting has no effect. The text is the warning.
     Missing(String),
-    /// None, but the operator relies on it.
+    /// The setting has no effect, but the operator relies on it. The text is the error.
     Relied(String),
 }
 
 pub(super) fn effect(key: &str, value: &str) -> Effect {
     if let Some(protection) = PROTECTIONS.iter().find(|protection| protection.key == key) {
         let reason = protection.reason;
-        return match (protection.asks)(value) {
-            false => Effect::Full,
-            true => Effect::Relied(format!(
+        return if !(protection.asks)(value) {
+            Effect::Full
+        } else {
+            Effect::Relied(format!(
                 "{key}={value} is not supported: {reason}; to start without this protection, remove \
-                 the line"
-            )),
+             the line"
+            ))
         };
     }
     if USED.contains(&key) || key.starts_with("server.") {
         return Effect::Full;
     }
     if let Some((_, nothing)) = NOT_YET.iter().find(|(known, _)| *known == key) {
-        return match value.eq_ignore_ascii_case(nothing) {
-            true => Effect::Full,
-            false => Effect::Missing(format!("{key} is not supported")),
+        return if value.eq_ignore_ascii_case(nothing) {
+            Effect::Full
+        } else {
+            Effect::Missing(format!("{key} is not supported"))
         };
     }
-    if NO_MATTER.split_whitespace().any(|known| known == key) {
-        return Effect::NoMatter;
+    if IRRELEVANT.split_whitespace().any(|known| known == key) {
+        return Effect::Irrelevant;
     }
     unlisted(key, value)
 }
@@ -285,8 +287,8 @@ fn unlisted(key: &str, value: &str) -> Effect {
     let begins = |families: &[&str]| families.iter().any(|family| key.starts_with(family));
     let meant = meant(key);
     let question = match &meant {
-        Some(meant) => format!("there is no key {key}; did you mean {meant}?"),
-        None => format!("there is no key {key}"),
+        Some(meant) => format!("unknown key {key}; did you mean {meant}?"),
+        None => format!("unknown key {key}"),
     };
     let is_relied_on = |meant: &String| {
         let protections = PROTECTIONS.iter().map(|protection| protection.key);
@@ -299,14 +301,14 @@ fn unlisted(key: &str, value: &str) -> Effect {
         Effect::Full
     } else if begins(NOT_YET_PREFIXES) {
         Effect::Missing(format!("{key} is not supported"))
-    } else if meant.is_none() && begins(NO_MATTER_PREFIXES) {
-        Effect::NoMatter
+    } else if meant.is_none() && begins(IRRELEVANT_PREFIXES) {
+        Effect::Irrelevant
     } else {
         Effect::Missing(question)
     }
 }
 
-/// The key that was meant, if this one looks like a typing error.
+/// The intended key, if this one looks like a typo.
 fn meant(key: &str) -> Option<String> {
     let key = key.to_lowercase();
     let name = key.trim_end_matches(|char: char| char.is_ascii_digit());
@@ -314,7 +316,7 @@ fn meant(key: &str) -> Option<String> {
     if !number.is_empty() && strsim::damerau_levenshtein(name, "server.") <= 2 {
         return Some(format!("server.{number}"));
     }
-    let known = USED.iter().copied().chain(NO_MATTER.split_whitespace());
+    let known = USED.iter().copied().chain(IRRELEVANT.split_whitespace());
     let known = known.chain(PROTECTIONS.iter().map(|protection| protection.key));
     let known = known.chain(NOT_YET.iter().map(|(known, _)| *known));
     let distances = known.map(|known| {
@@ -332,46 +334,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typing_error_stops_the_start_only_where_the_key_is_relied_on() {
+    fn typo_fails_the_start_only_for_critical_keys() {
         let missing = |text: &str| Effect::Missing(text.to_string());
         let relied = |text: &str| Effect::Relied(text.to_string());
         for (line, expected) in [
             (
                 "audit.enabled=true",
-                relied("there is no key audit.enabled; did you mean audit.enable?"),
+                relied("unknown key audit.enabled; did you mean audit.enable?"),
             ),
             (
                 "tickTim=2000",
-                missing("there is no key tickTim; did you mean tickTime?"),
+                missing("unknown key tickTim; did you mean tickTime?"),
             ),
             (
                 "datalogdir=/a",
-                missing("there is no key datalogdir; did you mean dataLogDir?"),
+                missing("unknown key datalogdir; did you mean dataLogDir?"),
             ),
-            ("foo=bar", missing("there is no key foo")),
+            ("foo=bar", missing("unknown key foo")),
             (
                 "requireClientAuthScheme=sasl",
-                missing("there is no key requireClientAuthScheme"),
+                missing("unknown key requireClientAuthScheme"),
             ),
             (
                 "sslQuorom=true",
-                relied("there is no key sslQuorom; did you mean sslQuorum?"),
+                relied("unknown key sslQuorom; did you mean sslQuorum?"),
             ),
             (
                 "sslQuorom=false",
-                missing("there is no key sslQuorom; did you mean sslQuorum?"),
+                missing("unknown key sslQuorom; did you mean sslQuorum?"),
             ),
             (
                 "ssl.clr=true",
-                relied("there is no key ssl.clr; did you mean ssl.crl?"),
+                relied("unknown key ssl.clr; did you mean ssl.crl?"),
             ),
             (
                 "sever.2=b:1:2",
-                relied("there is no key sever.2; did you mean server.2?"),
+                relied("unknown key sever.2; did you mean server.2?"),
             ),
             (
                 "server2=b:1:2",
-                relied("there is no key server2; did you mean server.2?"),
+                relied("unknown key server2; did you mean server.2?"),
             ),
             (
                 "ssl.x509.clientCertIdType=SAN",
@@ -386,8 +388,8 @@ mod tests {
                 "authProvider.own=com.example.Own",
                 missing("authProvider.own is not supported"),
             ),
-            ("nio.numSelectorThreads=1", Effect::NoMatter),
-            ("preAllocSize=1", Effect::NoMatter),
+            ("nio.numSelectorThreads=1", Effect::Irrelevant),
+            ("preAllocSize=1", Effect::Irrelevant),
         ] {
             let (key, value) = line.split_once('=').expect("a pair");
             assert_eq!(effect(key, value), expected, "{line}");

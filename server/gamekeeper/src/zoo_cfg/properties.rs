@@ -1,14 +1,15 @@
-//! The format of Java's properties files, in which `zoo.cfg` is written. In Java: `Properties.load`.
+//! The format of Java's properties files, in which `zoo.cfg` is written. In Java:
+//! `Properties.load`.
 
 use super::{Result, wrong};
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
-/// Number of the line, key, value.
+/// Line number, key and value.
 pub(super) type Property = (usize, String, String);
 
-/// The properties in the order of the file, which is in Latin-1. A line that ends with a backslash
-/// goes on in the next one.
+/// Parses a Latin-1 file into its properties, in file order. A line that ends with a backslash
+/// continues on the next one.
 pub(super) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
     let text = decode(bytes);
     let mut lines = (1..).zip(text.split('\n'));
@@ -51,7 +52,7 @@ pub(super) fn without(bytes: &[u8], unwanted: impl Fn(&str) -> bool) -> Result<V
     Ok(kept)
 }
 
-/// A value as it has to be written.
+/// Escapes a value for a properties file.
 pub(super) fn escape(value: &str) -> String {
     let escape = |unit: u16| match u8::try_from(unit) {
         Ok(byte @ b' '..=b'~') if byte != b'\\' => char::from(byte).to_string(),
@@ -116,9 +117,9 @@ fn unescape(text: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// What Java 17 reads from the same bytes.
+    /// The expected values are what Java 17 parses from the same bytes.
     #[test]
-    fn lines_are_those_that_java_reads() {
+    fn properties_are_parsed_as_in_java() {
         let text = b"\xef\xbb\xbf# Gr\xf6\xdfe \\u\n  ! no \\\na=1\r\nb : 2 \rc 3\n\nd\\:e\\ f\\==4=\n\
             g=5,\\\n   #6\nh\nserver.1=a\\:1\\:2\ni = \\u00e4\xe4\\ud83d\\ude00\\q\\t.\\\\\nj==\nk=\\";
         let read = read(text).expect("good");
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_character_is_an_error_with_its_line() {
+    fn malformed_unicode_escape_is_reported_with_its_line() {
         for value in [r"C:\users", r"\u12", r"\u00gg"] {
             let error = read(format!("a=1\ndataDir={value}").as_bytes()).expect_err(value);
             assert!(error.0.starts_with("line 2: \\u must"), "{error}");

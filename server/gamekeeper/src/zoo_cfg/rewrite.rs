@@ -1,8 +1,8 @@
 //! Rewrites `zoo.cfg` and the dynamic configuration file after a reconfiguration.
 //!
-//! The members go into a new file `zoo.cfg.dynamic.VERSION`. Then `zoo.cfg` is replaced atomically by a copy that
-//! names this file and has no server lines. In ZooKeeper: `QuorumPeerConfig.writeDynamicConfig` and
-//! `editStaticConfig`.
+//! The members go into a new file `zoo.cfg.dynamic.VERSION`. Then `zoo.cfg` is replaced atomically
+//! by a copy that names this file and has no server lines. In ZooKeeper:
+//! `QuorumPeerConfig.writeDynamicConfig` and `editStaticConfig`.
 
 use super::{Notes, ZooCfg, properties};
 use gamekeeper_core::base::Zxid;
@@ -16,7 +16,8 @@ use tempfile::NamedTempFile;
 /// Makes the files at `path` list `members`.
 ///
 /// # Errors
-/// If they cannot be written, or no longer list `expected`: the operator has edited them for the next start.
+/// If they cannot be written, or no longer list `expected`: the operator has edited them for the
+/// next start.
 pub fn rewrite(
     path: &Path,
     expected: &Members,
@@ -31,7 +32,8 @@ pub fn rewrite(
     }
     let path = std::path::absolute(path)?;
     let (old, like) = (fs::read(&path)?, fs::metadata(&path)?);
-    // A rename needs only the right to write the directory, and would also replace a link into a read-only volume.
+    // A rename needs only write permission on the directory, and would also replace a symlink into
+    // a read-only volume.
     if like.permissions().readonly() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
@@ -46,7 +48,7 @@ pub fn rewrite(
         "dynamicConfigFile={}\n",
         properties::escape(&dynamic.to_string_lossy())
     );
-    // A server that an ensemble has shrunk to must keep its quorum port.
+    // The last member of a shrunk ensemble must keep its quorum port.
     if members.0.len() == 1 && found.standalone {
         added.insert_str(0, "standaloneEnabled=false\n");
     }
@@ -65,7 +67,8 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// Replaces a file atomically and durably. It gets the mode of `like`, and its owner if this process may set that.
+/// Replaces a file atomically and durably. It gets the mode of `like`, and its owner if this
+/// process may set that.
 fn replace(path: &Path, content: &[u8], like: &Metadata) -> io::Result<()> {
     let dir = path.parent().expect("an absolute path of a file");
     let mut file = NamedTempFile::new_in(dir)?;

@@ -1,4 +1,4 @@
-//! The start script of the container, with its directories below another root.
+//! The container's entrypoint script, with its directories relocated.
 
 use crate::program::{PROGRAM, temp_dir};
 use std::fs;
@@ -18,8 +18,8 @@ const VARIABLES: [(&str, &str); 8] = [
 ];
 
 #[test]
-fn it_takes_the_variables_of_the_image_zookeeper_as_any_user() {
-    // Who may not write to the directory of the configuration finds it beside the data.
+fn entrypoint_accepts_the_zookeeper_image_variables_as_any_user() {
+    // If the configuration directory is not writable, zoo.cfg goes into the data directory.
     for (conf, written) in [("etc", "etc"), ("of-another-user", "data")] {
         let dir = temp_dir();
         let at = |name: &str| format!("{}/{name}", dir.path().display());
@@ -36,7 +36,7 @@ fn it_takes_the_variables_of_the_image_zookeeper_as_any_user() {
         let [out, err] =
             [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
         let cfg = format!("{}/zoo.cfg", at(written));
-        assert_eq!(out, format!("{cfg}: the server starts with this file\n"));
+        assert_eq!(out, format!("{cfg}: the configuration is valid\n"));
         assert_eq!(
             err,
             format!("{}: ZOO_LOG_DIR has no effect here\n", at("start"))

@@ -1,4 +1,4 @@
-//! Data that must survive the mistakes of operators and damaged files.
+//! Data must survive operator mistakes and file corruption.
 
 use crate::operator::{MEMBERS, connect, ensemble, get};
 use crate::program::{Server, Site, gamekeeper, temp_dir};
@@ -42,7 +42,7 @@ fn files(site: &Site) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[tokio::test]
-async fn the_only_copy_of_damaged_files_is_left_as_it_is() {
+async fn only_copy_of_corrupt_files_is_left_untouched() {
     let site = Site::new("");
     let cfg = format!("{}/zoo.cfg", site.dir());
     let mut server = site.start();
@@ -57,20 +57,20 @@ async fn the_only_copy_of_damaged_files_is_left_as_it_is() {
         .filter(|(name, _)| name.starts_with("log."))
         .max_by_key(|(_, bytes)| bytes.len())
         .expect("there is a log");
-    let mut damaged = bytes.clone();
+    let mut corrupt = bytes.clone();
     // The rest of the file is zeroes.
     let written = bytes.iter().rposition(|byte| *byte != 0);
     let middle = written.expect("it has records") / 2;
-    damaged[middle..middle + 8].fill(0xff);
+    corrupt[middle..middle + 8].fill(0xff);
     let path = format!("{}/data/gamekeeper/{log}", site.dir());
-    fs::write(path, damaged).expect("writes");
-    let damaged = files(&site);
+    fs::write(path, corrupt).expect("writes");
+    let corrupt = files(&site);
 
     for _ in 0..2 {
         let (code, text) = run(&[&cfg]);
         assert_eq!(code, Some(1), "{text}");
         assert!(text.contains("no other voter has the data"), "{text}");
-        assert!(files(&site) == damaged, "the files have changed");
+        assert!(files(&site) == corrupt, "the files have changed");
     }
     let to = format!("{}/saved", site.dir());
     let export = ["export", &cfg, "--to", &to, "--accept-loss"];
@@ -87,7 +87,7 @@ async fn the_only_copy_of_damaged_files_is_left_as_it_is() {
 }
 
 #[tokio::test]
-async fn neither_writes_nor_restarts_let_the_files_grow() {
+async fn disk_usage_is_bounded_across_writes_and_restarts() {
     let site = Site::new("snapSizeLimitInKb=2000\nautopurge.snapRetainCount=3");
     let mut counts = Vec::new();
     for _ in 0..4 {
@@ -117,7 +117,7 @@ fn other_users_cannot_read_data_logs_and_exports() {
         ["log", "audit", "backup"].map(|at| format!("{}/{at}", dir.path().display()));
     let lines = format!("dataLogDir={log}\naudit.enable=true\ngamekeeper.auditFile={audit}");
     let site = Site::new(&lines);
-    // As an earlier version left them.
+    // Directories and a file with the permissions of an earlier version.
     let data = format!("{}/data/gamekeeper", site.dir());
     for dir in [&data, &log] {
         fs::create_dir_all(dir).expect("makes a directory");
@@ -132,7 +132,7 @@ fn other_users_cannot_read_data_logs_and_exports() {
 }
 
 #[test]
-fn an_export_to_a_directory_of_all_users_is_not_theirs() {
+fn export_to_a_world_writable_directory_stays_private() {
     let site = Site::new("");
     let _server = site.start();
     let cfg = format!("{}/zoo.cfg", site.dir());
@@ -141,8 +141,11 @@ fn an_export_to_a_directory_of_all_users_is_not_theirs() {
     let export = || run(&["export", &cfg, "--to", &shared]);
     fs::set_permissions(&shared, Permissions::from_mode(0o777)).expect("is its owner");
     let (code, text) = export();
-    assert!(code == Some(2) && text.contains("others may"), "{text}");
-    // As /tmp. Somebody has taken the name that was used once.
+    assert!(
+        code == Some(2) && text.contains("other users can"),
+        "{text}"
+    );
+    // A sticky directory like /tmp, in which the formerly fixed temporary name is already taken.
     fs::set_permissions(&shared, Permissions::from_mode(0o1777)).expect("is its owner");
     fs::write(format!("{shared}/gamekeeper-export.tmp"), "").expect("writes");
     let (code, text) = export();
@@ -154,7 +157,7 @@ fn an_export_to_a_directory_of_all_users_is_not_theirs() {
 }
 
 #[tokio::test]
-async fn what_root_runs_by_hand_leaves_the_data_to_its_owner() {
+async fn commands_run_as_root_preserve_data_ownership() {
     let site = Site::new("");
     let [data, backup] = ["data", "backup"].map(|at| format!("{}/{at}", site.dir()));
     fs::create_dir(&data).expect("makes a directory");
@@ -162,13 +165,13 @@ async fn what_root_runs_by_hand_leaves_the_data_to_its_owner() {
     if chown(&data, Some(nobody), Some(nobody)).is_err() {
         return; // These tests are not run by root.
     }
-    let foreign = || find(&[&data, "!", "-uid", &nobody.to_string()]);
+    let misowned = || find(&[&data, "!", "-uid", &nobody.to_string()]);
     assert_eq!(site.start().signal("-TERM"), Some(0));
-    assert_eq!(foreign(), "");
+    assert_eq!(misowned(), "");
     let cfg = format!("{}/zoo.cfg", site.dir());
     assert_eq!(run(&["export", &cfg, "--to", &backup]).0, Some(0));
     import(&site, &backup);
-    assert_eq!(foreign(), "");
+    assert_eq!(misowned(), "");
     site.start();
 }
 
@@ -197,7 +200,7 @@ fn start_all(sites: &[(Site, SocketAddr)]) -> Vec<Server<'_>> {
     servers
 }
 
-/// Writes a backup, then more, the last part in another epoch.
+/// Takes a backup and then writes more data, some of it in a later epoch.
 async fn run_with_backup(sites: &[(Site, SocketAddr)]) -> String {
     let backup = format!("{}/backup", sites[0].0.dir());
     for part in ["/before", "/after"] {
@@ -218,7 +221,7 @@ async fn run_with_backup(sites: &[(Site, SocketAddr)]) -> String {
     backup
 }
 
-/// What `gamekeeper status` says, and its exit code.
+/// The exit code and output of `gamekeeper status`.
 fn status(sites: &[(Site, SocketAddr)]) -> (Option<i32>, String) {
     let dir = sites[0].0.dir();
     let mut text = fs::read_to_string(format!("{dir}/zoo.cfg")).expect("reads");
@@ -243,7 +246,7 @@ fn import(site: &Site, backup: &str) {
 
 async fn holds(server: &Server<'_>, path: &str) -> bool {
     let client = connect(server).await;
-    client.sync("/").await.expect("answers");
+    client.sync("/").await.expect("syncs");
     client.get(path, false).await.is_ok()
 }
 
@@ -258,13 +261,13 @@ async fn an_import_replaces_the_data_of_all_servers() {
         assert!(holds(server, "/before").await && holds(server, "/new").await);
         assert!(!holds(server, "/after").await);
     }
-    // One comes back with its old disk, in whose epochs there were other transactions.
+    // One server returns with its old disk, which holds a different history.
     servers[2].signal("-TERM");
     let dir = sites[2].0.dir();
     fs::remove_dir_all(format!("{dir}/data/gamekeeper")).expect("deletes");
     fs::rename(format!("{dir}/old"), format!("{dir}/data/gamekeeper")).expect("moves");
     let mut back = sites[2].0.spawn();
-    // Time to join. If it needs more, this tests less.
+    // Allow time to join. If that takes longer, the test is weaker but still passes.
     std::thread::sleep(Duration::from_secs(1));
     assert_ne!(get(sites[2].1, "/readyz").0, 200, "its data would be lost");
     back.signal("-TERM");
@@ -311,7 +314,8 @@ async fn an_import_may_be_finished_after_the_start() {
         .iter()
         .for_each(|(site, _)| import(site, &backup));
     let [_imported, _too, mut forgotten] = [0, 1, 2].map(|n| sites[n].0.spawn());
-    // Time for the others to notice it. If they do not, this tests less.
+    // Allow time for the others to detect the old server. If that takes longer, the test is weaker
+    // but still passes.
     std::thread::sleep(Duration::from_millis(500));
     assert!(
         sites.iter().all(|(_, http)| get(*http, "/readyz").0 != 200),

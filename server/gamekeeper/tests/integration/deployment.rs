@@ -43,7 +43,7 @@ pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// One machine. A failing test prints its server's log.
+/// One host. A failing test prints its server's log.
 pub struct Host {
     pub id: u16,
     pub quorum: SocketAddr,
@@ -191,7 +191,7 @@ impl Host {
         let mut command = gamekeeper(&["--log-format", "plain"]);
         let child = command.arg(self.path("conf/zoo.cfg")).stderr(log).spawn();
         let previous = self.process.replace(Some(child.expect("starts")));
-        assert!(previous.is_none(), "server {} runs already", self.id);
+        assert!(previous.is_none(), "server {} is already running", self.id);
     }
 
     pub fn kill(&self) {
@@ -274,7 +274,8 @@ impl Host {
         wait_until("exit code 0", || self.run("status", &[]).0 == Some(0));
     }
 
-    /// Runs requests in a session on this server. Retries in a new session until the server replies.
+    /// Runs requests in a session on this server. Retries in a new session until the server
+    /// replies.
     #[track_caller]
     fn request<T>(
         &self,
@@ -338,7 +339,7 @@ impl Host {
         text.split_once("version=").expect(&text).0.to_string()
     }
 
-    /// Sends a `reconfig` request, again while another change is in flight.
+    /// Sends a `reconfig` request, and retries while another reconfiguration is in flight.
     #[track_caller]
     pub fn try_reconfig(&self, joining: &str, leaving: &str) -> Result<(), ErrorCode> {
         let request = Request::Write(WriteRequest::Reconfig(ReconfigRequest {

@@ -1,4 +1,5 @@
-//! Bootstrap, and the identity of ensembles and replicas: empty, foreign, copied and outdated disks.
+//! Bootstrap, and the identity of ensembles and replicas: disks that are empty, copied, outdated or
+//! from another ensemble.
 
 use crate::deployment::{
     Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, lines, start_all,
@@ -9,7 +10,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 const CLAIMED: &str = "another ensemble lists it as a member";
-const FOREIGN: &str = "hold the data of another ensemble";
+const OTHER_ENSEMBLE: &str = "hold the data of another ensemble";
 
 #[test]
 fn bootstrap_needs_every_voter_with_the_same_list() {
@@ -43,7 +44,8 @@ fn a_server_that_may_not_bootstrap_only_joins() {
     assert_nodes(&all, &["data"]);
 }
 
-/// Grows an ensemble from one server to three with `reconfig`. Then server 1 is stopped and loses its disk.
+/// Grows an ensemble from one server to three with `reconfig`. Then server 1 is stopped and loses
+/// its disk.
 fn grown_ensemble_without_its_first_disk() -> [Host; 3] {
     let all = hosts::<3>();
     bootstrap(&all[..1], RECONFIG);
@@ -67,7 +69,8 @@ fn the_first_server_of_a_grown_ensemble_rejoins_after_losing_its_disk() {
     start_all(&all[..1]);
     assert_nodes(&all, &["data"]);
 
-    // A container generates its original file again. It listens for `syncLimit` ticks, however slow the others are.
+    // A container generates its original file again. It listens for `syncLimit` ticks, however slow
+    // the others are.
     all[0].kill();
     all[0].wipe();
     all[0].configure(&all[0].line(), &format!("{RECONFIG}\nsyncLimit=1000"));
@@ -147,7 +150,7 @@ fn standalone_data_does_not_replace_the_data_of_an_ensemble() {
     all[0].start();
     start_all(&all[1..]);
     all[0].wait_unready(CLAIMED);
-    all[1].wait_log(FOREIGN);
+    all[1].wait_log(OTHER_ENSEMBLE);
     all[1].create("/later");
     assert!(!all[0].serves());
     assert_nodes(&all[1..], &["data", "later"]);
@@ -169,7 +172,8 @@ fn standalone_servers_with_data_do_not_form_an_ensemble() {
     }
     configure_all(&all, "");
     all.iter().for_each(Host::start);
-    all.iter().for_each(|host| host.wait_unready(FOREIGN));
+    all.iter()
+        .for_each(|host| host.wait_unready(OTHER_ENSEMBLE));
     assert!(!all.iter().any(Host::serves));
     for host in &all {
         assert_standalone_nodes(host, &format!("only-{}", host.id));

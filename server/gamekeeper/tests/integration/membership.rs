@@ -1,4 +1,5 @@
-//! Addresses and membership as the files state them: moved servers, and a StatefulSet that is scaled.
+//! Addresses and membership as the files state them: moved servers, and a StatefulSet that is
+//! scaled.
 
 use crate::deployment::{
     Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, leader, lines,
@@ -6,7 +7,8 @@ use crate::deployment::{
 };
 use crate::free_addr::free_addr;
 
-/// Restarts the servers from the highest id down, each once the previous one is ready, as Kubernetes does.
+/// Restarts the servers from the highest id down, each once the previous one is ready, as
+/// Kubernetes does.
 fn rolling_restart(hosts: &[Host]) {
     for host in hosts.iter().rev() {
         host.restart();
@@ -27,7 +29,7 @@ fn wait_agreed(hosts: &[Host]) {
 }
 
 #[test]
-fn every_server_may_call_itself_by_the_wildcard_address() {
+fn every_server_may_use_the_wildcard_address_in_its_own_line() {
     for settings in ["", RECONFIG] {
         let all = hosts::<3>();
         let wildcard = |host: &Host| format!("0.0.0.0:{}", host.quorum.port());
@@ -41,7 +43,7 @@ fn every_server_may_call_itself_by_the_wildcard_address() {
         kill_all(&all);
         start_all(&all);
         assert_nodes(&all, &["data"]);
-        // On one machine a wildcard address reaches its server, so the restarts alone prove little.
+        // On one host a wildcard address reaches its server, so the restarts alone prove little.
         assert_eq!(all[0].published_lines(), lines(&all));
         kill_all(&all);
         for host in &all {

@@ -1,4 +1,4 @@
-//! What an operator sees of the program `gamekeeper`: metrics and commands, by ZooKeeper's
+//! The operator interfaces of the `gamekeeper` binary: metrics and commands, under ZooKeeper's
 //! names.
 
 use crate::free_addr::free_addr;
@@ -16,7 +16,7 @@ use std::process::Command;
 const PROMETHEUS: &str = "admin.enableServer=true\n\
      metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
 
-/// That of super:admin, as in ZooKeeper's documentation.
+/// The digest of super:admin, as in ZooKeeper's documentation.
 const SUPER_DIGEST: &str =
     "DigestAuthenticationProvider.superDigest=super:xQJmxLMiHGwaqBvst5y6rkB6HQs=";
 
@@ -25,15 +25,15 @@ const EPHEMERAL: CreateMode = CreateMode {
     sequential: false,
 };
 
-/// The status and the body of a page; 0 while nobody listens.
+/// The status and body of an HTTP response. The status is 0 if the port is closed.
 pub fn get(addr: SocketAddr, path: &str) -> (u16, String) {
     let (status, _, body) = get_as("", addr, path);
     (status, String::from_utf8(body).expect("text"))
 }
 
-/// Status, headers and body of a page for a user.
+/// The status, headers and body of the response to a request with this credential.
 fn get_as(credential: &str, addr: SocketAddr, path: &str) -> (u16, String, Vec<u8>) {
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     if let Ok(mut stream) = TcpStream::connect(addr) {
         let credential = match credential {
             "" => String::new(),
@@ -43,11 +43,11 @@ fn get_as(credential: &str, addr: SocketAddr, path: &str) -> (u16, String, Vec<u
             stream,
             "GET {path} HTTP/1.1\r\nHost: test\r\n{credential}\r\n"
         );
-        let _ = stream.read_to_end(&mut answer);
+        let _ = stream.read_to_end(&mut response);
     }
-    let end = answer.windows(4).position(|end| end == b"\r\n\r\n");
-    let body = end.map_or(Vec::new(), |end| answer.split_off(end + 4));
-    let head = String::from_utf8(answer).expect("text");
+    let end = response.windows(4).position(|end| end == b"\r\n\r\n");
+    let body = end.map_or(Vec::new(), |end| response.split_off(end + 4));
+    let head = String::from_utf8(response).expect("text");
     let status = head.get(9..12).and_then(|status| status.parse().ok());
     (status.unwrap_or(0), head, body)
 }
@@ -58,7 +58,7 @@ fn command(addr: SocketAddr, name: &str) -> Value {
     serde_json::from_str(&text).expect("JSON")
 }
 
-/// Who runs the servers.
+/// The name of the user that runs the servers.
 fn user() -> String {
     let output = Command::new("id").arg("-un").output().expect("runs");
     String::from_utf8(output.stdout)
@@ -90,10 +90,10 @@ pub async fn connect(server: &Server<'_>) -> Client {
     client
 }
 
-/// The numbers of the servers in [`ensemble`].
+/// The server ids in [`ensemble`].
 pub const MEMBERS: [u16; 3] = [0, 2, 1001];
 
-/// Three sites of one ensemble, each with an address for operators.
+/// Three sites of one ensemble, each with its HTTP address.
 pub fn ensemble() -> Vec<(Site, SocketAddr)> {
     let servers: Vec<String> = MEMBERS
         .iter()
@@ -116,7 +116,7 @@ pub fn ensemble() -> Vec<(Site, SocketAddr)> {
 }
 
 #[tokio::test]
-async fn every_series_of_the_dashboards_moves_under_load() {
+async fn every_dashboard_series_changes_under_load() {
     let sites = ensemble();
     let first = sites[0].0.spawn();
     while get(sites[0].1, "/healthz").0 != 200 {
@@ -156,7 +156,7 @@ async fn every_series_of_the_dashboards_moves_under_load() {
         client.set("/n1", "y", -1).await.expect("writes");
     }
     let load = tokio::spawn(async move { while client.set("/n1", "y", -1).await.is_ok() {} });
-    // Gauges of what is under way are seen only now and then.
+    // Gauges of in-flight work are nonzero only intermittently.
     let mut highest = BTreeMap::<String, f64>::new();
     // Open files are counted once a second.
     let files = "open_file_descriptor_count";
@@ -204,10 +204,11 @@ async fn every_series_of_the_dashboards_moves_under_load() {
         "updatelatency_count",
         "updatelatency{quantile=\"0.5\"}",
     ] {
-        // Writing the members to the log is a proposal, too, a great and slow one.
-        let before = match name.ends_with("_proposal_size") || name.contains("quantile") {
-            true => 0.0,
-            false => before.get(name).copied().unwrap_or_default(),
+        // The initial configuration entry is a proposal too, and a large and slow one.
+        let before = if name.ends_with("_proposal_size") || name.contains("quantile") {
+            0.0
+        } else {
+            before.get(name).copied().unwrap_or_default()
         };
         assert!(
             highest[name] > before,
@@ -233,7 +234,7 @@ async fn every_series_of_the_dashboards_moves_under_load() {
     ] {
         assert!(highest[name] >= 1.0, "{name}");
     }
-    // What the manual says is there.
+    // Every metric that the manual lists is exported.
     let manual = include_str!("../../../../docs/OPERATING.md");
     let (_, section) = manual.split_once("### Metrics").expect("a section");
     let (section, _) = section.split_once("\n## ").expect("the next section");
@@ -299,11 +300,14 @@ async fn every_series_of_the_dashboards_moves_under_load() {
     }
     while get(http, "/readyz").0 == 200 {}
     let srvr = server.ask("srvr");
-    assert!(srvr.contains("Mode: leader"), "it has not given up: {srvr}");
+    assert!(
+        srvr.contains("Mode: leader"),
+        "the leader has stepped down: {srvr}"
+    );
 }
 
 #[tokio::test]
-async fn the_admin_server_answers_zookeepers_commands() {
+async fn admin_server_supports_zookeepers_commands() {
     let http = free_addr();
     let lines = format!("admin.enableServer=true\nadmin.serverPort={}", http.port());
     let site = Site::new(&lines);
@@ -345,9 +349,9 @@ async fn the_admin_server_answers_zookeepers_commands() {
         .split('"')
         .filter_map(|link| link.strip_prefix("/commands/"))
     {
-        let answer = command(http, name);
+        let response = command(http, name);
         assert_eq!(
-            (&answer["command"], &answer["error"]),
+            (&response["command"], &response["error"]),
             (&name.into(), &Value::Null)
         );
     }
@@ -384,8 +388,11 @@ async fn a_snapshot_is_for_the_super_user_and_can_be_imported() {
         let arguments = [&["import", &cfg], more].concat();
         gamekeeper(&arguments).output().expect("runs")
     };
-    let refusal = String::from_utf8(import(&[]).stderr).expect("text");
-    assert!(refusal.contains("the log ends at zxid 0x1"), "{refusal}");
+    let rejection = String::from_utf8(import(&[]).stderr).expect("text");
+    assert!(
+        rejection.contains("the log ends at zxid 0x1"),
+        "{rejection}"
+    );
     assert!(import(&["--from", &snapshot]).status.success());
     let server = copy.start();
     let client = connect(&server).await;
@@ -394,7 +401,7 @@ async fn a_snapshot_is_for_the_super_user_and_can_be_imported() {
 }
 
 #[tokio::test]
-async fn a_client_cannot_allow_itself_to_read_all_data() {
+async fn client_cannot_grant_itself_snapshot_access() {
     let http = free_addr();
     let lines = format!("admin.serverPort={}\n{SUPER_DIGEST}", http.port());
     let site = Site::new(&lines);
@@ -402,13 +409,16 @@ async fn a_client_cannot_allow_itself_to_read_all_data() {
     let client = connect(&server).await;
     client.add_auth("digest", "eve:x").await.expect("is added");
     let acl = [Acl::open(), Acl::creator_all()].concat();
-    client.set_acl("/", acl, -1).await.expect("everybody may");
+    client
+        .set_acl("/", acl, -1)
+        .await
+        .expect("the root ACL is open");
     let (status, _, body) = get_as("digest eve:x", http, "/commands/snapshot");
     assert_eq!(status, 403, "{} bytes", body.len());
 }
 
 #[test]
-fn idle_connections_do_not_keep_health_checks_out() {
+fn idle_connections_do_not_block_health_checks() {
     let http = free_addr();
     let site = Site::new(&format!("admin.serverPort={}", http.port()));
     let _server = site.start();
@@ -416,7 +426,7 @@ fn idle_connections_do_not_keep_health_checks_out() {
         .map(|_| TcpStream::connect(http).expect("connects"))
         .collect();
     assert_eq!(get(http, "/healthz").0, 200);
-    // It did not wait until this one was closed for its silence.
+    // The health check did not wait for this idle connection to time out.
     let mut late = &idle[250];
     late.set_nonblocking(true).expect("is a socket");
     let read = late.read(&mut [0]).map_err(|error| error.kind());
@@ -477,7 +487,7 @@ async fn the_audit_log_has_a_line_for_each_write() {
 }
 
 #[tokio::test]
-async fn the_audit_log_tells_who_has_another_password() {
+async fn audit_log_marks_users_with_unverified_passwords() {
     let dir = temp_dir();
     let file = format!("{}/audit.log", dir.path().display());
     let site = Site::new(&format!("audit.enable=true\ngamekeeper.auditFile={file}"));
@@ -504,13 +514,13 @@ async fn the_audit_log_tells_who_has_another_password() {
 }
 
 #[tokio::test]
-async fn the_server_says_that_its_audit_log_loses_records() {
+async fn server_logs_lost_audit_records() {
     let site = Site::new("audit.enable=true\ngamekeeper.auditFile=/dev/full");
-    site.start().logs("the audit log loses records");
+    site.start().logs("cannot write the audit log");
 }
 
 #[tokio::test]
-async fn the_audit_log_goes_on_in_a_new_file_after_a_hangup() {
+async fn audit_log_is_reopened_on_sighup() {
     let dir = temp_dir();
     let [file, old] =
         ["audit.log", "audit.log.1"].map(|name| format!("{}/{name}", dir.path().display()));
@@ -531,7 +541,7 @@ async fn the_audit_log_goes_on_in_a_new_file_after_a_hangup() {
 }
 
 #[tokio::test]
-async fn words_show_watches_and_sizes_and_reset_counts() {
+async fn four_letter_commands_show_watches_and_sizes_and_reset_counters() {
     let site = Site::new("");
     let server = site.start();
     let client = connect(&server).await;
@@ -559,7 +569,7 @@ async fn words_show_watches_and_sizes_and_reset_counts() {
 }
 
 #[tokio::test]
-async fn a_stranger_cannot_write_where_authentication_is_required() {
+async fn unauthenticated_client_cannot_write_if_authentication_is_required() {
     let site = Site::new("enforce.auth.enabled=true\nenforce.auth.schemes=digest");
     let server = site.start();
     let create = |client: Client| async move {
@@ -567,8 +577,8 @@ async fn a_stranger_cannot_write_where_authentication_is_required() {
         client.create("/a", "", mode, Acl::open()).await.map(drop)
     };
     let stranger = connect(&server).await;
-    let refused = ClientError::Server(ErrorCode::SessionClosedRequireSaslAuth);
-    assert_eq!(create(stranger).await, Err(refused));
+    let rejected = ClientError::Server(ErrorCode::SessionClosedRequireSaslAuth);
+    assert_eq!(create(stranger).await, Err(rejected));
     let client = connect(&server).await;
     client.add_auth("digest", "u:p").await.expect("is added");
     assert_eq!(create(client).await, Ok(()));

@@ -1,4 +1,4 @@
-//! Tests of the program `gamekeeper`.
+//! Tests of the `gamekeeper` binary.
 
 use crate::free_addr::free_addr;
 use crate::operator::ensemble;
@@ -18,7 +18,7 @@ pub fn gamekeeper(arguments: &[&str]) -> Command {
     command
 }
 
-/// A directory that other users may enter: the program may go on as one of them.
+/// Creates a directory that other users can enter, because the server may switch to another user.
 pub fn temp_dir() -> TempDir {
     let mode = Permissions::from_mode(0o755);
     let dir = tempfile::Builder::new().permissions(mode).tempdir();
@@ -79,21 +79,21 @@ pub struct Server<'a> {
 }
 
 impl Server<'_> {
-    /// Waits until it serves clients.
+    /// Waits until the server serves clients.
     pub fn wait(&self) {
         while self.ask("isro") != "rw" {
             std::thread::yield_now();
         }
     }
 
-    /// The answer to a four-letter word; empty while nobody listens.
+    /// The response to a four-letter command, which is empty if the port is closed.
     pub fn ask(&self, word: &str) -> String {
-        let mut answer = String::new();
+        let mut response = String::new();
         if let Ok(mut stream) = TcpStream::connect(self.site.clients) {
             let _ = stream.write_all(word.as_bytes());
-            let _ = stream.read_to_string(&mut answer);
+            let _ = stream.read_to_string(&mut response);
         }
-        answer
+        response
     }
 
     /// Reads the log up to a line with this text.
@@ -124,7 +124,7 @@ impl Drop for Server<'_> {
 }
 
 #[test]
-fn it_answers_the_four_letter_words_of_tools() {
+fn server_responds_to_four_letter_commands() {
     let site = Site::new("");
     let server = site.start();
     assert_eq!(server.ask("ruok"), "imok");
@@ -160,14 +160,14 @@ fn it_answers_the_four_letter_words_of_tools() {
 }
 
 #[test]
-fn a_word_that_is_not_in_the_whitelist_is_refused() {
+fn command_outside_the_whitelist_is_rejected() {
     let site = Site::new("4lw.commands.whitelist=isro");
-    let answer = "ruok is not executed because it is not in the whitelist.\n";
-    assert_eq!(site.start().ask("ruok"), answer);
+    let response = "ruok is not executed because it is not in the whitelist.\n";
+    assert_eq!(site.start().ask("ruok"), response);
 }
 
 #[test]
-fn it_stops_cleanly_when_asked_and_comes_back_when_killed() {
+fn server_stops_cleanly_on_a_signal_and_restarts_after_a_kill() {
     let site = Site::new("");
     for (signal, code) in [("-TERM", Some(0)), ("-INT", Some(0)), ("-KILL", None)] {
         assert_eq!(site.start().signal(signal), code);
@@ -224,7 +224,11 @@ fn a_configuration_can_be_checked_without_a_start() {
             0,
             "multiAddress.enabled is not supported",
         ),
-        ("preAllocSize=1", 0, "not needed here: preAllocSize"),
+        (
+            "preAllocSize=1",
+            0,
+            "not needed by Gamekeeper: preAllocSize",
+        ),
         ("tickTim=1\nssl.crl=true", 2, "did you mean tickTime?"),
     ] {
         let site = Site::new(lines);
@@ -233,36 +237,36 @@ fn a_configuration_can_be_checked_without_a_start() {
         let text = String::from_utf8(output.stdout).expect("text");
         assert_eq!(output.status.code(), Some(code), "{text}");
         assert!(text.contains(expected), "{text}");
-        assert_eq!(text.contains("the server starts with this file"), code == 0);
+        assert_eq!(text.contains("the configuration is valid"), code == 0);
         assert!(!fs::exists(format!("{}/data", site.dir())).expect("looks"));
     }
 }
 
 #[test]
-fn data_of_apache_zookeeper_is_refused() {
+fn unimported_apache_zookeeper_data_is_rejected() {
     let site = Site::new("");
     fs::create_dir_all(format!("{}/data/version-2", site.dir())).expect("makes");
     let text = String::from_utf8(site.fail().stderr).expect("text");
     assert!(
-        text.contains("version-2 holds data of Apache ZooKeeper"),
+        text.contains("version-2 contains Apache ZooKeeper data"),
         "{text}"
     );
 }
 
 #[test]
-fn a_log_that_nobody_reads_does_not_stop_the_server() {
+fn closed_log_pipe_does_not_stop_the_server() {
     let site = Site::new("");
     let mut server = site.start();
     drop(server.process.stderr.take());
     for _ in 0..20 {
-        // Each is refused with a message.
+        // Each is rejected with a log message.
         assert_eq!(server.ask("none"), "");
     }
     assert_eq!(server.ask("ruok"), "imok");
 }
 
 #[test]
-fn a_log_directory_that_is_configured_away_is_asked_for() {
+fn removing_data_log_dir_from_the_configuration_fails_the_start() {
     let site = Site::new("");
     let cfg = format!("{}/zoo.cfg", site.dir());
     let without = fs::read_to_string(&cfg).expect("written above");

@@ -44,7 +44,7 @@ fn every_member_rewrites_its_files_and_a_removed_server_is_not_ready() {
 }
 
 #[test]
-fn read_only_files_are_a_lasting_warning_and_the_ensemble_survives_a_restart() {
+fn read_only_files_cause_a_persistent_warning_and_the_ensemble_survives_a_restart() {
     const WARNING: &str = "could not be rewritten";
     let all = hosts::<4>();
     let set_modes = |directory, file| {
@@ -98,7 +98,8 @@ fn a_running_server_moves_to_its_new_ports() {
     all.iter()
         .for_each(|host| host.wait_rewritten(&lines(&all)));
 
-    // The two servers of this quorum need a new connection, first to the running process and then to a new one.
+    // The two servers of this quorum need a new connection, first to the running process and then
+    // to a new one.
     all[(moved + 2) % 3].kill();
     for restarted in [other, moved] {
         all[restarted].restart();
@@ -134,8 +135,8 @@ fn malformed_and_duplicate_addresses_are_rejected_before_they_are_proposed() {
     assert_eq!(all[0].published_lines(), lines(&all));
 }
 
-/// Pravega's operator uses `skipACL`, starts each pod as an observer from a dynamic file, and keeps the volumes of
-/// the pods that it removes.
+/// Pravega's operator uses `skipACL`, starts each pod as an observer from a dynamic file, and keeps
+/// the volumes of the pods that it removes.
 #[test]
 fn the_steps_of_pravegas_operator_scale_up_down_and_up_again() {
     let all = hosts::<3>();
@@ -174,7 +175,8 @@ fn the_steps_of_pravegas_operator_scale_up_down_and_up_again() {
     assert_nodes(&all[1..], &["a", "b"]);
 }
 
-/// A connection on which the test chooses the xids. Its methods return `None` once the server has closed it.
+/// A connection on which the test chooses the xids. Its methods return `None` once the server has
+/// closed it.
 struct Connection(TcpStream);
 
 /// The id and the password of a session.

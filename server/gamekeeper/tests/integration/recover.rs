@@ -81,7 +81,7 @@ fn empty_servers_join_a_recovered_server_and_an_old_server_stops() {
         old.start();
         assert_eq!(old.wait_exit(), Some(1));
         old.wait_log(RETIRED);
-        // The old server remembers it, and keeps its data.
+        // The old server remembers that its ensemble is retired, and keeps its data.
         kill_all(&all);
         old.start();
         assert_eq!(old.wait_exit(), Some(1));

@@ -7,8 +7,8 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use std::fs;
 use tempfile::TempDir;
 
-/// Two members, each with its own certificate in the trust store, and another line for each. Also the
-/// directory of the certificates.
+/// Creates two members whose self-signed certificates are in the trust store, each with one extra
+/// configuration line. Also returns the certificate directory.
 fn members(lines: [&str; 2]) -> (TempDir, [Site; 2]) {
     let dir = temp_dir();
     let path = dir.path().display();
@@ -48,11 +48,11 @@ fn members_elect_a_leader_if_their_own_certificates_are_in_the_trust_store() {
 }
 
 #[test]
-fn the_logs_say_that_only_one_of_two_servers_uses_tls() {
+fn tls_mismatch_is_logged_by_both_servers() {
     let (_certificates, sites) = members(["sslQuorum=true", "sslQuorum=false"]);
     let [mut with, mut without] = sites.each_ref().map(Site::spawn);
-    with.logs("it does not use TLS");
-    without.logs("it uses TLS and this server does not");
+    with.logs("the peer does not use TLS");
+    without.logs("the peer uses TLS and this server does not");
 }
 
 #[test]

@@ -1,7 +1,7 @@
-//! A machine that is controlled by its clients' messages, and servers that run it.
+//! A state machine that is scripted by its clients' messages, and servers that run it.
 //!
-//! The machine asserts what `serve` guarantees: no input for a connection after its end, no frame
-//! from a paused client, and one report at most that a connection has ended.
+//! The state machine asserts the guarantees of `serve`: no input for a closed connection, no frame
+//! from a paused client, and at most one close notification per connection.
 
 use bytes::Bytes;
 use gamekeeper_core::base::{
@@ -35,7 +35,7 @@ pub struct ScriptedMachine {
     reader: Option<ConnId>,
     ignored: usize,
     worked: usize,
-    /// Lengths of the answers that wait until there is room.
+    /// Lengths of the large responses that wait for memory.
     long: BTreeMap<ConnId, usize>,
 }
 
@@ -100,17 +100,17 @@ impl ScriptedMachine {
                 let frame = Bytes::from(vec![b'~'; rest.parse().expect("a length")]);
                 out.push(Output::ClientSend { conn, frame });
             }
-            // As many, of 100,000 bytes each, whether the client reads them or not.
+            // Sends that many frames of 100,000 bytes, whether or not the client reads them.
             "events" => {
                 let frame = Bytes::from(vec![b'~'; 100_000]);
                 let send = Output::ClientSend { conn, frame };
                 let count = rest.parse().expect("a number");
                 out.extend(std::iter::repeat_n(send, count));
             }
-            // The same as `flood`, once there is room.
+            // Like `flood`, but waits until memory is granted.
             "long" => {
                 self.long.insert(conn, rest.parse().expect("a length"));
-                out.push(Output::ClientNeedsRoom { conn });
+                out.push(Output::ClientNeedsCapacity { conn });
             }
             "alarm" => {
                 let at = now.mono.plus_ms(rest.parse().expect("milliseconds"));
@@ -138,7 +138,7 @@ impl ScriptedMachine {
                     out.push(Output::LinkClose { link });
                 }
             }
-            "tell" => {
+            "send" => {
                 let message = Bytes::copy_from_slice(rest.as_bytes());
                 for (&link, _) in self.links.iter().filter(|(_, peer)| peer.is_some()) {
                     let message = message.clone();
@@ -225,8 +225,8 @@ impl Machine for ScriptedMachine {
                 assert!(matches!(self.links.get(&link), Some(Some(_))), "not up");
                 let text = String::from_utf8_lossy(&message);
                 match text.len() {
-                    0..40 => self.note(format!("told {text}")),
-                    long => self.note(format!("told {long} bytes")),
+                    0..40 => self.note(format!("received {text}")),
+                    long => self.note(format!("received {long} bytes")),
                 }
             }
             Input::LinkDown { link } => {
@@ -243,9 +243,9 @@ impl Machine for ScriptedMachine {
                     out.push(Output::ClientSend { conn, frame });
                 }
             }
-            Input::ClientReads { conn, has_room } if has_room => {
-                let length = self.long.remove(&conn).expect("it needs room");
-                self.note(format!("room {}", conn.0));
+            Input::ClientReads { conn, has_capacity } if has_capacity => {
+                let length = self.long.remove(&conn).expect("memory was requested");
+                self.note(format!("granted {}", conn.0));
                 let frame = Bytes::from(vec![b'~'; length]);
                 out.push(Output::ClientSend { conn, frame });
             }
@@ -337,7 +337,7 @@ impl Server {
         Server::start_on(TokioRuntime::new(), config, peers, None).await
     }
 
-    /// The server stops like a crash before the output for which `die_at` is true.
+    /// Starts a server that crashes before the first output for which `die_at` is true.
     pub async fn start_to_die(config: HostConfig, die_at: Option<fn(&Output) -> bool>) -> Server {
         Server::start_on(TokioRuntime::new(), config, &[], die_at).await
     }
@@ -371,7 +371,7 @@ impl Server {
         server
     }
 
-    /// The machine's next note must be this one.
+    /// Asserts that the state machine's next note is `expected`.
     pub async fn notes(&mut self, expected: &str) {
         let note = self.notes.recv().await.expect("the server runs");
         assert_eq!(note, expected);

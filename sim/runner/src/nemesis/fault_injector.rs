@@ -1,5 +1,4 @@
-//! The interface between the nemesis and what it injects faults into: the simulated world, or a
-//! recorder in tests.
+//! The interface between the nemesis and its target: the simulated world, or a recorder in tests.
 
 use crate::plan::{CrashPoint, Death};
 
@@ -11,23 +10,23 @@ pub enum Endpoint {
     Client(u32),
 }
 
-/// A fault with a beginning and an end. However many faults of a plan overlap in one condition, it
-/// is switched on once and off once.
+/// A fault with a start and an end. If several faults of a plan overlap in one condition, the
+/// condition is enabled once and disabled once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Condition {
-    /// Nothing gets from the first to the second. Neither end is told.
+    /// A one-way partition from the first endpoint to the second. Neither is notified.
     Cut(Endpoint, Endpoint),
-    /// Everything between two servers is held, and delivered at the end.
+    /// All traffic between two servers is held, and delivered when the fault ends.
     Clogged(u16, u16),
     /// The server refuses new connections.
     Refusing(u16),
     /// Some data from the first to the second server has a flipped bit.
     Corrupting(u16, u16),
-    /// The server's process is stopped.
+    /// The server's process is paused.
     Paused(u16),
-    /// Its disk is full.
+    /// The server's disk is full.
     DiskFull(u16),
-    /// Its disk completes no operation.
+    /// The server's disk completes no operations.
     DiskStuck(u16),
     /// No host name resolves. If true, each attempt fails only after a timeout.
     NameOutage(bool),
@@ -38,11 +37,11 @@ pub enum Condition {
 /// A fault with an amount, which is 0 normally. Amounts of overlapping faults are added.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Adjustment {
-    /// Largest delay added to everything from and to this server, us.
+    /// Maximum delay added to all traffic from and to this server, in microseconds.
     Latency(u16),
-    /// Largest delay added to each operation of its disk, us.
+    /// Maximum delay added to each disk operation of this server, in microseconds.
     DiskLatency(u16),
-    /// Speed error added to its clocks, parts per million.
+    /// Drift added to this server's clocks, in parts per million.
     Drift(u16),
 }
 
@@ -55,52 +54,54 @@ impl Adjustment {
     }
 }
 
-/// Damage to durable bytes.
+/// Corruption or loss of durable data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Damage {
-    /// A log record whose existence a later record proves (D10).
+pub enum Corruption {
+    /// Corrupts a log record that a later record proves to have been durable (D10).
     RotLog,
-    /// A snapshot that is not the only one (D11).
+    /// Corrupts a snapshot that is not the only one (D11).
     RotSnapshot,
-    /// One epoch copy (D12).
+    /// Corrupts one epoch copy (D12).
     RotEpoch,
     /// A log record is replaced by old data and overwrites another (D13).
     Misdirect,
-    /// No damage yet: remembers the disk for a later [`Damage::Rollback`].
+    /// Saves a disk image for a later [`Corruption::Rollback`], without changing the disk.
     Remember,
-    /// The disk is as it was at [`Damage::Remember`] (D16).
+    /// Restores the image saved by [`Corruption::Remember`] (D16).
     Rollback,
-    /// The disk is empty (D15).
+    /// Replaces the disk with an empty one (D15).
     Replace,
 }
 
 pub trait FaultInjector {
-    /// What has just happened to a server, for whoever reads about the run.
+    /// Logs a description of a fault that has just hit a server.
     fn tell(&mut self, _server: u16, _what: &str) {}
     /// Begins or ends a condition.
     fn set(&mut self, condition: Condition, on: bool);
     fn adjust(&mut self, adjustment: Adjustment, to: i64);
     /// Breaks every connection of a server, some in the middle of a frame. Both ends notice.
     fn break_connections(&mut self, server: u16);
-    /// `end` loses its connections to `other`, which is not told.
+    /// Drops the connections from `end` to `other`, which is not notified.
     fn half_open(&mut self, end: Endpoint, other: Endpoint);
-    /// Kills a server's process; a power cut also loses unsynced writes.
+    /// Kills a server's process. A power loss may also drop unsynced writes.
     fn kill(&mut self, server: u16, death: Death, draw: u64);
-    /// Asks a server to stop; false if the system has no such signal. Its end is reported like a halt.
+    /// Sends a server a termination signal. Returns false if the system has no such signal. The
+    /// exit is reported like a halt.
     fn terminate(&mut self, _server: u16) -> bool {
         false
     }
     fn start(&mut self, server: u16);
-    /// The next sync of its log fails (D5).
+    /// Makes the next sync of a server's log fail (D5).
     fn fail_next_sync(&mut self, server: u16);
-    /// The next write to its log fails, possibly after a part was written (D6).
+    /// Makes the next write to a server's log fail, possibly after a partial write (D6).
     fn fail_next_write(&mut self, server: u16, draw: u64);
-    /// Damages durable bytes; false if there was nothing to damage.
-    fn damage(&mut self, server: u16, damage: Damage, draw: u64) -> bool;
-    /// True if the other voters can do without this one's data; some others are damaged already.
-    fn is_spared(&self, server: u16, is_damaged: &dyn Fn(u16) -> bool) -> bool;
-    /// True while the disk of a server holds damaged bytes.
-    fn has_damage(&self, server: u16) -> bool;
+    /// Corrupts durable bytes. Returns false if there was nothing to corrupt.
+    fn corrupt(&mut self, server: u16, corruption: Corruption, draw: u64) -> bool;
+    /// True if the other voters do not need this server's data, given the servers that are already
+    /// corrupt.
+    fn is_spared(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool;
+    /// True while the disk of a server holds corrupt bytes.
+    fn has_corruption(&self, server: u16) -> bool;
     fn jump_wall(&mut self, server: u16, by_ms: i64);
     /// Called after a fault outside the fault model: from now on the invariants may be violated.
     fn suspend_invariants(&mut self);

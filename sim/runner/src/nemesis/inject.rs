@@ -1,7 +1,7 @@
-//! Injects single faults: what each kind does, once its targets are resolved.
+//! Implements each kind of fault: resolves its targets and injects it.
 
 use super::{
-    Action, Adjustment, Armed, Condition, Damage, Endpoint, FaultInjector, NS_PER_MS, Nemesis,
+    Action, Adjustment, Armed, Condition, Corruption, Endpoint, FaultInjector, NS_PER_MS, Nemesis,
 };
 use crate::plan::{Death, Direction, Fault, PlannedFault, Target};
 
@@ -9,7 +9,7 @@ use crate::plan::{Death, Direction, Fault, PlannedFault, Target};
 type Skipped = &'static str;
 
 const DOWN: Skipped = "the server was down";
-const ALONE: Skipped = "there is nobody else";
+const ALONE: Skipped = "there is no other node";
 
 impl Nemesis {
     /// Injects a fault now, if it is possible, and counts it.
@@ -72,8 +72,8 @@ impl Nemesis {
                 if cuts.is_empty() {
                     return Err(ALONE);
                 }
-                // Cut before the connections are lost, so that the other side does not learn of the
-                // loss.
+                // Partition before dropping the connections, so that the other side does not detect
+                // the loss.
                 self.begin_until(end_ns, &cuts, injector);
                 for (a, b) in pairs() {
                     injector.half_open(Endpoint::Server(a), Endpoint::Server(b));
@@ -114,7 +114,7 @@ impl Nemesis {
             Fault::Terminate { target } => {
                 let server = self.running_server(*target)?;
                 if !injector.terminate(server) {
-                    return Err("the system has no graceful stop");
+                    return Err("the system has no graceful shutdown");
                 }
                 self.server_mut(server).is_terminating = true;
             }
@@ -182,28 +182,28 @@ impl Nemesis {
                 self.begin_until(end_ns, &[Condition::DiskStuck(server)], injector);
             }
             Fault::RotLog { target } => {
-                self.damage(planned, *target, Damage::RotLog, end_ns, injector)?;
+                self.corrupt(planned, *target, Corruption::RotLog, end_ns, injector)?;
             }
             Fault::RotSnapshot { target } => {
-                self.damage(planned, *target, Damage::RotSnapshot, end_ns, injector)?;
+                self.corrupt(planned, *target, Corruption::RotSnapshot, end_ns, injector)?;
             }
             Fault::RotEpoch { target } => {
-                self.damage(planned, *target, Damage::RotEpoch, end_ns, injector)?;
+                self.corrupt(planned, *target, Corruption::RotEpoch, end_ns, injector)?;
             }
             Fault::Misdirect { target } => {
-                self.damage(planned, *target, Damage::Misdirect, end_ns, injector)?;
+                self.corrupt(planned, *target, Corruption::Misdirect, end_ns, injector)?;
             }
             Fault::Rollback { target } => {
                 let server = self.resolve(*target);
-                self.may_damage(server, fault, injector)?;
-                if !injector.damage(server, Damage::Remember, draw) {
-                    return Err("nothing to damage");
+                self.may_corrupt(server, fault, injector)?;
+                if !injector.corrupt(server, Corruption::Remember, draw) {
+                    return Err("nothing to corrupt");
                 }
-                self.damage_budget.record_damage(server, fault);
+                self.corruption_budget.record_corruption(server, fault);
                 self.schedule_action(end_ns, Action::Rollback(server));
             }
             Fault::ReplaceDisk { target } => {
-                self.damage(planned, *target, Damage::Replace, end_ns, injector)?;
+                self.corrupt(planned, *target, Corruption::Replace, end_ns, injector)?;
             }
             Fault::WallJump { target, by_ms } => injector.jump_wall(self.resolve(*target), *by_ms),
             Fault::Drift { target, ppm } => {
@@ -214,26 +214,27 @@ impl Nemesis {
         Ok(())
     }
 
-    /// A fault of the network in one sentence, and the server that it is about. The others are one event each.
+    /// Describes a fault in one sentence, and returns the affected server. Returns `None` for
+    /// faults that the world already logs as a single event.
     fn words(&self, planned: &PlannedFault) -> Option<(u16, String)> {
         let apart = |others: &str, way: &Direction| match way {
-            Direction::Both => format!("cut off from {others}"),
-            Direction::Out => format!("nothing gets from it to {others}"),
-            Direction::In => format!("nothing gets to it from {others}"),
+            Direction::Both => format!("partitioned from {others}"),
+            Direction::Out => format!("outbound traffic to {others} is blocked"),
+            Direction::In => format!("inbound traffic from {others} is blocked"),
         };
         let (server, what) = match &planned.fault {
             Fault::PartitionHalves { side, way } => {
                 let what = match way {
-                    Direction::Both => "is cut off from the other",
-                    Direction::Out => "does not reach the other",
-                    Direction::In => "is not reached by the other",
+                    Direction::Both => "are partitioned from the rest",
+                    Direction::Out => "cannot send to the rest",
+                    Direction::In => "cannot receive from the rest",
                 };
-                let what = format!("one side, servers {side:?} and half of the clients, {what}");
+                let what = format!("servers {side:?} and half of the clients {what}");
                 (*side.first()?, what)
             }
             Fault::PartitionRing {} => (1, "each server reaches only its two neighbours".into()),
             Fault::PartitionBridge { centre } => {
-                let what = "it alone reaches all servers; the others are in two halves";
+                let what = "is the only bridge between two halves of the other servers";
                 (self.resolve(*centre), what.into())
             }
             Fault::Isolate { target, way } => {
@@ -245,19 +246,20 @@ impl Nemesis {
             }
             Fault::CutClients { target, way } => (self.resolve(*target), apart("all clients", way)),
             Fault::Depose { target, .. } => {
-                let what = "cut off from most servers, which notice, and at first from all clients";
+                let what =
+                    "partitioned from a majority, which detects it, and initially from all clients";
                 (self.resolve(*target), what.into())
             }
             Fault::LatencySpike { target, extra_us } => {
                 let what = format!(
-                    "its messages take up to {} ms longer",
+                    "network latency increases by up to {} ms",
                     extra_us.div_ceil(1000)
                 );
                 (self.resolve(*target), what)
             }
             Fault::Clog { a, b } => {
                 let (a, b) = self.pair(*a, *b).ok()?;
-                (a, format!("messages from and to server {b} are held back"))
+                (a, format!("traffic from and to server {b} is held"))
             }
             Fault::BreakConnections { target } => {
                 return Some((self.resolve(*target), "all its connections break".into()));
@@ -265,7 +267,7 @@ impl Nemesis {
             Fault::HalfOpen { target, other } => {
                 let (server, other) = self.pair(*target, *other).ok()?;
                 let what =
-                    format!("loses its connections to server {other}, which does not notice");
+                    format!("loses its connections to server {other}, leaving them half-open");
                 return Some((server, what));
             }
             Fault::RefuseConnects { target } => {
@@ -273,10 +275,7 @@ impl Nemesis {
             }
             Fault::CorruptBytes { from, to } => {
                 let (from, to) = self.pair(*from, *to).ok()?;
-                (
-                    from,
-                    format!("some bits on the way to server {to} are flipped"),
-                )
+                (from, format!("bits are flipped in traffic to server {to}"))
             }
             Fault::Terminate { target } => {
                 return Some((self.resolve(*target), "receives SIGTERM".into()));
@@ -321,57 +320,59 @@ impl Nemesis {
         self.schedule_action(end_ns, Action::Start(server));
     }
 
-    /// Damages durable bytes if the damage budget allows it. With a duration the server is also
-    /// killed and started again at the end, so that recovery reads the damage. A disk that is
-    /// replaced or rolled back always kills it.
-    fn damage(
+    /// Corrupts durable bytes if the corruption budget allows it. If the fault has a duration, the
+    /// server is also killed and restarted at the end, so that recovery reads the corrupt data.
+    /// Replacing or rolling back a disk always kills the server.
+    fn corrupt(
         &mut self,
         planned: &PlannedFault,
         target: Target,
-        damage: Damage,
+        corruption: Corruption,
         end_ns: u64,
         injector: &mut dyn FaultInjector,
     ) -> Result<(), Skipped> {
         let fault = &planned.fault;
         let server = self.resolve(target);
-        self.may_damage(server, fault, injector)?;
+        self.may_corrupt(server, fault, injector)?;
         let draw = self.draw(planned.at_ms, fault.kind());
-        let dies =
-            planned.for_ms > 0 || damage == Damage::Replace || fault.is_outside_fault_model();
+        let dies = planned.for_ms > 0
+            || corruption == Corruption::Replace
+            || fault.is_outside_fault_model();
         if dies && !self.server_mut(server).down {
             self.kill(server, Death::Crash, draw, end_ns, injector);
         }
-        if !injector.damage(server, damage, draw) {
-            return Err("nothing to damage");
+        if !injector.corrupt(server, corruption, draw) {
+            return Err("nothing to corrupt");
         }
-        self.damage_budget.record_damage(server, fault);
+        self.corruption_budget.record_corruption(server, fault);
         if fault.is_outside_fault_model() {
             injector.suspend_invariants();
         }
         Ok(())
     }
 
-    fn may_damage(
+    fn may_corrupt(
         &self,
         server: u16,
         fault: &Fault,
         injector: &dyn FaultInjector,
     ) -> Result<(), Skipped> {
-        let is_spared = injector.is_spared(server, &|id| self.damage_budget.is_damaged(id));
-        let may = self.damage_budget.may_damage(server, fault, is_spared);
-        may.map_err(|refusal| refusal.reason())
+        let is_spared = injector.is_spared(server, &|id| self.corruption_budget.is_corrupt(id));
+        let may = self.corruption_budget.may_corrupt(server, fault, is_spared);
+        may.map_err(|skip_reason| skip_reason.reason())
     }
 
     fn running_server(&mut self, target: Target) -> Result<u16, Skipped> {
         let server = self.resolve(target);
-        match self.server_mut(server).down {
-            true => Err(DOWN),
-            false => Ok(server),
+        if self.server_mut(server).down {
+            Err(DOWN)
+        } else {
+            Ok(server)
         }
     }
 
-    /// Two different servers. If both targets mean the same server, the second is the next one by
-    /// number.
+    /// Resolves two distinct servers. If both targets resolve to the same server, the second is the
+    /// server with the next id.
     fn pair(&self, a: Target, b: Target) -> Result<(u16, u16), Skipped> {
         if self.servers < 2 {
             return Err(ALONE);
@@ -381,9 +382,10 @@ impl Nemesis {
         Ok((a, other))
     }
 
-    /// Disconnects clients from these servers for half of the time after which a leader without
-    /// followers gives up. In that time they see newer data at the new leader; when they come back,
-    /// the old one still believes to lead, and no outstanding write holds their reads back.
+    /// Disconnects clients from these servers for half of the timeout after which a leader without
+    /// a quorum steps down. Meanwhile the clients see newer data on the new leader. When they
+    /// return, the old leader still considers itself the leader, and no outstanding write delays
+    /// their reads.
     fn disconnect_clients(&mut self, now_ns: u64, from: &[u16], injector: &mut dyn FaultInjector) {
         let mut cuts = Vec::new();
         for server in from.iter().map(|server| Endpoint::Server(*server)) {
@@ -415,7 +417,7 @@ impl Nemesis {
         (kept, rest)
     }
 
-    /// The links that a partition cuts.
+    /// The links that a partition blocks.
     fn cuts(&self, fault: &Fault) -> Vec<Condition> {
         let all = self.all();
         let place = |server: &u16| usize::from(server - 1);
@@ -476,7 +478,7 @@ impl Nemesis {
                 }
                 cuts
             }
-            other => unreachable!("{} cuts nothing", other.kind()),
+            other => unreachable!("{} is not a partition", other.kind()),
         }
     }
 

@@ -1,13 +1,14 @@
-//! Maintenance: the system under test stops, starts and wipes servers on its own schedule. It does so
-//! through the nemesis, so that faults and the damage budget take it into account.
+//! Maintenance: the system under test stops, starts and wipes servers on its own schedule. It does
+//! so through the nemesis, so that faults and the corruption budget take these actions into
+//! account.
 
-use super::{Action, Condition, Damage, Endpoint, FaultInjector, Nemesis};
+use super::{Action, Condition, Corruption, Endpoint, FaultInjector, Nemesis};
 use crate::plan::{Death, Fault, PlannedFault, Target};
 
 impl Nemesis {
     /// Sets the servers that targets such as `follower 1` choose from.
     pub fn set_voters(&mut self, voters: Vec<u16>) {
-        assert!(!voters.is_empty(), "an ensemble has a voter");
+        assert!(!voters.is_empty(), "an ensemble needs at least one voter");
         self.voters = voters;
     }
 
@@ -16,12 +17,12 @@ impl Nemesis {
         self.schedule_action(at_ns, Action::Inject(planned));
     }
 
-    /// Kills a server. It stays down until [`Nemesis::start_server`], also when a fault ends.
+    /// Kills a server. It stays down until [`Nemesis::start_server`], even if a fault ends.
     pub fn stop_server(&mut self, server: u16, injector: &mut dyn FaultInjector) {
         self.server_mut(server).stopped = true;
         if !self.server_mut(server).down {
             self.mark_down(server, injector);
-            // An odd draw closes the connections, as the exit of a process does.
+            // An odd value closes the connections, as a process exit does.
             injector.kill(server, Death::Crash, 1);
         }
     }
@@ -35,12 +36,12 @@ impl Nemesis {
         self.tracked[&server].stopped
     }
 
-    pub fn is_damaged(&self, server: u16) -> bool {
-        self.damage_budget.is_damaged(server)
+    pub fn is_corrupt(&self, server: u16) -> bool {
+        self.corruption_budget.is_corrupt(server)
     }
 
-    /// True if the server runs and no fault affects its process, disk, clock or links to other servers.
-    /// Damaged data does not count.
+    /// True if the server runs and no fault affects its process, disk, clock or links to other
+    /// servers. Corrupt data does not count.
     pub fn is_reachable(&self, server: u16) -> bool {
         let affects = |condition: &Condition| match *condition {
             Condition::Cut(Endpoint::Server(a), Endpoint::Server(b))
@@ -61,8 +62,8 @@ impl Nemesis {
 
     /// Empties the disk of a stopped server. The caller has checked that a quorum remains.
     pub fn wipe(&mut self, server: u16, injector: &mut dyn FaultInjector) {
-        injector.damage(server, Damage::Replace, 0);
+        injector.corrupt(server, Corruption::Replace, 0);
         let target = Target::Server(server);
-        (self.damage_budget).record_damage(server, &Fault::ReplaceDisk { target });
+        (self.corruption_budget).record_corruption(server, &Fault::ReplaceDisk { target });
     }
 }

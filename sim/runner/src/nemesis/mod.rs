@@ -1,15 +1,15 @@
-//! The nemesis: injects the faults of a plan at their times through a [`FaultInjector`].
+//! The nemesis, which injects the faults of a plan on schedule through a [`FaultInjector`].
 //!
-//! A state machine without a clock: [`Nemesis::next_ns`] returns when it has something to do,
-//! [`Nemesis::step`] does it. The caller reports roles, recoveries, halts and crash points of the
-//! servers.
+//! It is a state machine without a clock: [`Nemesis::next_ns`] returns the time of the next action,
+//! and [`Nemesis::step`] performs it. The caller reports the roles, recoveries, halts and crash
+//! points of the servers.
 //!
-//! The damage budget is asked before any disk is damaged. A fault that cannot be injected is
-//! counted as skipped, with the reason. The random choices of a fault depend only on the seed, its
-//! time and its kind, so removing one fault from a plan does not change the others. After
-//! [`Nemesis::heal`] no fault is active.
+//! The nemesis consults the corruption budget before it corrupts a disk. A fault that cannot be
+//! injected is counted as skipped, with the reason. The random choices of a fault depend only on
+//! the seed, its time and its kind, so removing one fault from a plan does not change the others.
+//! After [`Nemesis::heal`] no fault is active.
 
-mod damage_budget;
+mod corruption_budget;
 mod fault_injector;
 mod inject;
 mod maintenance;
@@ -17,13 +17,13 @@ mod maintenance;
 mod tests;
 mod world;
 
-pub use fault_injector::{Adjustment, Condition, Damage, Endpoint, FaultInjector};
+pub use fault_injector::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
 pub use world::{ServerFaults, WorldFaultInjector};
 
 use crate::Subject;
 use crate::plan::{CrashPoint, Death, PlannedFault, Target};
 use crate::scenario::Scenario;
-use damage_budget::DamageBudget;
+use corruption_budget::CorruptionBudget;
 use gamekeeper_rundir::Outcome;
 use gamekeeper_world::lock;
 use gamekeeper_world::random::RandomStream;
@@ -35,16 +35,16 @@ const NOT_REACHED: &str = "the server did not reach the crash point";
 /// How long a server that was killed at a crash point may take to reach it again.
 const ARMED_AGAIN_NS: u64 = 1_000 * NS_PER_MS;
 
-/// What the faults do to a server at the moment.
+/// The current effect of faults on a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Disturbance {
-    /// It runs with an intact disk, and no fault stops it or slows it down.
+pub struct Health {
+    /// The server is running with an intact disk, and no fault pauses or slows it.
     pub works: bool,
-    /// Faults of its links to other servers.
+    /// The faults on its links to other servers.
     pub links: BTreeSet<(u16, LinkFault)>,
-    /// No client is cut off from it.
+    /// No client is partitioned from the server.
     pub reaches_clients: bool,
-    /// How often its connections were broken.
+    /// The number of times that its connections were broken.
     pub breaks: u64,
 }
 
@@ -55,38 +55,39 @@ pub enum LinkFault {
     Clogged,
     CorruptTo,
     CorruptFrom,
-    /// One of the two cannot resolve the name of the other.
+    /// One of the two servers cannot resolve the name of the other.
     Unresolved,
 }
 
 pub struct Nemesis {
     seed: u64,
     servers: u16,
-    /// The servers that vote at the moment, sorted.
+    /// The current voters, sorted.
     voters: Vec<u16>,
     clients: u32,
     restart_ns: u64,
-    /// After this time without an answer from its followers a leader gives up.
+    /// The time without a response from its followers after which a leader steps down.
     leader_timeout_ns: u64,
     heal_core_only: bool,
     schedule: BTreeMap<(u64, u64), Action>,
     scheduled: u64,
-    damage_budget: DamageBudget,
+    corruption_budget: CorruptionBudget,
     tracked: BTreeMap<u16, TrackedServer>,
     conditions: BTreeMap<Condition, u32>,
     adjustments: BTreeMap<Adjustment, Vec<i64>>,
     counts: FaultCounts,
 }
 
-/// What a nemesis has done so far. Clones share it, and can be read after a panic.
+/// Statistics of injected and skipped faults. Clones share the counts, which remain readable after
+/// a panic.
 #[derive(Clone, Default)]
 pub struct FaultCounts(Arc<Mutex<Counts>>);
 
 #[derive(Default)]
 struct Counts {
-    /// By kind.
+    /// Injected faults by kind.
     injected: BTreeMap<String, u64>,
-    /// By kind and reason.
+    /// Skipped faults by kind and reason.
     skipped: BTreeMap<String, u64>,
     killed: u64,
 }
@@ -104,28 +105,28 @@ impl FaultCounts {
     }
 }
 
-/// What the nemesis knows of a server.
+/// The state of a server, as tracked by the nemesis.
 #[derive(Clone, Copy, Debug, Default)]
 struct TrackedServer {
     down: bool,
-    /// It is down until [`Nemesis::start_server`] is called.
+    /// The server stays down until [`Nemesis::start_server`] is called.
     stopped: bool,
-    /// It has received SIGTERM and has not exited yet.
+    /// The server has received SIGTERM and has not exited yet.
     is_terminating: bool,
-    /// The epoch in which it leads.
+    /// The epoch in which the server leads.
     leading: Option<u64>,
     armed: Option<Armed>,
     breaks: u64,
 }
 
-/// A kill that waits until the server reaches a point.
+/// A kill that is deferred until the server reaches a crash point.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Armed {
     point: CrashPoint,
     death: Death,
-    /// How often, with this time.
+    /// The number of remaining kills, including this one.
     times: u64,
-    /// Distinguishes it from a later one at the same point.
+    /// The expiry time, which also distinguishes this kill from a later one at the same point.
     until_ns: u64,
 }
 
@@ -145,12 +146,12 @@ enum Action {
     },
     Arm(u16, Armed),
     Disarm(u16, Armed),
-    /// Restore the disk that was remembered.
+    /// Restore the saved disk image.
     Rollback(u16),
 }
 
 impl Nemesis {
-    /// The times of the plan count from `chaos_ns`.
+    /// Creates a nemesis. The times of the plan are relative to `chaos_ns`.
     pub fn new<S>(
         scenario: &Scenario<S>,
         subject: &Subject,
@@ -172,7 +173,11 @@ impl Nemesis {
             heal_core_only: scenario.phases.heal_core_only,
             schedule: BTreeMap::new(),
             scheduled: 0,
-            damage_budget: DamageBudget::new(scenario.cluster.voters, subject.tolerated, negative),
+            corruption_budget: CorruptionBudget::new(
+                scenario.cluster.voters,
+                subject.tolerated,
+                negative,
+            ),
             tracked: (1..=servers)
                 .map(|id| (id, TrackedServer::default()))
                 .collect(),
@@ -200,7 +205,7 @@ impl Nemesis {
         while let Some(entry) = self.schedule.first_entry()
             && entry.key().0 <= now_ns
         {
-            // Times of follow-up actions count from when this one was due.
+            // Follow-up actions are scheduled relative to the time at which this one was due.
             let due_ns = entry.key().0;
             let action = entry.remove();
             self.perform(due_ns, action, injector);
@@ -222,19 +227,19 @@ impl Nemesis {
         conditions.any(|condition| matches!(condition, Condition::NameOutage(_)))
     }
 
-    pub fn disturbances(&self) -> BTreeMap<u16, Disturbance> {
-        let disturbance = |(server, tracked): (&u16, &TrackedServer)| {
-            let disturbance = Disturbance {
+    pub fn cluster_health(&self) -> BTreeMap<u16, Health> {
+        let health = |(server, tracked): (&u16, &TrackedServer)| {
+            let health = Health {
                 works: !tracked.down
                     && !tracked.is_terminating
-                    && !self.damage_budget.is_damaged(*server),
+                    && !self.corruption_budget.is_corrupt(*server),
                 reaches_clients: true,
                 links: BTreeSet::new(),
                 breaks: tracked.breaks,
             };
-            (*server, disturbance)
+            (*server, health)
         };
-        let mut all: BTreeMap<_, _> = self.tracked.iter().map(disturbance).collect();
+        let mut all: BTreeMap<_, _> = self.tracked.iter().map(health).collect();
         let mut link = |a: u16, b: u16, to: LinkFault, from: LinkFault| {
             all.entry(a).and_modify(|d| _ = d.links.insert((b, to)));
             all.entry(b).and_modify(|d| _ = d.links.insert((a, from)));
@@ -272,8 +277,9 @@ impl Nemesis {
         all
     }
 
-    /// A running server leads, in this epoch, or not. `is_whole`: it has all data again that damage took, and a
-    /// voter its vote.
+    /// Records the role of a running server. `leading` is the epoch in which it leads, if any.
+    /// `is_whole` is true if it has regained all data lost to corruption and, if it is a voter, its
+    /// vote.
     pub fn observe_role(
         &mut self,
         server: u16,
@@ -282,17 +288,17 @@ impl Nemesis {
         injector: &dyn FaultInjector,
     ) {
         self.server_mut(server).leading = leading;
-        if is_whole && self.damage_budget.is_damaged(server) {
-            self.damage_budget
-                .record_serving(server, !injector.has_damage(server));
+        if is_whole && self.corruption_budget.is_corrupt(server) {
+            self.corruption_budget
+                .record_serving(server, !injector.has_corruption(server));
         }
     }
 
     pub fn observe_recovery(&mut self, server: u16) {
-        self.damage_budget.record_recovery(server);
+        self.corruption_budget.record_recovery(server);
     }
 
-    /// A server halted itself. It is started again after a while, as by a supervisor.
+    /// Records that a server has halted, and restarts it after a delay, as a supervisor would.
     pub fn observe_halt(&mut self, now_ns: u64, server: u16, injector: &mut dyn FaultInjector) {
         if self.server_mut(server).down {
             return;
@@ -303,7 +309,7 @@ impl Nemesis {
         self.schedule_action(now_ns + self.restart_ns, Action::Start(server));
     }
 
-    /// A server stopped at the point at which it is to be killed.
+    /// Kills a server that has stopped at its armed crash point.
     pub fn observe_crash_point(
         &mut self,
         now_ns: u64,
@@ -333,8 +339,8 @@ impl Nemesis {
         }
     }
 
-    /// Ends all faults. Starts every server again, or all but as many voters as may be missing, and
-    /// returns the servers that have to work from now on.
+    /// Ends all faults and restarts either all servers, or all except as many voters as the
+    /// ensemble can tolerate losing. Returns the servers that must be available from now on.
     pub fn heal(&mut self, injector: &mut dyn FaultInjector) -> Vec<u16> {
         self.end_faults(self.heal_core_only, injector)
     }
@@ -352,27 +358,29 @@ impl Nemesis {
         for (adjustment, _) in std::mem::take(&mut self.adjustments) {
             injector.adjust(adjustment, 0);
         }
-        let mut draws = gamekeeper_world::random::fork(self.seed, "core");
+        let mut rng = gamekeeper_world::random::fork(self.seed, "core");
         let dead = if core_only {
-            self.choose_dead(&mut draws, injector)
+            self.choose_dead(&mut rng, injector)
         } else {
             Vec::new()
         };
-        // The others then know only what is durable, and none of them leads already.
-        let power_fails = !dead.is_empty() && draws.chance(500);
+        // After a power loss the survivors have only their durable state, and none is already the
+        // leader.
+        let power_fails = !dead.is_empty() && rng.chance(500);
         for server in self.all() {
             if self.server_mut(server).armed.take().is_some() {
                 self.skip("kill-at", NOT_REACHED);
             }
-            let death = match power_fails {
-                true => Death::PowerCut,
-                false => Death::Crash,
+            let death = if power_fails {
+                Death::PowerCut
+            } else {
+                Death::Crash
             };
             let dies =
                 power_fails || dead.contains(&server) || self.server_mut(server).is_terminating;
             if !self.server_mut(server).down && dies {
                 self.mark_down(server, injector);
-                injector.kill(server, death, draws.word());
+                injector.kill(server, death, rng.word());
             }
             if self.server_mut(server).down && !dead.contains(&server) {
                 self.start(server, injector);
@@ -384,19 +392,20 @@ impl Nemesis {
             .collect()
     }
 
-    /// Half of the time servers that are down already, else those that are up: then the others, which may
-    /// be far behind, have to work with what is left. Never a damaged one: dead and damaged voters
-    /// together must not be more than f.
-    fn choose_dead(&self, draws: &mut RandomStream, injector: &dyn FaultInjector) -> Vec<u16> {
+    /// Chooses the voters that stay down. Half of the time it prefers servers that are already
+    /// down. Otherwise it prefers running servers, so that the survivors, which may be far behind,
+    /// must recover from their own data. It never chooses a corrupt server, because dead and
+    /// corrupt voters together must not exceed f.
+    fn choose_dead(&self, rng: &mut RandomStream, injector: &dyn FaultInjector) -> Vec<u16> {
         let mut voters = self.voters.clone();
-        draws.shuffle(&mut voters);
-        voters.retain(|server| !self.damage_budget.is_damaged(*server));
-        let chosen_down = draws.chance(500);
+        rng.shuffle(&mut voters);
+        voters.retain(|server| !self.corruption_budget.is_corrupt(*server));
+        let chosen_down = rng.chance(500);
         voters.sort_by_key(|server| self.tracked[server].down != chosen_down);
         let mut dead = Vec::new();
         for server in voters {
-            let is_lost = |id| self.damage_budget.is_damaged(id) || dead.contains(&id);
-            if dead.len() < self.damage_budget.spare_voters()
+            let is_lost = |id| self.corruption_budget.is_corrupt(id) || dead.contains(&id);
+            if dead.len() < self.corruption_budget.spare_voters()
                 && injector.is_spared(server, &is_lost)
             {
                 dead.push(server);
@@ -444,7 +453,7 @@ impl Nemesis {
                     injector.kill(server, Death::PowerCut, draw);
                     self.schedule_action(now_ns + self.restart_ns, Action::Start(server));
                 }
-                injector.damage(server, Damage::Rollback, 0);
+                injector.corrupt(server, Corruption::Rollback, 0);
                 injector.suspend_invariants();
             }
             Action::Arm(server, armed) => {
@@ -508,7 +517,7 @@ impl Nemesis {
         injector.adjust(adjustment, amounts.iter().sum());
     }
 
-    /// A pause or an armed crash point ends with the process.
+    /// Marks a server as down. A pause or an armed crash point ends with the process.
     fn mark_down(&mut self, server: u16, injector: &mut dyn FaultInjector) {
         lock(&self.counts.0).killed += 1;
         let tracked = self.server_mut(server);
@@ -523,7 +532,7 @@ impl Nemesis {
         let paused = Condition::Paused(server);
         if self.conditions.remove(&paused).is_some() {
             injector.set(paused, false);
-            // Else it would also end the next one.
+            // Cancel the scheduled end of this pause, which would otherwise end the next one.
             let is_end =
                 |action: &Action| matches!(action, Action::End(ended) if *ended == [paused]);
             self.schedule.retain(|_, action| !is_end(action));
@@ -547,8 +556,8 @@ impl Nemesis {
         self.schedule.insert((at_ns, self.scheduled), action);
     }
 
-    /// A random number for a fault: a function of seed, time and kind. The label must not change,
-    /// or every seed becomes another run.
+    /// Returns a random number for a fault, as a function of the seed, time and kind. The label
+    /// must not change, or every seed produces a different run.
     fn draw(&self, at_ms: u64, kind: &str) -> u64 {
         gamekeeper_world::random::fork(self.seed, &format!("strike {kind} {at_ms}")).word()
     }
@@ -563,7 +572,7 @@ impl Nemesis {
             .expect("only servers of the scenario are reported")
     }
 
-    /// The server that a target means at the moment. A fault for a server that was stopped for
+    /// Resolves a target to a server in the current state. A fault for a server that is stopped for
     /// maintenance hits a voter instead.
     pub fn resolve(&self, target: Target) -> u16 {
         match target {

@@ -1,4 +1,4 @@
-//! The nemesis with a fault injector that records what it is told to do.
+//! Tests of the nemesis, with a fault injector that records its calls.
 
 use super::*;
 use crate::System;
@@ -10,15 +10,16 @@ use std::collections::BTreeSet;
 struct RecordingInjector {
     lines: Vec<String>,
     on: BTreeSet<Condition>,
-    damaged: BTreeSet<u16>,
+    corrupted: BTreeSet<u16>,
     down: BTreeSet<u16>,
 }
 
 impl FaultInjector for RecordingInjector {
     fn set(&mut self, condition: Condition, on: bool) {
-        let changed = match on {
-            true => self.on.insert(condition),
-            false => self.on.remove(&condition),
+        let changed = if on {
+            self.on.insert(condition)
+        } else {
+            self.on.remove(&condition)
         };
         assert!(changed, "{condition:?} was {on} already");
     }
@@ -45,17 +46,17 @@ impl FaultInjector for RecordingInjector {
     fn fail_next_write(&mut self, server: u16, _draw: u64) {
         self.lines.push(format!("fail write {server}"));
     }
-    fn damage(&mut self, server: u16, damage: Damage, _draw: u64) -> bool {
-        self.damaged.insert(server);
-        self.lines.push(format!("{damage:?} {server}"));
+    fn corrupt(&mut self, server: u16, corruption: Corruption, _draw: u64) -> bool {
+        self.corrupted.insert(server);
+        self.lines.push(format!("{corruption:?} {server}"));
         true
     }
-    fn is_spared(&self, _server: u16, _is_damaged: &dyn Fn(u16) -> bool) -> bool {
+    fn is_spared(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
         true
     }
 
-    fn has_damage(&self, server: u16) -> bool {
-        self.damaged.contains(&server)
+    fn has_corruption(&self, server: u16) -> bool {
+        self.corrupted.contains(&server)
     }
     fn jump_wall(&mut self, server: u16, by_ms: i64) {
         self.lines.push(format!("wall {server} {by_ms}"));
@@ -91,7 +92,7 @@ fn outcome(nemesis: &Nemesis) -> Outcome {
 const MS: u64 = NS_PER_MS;
 
 #[test]
-fn link_is_healed_when_the_last_overlapping_cut_ends() {
+fn link_is_healed_when_the_last_overlapping_partition_ends() {
     let isolate = |target| Fault::Isolate {
         target,
         way: Direction::Both,
@@ -107,7 +108,7 @@ fn link_is_healed_when_the_last_overlapping_cut_ends() {
     assert_eq!(
         injector.on.len(),
         4,
-        "the link between 1 and 2 is still cut"
+        "the link between 1 and 2 is still partitioned"
     );
     n.step(150 * MS, &mut injector);
     assert!(injector.on.is_empty());
@@ -194,7 +195,7 @@ fn skipped_fault_is_counted_with_its_reason() {
 }
 
 #[test]
-fn second_of_three_voters_is_not_damaged_until_the_first_is_repaired() {
+fn second_of_three_voters_is_not_corrupted_until_the_first_is_repaired() {
     let rot = |at_ms, id| {
         planned(
             at_ms,
@@ -207,20 +208,20 @@ fn second_of_three_voters_is_not_damaged_until_the_first_is_repaired() {
     let mut n = nemesis(vec![rot(0, 1), rot(10, 2), rot(30, 2), rot(50, 2)]);
     let mut injector = RecordingInjector::default();
     n.step(20 * MS, &mut injector);
-    let refused = "rot-log (no more voters may be damaged)";
-    assert_eq!(outcome(&n).skipped[refused], 1);
+    let rejected = "rot-log (no more voters may be corrupted)";
+    assert_eq!(outcome(&n).skipped[rejected], 1);
     n.observe_recovery(1);
-    injector.damaged.clear();
+    injector.corrupted.clear();
     n.observe_role(1, None, false, &injector);
     n.step(40 * MS, &mut injector);
-    assert_eq!(outcome(&n).skipped[refused], 2, "server 1 has no vote yet");
+    assert_eq!(outcome(&n).skipped[rejected], 2, "server 1 has no vote yet");
     n.observe_role(1, None, true, &injector);
     n.step(60 * MS, &mut injector);
     assert_eq!(outcome(&n).faults["rot-log"], 2);
 }
 
 #[test]
-fn halted_server_is_started_again() {
+fn halted_server_is_restarted() {
     let mut n = nemesis(Vec::new());
     let mut injector = RecordingInjector::default();
     n.observe_halt(0, 2, &mut injector);
@@ -266,7 +267,7 @@ fn no_fault_is_active_after_heal() {
         assert_eq!(n.next_ns(), None);
         let voters = survivors.iter().filter(|s| **s <= scenario.cluster.voters);
         let dead = usize::from(scenario.cluster.voters) - voters.count();
-        assert!(dead + n.damage_budget.damaged_voters() <= scenario.cluster.tolerated().into());
+        assert!(dead + n.corruption_budget.corrupt_voters() <= scenario.cluster.tolerated().into());
         assert!(survivors.iter().all(|s| !injector.down.contains(s)));
     }
 }

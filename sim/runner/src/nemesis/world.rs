@@ -1,24 +1,25 @@
 //! Injects faults into the simulated world.
 
-use super::{Adjustment, Condition, Damage, Endpoint, FaultInjector};
+use super::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
 use crate::plan::{CrashPoint, Death};
 use crate::scenario::DRIFT_PPM_MAX;
 use gamekeeper_world::{DiskControl, DiskFault, DiskImage, HostId, World};
 use std::collections::BTreeMap;
 
-/// How many of a thousand chunks have a flipped bit while a link is corrupted.
+/// The probability of a bit flip in each chunk on a corrupting link, in thousandths.
 const CORRUPT_PERMILLE: u64 = 50;
 /// How long glibc waits for one name server, with its retry.
 const RESOLVER_TIMEOUT_MS: u64 = 10_000;
-/// Bytes that still fit when a disk becomes full, at most.
+/// Maximum number of bytes that remain free when a disk becomes full.
 const SPARE_BYTES_MAX: u64 = 2048;
 
-/// Faults for which one has to know the programs and files of the system.
+/// Faults that require knowledge of the processes and files of the system under test.
 pub trait ServerFaults {
-    /// The log's files have names that begin with this. Their syncs and writes fail.
+    /// The name prefix of log files. Sync and write errors are injected into these files.
     const LOG_PREFIX: &'static str;
 
-    /// The server is to stop at this point, or not any more. Whoever runs it tells the nemesis when it has stopped.
+    /// Arms a crash point, or disarms it if `point` is `None`. The caller that runs the server
+    /// notifies the nemesis when the server has stopped there.
     fn arm(&mut self, server: u16, point: Option<CrashPoint>);
 
     fn killed(&mut self, _server: u16) {}
@@ -28,21 +29,27 @@ pub trait ServerFaults {
         false
     }
 
-    /// Damages durable bytes so that a correct server can tell; false if there are none. Never called with what
-    /// concerns the whole disk.
-    fn damage(&mut self, _server: u16, _disk: &DiskControl, _damage: Damage, _draw: u64) -> bool {
+    /// Corrupts durable bytes in a way that a correct server can detect. Returns false if there are
+    /// no such bytes. Never called for faults that affect the whole disk.
+    fn corrupt(
+        &mut self,
+        _server: u16,
+        _disk: &DiskControl,
+        _corruption: Corruption,
+        _draw: u64,
+    ) -> bool {
         false
     }
 
-    /// After any damage.
-    fn damaged(&mut self, _server: u16, _damage: Damage) {}
+    /// Called after any corruption or loss of data.
+    fn corrupted(&mut self, _server: u16, _corruption: Corruption) {}
 
-    fn has_damage(&self, _server: u16, _disk: &DiskControl) -> bool {
+    fn has_corruption(&self, _server: u16, _disk: &DiskControl) -> bool {
         false
     }
 
     /// See [`FaultInjector::is_spared`].
-    fn is_spared(&self, _server: u16, _is_damaged: &dyn Fn(u16) -> bool) -> bool {
+    fn is_spared(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
         true
     }
 
@@ -62,7 +69,7 @@ pub struct WorldFaultInjector<F> {
 }
 
 impl<F: ServerFaults> WorldFaultInjector<F> {
-    /// Servers and clients are in the order of their numbers.
+    /// Creates an injector. `servers` and `clients` are ordered by id.
     pub fn new(
         world: World,
         server_faults: F,
@@ -81,7 +88,8 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
         }
     }
 
-    /// Ends remaining faults of network and disks, such as errors that no operation has met yet.
+    /// Ends the remaining network and disk faults, such as armed errors that no operation has hit
+    /// yet.
     pub fn heal(&mut self) {
         self.world.heal_network();
         for server in &self.servers {
@@ -138,9 +146,10 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             (Condition::Cut(from, to), false) => world.heal(self.node(from), self.node(to)),
             (Condition::Clogged(a, b), on) => {
                 for (from, to) in [(a, b), (b, a)] {
-                    match on {
-                        true => world.clog(self.host(from), self.host(to)),
-                        false => world.unclog(self.host(from), self.host(to)),
+                    if on {
+                        world.clog(self.host(from), self.host(to))
+                    } else {
+                        world.unclog(self.host(from), self.host(to))
                     }
                 }
             }
@@ -215,47 +224,50 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
     }
 
     fn fail_next_write(&mut self, server: u16, draw: u64) {
-        let fault = match draw.is_multiple_of(2) {
-            true => DiskFault::WriteError,
-            false => DiskFault::ShortWrite,
+        let fault = if draw.is_multiple_of(2) {
+            DiskFault::WriteError
+        } else {
+            DiskFault::ShortWrite
         };
         self.disk(server).arm(fault, F::LOG_PREFIX);
     }
 
-    fn damage(&mut self, server: u16, damage: Damage, draw: u64) -> bool {
+    fn corrupt(&mut self, server: u16, corruption: Corruption, draw: u64) -> bool {
         let disk = self.disk(server);
-        let done = match damage {
-            Damage::Remember => {
+        let done = match corruption {
+            Corruption::Remember => {
                 self.remembered.insert(server, disk.image());
                 true
             }
-            Damage::Rollback => match self.remembered.remove(&server) {
+            Corruption::Rollback => match self.remembered.remove(&server) {
                 Some(image) => {
                     disk.restore(&image);
                     true
                 }
                 None => false,
             },
-            Damage::Replace => {
+            Corruption::Replace => {
                 disk.wipe();
                 true
             }
-            Damage::RotLog | Damage::RotSnapshot | Damage::RotEpoch | Damage::Misdirect => {
-                self.server_faults.damage(server, &disk, damage, draw)
-            }
+            Corruption::RotLog
+            | Corruption::RotSnapshot
+            | Corruption::RotEpoch
+            | Corruption::Misdirect => self.server_faults.corrupt(server, &disk, corruption, draw),
         };
         if done {
-            self.server_faults.damaged(server, damage);
+            self.server_faults.corrupted(server, corruption);
         }
         done
     }
 
-    fn is_spared(&self, server: u16, is_damaged: &dyn Fn(u16) -> bool) -> bool {
-        self.server_faults.is_spared(server, is_damaged)
+    fn is_spared(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+        self.server_faults.is_spared(server, is_corrupt)
     }
 
-    fn has_damage(&self, server: u16) -> bool {
-        self.server_faults.has_damage(server, &self.disk(server))
+    fn has_corruption(&self, server: u16) -> bool {
+        self.server_faults
+            .has_corruption(server, &self.disk(server))
     }
 
     fn jump_wall(&mut self, server: u16, by_ms: i64) {

@@ -1,17 +1,17 @@
-//! Draws a plan by swarm testing: each seed allows a random half of the fault kinds with random
-//! weights, so that some seeds have mostly partitions and others mostly disk faults. Four faults
-//! are added to nearly every plan: a lost leader, a crash with recovery, a partition and a disk
-//! fault.
+//! Generates a plan by swarm testing: each seed enables a random half of the fault kinds with
+//! random weights, so that some seeds have mostly partitions and others mostly disk faults. Four
+//! faults are added to nearly every plan: a leader failure, a crash with recovery, a partition and
+//! a disk fault.
 //!
-//! Faults of the network and faults of machines are drawn in two independent sequences with pauses,
-//! so that two faults often overlap and the cluster still has time to commit.
+//! Network faults and machine faults are generated as two independent sequences with pauses, so
+//! that two faults often overlap and the cluster still has time to commit.
 
 use super::{CrashPoint, Death, Direction, Fault, PlannedFault, Target};
 use crate::Subject;
 use crate::scenario::{INTENSITY_NORMAL, Scenario};
 use gamekeeper_world::random::{RandomStream, fork};
 
-/// Kinds that can be drawn, with their usual weight.
+/// The kinds that can be generated, with their base weights.
 const KINDS: [(FaultKind, u64); 30] = [
     (FaultKind::Halves, 6),
     (FaultKind::Ring, 2),
@@ -45,7 +45,7 @@ const KINDS: [(FaultKind, u64); 30] = [
     (FaultKind::Drift, 1),
 ];
 
-/// In how many of a thousand plans each of the four basic faults is present.
+/// The probability that a plan contains each of the four basic faults, in thousandths.
 const BASIC_FAULT_PERMILLE: u64 = 985;
 /// Mean pause between two faults of a sequence at normal intensity.
 const PAUSE_MS_MEAN: u64 = 6_000;
@@ -54,17 +54,18 @@ const PAUSE_MS_MIN: u64 = 200;
 const DURATION_MS: (u64, u64) = (300, 5_000);
 /// Limit for the factor by which intensity lengthens faults.
 const DURATION_PERMILLE_MAX: u64 = 1_500;
-/// In how many of a thousand runs that end with voters down one more is away until then, and for how
-/// long at least.
+/// For runs that end with voters down: the probability, in thousandths, that a voter is also down
+/// until the end of the fault phase, and the minimum duration of that absence.
 const ABSENCE_PERMILLE: u64 = 600;
 const ABSENCE_MS_MIN: u64 = 10_000;
-/// In how many of a thousand runs there is a [`coincidence`].
+/// The probability that a run has a [`coincidence`], in thousandths.
 const COINCIDENCE_PERMILLE: u64 = 300;
-/// A system that loses power often is killed at crash points as often as by all other faults of machines together,
-/// and up to so many times in a row.
+/// The extra weight of crash points for a system that loses power often, and the maximum number of
+/// consecutive kills. The weight makes crash points as frequent as all other machine faults
+/// together.
 const AIMED_WEIGHT: u64 = 60;
 const AIMED_TIMES_MAX: u64 = 3;
-/// No fault is drawn in the first and last part of the phase.
+/// No fault is generated within this margin of the start and the end of the phase.
 const MARGIN_MS: u64 = 500;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,7 +102,7 @@ enum FaultKind {
     Drift,
 }
 
-/// Draws the plan for a scenario whose other parts are complete.
+/// Generates the plan for a scenario whose other parts are complete.
 pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFault> {
     let intensity = u64::from(scenario.intensity_permille);
     if intensity == 0 {
@@ -109,7 +110,7 @@ pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFaul
     }
     let mut swarm = fork(scenario.seed, "swarm");
     let mut generator = PlanGenerator {
-        draws: fork(scenario.seed, "plan"),
+        rng: fork(scenario.seed, "plan"),
         servers: scenario.cluster.servers(),
         voters: scenario.cluster.voters,
         subject: *subject,
@@ -120,7 +121,7 @@ pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFaul
         let place = KINDS
             .iter()
             .position(|(kind, _)| *kind == FaultKind::KillAt);
-        weights[place.expect("it is in the list")] += AIMED_WEIGHT;
+        weights[place.expect("`KINDS` contains `KillAt`")] += AIMED_WEIGHT;
     }
     let chaos_ms = scenario.phases.chaos_ms;
     let mut plan = generator.basic_faults(&mut swarm, chaos_ms);
@@ -142,7 +143,7 @@ pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFaul
         }
         let mut at_ms = MARGIN_MS + generator.pause(pause_ms);
         while at_ms + MARGIN_MS < chaos_ms {
-            let kind = KINDS[generator.draws.weighted(&weights)].0;
+            let kind = KINDS[generator.rng.weighted(&weights)].0;
             let planned = generator.planned(kind, at_ms);
             at_ms += planned.for_ms + generator.pause(pause_ms);
             plan.push(planned);
@@ -161,27 +162,28 @@ pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFaul
     plan
 }
 
-/// A voter that misses much, and has to take part in the next election if others do not return.
-fn absence<S>(draws: &mut RandomStream, scenario: &Scenario<S>) -> Option<PlannedFault> {
+/// Generates a long outage of one voter, which must then take part in the next election if other
+/// voters stay down.
+fn absence<S>(rng: &mut RandomStream, scenario: &Scenario<S>) -> Option<PlannedFault> {
     let chaos_ms = scenario.phases.chaos_ms;
-    let wanted = scenario.phases.heal_core_only
-        && chaos_ms > ABSENCE_MS_MIN
-        && draws.chance(ABSENCE_PERMILLE);
-    let for_ms = draws.range(ABSENCE_MS_MIN, chaos_ms.max(ABSENCE_MS_MIN));
+    let wanted =
+        scenario.phases.heal_core_only && chaos_ms > ABSENCE_MS_MIN && rng.chance(ABSENCE_PERMILLE);
+    let for_ms = rng.range(ABSENCE_MS_MIN, chaos_ms.max(ABSENCE_MS_MIN));
     wanted.then(|| PlannedFault {
         at_ms: chaos_ms - for_ms,
         for_ms,
         fault: Fault::Kill {
-            target: Target::Server(draws.range(1, scenario.cluster.voters.into()) as u16),
+            target: Target::Server(rng.range(1, scenario.cluster.voters.into()) as u16),
             death: Death::Crash,
         },
     })
 }
 
-/// While a voter is away, the power of another one fails in the middle of its disk operations, and soon
-/// afterwards the leader is lost. What it had then has to be with those that are left.
+/// Generates three overlapping faults: while one voter is down, a second loses power in the middle
+/// of its disk operations, and soon afterwards the leader fails. The survivors must still have
+/// everything that was committed.
 fn coincidence<S>(
-    draws: &mut RandomStream,
+    rng: &mut RandomStream,
     scenario: &Scenario<S>,
     subject: &Subject,
 ) -> Vec<PlannedFault> {
@@ -189,14 +191,14 @@ fn coincidence<S>(
     let timeout_ms = subject.leader_timeout_ms;
     let all_ms = 4 * timeout_ms + 4_000;
     let is_possible = scenario.cluster.voters > 1 && chaos_ms > all_ms;
-    if !is_possible || !draws.chance(COINCIDENCE_PERMILLE) {
+    if !is_possible || !rng.chance(COINCIDENCE_PERMILLE) {
         return Vec::new();
     }
-    let at_ms = draws.below(chaos_ms - all_ms);
+    let at_ms = rng.below(chaos_ms - all_ms);
     let power_cut = Death::PowerCut;
-    let soon_ms = draws.log_range(10, 1_000);
-    let point = draws.pick(subject.crash_points);
-    let target = draws.pick(&[Target::Leader, Target::Follower(1)]);
+    let soon_ms = rng.log_range(10, 1_000);
+    let point = rng.pick(subject.crash_points);
+    let target = rng.pick(&[Target::Leader, Target::Follower(1)]);
     let kill = |target, death| Fault::Kill { target, death };
     let planned = |after_ms, for_ms, fault| PlannedFault {
         at_ms: at_ms + after_ms,
@@ -250,7 +252,7 @@ impl Sequence {
     }
 }
 
-/// Half of the kinds, each one to three times as likely as usual.
+/// Enables half of the kinds, each with one to three times its base weight.
 fn swarm_weights(swarm: &mut RandomStream) -> Vec<u64> {
     KINDS
         .iter()
@@ -263,7 +265,7 @@ fn swarm_weights(swarm: &mut RandomStream) -> Vec<u64> {
 }
 
 struct PlanGenerator {
-    draws: RandomStream,
+    rng: RandomStream,
     servers: u16,
     voters: u16,
     subject: Subject,
@@ -290,7 +292,7 @@ impl PlanGenerator {
         for kind in [None, Some(FaultKind::Kill), Some(partition), Some(disk)] {
             let wanted = swarm.chance(BASIC_FAULT_PERMILLE);
             let span = chaos_ms.saturating_sub(4 * MARGIN_MS).max(1);
-            let at_ms = (MARGIN_MS + self.draws.below(span)).min(chaos_ms.saturating_sub(1));
+            let at_ms = (MARGIN_MS + self.rng.below(span)).min(chaos_ms.saturating_sub(1));
             let planned = match kind {
                 Some(kind) => self.planned(kind, at_ms),
                 None => self.lost_leader(at_ms),
@@ -302,10 +304,10 @@ impl PlanGenerator {
         basic_faults
     }
 
-    /// Long enough for the others to notice and elect another leader.
+    /// Generates a leader failure that lasts long enough for the others to elect a new leader.
     fn lost_leader(&mut self, at_ms: u64) -> PlannedFault {
         let target = Target::Leader;
-        let fault = match self.draws.below(6) {
+        let fault = match self.rng.below(6) {
             0 => Fault::Isolate {
                 target,
                 way: self.direction(),
@@ -317,25 +319,25 @@ impl PlanGenerator {
             },
             4 | 5 => Fault::Depose {
                 target,
-                keeps: self.draws.below(3) as u16,
+                keeps: self.rng.below(3) as u16,
             },
             other => unreachable!("{other} is not below 6"),
         };
         PlannedFault {
             at_ms,
-            for_ms: self.subject.leader_timeout_ms * 2 + self.draws.range(500, 2_000),
+            for_ms: self.subject.leader_timeout_ms * 2 + self.rng.range(500, 2_000),
             fault,
         }
     }
 
     fn planned(&mut self, kind: FaultKind, at_ms: u64) -> PlannedFault {
         let usual =
-            self.draws.log_range(DURATION_MS.0, DURATION_MS.1) * self.duration_permille / 1000;
+            self.rng.log_range(DURATION_MS.0, DURATION_MS.1) * self.duration_permille / 1000;
         let fault = self.fault(kind);
         let for_ms = match &fault {
-            // Just not, or just long enough to be suspected.
-            Fault::Pause { .. } if self.draws.chance(500) => {
-                self.subject.silence_ms * self.draws.range(70, 120) / 100
+            // Slightly shorter or slightly longer than the failure detection timeout.
+            Fault::Pause { .. } if self.rng.chance(500) => {
+                self.subject.silence_ms * self.rng.range(70, 120) / 100
             }
             Fault::BreakConnections { .. }
             | Fault::HalfOpen { .. }
@@ -343,13 +345,13 @@ impl PlanGenerator {
             | Fault::WriteError { .. }
             | Fault::Terminate { .. }
             | Fault::WallJump { .. } => 0,
-            // Without a duration the damage waits until something reads it; with one the server is
-            // killed and reads it during recovery.
+            // Without a duration the corruption stays latent until it is read. With one, the server
+            // is killed and reads it during recovery.
             Fault::RotLog { .. }
             | Fault::RotSnapshot { .. }
             | Fault::RotEpoch { .. }
             | Fault::Misdirect { .. } => {
-                if self.draws.chance(700) {
+                if self.rng.chance(700) {
                     usual
                 } else {
                     0
@@ -402,7 +404,7 @@ impl PlanGenerator {
             },
             FaultKind::Depose => Fault::Depose {
                 target: Target::Leader,
-                keeps: self.draws.below(3) as u16,
+                keeps: self.rng.below(3) as u16,
             },
             FaultKind::CutLink => Fault::CutLink {
                 a: target,
@@ -415,7 +417,7 @@ impl PlanGenerator {
             },
             FaultKind::LatencySpike => Fault::LatencySpike {
                 target,
-                extra_us: self.draws.log_range(1_000, 400_000),
+                extra_us: self.rng.log_range(1_000, 400_000),
             },
             FaultKind::Clog => Fault::Clog {
                 a: target,
@@ -441,19 +443,20 @@ impl PlanGenerator {
             FaultKind::CrashLoop => Fault::CrashLoop {
                 target,
                 death: self.death(),
-                times: self.draws.range(2, 5),
-                up_ms: self.draws.log_range(20, 1_500),
+                times: self.rng.range(2, 5),
+                up_ms: self.rng.log_range(20, 1_500),
             },
             FaultKind::KillAt => {
-                let point = self.draws.pick(self.subject.crash_points);
+                let point = self.rng.pick(self.subject.crash_points);
                 let death = match (point, self.death()) {
-                    // Nothing else loses what was not synced.
+                    // Only a power loss drops unsynced data.
                     (CrashPoint::AfterUnsyncedMessage, _) => Death::PowerCut,
                     (_, death) => death,
                 };
-                let times = match self.subject.loses_power_often {
-                    true => self.draws.range(1, AIMED_TIMES_MAX),
-                    false => 1,
+                let times = if self.subject.loses_power_often {
+                    self.rng.range(1, AIMED_TIMES_MAX)
+                } else {
+                    1
                 };
                 Fault::KillAt {
                     target,
@@ -468,7 +471,7 @@ impl PlanGenerator {
             FaultKind::DiskFull => Fault::DiskFull { target },
             FaultKind::SlowDisk => Fault::SlowDisk {
                 target,
-                extra_us: self.draws.log_range(2_000, 300_000),
+                extra_us: self.rng.log_range(2_000, 300_000),
             },
             FaultKind::StuckDisk => Fault::StuckDisk { target },
             FaultKind::RotLog => Fault::RotLog { target },
@@ -488,20 +491,20 @@ impl PlanGenerator {
     }
 
     fn pause(&mut self, mean_ms: u64) -> u64 {
-        self.draws.range(mean_ms / 4 + 1, mean_ms * 7 / 4 + 1)
+        self.rng.range(mean_ms / 4 + 1, mean_ms * 7 / 4 + 1)
     }
 
     fn target(&mut self) -> Target {
-        match self.draws.below(10) {
+        match self.rng.below(10) {
             0..=3 => Target::Leader,
             4..=6 if self.voters > 1 => {
-                Target::Follower(self.draws.range(1, u64::from(self.voters) - 1) as u16)
+                Target::Follower(self.rng.range(1, u64::from(self.voters) - 1) as u16)
             }
-            _ => Target::Server(self.draws.range(1, u64::from(self.servers)) as u16),
+            _ => Target::Server(self.rng.range(1, u64::from(self.servers)) as u16),
         }
     }
 
-    /// Another target by name; at run time both may be the same server.
+    /// Picks a different target. At run time both may still resolve to the same server.
     fn other(&mut self, target: Target) -> Target {
         for _ in 0..8 {
             let other = self.target();
@@ -515,28 +518,28 @@ impl PlanGenerator {
     /// One side of a partition: not empty, and not all servers.
     fn side(&mut self) -> Vec<u16> {
         let mut all: Vec<u16> = (1..=self.servers).collect();
-        self.draws.shuffle(&mut all);
+        self.rng.shuffle(&mut all);
         let most = u64::from(self.servers).saturating_sub(1).max(1);
-        all.truncate(self.draws.range(1, most) as usize);
+        all.truncate(self.rng.range(1, most) as usize);
         all.sort_unstable();
         all
     }
 
     fn direction(&mut self) -> Direction {
-        [Direction::Both, Direction::Out, Direction::In][self.draws.weighted(&[6, 2, 2])]
+        [Direction::Both, Direction::Out, Direction::In][self.rng.weighted(&[6, 2, 2])]
     }
 
     fn death(&mut self) -> Death {
-        self.draws.pick(&[Death::Crash, Death::PowerCut])
+        self.rng.pick(&[Death::Crash, Death::PowerCut])
     }
 
     fn signed(&mut self, low: u64, high: u64) -> i64 {
-        let size = self.draws.log_range(low, high) as i64;
-        if self.draws.chance(500) { size } else { -size }
+        let size = self.rng.log_range(low, high) as i64;
+        if self.rng.chance(500) { size } else { -size }
     }
 }
 
-/// In how many of a thousand plans there is a fault of this family.
+/// The share of plans that contain a fault of this family, in thousandths.
 #[cfg(test)]
 fn share_with(family: super::Family, plans: &[Vec<PlannedFault>]) -> usize {
     let with = plans
@@ -568,7 +571,7 @@ mod tests {
     }
 
     #[test]
-    fn all_drawable_kinds_are_drawn_and_none_outside_the_fault_model() {
+    fn all_enabled_kinds_are_generated_and_none_outside_the_fault_model() {
         let plans = plans(INTENSITY_NORMAL);
         let mut kinds: Vec<&str> = plans.iter().flatten().map(|p| p.fault.kind()).collect();
         kinds.sort_unstable();
@@ -591,10 +594,10 @@ mod tests {
     }
 
     #[test]
-    fn drawn_plan_is_sorted() {
+    fn generated_plan_is_sorted() {
         for seed in 0..300 {
-            let drawn = Plain.generate(seed, 3000);
-            assert!(drawn.plan.is_sorted_by_key(|p| p.at_ms));
+            let generated = Plain.generate(seed, 3000);
+            assert!(generated.plan.is_sorted_by_key(|p| p.at_ms));
         }
     }
 }

@@ -1,11 +1,11 @@
 //! The plan: every fault of a run with its time.
 //!
-//! The plan only describes faults; the nemesis injects them if the damage budget allows it. Times
-//! count from the start of the fault phase. A target such as `leader` is resolved when the fault is
-//! injected, so removing one fault from a plan does not change the others.
+//! The plan only describes faults; the nemesis injects them if the corruption budget allows it.
+//! Times count from the start of the fault phase. A target such as `leader` is resolved when the
+//! fault is injected, so removing one fault from a plan does not change the others.
 //!
 //! The rows (D1 to D16) are those of the fault model in `docs/SIMULATION.md`. Faults outside the
-//! model exist for negative scenarios and are never drawn.
+//! model exist for negative scenarios and are never generated.
 
 pub mod generate;
 
@@ -18,9 +18,9 @@ use std::str::FromStr;
 pub struct PlannedFault {
     /// Milliseconds after the start of the fault phase.
     pub at_ms: u64,
-    /// Until the cut is healed, the server started again, or the disk works again. Damage with a
-    /// duration also kills the server for that time; without one, it waits until something reads
-    /// it. Ignored by faults that have no duration.
+    /// The time until the partition heals, the server restarts, or the disk recovers. Corruption
+    /// with a duration also kills the server for that time; without one, it stays latent until it
+    /// is read. Ignored by faults that have no duration.
     #[serde(default)]
     pub for_ms: u64,
     pub fault: Fault,
@@ -32,7 +32,7 @@ pub struct PlannedFault {
 pub enum Target {
     /// The running leader of the latest epoch; without one, the first running voter.
     Leader,
-    /// The n-th voter (from 1, sorted by number) that is not the leader.
+    /// The n-th voter (from 1, sorted by id) that is not the leader.
     Follower(u16),
     Server(u16),
 }
@@ -78,7 +78,7 @@ impl TryFrom<String> for Target {
     }
 }
 
-/// In which direction a link is cut.
+/// The direction in which a link is partitioned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
@@ -94,10 +94,10 @@ pub enum Direction {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Death {
-    /// Only the process (row D1): everything it wrote is still visible.
+    /// The process crashes (row D1). Everything it wrote is still visible.
     #[default]
     Crash,
-    /// The machine (row D2): the disk model decides what is left of unsynced writes.
+    /// The machine loses power (row D2). The disk model decides which unsynced writes survive.
     PowerCut,
 }
 
@@ -115,16 +115,17 @@ pub enum CrashPoint {
     InSnapshot,
     /// After a snapshot was renamed to its final name, before the directory is synced.
     AfterSnapshotRename,
-    /// After some more disk operations, whatever they are.
+    /// After a few more disk operations of any kind.
     AmongDiskOperations,
-    /// Soon after it has sent something while there was a change of its disk that it had not begun to sync.
+    /// Soon after the server has sent a message while its disk had a change that it had not begun
+    /// to sync.
     AfterUnsyncedMessage,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Fault {
-    /// Cuts these servers, and the clients with even numbers, off from the rest.
+    /// Partitions these servers and the even-numbered clients from the rest.
     PartitionHalves {
         side: Vec<u16>,
         /// `out`: the side receives but cannot send.
@@ -135,23 +136,24 @@ pub enum Fault {
     PartitionRing {},
     /// Two halves that are connected only by one server.
     PartitionBridge { centre: Target },
-    /// Cuts one server off from all other servers; clients still reach it.
+    /// Partitions one server from all other servers. Clients can still reach it.
     Isolate {
         target: Target,
         #[serde(default)]
         way: Direction,
     },
-    /// Replaces a leader that does not notice: it and `keeps` other servers are cut off from the
-    /// rest. The rest loses its connections to them at once and elects a new leader, while the old
-    /// one only sees silence and still believes to lead until its timeout. Clients are disconnected
-    /// from the old leader, and can reach both sides again after half of that timeout.
+    /// Deposes a leader without its knowledge: it and `keeps` other servers are partitioned from
+    /// the rest. The rest immediately lose their connections to them and elect a new leader, while
+    /// the old leader sees only unresponsive followers and keeps its role until its timeout.
+    /// Clients are disconnected from the old leader, and can reach both sides again after half of
+    /// that timeout.
     Depose {
         target: Target,
         /// How many servers stay with the old leader, observers first. Fewer, if the other side
         /// would have no quorum.
         keeps: u16,
     },
-    /// Cuts the link between two servers.
+    /// Partitions two servers from each other.
     CutLink {
         a: Target,
         b: Target,
@@ -159,36 +161,37 @@ pub enum Fault {
         #[serde(default)]
         way: Direction,
     },
-    /// Cuts one server off from all clients.
+    /// Partitions one server from all clients.
     CutClients {
         target: Target,
         /// `out` is from the server to the clients.
         #[serde(default)]
         way: Direction,
     },
-    /// Delays everything from and to a server.
+    /// Delays all traffic from and to a server.
     LatencySpike {
         target: Target,
-        /// Largest additional delay.
+        /// Maximum additional delay.
         extra_us: u64,
     },
-    /// Holds everything on a link and delivers it at the end.
+    /// Holds all traffic on a link and delivers it when the fault ends.
     Clog { a: Target, b: Target },
     /// Breaks every connection of a server, some in the middle of a frame.
     BreakConnections { target: Target },
-    /// One end of the connections between two servers loses them; the other end is not told.
+    /// Makes the connections between two servers half-open: one end loses them, and the other is
+    /// not notified.
     HalfOpen { target: Target, other: Target },
     /// A server refuses new connections.
     RefuseConnects { target: Target },
-    /// Flips bits in what one server sends to another.
+    /// Flips bits in the traffic from one server to another.
     CorruptBytes { from: Target, to: Target },
-    /// Kills a server and starts it again.
+    /// Kills a server and restarts it.
     Kill {
         target: Target,
         #[serde(default)]
         death: Death,
     },
-    /// Sends a server SIGTERM. It is started again after it has exited.
+    /// Sends SIGTERM to a server, and restarts it after it has exited.
     Terminate { target: Target },
     /// No host name resolves.
     NameOutage {
@@ -196,7 +199,7 @@ pub enum Fault {
         #[serde(default)]
         hangs: bool,
     },
-    /// Kills all servers at the same time and starts them again.
+    /// Kills all servers at the same time and restarts them.
     KillAll {
         #[serde(default)]
         death: Death,
@@ -207,52 +210,52 @@ pub enum Fault {
         #[serde(default)]
         death: Death,
         times: u64,
-        /// How long it runs between two kills.
+        /// How long the server runs between two kills.
         up_ms: u64,
     },
-    /// Kills a server the next time it reaches this point. The fault is skipped if it does not
-    /// before the duration ends.
+    /// Kills a server the next time it reaches this point. The fault is skipped if the server does
+    /// not reach the point within the duration.
     KillAt {
         target: Target,
         point: CrashPoint,
         #[serde(default)]
         death: Death,
-        /// So often, each time after it has been started again.
+        /// The number of kills. The crash point is armed again after each restart.
         #[serde(default = "once", skip_serializing_if = "is_once")]
         times: u64,
     },
-    /// Stops a process and lets it continue later.
+    /// Pauses a process and resumes it later.
     Pause { target: Target },
     /// The next sync of the log fails (row D5).
     FsyncError { target: Target },
-    /// The next write to the log fails, possibly after a part was written (row D6).
+    /// The next write to the log fails, possibly after a partial write (row D6).
     WriteError { target: Target },
     /// The disk is full (row D7).
     DiskFull { target: Target },
     /// The disk is slow (row D8).
     SlowDisk {
         target: Target,
-        /// Largest additional time per operation.
+        /// Maximum additional latency per operation.
         #[serde(default = "slow_disk_us")]
         extra_us: u64,
     },
     /// The disk completes no operation (row D8).
     StuckDisk { target: Target },
-    /// Damages a durable log record whose existence a later record proves (row D10).
+    /// Corrupts a log record that a later record proves to have been durable (row D10).
     RotLog { target: Target },
-    /// Damages a snapshot (row D11).
+    /// Corrupts a snapshot (row D11).
     RotSnapshot { target: Target },
-    /// Damages one of the two epoch copies (row D12).
+    /// Corrupts one of the two epoch copies (row D12).
     RotEpoch { target: Target },
-    /// A write went to the wrong place: the intended place has old data, another place was
-    /// overwritten (row D13).
+    /// A misdirected write (row D13): the intended location keeps old data, and another location is
+    /// overwritten.
     Misdirect { target: Target },
-    /// Kills the server and starts it again with an empty disk (row D15).
+    /// Kills the server and restarts it with an empty disk (row D15).
     ReplaceDisk { target: Target },
     /// Moves the wall clock.
     WallJump {
         target: Target,
-        /// Forwards or backwards.
+        /// The offset; a negative value moves the clock backwards.
         by_ms: i64,
     },
     /// Makes the clocks run fast or slow.
@@ -261,8 +264,8 @@ pub enum Fault {
         /// Parts per million.
         ppm: i64,
     },
-    /// Negative (row D16): at the end of the duration the machine loses power and comes back with
-    /// its whole disk as it was at the beginning.
+    /// Rolls a disk back (row D16), for negative scenarios only. At the end of the duration the
+    /// machine loses power and restarts with the disk as it was at the start of the fault.
     Rollback { target: Target },
 }
 
@@ -366,7 +369,8 @@ impl Fault {
         }
     }
 
-    /// True if it damages durable bytes of one server; the damage budget has to allow it.
+    /// True if the fault corrupts durable bytes of one server, and thus needs the approval of the
+    /// corruption budget.
     pub fn damages_disk(&self) -> bool {
         matches!(
             self,
@@ -430,7 +434,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn target_reads_back_from_its_text() {
+    fn target_round_trips_through_its_text() {
         for target in [Target::Leader, Target::Follower(2), Target::Server(5)] {
             assert_eq!(target.to_string().parse(), Ok(target));
         }

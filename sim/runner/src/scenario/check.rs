@@ -1,4 +1,5 @@
-//! The limits of a scenario's values, each by itself, and faults that do nothing.
+//! Validates a scenario: checks each value against its limits, and detects faults that would have
+//! no effect.
 
 use super::types::{INTENSITY_PERMILLE_MAX, Scenario};
 use crate::plan::{CrashPoint, Fault, Target};
@@ -8,22 +9,23 @@ use std::fmt;
 
 /// Limit for voters, and for observers.
 const SERVERS_MAX: u64 = 9;
-/// One virtual day, for every time in milliseconds. Also the longest delay of a fault, in microseconds.
+/// One virtual day: the limit for every time in milliseconds. Also the limit for the delay of a
+/// fault, in microseconds.
 pub const MS_MAX: u64 = 86_400_000;
-/// Limit for sizes without another one.
+/// Default limit for sizes.
 pub const SIZE_MAX: u64 = 1 << 30;
 const FAULTS_MAX: u64 = 10_000;
 /// Ten years.
 const WALL_JUMP_MS_MAX: u64 = 315_360_000_000;
-/// Farther than any two places on Earth.
+/// Exceeds the round-trip time between any two places on Earth.
 const ROUND_TRIP_MS_MAX: u64 = 500;
-/// Largest speed error of a clock, parts per million.
+/// Maximum clock drift, in parts per million.
 pub const DRIFT_PPM_MAX: u64 = 50_000;
 
-/// A value that cannot be used.
+/// An invalid value.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Problem {
-    /// Its keys in the file, for example `plan[2].fault.target`.
+    /// The path of the value in the file, for example `plan[2].fault.target`.
     pub(super) key: String,
     pub(super) what: String,
 }
@@ -41,17 +43,18 @@ impl fmt::Display for Problem {
     }
 }
 
-/// What is wrong with a scenario.
+/// The validation errors of a scenario.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Problems(pub(super) Vec<Problem>);
 
 impl Problems {
-    /// `key` is the place in the file: `plan[2].fault.target`.
+    /// Adds an error. `key` is the path in the file, for example `plan[2].fault.target`.
     pub fn add(&mut self, key: impl Into<String>, what: impl Into<String>) {
         self.0.push(Problem::new(key, what));
     }
 
-    /// Adds each value that is not within its limits: name, value, lowest, highest.
+    /// Adds an error for each value that is out of range. Each tuple is name, value, minimum,
+    /// maximum.
     pub fn add_beyond(&mut self, section: &str, values: &[(&str, u64, u64, u64)]) {
         for (name, value, low, high) in values {
             if !(low..=high).contains(&value) {
@@ -62,7 +65,7 @@ impl Problems {
         }
     }
 
-    /// Adds each of the servers that the cluster does not have.
+    /// Adds an error for each server id that is not in the cluster.
     pub fn add_unknown(&mut self, key: &str, servers: &[u16], cluster: Cluster) {
         for id in servers {
             if !(1..=cluster.servers()).contains(id) {
@@ -73,7 +76,7 @@ impl Problems {
     }
 }
 
-/// Every value outside of its limits.
+/// Reports every value that is out of range.
 pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
     let cluster = scenario.cluster;
     let (voters, observers) = (cluster.voters.into(), cluster.observers.into());
@@ -146,7 +149,7 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
     );
 }
 
-/// Every fault and link that does not fit a cluster.
+/// Reports every fault and link that does not fit the cluster.
 pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problems: &mut Problems) {
     for (index, link) in scenario.network.links.iter().enumerate() {
         let key = format!("network.links[{index}]");
@@ -164,7 +167,8 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
     });
     if let Some((a, b, times)) = clash.into_iter().next() {
         let what = format!(
-            "servers {a} and {b} cannot be both {times:?} ms apart: name fewer servers in one of the links"
+            "servers {a} and {b} have conflicting round-trip times {times:?} ms: name fewer \
+             servers in one of the links"
         );
         problems.add("network.links", what);
     }
@@ -202,7 +206,7 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
     }
 }
 
-/// Every fault and link that would do nothing.
+/// Reports every fault and link that would have no effect.
 pub(super) fn check_effects<S>(
     scenario: &Scenario<S>,
     cluster: Cluster,
@@ -242,7 +246,7 @@ pub(super) fn check_effects<S>(
                 && nth >= cluster.voters
             {
                 let what = format!(
-                    "there is no {target}; {}, one of them leads",
+                    "there is no {target}; {}, and one voter is the leader",
                     size_of(cluster)
                 );
                 problems.add(format!("plan[{index}].fault"), what);
@@ -251,7 +255,7 @@ pub(super) fn check_effects<S>(
         if let Fault::KillAt { point, .. } = &planned.fault
             && !crash_points.contains(point)
         {
-            let what = format!("this program has only the crash points {crash_points:?}");
+            let what = format!("this system has only the crash points {crash_points:?}");
             problems.add(format!("plan[{index}].fault.point"), what);
         }
         if planned.for_ms == 0 && needs_duration(&planned.fault) {
@@ -261,7 +265,7 @@ pub(super) fn check_effects<S>(
     }
 }
 
-/// True for faults that do nothing if they end at once.
+/// True for faults that have no effect if their duration is zero.
 fn needs_duration(fault: &Fault) -> bool {
     !matches!(
         fault,

@@ -1,7 +1,7 @@
-//! Scenarios as TOML files. What a file does not set is drawn from the seed.
+//! Scenarios as TOML files. Values that a file does not set are generated from the seed.
 //!
-//! Everything that is wrong with a file is reported at once, each with its line. A file written by
-//! [`Scenario::to_toml`] reads back equal.
+//! All errors in a file are reported together, each with its line number. A file written by
+//! [`Scenario::to_toml`] reads back as an equal scenario.
 
 use super::check::{Problem, Problems, check, check_effects, check_servers};
 use super::types::{INTENSITY_NORMAL, Scenario};
@@ -16,7 +16,7 @@ use thiserror::Error;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
-/// Why a file cannot be used as a scenario: one line for each mistake.
+/// Why a file is not a valid scenario, with one line per error.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub struct ScenarioError(Vec<String>);
 
@@ -30,7 +30,7 @@ impl fmt::Display for ScenarioError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.as_slice() {
             [single] => f.write_str(single),
-            several => write!(f, "{} mistakes\n  {}", several.len(), several.join("\n  ")),
+            several => write!(f, "{} errors\n  {}", several.len(), several.join("\n  ")),
         }
     }
 }
@@ -39,7 +39,7 @@ impl fmt::Display for ScenarioError {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ScenarioFile {
     table: Table,
-    /// Where each key is, with its tables: `plan[2].fault.target`.
+    /// The line number of each key path, such as `plan[2].fault.target`.
     lines: BTreeMap<String, usize>,
 }
 
@@ -48,7 +48,7 @@ impl ScenarioFile {
     pub fn parse(text: &str) -> Result<ScenarioFile, ScenarioError> {
         let line = |error: &toml::de::Error| line_of(text, error.span().map_or(0, |at| at.start));
         let malformed = |mut errors: Vec<toml::de::Error>| {
-            // What follows in a line is mostly a consequence.
+            // Further errors on the same line are usually consequences of the first.
             errors.dedup_by_key(|error| line(error));
             let texts = errors.iter();
             let texts = texts.map(|e| format!("line {}: {}", line(e), one_line(e.message())));
@@ -87,17 +87,17 @@ impl ScenarioFile {
             return Ok(None);
         };
         let only = Table::from_iter([(key.to_string(), value.clone())]);
-        let drawn = table_of(&system.draw(0));
-        // The whole file, so that its other mistakes are reported, too.
-        let read = overlay(&drawn, &only);
+        let generated = table_of(&system.draw(0));
+        // On failure, validate the whole file so that its other errors are reported too.
+        let read = overlay(&generated, &only);
         let read = read.or_else(|_| self.complete(system, 0, INTENSITY_NORMAL))?;
         Ok(Some(get(&read)))
     }
 
-    /// The scenario with the values of the file, and everything else drawn from `seed`.
+    /// Builds the scenario from the values of the file, and generates everything else from `seed`.
     ///
-    /// The plan is generated last, for the cluster and phases that the file asks for. A list
-    /// (`workloads`, `plan`) replaces the drawn one as a whole.
+    /// The plan is generated last, for the cluster and phases that the file specifies. A list
+    /// (`workloads`, `plan`) replaces the generated list as a whole.
     pub fn complete<S: System>(
         &self,
         system: &S,
@@ -140,27 +140,28 @@ impl ScenarioFile {
         Ok(scenario)
     }
 
-    /// The drawn scenario with the values of the file, except for those of a wrong type.
+    /// Overlays the generated scenario with the values of the file, skipping values of the wrong
+    /// type.
     fn read<S: System>(
         &self,
         system: &S,
         seed: u64,
         intensity_permille: u32,
     ) -> Result<(Scenario<S::Settings>, Problems), ScenarioError> {
-        let drawn = table_of(&system.draw(seed));
+        let generated = table_of(&system.draw(seed));
         let mut problems = Vec::new();
-        let mut scenario = match overlay(&drawn, &self.table) {
+        let mut scenario = match overlay(&generated, &self.table) {
             Ok(scenario) => scenario,
             Err(error) => {
-                problems = mistakes::<S::Settings>(&drawn, &self.table);
+                problems = find_errors::<S::Settings>(&generated, &self.table);
                 if problems.is_empty() {
-                    return Err(ScenarioError(vec![in_plain_words(error.message())]));
+                    return Err(ScenarioError(vec![in_toml_terms(error.message())]));
                 }
                 let mut rest = self.table.clone();
                 for problem in &problems {
                     take_out(&mut rest, &problem.key);
                 }
-                overlay(&drawn, &rest).map_err(|_| self.error(&problems))?
+                overlay(&generated, &rest).map_err(|_| self.error(&problems))?
             }
         };
         scenario.seed = seed;
@@ -168,7 +169,7 @@ impl ScenarioFile {
         Ok((scenario, Problems(problems)))
     }
 
-    /// Sorted by line. A missing key has the line of its table.
+    /// Builds an error sorted by line. A missing key is reported at the line of its table.
     fn error(&self, problems: &[Problem]) -> ScenarioError {
         let line_of = |key: &str| {
             let ends = key.match_indices(['.', '[']).map(|(at, _)| at);
@@ -186,12 +187,13 @@ impl ScenarioFile {
 }
 
 impl<T: Serialize + DeserializeOwned> Scenario<T> {
-    /// A file that sets every value.
+    /// Serializes the scenario as a file that sets every value.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("a scenario is made of numbers, names, tables and lists")
+        toml::to_string(self).expect("a scenario can be serialized as TOML")
     }
 
-    /// Reads a file that sets every value. It may be older than what [`System::check_sense`] demands.
+    /// Reads a file that sets every value. [`System::check_sense`] is skipped, because the file may
+    /// predate its rules.
     pub fn from_toml(
         system: &impl System<Settings = T>,
         text: &str,
@@ -202,14 +204,15 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
         add_missing("", &table_of(&scenario), &file.table, &mut problems);
         check_all(system, &scenario, scenario.cluster, &mut problems);
-        match problems.0.is_empty() {
-            true => Ok(scenario),
-            false => Err(file.error(&problems.0)),
+        if problems.0.is_empty() {
+            Ok(scenario)
+        } else {
+            Err(file.error(&problems.0))
         }
     }
 }
 
-/// Adds every value that a file should have and does not. A missing list is an empty one.
+/// Reports every required value that the file lacks. A missing list counts as empty.
 fn add_missing(path: &str, whole: &Table, file: &Table, problems: &mut Problems) {
     for (name, value) in whole {
         match (value, file.get(name)) {
@@ -238,22 +241,23 @@ fn table_of<T: Serialize>(scenario: &Scenario<T>) -> Table {
     Table::try_from(scenario).expect("a struct is written as a table")
 }
 
-/// The drawn scenario with the values of `file`.
+/// Overlays the generated scenario with the values of `file`.
 ///
 /// # Errors
 ///
-/// The first mistake in the file.
+/// Returns the first error in the file.
 fn overlay<T: DeserializeOwned>(
-    drawn: &Table,
+    generated: &Table,
     file: &Table,
 ) -> Result<Scenario<T>, toml::de::Error> {
-    fn replace(drawn: &mut Table, file: &Table) -> Result<(), toml::de::Error> {
+    fn replace(generated: &mut Table, file: &Table) -> Result<(), toml::de::Error> {
         for (key, value) in file {
-            match (drawn.get_mut(key), value) {
+            match (generated.get_mut(key), value) {
                 (None, _) => {
-                    let known: Vec<String> = drawn.keys().map(|key| format!("`{key}`")).collect();
+                    let known: Vec<String> =
+                        generated.keys().map(|key| format!("`{key}`")).collect();
                     let known = known.join(", ");
-                    // As the decoder says it.
+                    // Use the same wording as the deserializer.
                     return Err(toml::de::Error::custom(format!(
                         "unknown field `{key}`, expected one of {known}"
                     )));
@@ -264,24 +268,25 @@ fn overlay<T: DeserializeOwned>(
         }
         Ok(())
     }
-    let mut whole = drawn.clone();
+    let mut whole = generated.clone();
     replace(&mut whole, file)?;
     Value::Table(whole).try_into()
 }
 
-/// Every value of a file that is wrong by itself, and every incomplete element of a list.
-fn mistakes<T: DeserializeOwned>(drawn: &Table, file: &Table) -> Vec<Problem> {
+/// Finds every value of a file that is invalid on its own, and every incomplete list element.
+fn find_errors<T: DeserializeOwned>(generated: &Table, file: &Table) -> Vec<Problem> {
     let mut problems: Vec<Problem> = Vec::new();
     for (key, part) in parts(file) {
-        let Err(error) = overlay::<T>(drawn, &part) else {
+        let Err(error) = overlay::<T>(generated, &part) else {
             continue;
         };
         let is_element = key.ends_with(']');
-        let problem = Problem::new(key, in_plain_words(error.message()));
-        let is_known = problems.iter().any(|known| match is_element {
-            true => known.key.starts_with(&problem.key),
-            // An unknown `kind` is found again with every value beside it.
-            false => {
+        let problem = Problem::new(key, in_toml_terms(error.message()));
+        let is_known = problems.iter().any(|known| {
+            if is_element {
+                known.key.starts_with(&problem.key)
+            } else {
+                // An unknown `kind` is reported again for each of its sibling values.
                 let table = known.key.strip_suffix("kind");
                 table.is_some_and(|table| problem.key.starts_with(table))
                     && known.what == problem.what
@@ -294,8 +299,9 @@ fn mistakes<T: DeserializeOwned>(drawn: &Table, file: &Table) -> Vec<Problem> {
     problems
 }
 
-/// Each value of a table by itself, and after the values of a list's element the element. The `kind`
-/// of a table comes first, and stays beside each of its values.
+/// Splits a table into one part per value. The values of a list element are followed by the element
+/// as a whole. The `kind` of a table comes first, and is included in the part of each sibling
+/// value.
 fn parts(table: &Table) -> Vec<(String, Table)> {
     let kind = table.get_key_value("kind");
     let others = table.iter().filter(|(key, _)| *key != "kind");
@@ -331,8 +337,8 @@ fn parts(table: &Table) -> Vec<(String, Table)> {
     all
 }
 
-/// Removes a value, so that the rest can be checked. In the plan and in the links, which need most of
-/// their values, the whole element is replaced by one that fits every scenario.
+/// Removes a value, so that the rest can be checked. In the plan and the links, where most values
+/// are required, the whole element is replaced by one that is valid in every scenario.
 fn take_out(table: &mut Table, key: &str) {
     const FAULT: &str = "at_ms = 0\nfor_ms = 1\nfault = { kind = 'partition-ring' }";
     const LINK: &str = "servers = []\nround_trip_ms = 0";
@@ -344,8 +350,12 @@ fn take_out(table: &mut Table, key: &str) {
         (value, _) => value,
     };
     match (value, name) {
-        (Some(fault), "plan") => *fault = Value::Table(toml::from_str(FAULT).expect("it is TOML")),
-        (Some(link), "links") => *link = Value::Table(toml::from_str(LINK).expect("it is TOML")),
+        (Some(fault), "plan") => {
+            *fault = Value::Table(toml::from_str(FAULT).expect("the constant is valid TOML"))
+        }
+        (Some(link), "links") => {
+            *link = Value::Table(toml::from_str(LINK).expect("the constant is valid TOML"))
+        }
         (Some(Value::Table(inner)), _) if !rest.is_empty() => take_out(inner, rest),
         _ => _ = table.remove(name),
     }
@@ -353,8 +363,8 @@ fn take_out(table: &mut Table, key: &str) {
 
 const MISSING: &str = "is missing";
 
-/// The decoder speaks of Rust's types.
-fn in_plain_words(message: &str) -> String {
+/// Rewrites a deserializer error, which refers to Rust types, in terms of TOML.
+fn in_toml_terms(message: &str) -> String {
     let message = one_line(message);
     if let Some(key) = message.strip_prefix("missing field ") {
         return format!("{key} {MISSING}");
@@ -364,14 +374,14 @@ fn in_plain_words(message: &str) -> String {
     };
     let expected = match expected {
         "u16" => "an integer from 0 to 65535",
-        "u32" | "u64" => "an integer from 0",
+        "u32" | "u64" => "a non-negative integer",
         "i64" => "an integer",
         "a sequence" => "a list",
         _ if expected.starts_with("struct") || expected.contains("enum") => "a table",
         other => other,
     };
     match found.split_once('`') {
-        Some(("unknown field ", _)) => format!("no such key, only {expected}"),
+        Some(("unknown field ", _)) => format!("unknown key, expected {expected}"),
         Some(("unknown variant ", name)) => format!("must be {expected}, not `{name}"),
         _ => {
             let found = found.split_once(": ").map_or(found, |(_, value)| value);

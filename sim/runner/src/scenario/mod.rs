@@ -1,8 +1,8 @@
-//! A scenario: everything a run depends on, as plain data.
+//! A scenario: everything that a run depends on, as plain data.
 //!
-//! It is complete before the run starts, and it is what is run, saved and shrunk, not the seed. The
-//! same seed, file and intensity give the same scenario in every build; a scenario that is written
-//! to a file and read again is equal.
+//! The scenario is complete before the run starts. It is the scenario, not the seed, that is run,
+//! saved and shrunk. The same seed, file and intensity give the same scenario in every build, and a
+//! scenario survives a round trip through a file unchanged.
 
 mod check;
 mod draw;

@@ -6,21 +6,24 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-impl<S: fmt::Display> fmt::Display for Scenario<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(
-            f,
-            "scenario   seed {}, intensity {}",
-            self.seed,
-            permille(self.intensity_permille)
-        )?;
-        match (self.cluster.voters, self.cluster.observers) {
-            (servers, 0) => writeln!(f, "ensemble   {}", counted(servers, "server")),
+impl<S> Scenario<S> {
+    /// Two lines that identify the run: its seed and intensity, and the size of the ensemble.
+    pub fn headline(&self) -> String {
+        let ensemble = match (self.cluster.voters, self.cluster.observers) {
+            (servers, 0) => counted(servers, "server"),
             (voters, observers) => {
                 let voters = counted(voters, "voter");
-                writeln!(f, "ensemble   {voters}, {}", counted(observers, "observer"))
+                format!("{voters}, {}", counted(observers, "observer"))
             }
-        }?;
+        };
+        let (seed, intensity) = (self.seed, permille(self.intensity_permille));
+        format!("scenario   seed {seed}, intensity {intensity}\nensemble   {ensemble}")
+    }
+}
+
+impl<S: fmt::Display> fmt::Display for Scenario<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.headline())?;
         if self.cluster.spares > 0 {
             writeln!(f, "spares     {}", counted(self.cluster.spares, "machine"))?;
         }
@@ -33,19 +36,20 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
             self.network.window_bytes
         )?;
         for link in &self.network.links {
-            let to = match link.to.is_empty() {
-                true => "all others".into(),
-                false => format!("{:?}", link.to),
+            let to = if link.to.is_empty() {
+                "all others".into()
+            } else {
+                format!("{:?}", link.to)
             };
             let (servers, round_trip_ms) = (&link.servers, link.round_trip_ms);
             writeln!(
                 f,
-                "link       servers {servers:?} to {to}: {round_trip_ms} ms more for a round trip"
+                "link       servers {servers:?} to {to}: {round_trip_ms} ms extra round-trip time"
             )?;
         }
         writeln!(
             f,
-            "disk       write {}, sync {}; clocks off {} ms, drift {} ppm",
+            "disk       write {}, sync {}; clock offset {} ms, drift {} ppm",
             latency(self.disk.write),
             latency(self.disk.sync),
             self.clock.wall_offset_ms_max,
@@ -77,7 +81,7 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
     }
 }
 
-/// Thousandths as a decimal number.
+/// Formats thousandths as a decimal number.
 pub fn permille(value: u32) -> String {
     let text = format!("{}.{:03}", value / 1000, value % 1000);
     text.trim_end_matches('0').trim_end_matches('.').to_string()
@@ -91,20 +95,20 @@ fn latency(latency: Latency) -> String {
     )
 }
 
-/// A path as one word of a shell command.
+/// Quotes a path as one word of a shell command.
 pub fn quoted(path: &str) -> String {
-    // It only fails for a zero byte, which no path has.
+    // Quoting fails only for a NUL byte, which no path contains.
     shlex::try_quote(path).map_or_else(|_| path.to_string(), |word| word.into_owned())
 }
 
-/// The name of this program, as cargo knows it.
+/// The name of this binary, as cargo knows it.
 pub fn program() -> String {
     let path = std::env::args_os().next().unwrap_or_default();
     let name = Path::new(&path).file_stem();
     name.map_or_else(String::new, |name| name.to_string_lossy().into_owned())
 }
 
-/// Begins the commands that are printed, which can be pasted.
+/// The prefix of printed commands, which makes them ready to paste into a shell.
 pub fn command() -> String {
     let path = std::env::args_os().next().unwrap_or_default();
     let is_example = Path::new(&path)
@@ -114,13 +118,13 @@ pub fn command() -> String {
     format!("cargo run --release --{kind} {} --", program())
 }
 
-/// The command that repeats a run.
+/// The command that replays a run.
 pub fn replay_line<S>(scenario: &Scenario<S>, file: Option<&str>) -> String {
     let mut line = format!("{} --seed {}", command(), scenario.seed);
     if let Some(file) = file {
         line.push_str(&format!(" --scenario {}", quoted(file)));
     }
-    // The file may set another one.
+    // The file may set a different intensity.
     if file.is_some() || scenario.intensity_permille != INTENSITY_NORMAL {
         let intensity = permille(scenario.intensity_permille);
         line.push_str(&format!(" --intensity {intensity}"));
@@ -138,7 +142,7 @@ mod tests {
     fn replay_line_can_be_pasted_whatever_the_path() {
         let scenario = Plain.generate(7, 1500);
         let line = replay_line(&scenario, Some("my runs/it's.toml"));
-        let words = shlex::split(&line).expect("a shell can read it");
+        let words = shlex::split(&line).expect("the line is valid shell syntax");
         let end = [
             "--seed",
             "7",

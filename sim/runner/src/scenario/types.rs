@@ -9,14 +9,14 @@ pub const INTENSITY_NORMAL: u32 = 1000;
 /// A hundred times the normal intensity.
 pub const INTENSITY_PERMILLE_MAX: u32 = 100_000;
 
-/// The input of one run. `S` is what only the system under test has.
+/// The input of one run. `S` holds the settings that are specific to the system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Scenario<S> {
     /// Source of everything that the scenario file does not set, and of all random choices during
     /// the run.
     #[serde(with = "seed_text")]
     pub seed: u64,
-    /// How many faults the plan has, in thousandths of the normal.
+    /// The number of faults in the plan, in thousandths of the normal number.
     pub intensity_permille: u32,
     pub cluster: Cluster,
     #[serde(flatten)]
@@ -29,7 +29,7 @@ pub struct Scenario<S> {
     pub plan: Vec<PlannedFault>,
 }
 
-/// Of a system that scenarios say nothing more about.
+/// The settings of a system that has no settings of its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct NoSettings {}
 
@@ -46,21 +46,23 @@ pub struct Network {
     pub peers: Latency,
     /// Between clients and servers.
     pub clients: Latency,
-    /// What is far apart. Of several links between two servers, the one that names the fewest pairs counts.
+    /// Long-distance links. If several links connect two servers, the one that covers the fewest
+    /// pairs applies.
     #[serde(default)]
     pub links: Vec<Link>,
     /// Unacknowledged bytes on one connection before its writer has to wait.
     pub window_bytes: u64,
-    /// Longest time until one end notices that its connection broke.
+    /// Maximum time until one end detects that its connection is broken.
     pub notice_ms_max: u64,
 }
 
-/// Servers that are far from others for the whole run, with the clients near them.
+/// Extra latency between two groups of servers for the whole run. It also applies to the clients
+/// near those servers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Link {
     pub servers: Vec<u16>,
-    /// The servers at the other end. Empty: all others.
+    /// The servers at the other end; all other servers if empty.
     #[serde(default)]
     pub to: Vec<u16>,
     /// Added to the latencies of the network, half of it in each direction.
@@ -68,14 +70,14 @@ pub struct Link {
 }
 
 impl Network {
-    /// The round trip that links add between two servers. `None` is the place of clients that are near no
-    /// server in particular: the other end of links to all others.
+    /// The round-trip time that links add between two servers. `None` is the location of clients
+    /// that are not near any particular server, at the far end of every link whose `to` is empty.
     pub fn round_trip_ms(&self, a: Option<u16>, b: Option<u16>) -> u64 {
         let link = self.narrowest_links(a, b).next();
         link.map_or(0, |link| link.round_trip_ms)
     }
 
-    /// Those that name the fewest pairs of servers, of the links between two places.
+    /// Returns the links between two locations that cover the fewest pairs of servers.
     pub fn narrowest_links(&self, a: Option<u16>, b: Option<u16>) -> impl Iterator<Item = &Link> {
         let joins = move |link: &&Link| {
             let here = |place: Option<u16>| place.is_some_and(|id| link.servers.contains(&id));
@@ -101,7 +103,7 @@ impl Network {
 pub struct Latency {
     pub base_us: u64,
     pub spread_us: u64,
-    /// In how many of a thousand cases the tail is added.
+    /// The probability that the tail is added, in thousandths.
     pub tail_permille: u64,
     pub tail_us: u64,
 }
@@ -117,9 +119,9 @@ pub struct DiskLatency {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockSkew {
-    /// Largest initial error of a server's wall clock.
+    /// Maximum initial offset of a server's wall clock.
     pub wall_offset_ms_max: u64,
-    /// Largest initial speed error of a server's clocks, parts per million.
+    /// Maximum initial drift of a server's clocks, in parts per million.
     pub drift_ppm_max: u64,
 }
 

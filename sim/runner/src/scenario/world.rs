@@ -8,13 +8,14 @@ use gamekeeper_world::{DiskConfig, HostId, LatencyModel, NetConfig, World, World
 
 const NS_PER_MS: u64 = 1_000_000;
 const LOG_LINES_MAX: usize = 200_000;
-/// How many of a thousand writes to a connection accept only a part of the data.
+/// The probability that a write to a connection accepts only part of the data, in thousandths.
 const SHORT_WRITE_PERMILLE: u64 = 20;
-/// After a cut is healed, held data is sent again within this time.
+/// After a partition heals, held data is retransmitted within this time.
 const RETRANSMIT_NS_MAX: u64 = 500_000_000;
 
 impl<S> Scenario<S> {
-    /// Only connections to the `corruptible_ports` may have flipped bits.
+    /// Builds the world configuration. Only connections to `corruptible_ports` may have flipped
+    /// bits.
     pub fn world(&self, corruptible_ports: (u16, u16), keep: Keep) -> WorldConfig {
         WorldConfig {
             seed: self.seed,
@@ -39,7 +40,8 @@ impl<S> Scenario<S> {
         }
     }
 
-    /// Each client has the server that it is near, if not all.
+    /// Sets the latencies of all routes. Each client is paired with the server that it is near, or
+    /// with `None` if it is equally near all servers.
     pub fn set_latencies(
         &self,
         world: &World,
@@ -65,13 +67,14 @@ impl<S> Scenario<S> {
         }
     }
 
-    /// Sets the initial errors of all servers' clocks; returns the drift of each.
+    /// Sets the initial offset and drift of every server's clocks. Returns the drift of each
+    /// server.
     pub fn set_clocks(&self, world: &World, servers: &[HostId]) -> Vec<i64> {
         let clock = self.clock;
-        let mut draws = fork(self.seed, "clocks");
+        let mut rng = fork(self.seed, "clocks");
         let mut either_way = |most: u64| {
-            let size = draws.below(most + 1) as i64;
-            if draws.chance(500) { size } else { -size }
+            let size = rng.below(most + 1) as i64;
+            if rng.chance(500) { size } else { -size }
         };
         let mut drifts = Vec::new();
         for server in servers {

@@ -23,7 +23,7 @@ pub enum Obstacle {
 }
 
 const NO_QUORUM: Obstacle = Obstacle::Temporary("no quorum would remain");
-const WRONG_SIZE: Obstacle = Obstacle::Lasting("not possible with this many voters");
+const WRONG_SIZE: Obstacle = Obstacle::Lasting("not possible with this number of voters");
 
 type Steps = Result<Vec<Step>, Obstacle>;
 
@@ -33,7 +33,7 @@ struct Situation<'s> {
     state: &'s mut RunState,
     nemesis: &'s Nemesis,
     /// Depends only on the seed and the action, so the shrinker can remove other actions.
-    draws: RandomStream,
+    rng: RandomStream,
     current: Roster,
 }
 
@@ -46,7 +46,7 @@ impl Operator {
             current: state.deployment.desired.clone(),
             state: &mut state,
             nemesis,
-            draws: fork(scenario.seed, &format!("operator {:?}", planned.action)),
+            rng: fork(scenario.seed, &format!("operator {:?}", planned.action)),
         };
         situation.expand(planned.action)
     }
@@ -85,7 +85,7 @@ impl Situation<'_> {
         }
     }
 
-    /// The member that a target means.
+    /// Resolves a target to a member.
     fn member(&self, target: Target) -> ServerId {
         let server = ServerId(self.nemesis.resolve(target));
         if self.current.contains(server) {
@@ -97,7 +97,7 @@ impl Situation<'_> {
 
     fn shuffled(&mut self, servers: impl IntoIterator<Item = ServerId>) -> Vec<ServerId> {
         let mut servers: Vec<ServerId> = servers.into_iter().collect();
-        self.draws.shuffle(&mut servers);
+        self.rng.shuffle(&mut servers);
         servers
     }
 
@@ -115,16 +115,16 @@ impl Situation<'_> {
 
     fn can_lose(&self, servers: &[ServerId]) -> bool {
         self.state
-            .survives(|id| servers.contains(&id) || self.nemesis.is_damaged(id.0))
+            .survives(|id| servers.contains(&id) || self.nemesis.is_corrupt(id.0))
     }
 
     fn downtime(&mut self) -> Step {
-        Step::Sleep(self.draws.log_range(5, 600))
+        Step::Sleep(self.rng.log_range(5, 600))
     }
 
-    /// Restarts a server, with a step while it is down.
+    /// Restarts a server, performing `step` while it is down.
     fn restart(&mut self, server: ServerId, step: Step) -> [Step; 5] {
-        let ready = Step::AwaitServing(server, self.draws.log_range(50, READY_MS_MAX));
+        let ready = Step::AwaitServing(server, self.rng.log_range(50, READY_MS_MAX));
         [
             Step::Stop(server),
             step,
@@ -136,7 +136,7 @@ impl Situation<'_> {
 
     fn add(&mut self, count: u16, absentee: bool) -> Steps {
         let mut outsiders = self.outsiders();
-        outsiders.sort_by_key(|id| self.nemesis.is_damaged(id.0));
+        outsiders.sort_by_key(|id| self.nemesis.is_corrupt(id.0));
         let count = usize::from(count).min(VOTERS_MAX.saturating_sub(self.current.voters.len()));
         let mut next = self.current.clone();
         next.voters.extend(outsiders.into_iter().take(count));
@@ -163,8 +163,8 @@ impl Situation<'_> {
             &[]
         };
         let mut steps = self.reconfigure(next, absent)?;
-        // Some removed servers are forgotten and keep running.
-        leaving.retain(|_| self.draws.chance(700));
+        // The operator forgets to stop some of the removed servers.
+        leaving.retain(|_| self.rng.chance(700));
         steps.extend(leaving.into_iter().map(Step::Stop));
         Ok(steps)
     }
@@ -208,7 +208,7 @@ impl Situation<'_> {
         if !by_request && !suffice(&updated) {
             return Err(WRONG_SIZE);
         }
-        let is_available = |id: ServerId| !absent.contains(&id) && !self.nemesis.is_damaged(id.0);
+        let is_available = |id: ServerId| !absent.contains(&id) && !self.nemesis.is_corrupt(id.0);
         if !self.can_lose(absent) || !sets[1].is_met(is_available) {
             return Err(NO_QUORUM);
         }
@@ -219,7 +219,7 @@ impl Situation<'_> {
             steps.extend(self.by_request(&next, absent));
         } else {
             for stale in self.shuffled(self.current.members().collect::<Vec<_>>()) {
-                if self.draws.chance(300) && updated.remove(&stale) && !suffice(&updated) {
+                if self.rng.chance(300) && updated.remove(&stale) && !suffice(&updated) {
                     updated.insert(stale);
                 }
             }
@@ -240,22 +240,17 @@ impl Situation<'_> {
         for server in joining {
             let mut file = self.state.deployment.current_file(server);
             // The manual allows lines for the new server and for only some of the others.
-            if self.draws.chance(400) {
+            if self.rng.chance(400) {
                 let mut running = self.shuffled(self.current.voters.clone()).into_iter();
                 let known = running
                     .find(|id| !absent.contains(id))
-                    .expect("a quorum runs");
+                    .expect("a quorum is running");
                 file.lines.retain(|id, _| [server, known].contains(id));
             }
             steps.extend(self.restart(server, Step::Write(server, file)));
         }
         let deployment = &self.state.deployment;
-        let change = Change::new(
-            &self.current,
-            next,
-            &deployment.hosts,
-            self.draws.chance(600),
-        );
+        let change = Change::new(&self.current, next, &deployment.hosts, self.rng.chance(600));
         steps.extend([Step::Reconfig(change), Step::AwaitClient]);
         steps
     }
@@ -271,7 +266,7 @@ impl Situation<'_> {
             Fault::KillAll {
                 death: Death::Crash,
             },
-            self.draws.log_range(5, 300),
+            self.rng.log_range(5, 300),
         );
         Ok(vec![restart_all, Step::Start(server)])
     }
@@ -319,7 +314,7 @@ impl Situation<'_> {
         if !self.can_lose(&[server]) {
             return Err(NO_QUORUM);
         }
-        // The protection for such a server is that the ensemble dials it, unless it is standalone.
+        // Such a server is protected by the ensemble dialling it, unless it is standalone.
         if lone.is_none() || file.standalone_enabled {
             return Ok(self.restart(server, Step::Wipe(server)).into());
         }
@@ -354,12 +349,12 @@ impl Situation<'_> {
             steps.push(Step::Wipe(server));
         }
         steps.push(Step::AllowBootstrapIfEmpty(server));
-        let writes = wipe && self.draws.chance(700);
+        let writes = wipe && self.rng.chance(700);
         for _ in 0..starts {
             steps.push(Step::Start(server));
             steps.extend(writes.then_some(Step::WriteStandalone(server)));
             steps.extend([
-                Step::Sleep(self.draws.range(100, 500)),
+                Step::Sleep(self.rng.range(100, 500)),
                 Step::StopClient,
                 Step::Stop(server),
             ]);
@@ -369,8 +364,8 @@ impl Situation<'_> {
             ..self.state.deployment.current_file(server)
         };
         steps.extend([Step::Write(server, corrected), Step::Start(server)]);
-        if self.draws.chance(500) {
-            steps.extend([Step::Sleep(self.draws.range(0, 500)), Step::Failover]);
+        if self.rng.chance(500) {
+            steps.extend([Step::Sleep(self.rng.range(0, 500)), Step::Failover]);
         }
         let election_ms = election_ms_max(&self.scenario.settings.timing);
         steps.push(Step::AwaitServing(server, election_ms / 2));
@@ -378,11 +373,11 @@ impl Situation<'_> {
         Ok(steps)
     }
 
-    /// Returns a server to service that may have bootstrapped an ensemble of its own.
+    /// Returns to service a server that may have bootstrapped an ensemble of its own.
     fn reinstate(&mut self, server: ServerId) -> [Step; 6] {
         [
             Step::Stop(server),
-            Step::WipeIfForeign(server),
+            Step::WipeIfInOtherEnsemble(server),
             Step::ForbidBootstrap(server),
             Step::UpdateFile(server),
             self.downtime(),
@@ -406,8 +401,8 @@ impl Situation<'_> {
         );
         paused.truncate((voters - 1) / 2);
         let timing = self.scenario.settings.timing;
-        let lead_ms = timing.recovery_ms_max + self.draws.range(1_000, 2_500);
-        let pause_ms = lead_ms + self.draws.log_range(20, 500);
+        let lead_ms = timing.recovery_ms_max + self.rng.range(1_000, 2_500);
+        let pause_ms = lead_ms + self.rng.log_range(20, 500);
         let pause = |id: &ServerId| {
             Step::Inject(
                 Fault::Pause {
@@ -423,7 +418,7 @@ impl Situation<'_> {
                 },
                 1,
             ),
-            Step::Sleep(self.draws.log_range(10, 400)),
+            Step::Sleep(self.rng.log_range(10, 400)),
         ];
         steps.extend(paused.iter().map(pause));
         steps.extend([Step::Sleep(lead_ms), Step::CorruptLeader(paused)]);

@@ -1,4 +1,4 @@
-//! The operator's client programs. Each runs on a host of its own.
+//! The operator's clients. Each runs on a host of its own.
 
 use super::Operator;
 use crate::run::config::{self, CLIENT_PORT, ELECTION_PORT, HIDDEN_CLIENT_PORT, PEER_PORT};
@@ -103,7 +103,7 @@ struct Reconfig {
 impl Reconfig {
     async fn run(mut self, runtime: SimRuntime) {
         loop {
-            // Another server each time: the last one may have been removed.
+            // Use a different server each time, because the last one may have been removed.
             self.servers.rotate_left(1);
             let config = client_config(
                 self.servers.iter().map(|server| server.addr).collect(),
@@ -151,7 +151,7 @@ impl Reconfig {
         let reconfig = client
             .send(Request::Write(WriteRequest::Reconfig(request)))
             .await?;
-        // A write directly behind it must not get its reply.
+        // A write pipelined directly after the reconfig must not receive the reconfig's reply.
         let write = client.delete("/no-such-node", -1).await;
         if write.is_ok() {
             self.violated(
@@ -207,7 +207,8 @@ impl Operator {
         self.start_client(move |runtime| reconfig.clone().run(runtime));
     }
 
-    /// The history does not record this client, because it uses another tree.
+    /// Starts a client that writes to a standalone server. The history does not record this client,
+    /// because it uses another tree.
     pub(super) fn start_standalone_write(&mut self, server: ServerId) {
         let addr = SocketAddr::new(config::server_ip(server), HIDDEN_CLIENT_PORT);
         let timeout_ms = self.timeout_ms();
@@ -224,7 +225,8 @@ impl Operator {
         });
     }
 
-    /// The history has ended, so it does not record this client.
+    /// Starts a client that verifies the recovered ensemble. The history has ended, so it does not
+    /// record this client.
     pub(super) fn start_verification(&mut self, path: String) {
         let servers = config::servers_of(&self.builder.scenario);
         let config = client_config(
@@ -262,7 +264,7 @@ impl Operator {
         let timeout_ms = timing
             .session_timeout_ms
             .max(TIMEOUT_TICKS * timing.tick_ms);
-        u32::try_from(timeout_ms).expect("checked with the scenario")
+        u32::try_from(timeout_ms).expect("validated with the scenario")
     }
 
     fn start_client<P>(&mut self, program: impl Fn(SimRuntime) -> P + Send + Sync + 'static)

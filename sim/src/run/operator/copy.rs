@@ -1,7 +1,8 @@
 //! A second ensemble on the same network, restored from copies of the members' disks.
 //!
-//! The copy has the original's server ids, incarnations and ensemble id, and its own files. `CopyIsolation`
-//! demands that neither dials the other, and the copy has to elect a leader of its own. No fault hits it.
+//! The copy has the original's server ids, incarnations and ensemble id, and its own files.
+//! `CopyIsolation` requires that neither dials the other, and the copy has to elect a leader of its
+//! own. No fault hits it.
 
 use crate::run::deployment::Deployment;
 use crate::run::hosts::{Machine, WorldBuilder};
@@ -18,7 +19,7 @@ pub struct RestoredCopy {
 }
 
 impl RestoredCopy {
-    /// `serial` makes names and addresses unique.
+    /// Starts the copy. `serial` makes its names and addresses unique.
     pub fn start(original: &WorldBuilder, original_hosts: &[HostId], serial: u16) -> RestoredCopy {
         let Deployment {
             desired, settings, ..
@@ -62,7 +63,8 @@ impl RestoredCopy {
         }
     }
 
-    /// Reports violations. Returns true once the copy has a leader; it must have one when `is_due`.
+    /// Reports violations. Returns true once the copy has a leader; it must have one if `is_due` is
+    /// set.
     pub fn check(&self, is_due: bool) -> bool {
         self.check_isolation();
         let state = self.state.lock();

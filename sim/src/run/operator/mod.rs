@@ -1,8 +1,9 @@
 //! The operator: carries out the actions of the scenario's plan, one at a time.
 //!
-//! When an action is due, [`actions`] turns it into steps for the membership of that moment. The operator then
-//! performs the steps in order, while the nemesis injects faults. An action that would endanger a quorum is
-//! postponed, and skipped after a while. When the faults end, only the current action is finished.
+//! When an action is due, [`actions`] turns it into steps for the membership of that moment. The
+//! operator then performs the steps in order, while the nemesis injects faults. An action that
+//! would endanger a quorum is postponed, and skipped after a while. When the faults end, only the
+//! current action is finished.
 
 mod actions;
 mod client;
@@ -28,7 +29,7 @@ const POLL_MS: u64 = 50;
 /// How long an action may be postponed.
 const POSTPONE_MS_MAX: u64 = 4_000;
 
-/// The means to stop, start and disturb servers.
+/// The handles for stopping and starting servers and injecting faults.
 pub struct Controls<'c> {
     pub nemesis: &'c mut Nemesis,
     pub injector: &'c mut dyn FaultInjector,
@@ -40,7 +41,7 @@ enum Step {
     Start(ServerId),
     Wipe(ServerId),
     /// Wipes a stopped server if its directory belongs to another ensemble.
-    WipeIfForeign(ServerId),
+    WipeIfInOtherEnsemble(ServerId),
     Write(ServerId, ServerFile),
     /// Writes the desired members and their current host names to a server's file.
     UpdateFile(ServerId),
@@ -48,13 +49,14 @@ enum Step {
     Rename(ServerId),
     SetMoving(Option<ServerId>),
     ForbidBootstrap(ServerId),
-    /// An empty server without `server.N` lines cannot know its ensemble, which is a documented limit.
+    /// Allows a server to bootstrap if it is empty. Without `server.N` lines an empty server cannot
+    /// know its ensemble, which is a documented limitation.
     AllowBootstrapIfEmpty(ServerId),
     Sleep(u64),
     /// Waits until the server serves clients, for at most this many milliseconds.
     AwaitServing(ServerId, u64),
-    /// Like `AwaitServing`, for an empty server whose file lists only itself. It may bootstrap an ensemble only
-    /// if a fault separates it from the witness, a member that serves clients.
+    /// Like `AwaitServing`, for an empty server whose file lists only itself. It may bootstrap an
+    /// ensemble only if a fault separates it from the witness, a member that serves clients.
     AwaitClaim {
         server: ServerId,
         witness: ServerId,
@@ -66,7 +68,7 @@ enum Step {
     AwaitClient,
     StopClient,
     AwaitMembership,
-    /// Stops the leader, and starts it again when another server has had the time to take over.
+    /// Stops the leader, and restarts it after another server has had time to take over.
     Failover,
     /// Injects a fault for this many milliseconds, unless the faults have ended.
     Inject(Fault, u64),
@@ -74,7 +76,7 @@ enum Step {
     CorruptLeader(Vec<ServerId>),
     /// The next start of this machine runs `gamekeeper recover`.
     SetRecovering(Option<ServerId>),
-    /// Waits until the program on this machine has ended.
+    /// Waits until the process on this machine has ended.
     AwaitExit(ServerId),
     /// Checks that the recovered ensemble has this node, and commits a write.
     Verify(String),
@@ -93,7 +95,7 @@ pub struct Operator {
     since_ns: u64,
     aim: Option<Aim>,
     are_faults_over: bool,
-    /// The host of the last client program.
+    /// The host of the most recent client.
     client: Option<HostId>,
     copy: Option<RestoredCopy>,
     /// Makes new host names and addresses unique.
@@ -161,7 +163,7 @@ impl Operator {
         self.are_faults_over = true;
     }
 
-    /// When [`Operator::step`] has to be called next.
+    /// The time at which [`Operator::step`] must be called next.
     pub fn next_ns(&self) -> Option<u64> {
         let now_ns = self.now_ns();
         let poll_ns = now_ns + POLL_MS * NS_PER_MS;
@@ -175,7 +177,7 @@ impl Operator {
         }
     }
 
-    /// Does everything that is due.
+    /// Performs all steps that are due.
     pub fn step(&mut self, controls: &mut Controls<'_>) {
         loop {
             if let Some(step) = self.steps.pop_front() {
@@ -189,7 +191,8 @@ impl Operator {
         }
     }
 
-    /// A server has created a configuration entry.
+    /// Injects the pending aimed fault, if it matches, when a server has created a configuration
+    /// entry.
     pub fn observe_configuration(
         &mut self,
         server: ServerId,
@@ -206,7 +209,7 @@ impl Operator {
         };
         self.inject(isolate, aim.for_ms, controls);
         if aim.crash {
-            // Later, so that the entry can reach the disk.
+            // Delay the kill, so that the entry can reach the disk.
             let kill = PlannedFault {
                 at_ms: self.now_ns() / NS_PER_MS,
                 for_ms: aim.for_ms,
@@ -298,7 +301,7 @@ impl Operator {
         election_ms_max(&self.builder.scenario.settings.timing)
     }
 
-    /// The longest time that a step takes, if it waits for a bounded time.
+    /// The maximum duration of a step, if it waits for a bounded time.
     fn wait_ms(&self, step: &Step) -> Option<u64> {
         match step {
             Step::Sleep(ms) | Step::AwaitServing(_, ms) => Some(*ms),
@@ -308,7 +311,7 @@ impl Operator {
         }
     }
 
-    /// Returns false if the step has to wait.
+    /// Performs a step. Returns false if it has to wait.
     fn perform(&mut self, step: &Step, controls: &mut Controls<'_>) -> bool {
         let waited_ms = (self.now_ns() - self.since_ns) / NS_PER_MS;
         let is_over = self.wait_ms(step).is_some_and(|ms| waited_ms >= ms);
@@ -317,8 +320,8 @@ impl Operator {
             Step::Stop(server) => nemesis.stop_server(server.0, *injector),
             Step::Start(server) => nemesis.start_server(server.0, *injector),
             Step::Wipe(server) => nemesis.wipe(server.0, *injector),
-            Step::WipeIfForeign(server) => {
-                if self.state().invariants.is_foreign(*server) {
+            Step::WipeIfInOtherEnsemble(server) => {
+                if self.state().invariants.is_in_other_ensemble(*server) {
                     nemesis.wipe(server.0, *injector);
                 }
             }

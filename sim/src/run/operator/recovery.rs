@@ -1,7 +1,7 @@
-//! Loses a majority for good, and recovers from one survivor.
+//! Destroys a majority permanently, and recovers from one survivor.
 //!
-//! Recovery closes every session and may lose writes, which the checker would reject. It therefore runs after the
-//! final reads. The invariants are still checked, for the new ensemble.
+//! Recovery closes every session and may lose writes, which the checker would reject. It therefore
+//! runs after the final reads. The invariants are still checked for the new ensemble.
 
 use super::{Operator, Step};
 use gamekeeper_core::base::ServerId;
@@ -9,8 +9,8 @@ use gamekeeper_runner::nemesis::Nemesis;
 use gamekeeper_world::random::fork;
 
 impl Operator {
-    /// Begins the recovery from one of `members`, which are caught up and have the node at `path`. Returns false if
-    /// there is no majority to lose.
+    /// Begins the recovery from one of `members`, which are caught up and have the node at `path`.
+    /// Returns false if there is no majority to lose.
     pub fn begin_recovery(
         &mut self,
         members: &[ServerId],
@@ -18,27 +18,27 @@ impl Operator {
         nemesis: &Nemesis,
     ) -> bool {
         let scenario = &self.builder.scenario;
-        let mut draws = fork(scenario.seed, "recovery");
+        let mut rng = fork(scenario.seed, "recovery");
         let desired = self.state().deployment.desired.clone();
         let mut voters: Vec<ServerId> = desired.voters.iter().copied().collect();
-        draws.shuffle(&mut voters);
-        let is_intact = |id: &&ServerId| members.contains(id) && !nemesis.is_damaged(id.0);
+        rng.shuffle(&mut voters);
+        let is_intact = |id: &&ServerId| members.contains(id) && !nemesis.is_corrupt(id.0);
         let Some(&survivor) = voters.iter().find(is_intact).filter(|_| voters.len() > 1) else {
             return false;
         };
         let lost = voters.len().div_ceil(2);
         voters.retain(|id| *id != survivor);
         let mut others: Vec<ServerId> = desired.members().filter(|id| *id != survivor).collect();
-        draws.shuffle(&mut others);
+        rng.shuffle(&mut others);
 
         let machines = (1..=scenario.cluster.servers()).map(ServerId);
         let mut steps: Vec<Step> = machines.map(Step::Stop).collect();
         steps.extend(voters[..lost].iter().copied().map(Step::Wipe));
         steps.extend(desired.members().map(Step::UpdateFile));
         steps.push(Step::SetRecovering(Some(survivor)));
-        if draws.chance(500) {
+        if rng.chance(500) {
             // The command is killed, and run again.
-            let killed = Step::Sleep(draws.log_range(1, 60));
+            let killed = Step::Sleep(rng.log_range(1, 60));
             steps.extend([Step::Start(survivor), killed, Step::Stop(survivor)]);
         }
         steps.extend([
@@ -47,15 +47,16 @@ impl Operator {
             Step::Stop(survivor),
         ]);
         steps.extend([Step::SetRecovering(None), Step::Start(survivor)]);
-        // Servers with the old data return too. They must not disturb the new ensemble until they are wiped.
+        // Servers with the old data return too. They must not disrupt the new ensemble until they
+        // are wiped.
         for server in &others {
-            steps.extend([Step::Sleep(draws.log_range(1, 1_000)), Step::Start(*server)]);
+            steps.extend([Step::Sleep(rng.log_range(1, 1_000)), Step::Start(*server)]);
         }
-        steps.push(Step::Sleep(draws.log_range(100, 5_000)));
+        steps.push(Step::Sleep(rng.log_range(100, 5_000)));
         for server in others {
             steps.extend([
                 Step::Stop(server),
-                Step::WipeIfForeign(server),
+                Step::WipeIfInOtherEnsemble(server),
                 Step::Start(server),
             ]);
         }

@@ -1,7 +1,7 @@
-//! Disk faults, and inspection of a disk in tests.
+//! Disk faults, and disk inspection for tests.
 //!
-//! All methods are about the directory that a host opened first. Damage changes durable bytes at
-//! once; errors wait for the next matching operation.
+//! All methods apply to the first directory that a host opened. Corruption changes durable bytes
+//! immediately, whereas I/O errors are armed and hit the next matching operation.
 
 use super::{Armed, Directory, DiskFault};
 use crate::conn::Env;
@@ -13,13 +13,13 @@ use gamekeeper_rundir::TraceKind;
 use std::fmt;
 use std::ops::Range;
 
-/// Kinds of damage (rows D10 to D12).
+/// Kinds of corruption (rows D10 to D12).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rot {
     /// One bit of the range is flipped.
     Flip,
     Zeroes,
-    /// The range has random bytes.
+    /// The range is overwritten with random bytes.
     Garbage,
     /// The sectors of the range cannot be read until they are written again.
     Unreadable,
@@ -55,7 +55,7 @@ impl DiskControl {
         (env.trace).text(env.now_ns, host.0, TraceKind::DiskFault, what);
     }
 
-    /// The next matching operation fails, on a file whose name starts with `prefix`.
+    /// Makes the next matching operation fail on a file whose name starts with `prefix`.
     pub fn arm(&self, fault: DiskFault, prefix: &str) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("{fault:?} on {prefix}*"));
@@ -66,12 +66,12 @@ impl DiskControl {
         });
     }
 
-    /// Removes all faults that wait for an operation.
+    /// Removes all armed faults.
     pub fn disarm(&self) {
         self.with(|directory, _| directory.armed.clear());
     }
 
-    /// Operations that failed so far because of a fault.
+    /// The number of operations that have failed because of a fault.
     pub fn faults_hit(&self) -> u64 {
         self.with(|directory, _| directory.faults_hit).unwrap_or(0)
     }
@@ -94,7 +94,7 @@ impl DiskControl {
             .unwrap_or(0)
     }
 
-    /// Delays each new operation by up to `extra_ns` (row D8); 0 ends it.
+    /// Delays each new operation by up to `extra_ns` (row D8); 0 ends the fault.
     pub fn set_slow(&self, extra_ns: u64) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("slow by {extra_ns} ns"));
@@ -105,7 +105,7 @@ impl DiskControl {
         });
     }
 
-    /// The disk completes nothing (row D8), or continues.
+    /// Stalls or resumes the disk. A stuck disk completes no operations (row D8).
     pub fn set_stuck(&self, stuck: bool) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("stuck {stuck}"));
@@ -124,7 +124,7 @@ impl DiskControl {
         });
     }
 
-    /// Ends all faults except damage.
+    /// Ends all faults except corruption.
     pub fn heal(&self) {
         self.disarm();
         self.set_space(None);
@@ -132,7 +132,8 @@ impl DiskControl {
         self.set_stuck(false);
     }
 
-    /// Damages durable bytes of a file (rows D10 to D12). False if the range has none.
+    /// Corrupts durable bytes of a file (rows D10 to D12). Returns false if the range has no
+    /// durable bytes.
     pub fn rot(&self, file: &str, range: Range<u64>, rot: Rot) -> bool {
         let done = self.with(|directory, env| {
             let key = directory.key.and(range.start).and(env.now_ns);
@@ -152,8 +153,8 @@ impl DiskControl {
         done.unwrap_or(false)
     }
 
-    /// Simulates a write to the wrong place: the data at `range` of `file` moves to `to_offset` of
-    /// `to_file`, and `range` reads as zeros (row D13). False if one of the ranges is not durable.
+    /// Simulates a misdirected write (row D13): the data at `range` of `file` moves to `to_offset`
+    /// of `to_file`, and `range` reads as zeros. Returns false if either range is not durable.
     pub fn misdirect(&self, file: &str, range: Range<u64>, to_file: &str, to_offset: u64) -> bool {
         let done = self.with(|directory, env| {
             let store = &mut directory.store;
@@ -178,7 +179,10 @@ impl DiskControl {
     /// Empties the directory (row D15). The host must be down.
     pub fn wipe(&self) {
         self.with(|directory, env| {
-            assert!(directory.open.is_none(), "wiped under a running program");
+            assert!(
+                directory.open.is_none(),
+                "cannot wipe a directory that is open"
+            );
             Self::trace(env, self.host, format_args!("wiped"));
             directory.store = Store::default();
         });
@@ -192,25 +196,29 @@ impl DiskControl {
     /// Restores the directory (row D16). The host must be down.
     pub fn restore(&self, image: &DiskImage) {
         self.with(|directory, env| {
-            assert!(directory.open.is_none(), "restored under a running program");
+            assert!(
+                directory.open.is_none(),
+                "cannot restore a directory that is open"
+            );
             Self::trace(env, self.host, format_args!("restored {image:?}"));
             directory.store = image.0.clone();
         });
     }
 
-    /// True if a power cut would leave these bytes as programs see them, or if the file was deleted.
+    /// True if the visible bytes in this range would survive a power loss, or if the file was
+    /// deleted.
     pub fn is_durable(&self, file: &str, range: Range<u64>) -> bool {
         self.with(|directory, _| directory.store.is_durable(file, range))
             .unwrap_or(false)
     }
 
-    /// The content of a file after a power cut that loses everything unsynced; `None` if the file
+    /// The content of a file after a power loss that drops all unsynced changes; `None` if the file
     /// would not exist.
     pub fn durable_bytes(&self, file: &str) -> Option<Vec<u8>> {
         self.with(|directory, _| directory.store.durable(file).map(<[u8]>::to_vec))?
     }
 
-    /// The content that a program reads, including unreadable sectors.
+    /// The content visible to processes, including unreadable sectors.
     pub fn visible_bytes(&self, file: &str) -> Option<Vec<u8>> {
         let seen = self.with(|directory, _| {
             let bytes = directory.store.visible(file).ok()?;

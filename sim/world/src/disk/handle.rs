@@ -4,7 +4,7 @@ use gamekeeper_runtime::Disk;
 use std::fmt;
 use std::task::{Context, Poll};
 
-/// A host's directory, opened by a program. Dropping it closes the directory; submitted operations
+/// A host's directory, opened by a process. Dropping it closes the directory; submitted operations
 /// are still performed.
 pub struct SimDisk {
     pub(crate) process: Process,
@@ -19,8 +19,8 @@ impl fmt::Debug for SimDisk {
 }
 
 impl SimDisk {
-    /// Performs an operation at once, in no virtual time: for programs that do not let go of their thread while
-    /// they wait.
+    /// Performs an operation synchronously, in zero virtual time. This is for processes that use
+    /// blocking I/O.
     pub fn perform(&mut self, op: &DiskOp) -> Result<DiskValue, DiskError> {
         let index = self.index;
         let done = self

@@ -1,12 +1,12 @@
 //! A simulated disk: one directory of a host, with latencies and faults.
 //!
-//! There is no task for a disk. An operation has a completion time, and whoever accesses the disk
-//! after that time first performs all completed operations in order. The completion times are on
-//! the disk's own clock, which stops while the disk is stuck. A directory outlives the programs of
-//! its host; rows D1 and D2 of the fault model say what is left of unsynced data.
+//! A disk has no task of its own. Each operation has a completion time, and any access to the disk
+//! first applies, in order, all operations whose time has passed. Completion times refer to the
+//! disk's own clock, which stops while the disk is stuck. A directory outlives the processes of its
+//! host; rows D1 and D2 of the fault model define which unsynced data survives.
 //!
-//! Operations of a lane take effect in order. A dead program's operations have no effect. Random
-//! choices depend only on host, directory and number of the operation.
+//! The operations of a lane take effect in order. The operations of a dead process have no effect.
+//! Random choices depend only on the host, the directory and the sequence number of the operation.
 
 pub(super) mod control;
 pub(super) mod handle;
@@ -20,12 +20,12 @@ use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValu
 use gamekeeper_rundir::TraceKind;
 use std::collections::{BTreeSet, VecDeque};
 
-/// A larger file is a bug of the program under test, and must not use up the memory of the
-/// simulator.
+/// Maximum file size. A larger file indicates a bug in the system under test, and must not exhaust
+/// the simulator's memory.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// Of all that a power cut destroys, so many changes are told.
-const LOST_TOLD: usize = 4;
+/// Maximum number of lost changes that are logged for one power loss.
+const LOST_CHANGES_LOGGED: usize = 4;
 
 /// Latencies without faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,14 +47,14 @@ impl Default for DiskConfig {
 /// An error for the next matching operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
-    /// The sync of a file fails (row D5): each pending write is kept or dropped at random, and none
-    /// is pending any more.
+    /// The sync of a file fails (row D5). Each pending write is kept or dropped at random, and none
+    /// remains pending.
     SyncError,
-    /// The sync of the directory fails: each pending change of names is kept or dropped at random.
+    /// The sync of the directory fails. Each pending directory change is kept or dropped at random.
     SyncDirError,
     /// A write fails without writing anything (row D6).
     WriteError,
-    /// A write fails after it has written a part (row D6).
+    /// A write fails after writing a prefix of the data (row D6).
     ShortWrite,
     ReadError,
 }
@@ -65,9 +65,9 @@ struct Armed {
 }
 
 struct Queued {
-    /// On the disk's clock.
+    /// The completion time, on the disk's clock.
     due_ns: u64,
-    /// How much of its time it takes because the disk is slow.
+    /// The part of the latency that is caused by a slow-disk fault.
     extra_ns: u64,
     number: u64,
     session: u64,
@@ -89,7 +89,7 @@ pub(super) struct Directory {
     lanes: [Lane; DiskLane::ALL.len()],
     done: VecDeque<DiskDone>,
     waiter: Waiter,
-    /// Number of the handle that has it open.
+    /// The number of the handle that has the directory open.
     open: Option<u64>,
     sessions: u64,
     operations: u64,
@@ -126,7 +126,7 @@ impl Directory {
         }
     }
 
-    /// `None` if the directory is open already.
+    /// Opens the directory. Returns `None` if it is already open.
     pub(super) fn open(&mut self, env: &mut Env<'_>) -> Option<u64> {
         self.complete_due(env);
         if self.open.is_some() {
@@ -195,7 +195,7 @@ impl Directory {
         self.waiter.wake_at(env.timers, env.now_ns, at_ns);
     }
 
-    /// The disk is no longer slow: what waits takes its usual time.
+    /// Removes the extra latency from queued operations after a slow-disk fault has ended.
     fn catch_up(&mut self, env: &mut Env<'_>) {
         self.complete_due(env);
         let clock_ns = self.clock_ns(env.now_ns);
@@ -272,7 +272,7 @@ impl Directory {
         }
     }
 
-    /// Performs an operation that nobody waits for.
+    /// Performs an operation synchronously, bypassing the queues.
     pub(super) fn perform_now(
         &mut self,
         env: &mut Env<'_>,
@@ -291,12 +291,18 @@ impl Directory {
             DiskOp::Create { file } => self.create(file),
             DiskOp::Write { file, offset, data } => {
                 let end = offset.saturating_add(data.len() as u64);
-                assert!(end <= FILE_BYTES_MAX, "{file}: a write ends at {end}");
+                assert!(
+                    end <= FILE_BYTES_MAX,
+                    "{file}: a write ending at {end} exceeds the file size limit"
+                );
                 self.write(file, *offset, data, key)
             }
             DiskOp::Sync { file } => self.sync(file, key),
             DiskOp::Truncate { file, len } => {
-                assert!(*len <= FILE_BYTES_MAX, "{file}: truncated to {len}");
+                assert!(
+                    *len <= FILE_BYTES_MAX,
+                    "{file}: truncation to {len} exceeds the file size limit"
+                );
                 self.store.truncate(file, *len).map(|()| DiskValue::Done)
             }
             DiskOp::Rename { from, to } => self.store.rename(from, to).map(|()| DiskValue::Done),
@@ -342,14 +348,14 @@ impl Directory {
             return Err(Error::Io);
         }
         let grows = (offset + data.len() as u64).saturating_sub(length);
-        let room = |space: u64| space.saturating_sub(self.store.used());
-        if let Some(room) = self.space_bytes.map(room)
-            && grows > room
+        let capacity = |space: u64| space.saturating_sub(self.store.used());
+        if let Some(capacity) = self.space_bytes.map(capacity)
+            && grows > capacity
             && !data.is_empty()
         {
             self.faults_hit += 1;
-            // A part may have been written; a gap before it uses space as well.
-            let fits = (length + room).saturating_sub(offset);
+            // The write may be partial. A gap before it also consumes space.
+            let fits = (length + capacity).saturating_sub(offset);
             let part = fits.min(key.upto(fits)) as usize;
             self.store.write(file, offset, data.slice(..part))?;
             return Err(Error::NoSpace);
@@ -377,7 +383,7 @@ impl Directory {
         Ok(DiskValue::Done)
     }
 
-    /// True if such a fault waits for this file; removes it.
+    /// Consumes an armed fault that matches this file. Returns false if there is none.
     fn take_armed_fault(&mut self, fault: DiskFault, file: &str) -> bool {
         let waits = |armed: &Armed| armed.fault == fault && file.starts_with(&armed.prefix);
         match self.armed.iter().position(waits) {
@@ -390,9 +396,9 @@ impl Directory {
         }
     }
 
-    /// The program died (row D1). Its written data stays visible. The current operation of each
-    /// lane may or may not take effect, the ones behind it do not.
-    pub(super) fn program_died(&mut self, env: &mut Env<'_>) {
+    /// Handles the death of the process (row D1). Written data stays visible. The current operation
+    /// of each lane may or may not take effect; the operations queued behind it do not.
+    pub(super) fn process_died(&mut self, env: &mut Env<'_>) {
         self.complete_due(env);
         self.open = None;
         self.done.clear();
@@ -403,7 +409,7 @@ impl Directory {
             let Some(first) = queue.into_iter().next() else {
                 continue;
             };
-            // An unfinished sync guarantees nothing, and a power cut may keep the pending data
+            // An unfinished sync guarantees nothing, and a power loss may keep the pending data
             // anyway.
             let syncs = matches!(first.request.op, DiskOp::Sync { .. } | DiskOp::SyncDir);
             let key = self.key.and(first.number).and(8);
@@ -414,19 +420,23 @@ impl Directory {
         }
     }
 
-    /// The machine lost power (row D2).
+    /// Handles a power loss (row D2).
     pub(super) fn power_cut(&mut self, env: &mut Env<'_>) {
-        self.program_died(env);
+        self.process_died(env);
         self.cuts += 1;
         let key = self.key.and(u64::MAX).and(self.cuts);
         let lost: BTreeSet<String> = self.store.lose_power(key).into_iter().collect();
         if !lost.is_empty() {
-            let more = match lost.len().saturating_sub(LOST_TOLD) {
+            let more = match lost.len().saturating_sub(LOST_CHANGES_LOGGED) {
                 0 => String::new(),
                 more => format!(", and {more} more"),
             };
-            let told: Vec<&str> = lost.iter().take(LOST_TOLD).map(String::as_str).collect();
-            let text = format_args!("loses what was not synced: {}{more}", told.join(", "));
+            let logged: Vec<&str> = lost
+                .iter()
+                .take(LOST_CHANGES_LOGGED)
+                .map(String::as_str)
+                .collect();
+            let text = format_args!("loses unsynced changes: {}{more}", logged.join(", "));
             env.trace.log_line(env.now_ns, self.host.0, text);
         }
     }

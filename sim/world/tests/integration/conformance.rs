@@ -22,7 +22,7 @@ fn worlds() -> Vec<WorldConfig> {
     vec![healthy, tiny, uneven]
 }
 
-/// A host that hands its runtime to the conductor.
+/// Starts a host and returns its runtime to the conductor.
 async fn lent(world: &World, name: &str, last: u8) -> SimRuntime {
     let slot = Arc::new(Mutex::new(None));
     let lent = slot.clone();

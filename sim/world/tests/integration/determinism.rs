@@ -1,4 +1,5 @@
-//! A simulation depends only on its seed, and removing a host does not change the others.
+//! Tests that a simulation depends only on its seed, and that removing a host does not affect the
+//! others.
 
 use gamekeeper_io::{DiskLane, DiskOp, DiskRequest, DiskToken};
 use gamekeeper_runtime::{Disk, Listener, Runtime};
@@ -75,9 +76,11 @@ async fn call(runtime: SimRuntime, other: u8) {
 }
 
 async fn talk(runtime: &SimRuntime, mut read: SimRead, mut write: SimWrite) {
-    let mut heard = [0; 200];
+    let mut received = [0; 200];
     loop {
-        if write.write_all(&[7; 200]).await.is_err() || read.read_exact(&mut heard).await.is_err() {
+        if write.write_all(&[7; 200]).await.is_err()
+            || read.read_exact(&mut received).await.is_err()
+        {
             return;
         }
         runtime.sleep_until(runtime.now().mono.plus_ms(3)).await;
@@ -140,7 +143,7 @@ fn run_depends_on_the_seed_and_not_on_the_log() {
     assert_eq!(
         first.0,
         run(1, LogDetail::Off).0,
-        "the log is no part of it"
+        "the log must not affect the fingerprint"
     );
 }
 
@@ -158,7 +161,7 @@ fn parallel_runs_equal_sequential_runs() {
     assert_eq!(different.len(), 20);
 }
 
-/// When data from the second host arrives at the first, with or without a third host.
+/// The arrival times of data from the second host at the first, with or without a third host.
 fn arrivals(with_third: bool) -> Vec<u64> {
     use std::sync::{Arc, Mutex};
     let ran = world::run(WorldConfig::new(11), async |world: World| {
@@ -211,15 +214,14 @@ fn removing_a_host_changes_no_latency_of_the_others() {
     let (with, without) = (arrivals(true), arrivals(false));
     assert_eq!(with.len(), without.len());
     assert!(with.len() > 80);
-    // Each turn of a task takes some nanoseconds, and there are more turns with a third host.
+    // Each poll of a task takes a few nanoseconds, and a third host adds polls.
     for (with, without) in with.iter().zip(&without) {
         assert!(with.abs_diff(*without) <= 2, "{with} us, {without} us");
     }
 }
 
-/// The fingerprint of one run, which must be the same in every build. If a change of the simulator
-/// changes it, every recorded seed is another run from then on, and the commit message has to say
-/// so.
+/// The fingerprint of one run, which must be the same in every build. If a change to the simulator
+/// changes it, every recorded seed produces a different run, and the commit message must say so.
 const EXPECTED_FINGERPRINT: u64 = 2_121_122_154_433_700_705;
 
 #[test]

@@ -165,7 +165,7 @@ fn d1_only_the_current_operation_of_a_killed_process_may_take_effect() {
 }
 
 #[test]
-fn d2_power_cut_keeps_synced_data_and_may_lose_the_rest() {
+fn d2_power_loss_keeps_synced_data_and_may_lose_the_rest() {
     let mut lengths = BTreeSet::new();
     for seed in 0..60 {
         let (log, snap) = with_bench(seed, async |mut bench: Bench| {
@@ -186,7 +186,7 @@ fn d2_power_cut_keeps_synced_data_and_may_lose_the_rest() {
 }
 
 #[test]
-fn d2_power_cut_after_a_kill_may_lose_unsynced_data() {
+fn d2_power_loss_after_a_kill_may_lose_unsynced_data() {
     let lost = (0..20).any(|seed| {
         with_bench(seed, async |mut bench: Bench| {
             bench.durable("log", vec![1]).await;
@@ -279,7 +279,7 @@ fn armed_fault_waits_for_a_matching_file() {
 }
 
 #[test]
-fn d7_full_disk_refuses_only_growth() {
+fn d7_full_disk_rejects_only_growth() {
     with_bench(1, async |mut bench: Bench| {
         bench.durable("log", vec![1; 1000]).await;
         bench.control().fill(10);
@@ -302,13 +302,13 @@ fn d7_full_disk_refuses_only_growth() {
 }
 
 #[test]
-fn d8_stuck_disk_continues_later_and_slow_disk_is_slow() {
+fn d8_stuck_disk_resumes_and_slow_disk_adds_latency() {
     with_bench(1, async |mut bench: Bench| {
         bench.durable("log", vec![1]).await;
         bench.submit(write("log", 1, vec![2]));
         bench.control().set_stuck(true);
         bench.world.sleep_ms(60_000).await;
-        assert!(!bench.look(), "a stuck disk completed something");
+        assert!(!bench.look(), "a stuck disk completed an operation");
         assert_eq!(bench.control().visible_bytes("log"), Some(vec![1]));
         let before_ns = bench.world.now_ns();
         bench.control().set_stuck(false);
@@ -333,7 +333,7 @@ fn d8_stuck_disk_continues_later_and_slow_disk_is_slow() {
 }
 
 #[test]
-fn d10_damage_is_visible_until_it_is_overwritten() {
+fn d10_corruption_is_visible_until_it_is_overwritten() {
     for rot in [Rot::Flip, Rot::Zeroes, Rot::Garbage, Rot::Unreadable] {
         with_bench(1, async |mut bench: Bench| {
             bench.durable("log", vec![7; 2000]).await;
@@ -413,13 +413,17 @@ fn lanes_do_not_wait_for_each_other() {
 }
 
 #[test]
-fn directory_has_one_program_at_a_time() {
+fn directory_can_be_opened_only_once_at_a_time() {
     with_bench(1, async |mut bench: Bench| {
         let runtime = bench.runtime.lock().unwrap().clone().unwrap();
-        let second = runtime.disk("data", None).expect_err("is in use");
+        let second = runtime
+            .disk("data", None)
+            .expect_err("the directory is in use");
         assert!(second.to_string().contains("in use"), "{second}");
         bench.disk = None;
-        runtime.disk("data", None).expect("is free again");
+        runtime
+            .disk("data", None)
+            .expect("the directory was closed");
         assert!(runtime.now().mono > Mono(0));
     });
 }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 const MS: u64 = 1_000_000;
 const PORT: u16 = 2181;
 
-/// Notes of the hosts, with their true times.
+/// Messages recorded by the hosts, with their true times.
 #[derive(Clone, Default)]
 struct Notes(Arc<Mutex<Vec<(u64, String)>>>);
 
@@ -44,7 +44,7 @@ fn ip(last: u8) -> IpAddr {
     [10, 0, 0, last].into()
 }
 
-/// Accepts connections and sends everything back.
+/// Creates a host that accepts connections and echoes all data.
 fn echo_host(world: &World, notes: &Notes) -> HostId {
     let notes = notes.clone();
     world.host("echo", ip(1), move |runtime| {
@@ -78,7 +78,7 @@ async fn echo(runtime: SimRuntime, notes: Notes, mut read: SimRead, mut write: S
     }
 }
 
-/// Connects and reads; sends something every 100 ms if `writes`.
+/// Creates a host that connects and reads. If `writes` is set, it also sends data every 100 ms.
 fn caller(world: &World, notes: &Notes, writes: bool) -> HostId {
     let notes = notes.clone();
     world.host("caller", ip(2), move |runtime| {
@@ -89,7 +89,10 @@ fn caller(world: &World, notes: &Notes, writes: bool) -> HostId {
                 Ok(halves) => halves,
                 Err(error) => return notes.note(&runtime, format!("connect: {:?}", error.kind())),
             };
-            write.write_all(b"hello").await.expect("says hello");
+            write
+                .write_all(b"hello")
+                .await
+                .expect("the first write succeeds");
             let listens = listen_on(runtime.clone(), notes.clone(), read);
             runtime.spawn("listen", listens);
             if !writes {
@@ -134,7 +137,11 @@ fn with_call<T: Send>(
         world.start(echo);
         world.start(caller);
         world.sleep_ms(50).await;
-        assert_eq!(notes.all(), ["read: bytes"], "the call did not come to be");
+        assert_eq!(
+            notes.all(),
+            ["read: bytes"],
+            "the connection was not established"
+        );
         act(&world, echo, caller, &notes).await
     });
     ran.unwrap_or_else(|panic| panic!("{panic}"))
@@ -168,7 +175,7 @@ fn timers_are_at_most_a_hundred_nanoseconds_late() {
 }
 
 #[test]
-fn cut_is_not_reported_to_either_side() {
+fn partition_is_not_reported_to_either_side() {
     with_call(true, async |world, echo, caller, notes| {
         world.cut_both(echo, caller);
         let before = notes.all();
@@ -179,23 +186,30 @@ fn cut_is_not_reported_to_either_side() {
 }
 
 #[test]
-fn one_way_cut_affects_one_direction() {
+fn one_way_partition_affects_one_direction() {
     with_call(true, async |world, echo, caller, notes| {
         world.cut(echo, caller);
         world.sleep_ms(5).await;
         let before = notes.all().len();
         world.sleep_ms(1_000).await;
-        assert_eq!(notes.all().len(), before, "the answers cannot get through");
+        assert_eq!(
+            notes.all().len(),
+            before,
+            "responses must not cross the partition"
+        );
         world.heal(echo, caller);
         world.sleep_ms(1_000).await;
-        let heard = notes.all().len();
-        assert!(heard > before, "what was answered comes after the heal");
+        let received = notes.all().len();
+        assert!(
+            received > before,
+            "held responses arrive after the partition heals"
+        );
         assert!(!notes.all().iter().any(|note| note.contains("Reset")));
     });
 }
 
 #[test]
-fn connection_continues_without_loss_after_a_cut() {
+fn connection_continues_without_loss_after_a_partition() {
     with_call(true, async |world, echo, caller, notes| {
         world.cut_both(echo, caller);
         world.sleep_ms(5_000).await;
@@ -207,7 +221,7 @@ fn connection_continues_without_loss_after_a_cut() {
 }
 
 #[test]
-fn overlapping_cuts_need_a_heal_each() {
+fn overlapping_partitions_must_each_be_healed() {
     with_call(true, async |world, echo, caller, notes| {
         world.cut_both(echo, caller);
         world.isolate(echo, &[echo, caller]);
@@ -233,7 +247,7 @@ fn clogged_route_delivers_everything_when_unclogged() {
         world.sleep_ms(10).await;
         assert!(
             notes.all().len() > before,
-            "nothing waits for a retransmission"
+            "held data arrives without a retransmission delay"
         );
     });
 }
@@ -255,7 +269,7 @@ fn killing_a_paused_host_sends_nothing() {
 }
 
 #[test]
-fn killed_program_resets_the_next_write_of_its_peer() {
+fn killed_process_resets_the_next_write_of_its_peer() {
     with_call(true, async |world, echo, _, notes| {
         world.crash(echo);
         world.sleep_ms(500).await;
@@ -272,7 +286,7 @@ fn host_without_power_sends_nothing_until_it_is_started() {
         world.sleep_ms(10).await;
         let before = notes.all();
         world.sleep_ms(60_000).await;
-        assert_eq!(notes.all(), before, "silence");
+        assert_eq!(notes.all(), before, "a host without power sends nothing");
         world.start(echo);
         world.sleep_ms(2_000).await;
         assert!(notes.all().contains(&"read: ConnectionReset".to_string()));
@@ -280,7 +294,7 @@ fn host_without_power_sends_nothing_until_it_is_started() {
 }
 
 #[test]
-fn returning_program_closes_its_connections_and_port() {
+fn exiting_process_closes_its_connections_and_port() {
     let notes = world::run(WorldConfig::new(5), async |world: World| {
         let notes = Notes::default();
         let brief = world.host("brief", ip(1), |runtime| async move {
@@ -319,28 +333,31 @@ fn restarted_host_can_bind_its_port_again() {
             world.start(caller);
             world.sleep_ms(50).await;
         }
-        let heard = notes.all();
+        let received = notes.all();
         assert_eq!(
-            heard.iter().filter(|note| *note == "read: bytes").count(),
+            received
+                .iter()
+                .filter(|note| *note == "read: bytes")
+                .count(),
             4
         );
     });
 }
 
 #[test]
-fn connection_request_is_lost_in_a_cut() {
+fn connection_request_is_lost_in_a_partition() {
     with_call(false, async |world, echo, caller, notes| {
         world.crash(caller);
         world.cut(caller, echo);
         world.start(caller);
         let before = notes.all();
         world.sleep_ms(900).await;
-        assert_eq!(notes.all(), before, "no refusal comes through a partition");
+        assert_eq!(notes.all(), before, "a reset must not cross the partition");
         world.heal(caller, echo);
         world.sleep_ms(500).await;
         assert!(
             notes.all().len() > before.len(),
-            "a later request gets through"
+            "a retried request succeeds"
         );
     });
 }
@@ -356,7 +373,7 @@ fn broken_connection_is_reset_on_write() {
 }
 
 #[test]
-fn half_open_connection_gets_no_answer() {
+fn half_open_connection_gets_no_response() {
     with_call(false, async |world, echo, caller, notes| {
         assert_eq!(world.forget_connections(echo, caller), 1);
         world.sleep_ms(60_000).await;
@@ -384,9 +401,9 @@ fn only_corruptible_ports_are_corrupted() {
     for (port, changed) in [(2888, true), (2181, false)] {
         let mut config = WorldConfig::new(9);
         config.network.corruptible_ports = (2888, 3888);
-        let heard = world::run(config, async move |world: World| {
-            let heard = Arc::new(Mutex::new(Vec::new()));
-            let into = heard.clone();
+        let received = world::run(config, async move |world: World| {
+            let received = Arc::new(Mutex::new(Vec::new()));
+            let into = received.clone();
             let listener = world.host("a", ip(1), move |runtime| {
                 let into = into.clone();
                 async move {
@@ -407,10 +424,10 @@ fn only_corruptible_ports_are_corrupted() {
             world.start(listener);
             world.start(speaker);
             world.sleep_ms(100).await;
-            let bytes = heard.lock().unwrap();
+            let bytes = received.lock().unwrap();
             bytes.iter().map(|byte| byte.count_ones()).sum::<u32>()
         });
-        assert_eq!(heard, Ok(u32::from(changed)), "port {port}");
+        assert_eq!(received, Ok(u32::from(changed)), "port {port}");
     }
 }
 
@@ -508,7 +525,7 @@ fn killed_process_cannot_use_its_runtime() {
         let listened = ghost.listen(SocketAddr::new(ip(1), 80)).await;
         assert_eq!(listened.unwrap_err().kind(), ErrorKind::NetworkDown);
         assert!(ghost.disk("data", None).is_err());
-        ghost.spawn("ghost", async { panic!("a ghost ran") });
+        ghost.spawn("ghost", async { panic!("a dead process ran a task") });
         world.sleep_ms(10).await;
     });
     assert_eq!(ran, Ok(()));

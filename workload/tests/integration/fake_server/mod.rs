@@ -1,12 +1,13 @@
 //! A minimal ZooKeeper server: one tree behind a lock, without quorum and ACLs.
 //!
-//! With it, workloads, client, recorder and checker are tested without the real server. Its answers
-//! are correct, but it breaks each connection after a number of frames, and can forget sessions.
+//! It allows testing the workloads, client, recorder and checker without the real server. Its
+//! responses are correct, but it breaks each connection after a number of frames, and can forget
+//! sessions.
 
 mod tree;
 
 use bytes::{Bytes, BytesMut};
-use gamekeeper_client::frame::FrameCutter;
+use gamekeeper_client::frame::FrameDecoder;
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{
@@ -26,7 +27,7 @@ use tree::{Change, Tree};
 /// The faults that a fake server injects.
 #[derive(Clone, Copy)]
 pub struct ConnectionFaults {
-    /// A connection is broken after so many frames; 0: never.
+    /// Each connection is broken after this many frames; 0: never.
     pub frames_max: u64,
     /// Every n-th session that reconnects is forgotten; 0: never.
     pub forget_every: u64,
@@ -50,7 +51,7 @@ impl Conn {
         self.wake.notify_one();
     }
 
-    fn tell(&mut self, kind: EventType, path: &Arc<str>, zxid: i64) {
+    fn send_event(&mut self, kind: EventType, path: &Arc<str>, zxid: i64) {
         let path = path.clone();
         self.say(&WatcherEvent { kind, path }.frame(zxid));
     }
@@ -82,10 +83,7 @@ pub async fn start(ports: u32, faults: ConnectionFaults) -> Vec<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         addrs.push(listener.local_addr().expect("address"));
         let fake_server = fake_server.clone();
-        let frames_max = match port == ports {
-            true => 0,
-            false => faults.frames_max,
-        };
+        let frames_max = if port == ports { 0 } else { faults.frames_max };
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.expect("accept");
@@ -106,11 +104,11 @@ async fn connection(stream: TcpStream, fake_server: Shared, frames_max: u64) {
         (number, conn.wake.clone())
     };
     let writer = tokio::spawn(write_out(write, fake_server.clone(), number, wake));
-    let mut cutter = FrameCutter::default();
+    let mut frame_decoder = FrameDecoder::default();
     let mut bytes = BytesMut::with_capacity(4096);
     let mut frames = 0;
     'life: loop {
-        while let Some(frame) = cutter.cut().expect("a length") {
+        while let Some(frame) = frame_decoder.next_frame().expect("a length") {
             frames += 1;
             let mut fake_server = fake_server.lock().expect("fake_server");
             if frames == frames_max || !fake_server.serve(number, &frame) {
@@ -119,7 +117,7 @@ async fn connection(stream: TcpStream, fake_server: Shared, frames_max: u64) {
         }
         bytes.clear();
         match read.read_buf(&mut bytes).await {
-            Ok(n) if n > 0 => cutter.feed(&bytes),
+            Ok(n) if n > 0 => frame_decoder.feed(&bytes),
             _ => break,
         }
     }
@@ -191,15 +189,16 @@ impl FakeServer {
                 self.close(id);
             }
         }
-        let response = match self.sessions.contains(&id.0) {
-            false => ConnectResponse::expired(true),
-            true => ConnectResponse {
+        let response = if !self.sessions.contains(&id.0) {
+            ConnectResponse::expired(true)
+        } else {
+            ConnectResponse {
                 protocol_version: 0,
                 timeout_ms: request.timeout_ms,
                 session: id,
                 password: Bytes::from_static(&[9; 16]),
                 read_only: Some(false),
-            },
+            }
         };
         let conn = self.conns.get_mut(&number).expect("a connection");
         conn.session = id;
@@ -221,13 +220,13 @@ impl FakeServer {
         for change in changes {
             for conn in self.conns.values_mut() {
                 let (kind, path) = (change.kind, &change.path);
-                let told = conn.data.remove(path);
+                let notified = conn.data.remove(path);
                 let gone = kind == EventType::NodeDeleted && conn.child.remove(path);
-                if told || gone {
-                    conn.tell(kind, path, zxid);
+                if notified || gone {
+                    conn.send_event(kind, path, zxid);
                 }
                 if kind != EventType::NodeDataChanged && conn.child.remove(&change.parent) {
-                    conn.tell(EventType::NodeChildrenChanged, &change.parent, zxid);
+                    conn.send_event(EventType::NodeChildrenChanged, &change.parent, zxid);
                 }
             }
         }
@@ -305,7 +304,7 @@ impl FakeServer {
             Request::Read(ReadRequest::MultiRead(ops)) => {
                 Response::Multi(ops.iter().map(|op| self.read_one(op)).collect())
             }
-            // As a server that is older than these.
+            // Behave like a server version that predates these operations.
             Request::Read(
                 ReadRequest::AddWatch { .. }
                 | ReadRequest::CheckWatches { .. }
@@ -342,24 +341,24 @@ impl FakeServer {
         let since = Zxid::from_wire(watches.relative_zxid);
         for path in watches.data {
             match self.tree.get(&path) {
-                Err(_) => conn.tell(EventType::NodeDeleted, &path, -1),
+                Err(_) => conn.send_event(EventType::NodeDeleted, &path, -1),
                 Ok(node) if node.stat().mzxid > since => {
-                    conn.tell(EventType::NodeDataChanged, &path, -1);
+                    conn.send_event(EventType::NodeDataChanged, &path, -1);
                 }
                 Ok(_) => drop(conn.data.insert(path)),
             }
         }
         for path in watches.exist {
             match self.tree.get(&path) {
-                Ok(_) => conn.tell(EventType::NodeCreated, &path, -1),
+                Ok(_) => conn.send_event(EventType::NodeCreated, &path, -1),
                 Err(_) => drop(conn.data.insert(path)),
             }
         }
         for path in watches.child {
             match self.tree.get(&path) {
-                Err(_) => conn.tell(EventType::NodeDeleted, &path, -1),
+                Err(_) => conn.send_event(EventType::NodeDeleted, &path, -1),
                 Ok(node) if node.stat().pzxid > since => {
-                    conn.tell(EventType::NodeChildrenChanged, &path, -1);
+                    conn.send_event(EventType::NodeChildrenChanged, &path, -1);
                 }
                 Ok(_) => drop(conn.child.insert(path)),
             }

@@ -105,9 +105,10 @@ impl Tree {
             return Err(ErrorCode::InvalidAcl);
         }
         let parent = self.get(Tree::parent(&r.path))?;
-        let path = match mode.sequential {
-            true => format!("{}{:010}", r.path, parent.created),
-            false => r.path.to_string(),
+        let path = if mode.sequential {
+            format!("{}{:010}", r.path, parent.created)
+        } else {
+            r.path.to_string()
         };
         if self.nodes.contains_key(&path) {
             return Err(ErrorCode::NodeExists);
@@ -128,9 +129,10 @@ impl Tree {
             pzxid: zxid,
             ctime: zxid.to_wire(),
             mtime: zxid.to_wire(),
-            owner: match mode.ephemeral {
-                true => owner,
-                false => SessionId::NONE,
+            owner: if mode.ephemeral {
+                owner
+            } else {
+                SessionId::NONE
             },
             ..Stat::default()
         };
@@ -147,9 +149,10 @@ impl Tree {
 
     fn check(&mut self, path: &str, version: i32) -> Result<&mut Node, ErrorCode> {
         let node = self.nodes.get_mut(path).ok_or(ErrorCode::NoNode)?;
-        match version == -1 || version == node.stat.version {
-            true => Ok(node),
-            false => Err(ErrorCode::BadVersion),
+        if version == -1 || version == node.stat.version {
+            Ok(node)
+        } else {
+            Err(ErrorCode::BadVersion)
         }
     }
 

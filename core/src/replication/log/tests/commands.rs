@@ -1,4 +1,4 @@
-//! Commands, events, files kept and deleted.
+//! Commands, events and file retention.
 
 use super::fixture::{Action, CONFIG, RunEnd, SCRIPT, StoreFixture};
 use crate::base::disk::{DiskDone, DiskOp, DiskValue};
@@ -36,7 +36,7 @@ fn a_disk_is_empty_until_an_epoch_record_is_saved() {
     }
     fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
     fixture.restart(Some(PowerCut::Drop));
-    assert_eq!(fixture.recover(), DiskCondition::Whole);
+    assert_eq!(fixture.recover(), DiskCondition::Intact);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_log_without_an_epoch_record_means_lost_promises() {
 }
 
 #[test]
-fn only_the_kept_snapshots_stay_and_the_log_from_the_oldest_of_them() {
+fn old_snapshots_and_the_log_before_the_retained_ones_are_deleted() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(&[Action::Epochs]);
     let mut most = 0;
@@ -99,17 +99,17 @@ fn restarts_add_no_files() {
                 Action::RunUntilIdle,
             ]);
             fixture.restart(Some(PowerCut::Drop));
-            fixture.recover_unharmed();
+            fixture.recover_intact();
             counts.push(fixture.disk.listing().len());
         }
-        // A segment that is long enough stays when the next one begins.
+        // A segment that is long enough is retained when the next one begins.
         let most = counts[2] + writes as usize;
         assert!(counts.iter().all(|n| *n <= most), "{counts:?}");
     }
 }
 
 #[test]
-fn a_snapshot_waits_for_the_log_it_stands_for() {
+fn a_snapshot_waits_until_the_log_it_covers_is_durable() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(&[Action::Append(40), Action::Snapshot, Action::RunUntilIdle]);
     let events = fixture.events.iter();
@@ -175,7 +175,7 @@ fn an_aborted_install_leaves_no_file() {
 }
 
 #[test]
-fn records_cut_before_they_were_written_are_never_reported() {
+fn records_truncated_before_they_were_written_are_never_reported() {
     let mut fixture = StoreFixture::new(1);
     // The first batch is durable and the next one is being written when the truncation comes.
     fixture.run_script(&[Action::Append(1), Action::Append(9), Action::Run(2)]);
@@ -191,7 +191,7 @@ fn records_cut_before_they_were_written_are_never_reported() {
 }
 
 #[test]
-fn records_that_come_together_share_one_sync() {
+fn records_that_arrive_together_share_one_sync() {
     let mut fixture = StoreFixture::new(1);
     for counter in 1..=8 {
         let entry = Entry {
@@ -217,7 +217,7 @@ fn records_that_come_together_share_one_sync() {
 }
 
 #[test]
-fn a_full_disk_is_reported_and_not_tried_again_before_its_time() {
+fn a_full_disk_is_reported_and_not_retried_before_the_deadline() {
     let mut fixture = StoreFixture::new(1);
     fixture.full_between = Some((0, u64::MAX));
     fixture.run_script(&[Action::Append(3), Action::Run(3)]);
@@ -241,7 +241,7 @@ fn a_full_disk_is_reported_and_not_tried_again_before_its_time() {
 }
 
 #[test]
-fn foreign_files_are_kept_and_temporary_ones_deleted() {
+fn unknown_files_are_kept_and_temporary_ones_deleted() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(SCRIPT);
     fixture.disk.put_file("myid", b"1".to_vec());
@@ -253,7 +253,7 @@ fn foreign_files_are_kept_and_temporary_ones_deleted() {
         .disk
         .put_file(&names::snapshot_temp(9, Zxid(9), 9), b"half".to_vec());
     fixture.restart(None);
-    assert_eq!(fixture.recover(), DiskCondition::Whole);
+    assert_eq!(fixture.recover(), DiskCondition::Intact);
     let names: Vec<String> = fixture.disk.listing().into_iter().map(|f| f.0).collect();
     assert!(names.contains(&"myid".to_owned()));
     assert!(names.iter().all(|n| !n.ends_with(".tmp")));
@@ -301,7 +301,7 @@ fn random_scripts_with_random_power_cuts_lose_nothing() {
             if chance.below(25) == 0 {
                 let cut = (chance.below(3) > 0).then(|| PowerCut::Mix(Prng(chance.next())));
                 fixture.restart(cut);
-                assert_eq!(fixture.recover(), DiskCondition::Whole);
+                assert_eq!(fixture.recover(), DiskCondition::Intact);
             }
         }
         fixture.run_script(&[Action::RunUntilIdle]);

@@ -37,27 +37,27 @@ fn a_power_cut_at_any_operation_loses_nothing_reported() {
         for cut in cuts(n) {
             let mut fixture = before.clone();
             fixture.restart(Some(cut));
-            fixture.recover_unharmed();
+            fixture.recover_intact();
             fixture.check_still_works();
         }
     }
 }
 
 #[test]
-fn a_second_cut_at_any_operation_of_the_recovery_is_survived() {
+fn a_second_power_cut_at_any_operation_of_recovery_is_survived() {
     for n in (0..=operations_of_the_script()).step_by(3) {
         let mut fixture = fixture_after(n);
         fixture.restart(Some(PowerCut::Mix(Prng(n))));
         let first = fixture.disk.executed;
         let mut whole = fixture.clone();
-        whole.recover_unharmed();
+        whole.recover_intact();
         for m in first..whole.disk.executed {
             let mut fixture = fixture.clone();
             fixture.limit = Some(m);
             assert_eq!(fixture.run(), RunEnd::Limit);
             fixture.limit = None;
             fixture.restart(Some(PowerCut::Mix(Prng(n * 1000 + m))));
-            fixture.recover_unharmed();
+            fixture.recover_intact();
             if m % 5 == 0 {
                 fixture.check_still_works();
             }
@@ -66,14 +66,14 @@ fn a_second_cut_at_any_operation_of_the_recovery_is_survived() {
 }
 
 #[test]
-fn what_a_process_crash_left_visible_is_durable_once_recovered() {
+fn records_visible_after_a_process_crash_are_durable_once_recovered() {
     for n in 0..=operations_of_the_script() {
         let mut fixture = fixture_after(n);
         fixture.restart(None);
-        fixture.recover_unharmed();
+        fixture.recover_intact();
         let reported = fixture.state();
         fixture.restart(Some(PowerCut::Drop));
-        fixture.recover_unharmed();
+        fixture.recover_intact();
         assert_eq!(
             fixture.state(),
             reported,
@@ -97,10 +97,10 @@ fn recovery_starts_again_after_a_process_crash() {
             fixture.run();
             fixture.limit = None;
             fixture.restart(None);
-            fixture.recover_unharmed();
+            fixture.recover_intact();
             let reported = fixture.state();
             fixture.restart(Some(PowerCut::Drop));
-            fixture.recover_unharmed();
+            fixture.recover_intact();
             assert_eq!(fixture.state(), reported);
         }
     }
@@ -124,7 +124,7 @@ fn repeated_power_cuts_lose_nothing() {
                 fixture.limit = None;
                 fixture.restart(Some(PowerCut::Mix(Prng(chance.next()))));
             }
-            fixture.recover_unharmed();
+            fixture.recover_intact();
         }
         fixture.check_still_works();
     }

@@ -22,11 +22,11 @@ fn run_with_fault(n: u64, fault: Fault) -> (StoreFixture, RunEnd) {
     (fixture, end)
 }
 
-/// Restarts without a power cut, then cuts the power: what recovery reported must have been written
-/// by it.
+/// Restarts without a power loss, then cuts the power, to check that recovery made durable
+/// everything it reported.
 fn recover_and_hold(fixture: &mut StoreFixture) {
     fixture.restart(None);
-    fixture.recover_unharmed();
+    fixture.recover_intact();
     let reported = fixture.state();
     fixture.restart(Some(PowerCut::Drop));
     fixture.recover();
@@ -47,8 +47,8 @@ fn check_all_durable(fixture: &mut StoreFixture, n: u64) {
 }
 
 #[test]
-fn a_failed_operation_stops_the_store_or_harms_nothing() {
-    let (mut stopped, mut went_on) = (0, 0);
+fn a_failed_operation_stops_the_store_or_is_harmless() {
+    let (mut stopped, mut continued) = (0, 0);
     for n in 0..operations_of_the_script() {
         let (mut fixture, end) = run_with_fault(n, Fault::Io);
         match end {
@@ -57,15 +57,15 @@ fn a_failed_operation_stops_the_store_or_harms_nothing() {
                 recover_and_hold(&mut fixture);
             }
             RunEnd::Quiet => {
-                went_on += 1;
+                continued += 1;
                 check_all_durable(&mut fixture, n);
             }
             RunEnd::Limit => unreachable!("there is no limit"),
         }
     }
     assert!(
-        stopped > 20 && went_on > 10,
-        "{stopped} stopped, {went_on} went on"
+        stopped > 20 && continued > 10,
+        "{stopped} stopped, {continued} continued"
     );
 }
 
@@ -76,7 +76,7 @@ fn a_failed_operation_and_a_power_cut_lose_nothing_reported() {
         for cut in [PowerCut::Keep, PowerCut::Drop, PowerCut::Mix(Prng(n))] {
             let mut fixture = run_with_fault.clone();
             fixture.restart(Some(cut));
-            fixture.recover_unharmed();
+            fixture.recover_intact();
             fixture.check_still_works();
         }
     }
@@ -95,7 +95,7 @@ fn a_failed_operation_of_a_recovery_is_survived_by_the_next_one() {
         let first = before.disk.executed;
         let mut whole = before.clone();
         whole.recover();
-        // The reads come first. Failed reads are damage and tested in `damage`.
+        // The reads come first. Failed reads count as corruption and are tested in `corruption`.
         let reads = whole.disk.executed - first;
         for m in (first..whole.disk.executed).skip(reads as usize / 2) {
             let mut fixture = before.clone();
@@ -108,7 +108,7 @@ fn a_failed_operation_of_a_recovery_is_survived_by_the_next_one() {
 }
 
 #[test]
-fn a_failed_store_does_nothing_any_more() {
+fn a_failed_store_ignores_all_input() {
     let mut fixture = StoreFixture::new(1);
     fixture
         .disk
@@ -177,7 +177,7 @@ fn a_power_cut_on_a_full_disk_loses_nothing_reported() {
         fixture.limit = None;
         fixture.full_between = None;
         fixture.restart(Some(PowerCut::Mix(Prng(n))));
-        fixture.recover_unharmed();
+        fixture.recover_intact();
         fixture.check_still_works();
     }
 }
@@ -189,14 +189,14 @@ fn a_recovery_on_a_full_disk_waits_for_space() {
     let state = fixture.state();
     fixture.restart(Some(PowerCut::Drop));
     fixture.full_between = Some((0, u64::MAX));
-    assert_eq!(fixture.recover(), DiskCondition::Whole);
+    assert_eq!(fixture.recover(), DiskCondition::Intact);
     assert!(fixture.events.contains(&LogEvent::Full(true).into()));
     assert_eq!(fixture.state(), state);
     fixture.check_still_works();
 }
 
 #[test]
-fn a_restart_has_the_space_that_was_filled_ahead() {
+fn a_restart_reclaims_preallocated_space() {
     let mut fixture = StoreFixture::new(1);
     fixture.config.segment_bytes = 1 << 20;
     fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
@@ -207,16 +207,16 @@ fn a_restart_has_the_space_that_was_filled_ahead() {
     fixture.run_script(&[Action::Append(2), Action::RunUntilIdle]);
     assert!(fixture.all_durable());
     fixture.restart(None);
-    // Without an end it would wait for ever.
+    // Without a limit, a failing test would retry forever.
     fixture.limit = Some(fixture.disk.executed + 100);
-    fixture.recover_unharmed();
+    fixture.recover_intact();
     fixture.limit = None;
     fixture.disk.bytes_max = u64::MAX;
     fixture.check_still_works();
 }
 
 #[test]
-fn a_file_that_may_not_be_read_is_not_taken_for_damaged() {
+fn permission_denied_is_not_treated_as_corruption() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(SCRIPT);
     let files = |fixture: &StoreFixture| {

@@ -1,8 +1,8 @@
 //! A store, its disk, and a model of what the log must contain.
 //!
-//! The model is the list of commands given to the log (append, truncate, install) and the number of
-//! them that were reported durable. Recovery must report the log after some prefix of the commands
-//! that includes at least those.
+//! The model is the list of commands submitted to the log (append, truncate, install) and the
+//! number of them that were reported durable. Recovery must return the log that results from some
+//! prefix of the commands, and that prefix must include all durable ones.
 
 use crate::base::disk::{DiskDone, DiskLane, DiskRequest};
 use crate::base::event::DiskCondition;
@@ -75,8 +75,8 @@ impl LogState {
         self.entries[from..] == recovered.tail
     }
 
-    /// True when recovery reported this log without its end: one of its snapshots and the records
-    /// right after it.
+    /// True if recovery returned a prefix of this log: one of its snapshots and the records that
+    /// directly follow it.
     pub fn begins_with(&self, recovered: &Recovered) -> bool {
         let mut short = self.clone();
         let last = recovered.tail.last().map(|e| e.zxid);
@@ -97,11 +97,11 @@ enum GivenCommand {
 /// One step of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Appends so many records.
+    /// Appends this many records.
     Append(u32),
     /// Saves a record with the next epoch.
     Epochs,
-    /// Truncates so many records, but none before a snapshot, and starts a new epoch.
+    /// Truncates this many records, but none before a snapshot, and starts a new epoch.
     Truncate(usize),
     /// Writes a snapshot of the current state.
     Snapshot,
@@ -109,10 +109,10 @@ pub enum Action {
     Install,
     /// Starts to install a snapshot from the leader and aborts.
     Abort,
-    /// Carries out so many operations.
+    /// Executes this many disk operations.
     Run(u32),
     Tick,
-    /// Carries out all operations.
+    /// Executes all pending disk operations.
     RunUntilIdle,
 }
 
@@ -201,9 +201,10 @@ pub struct StoreFixture {
     pub now: Mono,
     pub events: Vec<StoreEvent>,
     pub recovered: Option<Recovered>,
-    /// Stop after so many operations.
+    /// Stop after this many operations.
     pub limit: Option<u64>,
-    /// The disk is full during these operations, or until the store has tried again several times.
+    /// The disk is full during this range of operations, or until the store has retried several
+    /// times.
     pub full_between: Option<(u64, u64)>,
     retries: u32,
     is_full: bool,
@@ -406,8 +407,8 @@ impl StoreFixture {
         self.store.snapshot_end(out);
     }
 
-    /// Installs a snapshot from the leader. It lacks what this server has not committed, and is
-    /// ahead of it.
+    /// Installs a snapshot from the leader. The snapshot is ahead of this server's log and lacks
+    /// its uncommitted entries.
     fn install(&mut self, out: &mut StoreOut) {
         self.epoch += 1;
         let zxid = Zxid::new(Epoch(self.epoch), 20);
@@ -425,7 +426,7 @@ impl StoreFixture {
         assert_eq!(self.store.last(), zxid);
     }
 
-    /// Carries out operations until nothing is left. While the disk is full, time passes.
+    /// Executes operations until none is left. While the disk is full, time advances.
     pub fn run(&mut self) -> RunEnd {
         loop {
             if self.limit.is_some_and(|limit| self.disk.executed >= limit) {
@@ -440,7 +441,7 @@ impl StoreFixture {
         }
     }
 
-    /// While the disk is full, lets time pass until the store tries again.
+    /// While the disk is full, advances time until the store retries.
     fn try_again(&mut self) -> bool {
         if !self.is_full {
             return false;
@@ -511,7 +512,7 @@ impl StoreFixture {
                 let mut cuts = self.commands.iter().enumerate().filter(cut);
                 let (at, command) = cuts
                     .nth(self.truncates_reported)
-                    .expect("a cut was asked for");
+                    .expect("a truncation was requested");
                 assert!(matches!(command, GivenCommand::Truncate(z) if z == last));
                 self.truncates_reported += 1;
                 self.durable_commands = self.durable_commands.max(at + 1);
@@ -546,7 +547,7 @@ impl StoreFixture {
         }
     }
 
-    /// Restarts the process, with `cut` after a power cut.
+    /// Restarts the process, after a power loss if `cut` is given.
     pub fn restart(&mut self, cut: Option<PowerCut>) {
         if let Some(cut) = cut {
             self.disk.power_cut(cut);
@@ -589,18 +590,18 @@ impl StoreFixture {
         recovered.condition
     }
 
-    /// Completes recovery, which must find no damage.
-    pub fn recover_unharmed(&mut self) {
+    /// Completes recovery, which must find no corruption.
+    pub fn recover_intact(&mut self) {
         let condition = self.recover();
         assert!(
-            matches!(condition, DiskCondition::Whole | DiskCondition::Empty),
+            matches!(condition, DiskCondition::Intact | DiskCondition::Empty),
             "{condition:?}"
         );
     }
 
-    /// Completes the recovery of a damaged disk. The result must be the expected log without its
-    /// end. The test continues from there.
-    pub fn recover_damaged(&mut self) -> Recovered {
+    /// Completes the recovery of a corrupt disk. The result must be a prefix of the expected log.
+    /// The test continues from there.
+    pub fn recover_corrupt(&mut self) -> Recovered {
         assert_eq!(self.run(), RunEnd::Quiet, "{:?}", self.events.last());
         let recovered = self.recovered.clone().expect("recovery ended");
         let state = self.state();
@@ -627,7 +628,7 @@ impl StoreFixture {
         recovered
     }
 
-    /// Completes the recovery of a disk with foreign content, whatever the result.
+    /// Completes the recovery of a disk with arbitrary content, whatever the result.
     pub fn recover_hostile(&mut self) {
         assert_eq!(self.run(), RunEnd::Quiet);
         assert!(self.recovered.is_some(), "recovery ended");
@@ -635,7 +636,7 @@ impl StoreFixture {
 
     /// The last promise reported durable.
     pub fn recovered_promise(&self) -> EpochRecord {
-        self.promises[self.promises_durable.expect("there is one")]
+        self.promises[self.promises_durable.expect("a promise is durable")]
     }
 
     fn accept_promises(&mut self, found: EpochRecord) {
@@ -657,7 +658,8 @@ impl StoreFixture {
         self.promises_durable = Some(at);
     }
 
-    /// A recovered store must still do everything, and keep it after a power cut.
+    /// Checks that a recovered store still executes commands, and that their effects survive a
+    /// power loss.
     pub fn check_still_works(&mut self) {
         assert_eq!(self.run_script(SCRIPT_AFTER_RECOVERY), RunEnd::Quiet);
         assert!(self.all_durable(), "some commands never became durable");
@@ -665,6 +667,6 @@ impl StoreFixture {
         let before = self.state();
         let condition = self.recover();
         assert_eq!(self.state(), before);
-        assert_eq!(condition, DiskCondition::Whole);
+        assert_eq!(condition, DiskCondition::Intact);
     }
 }

@@ -1,4 +1,4 @@
-//! Broadcast: proposals out, acknowledgements in, commits in order.
+//! The broadcast phase: sends proposals, collects acknowledgements, and commits in order.
 //!
 //! In ZooKeeper: `Leader.propose`, `processAck` and `tryToCommit`.
 
@@ -16,7 +16,7 @@ impl Leader {
     pub fn propose(&mut self, local: &mut LocalState, entry: Entry, out: &mut Vec<ZabOutput>) {
         let zxid = entry.zxid;
         let next = Zxid::new(self.epoch, self.next_counter);
-        assert_eq!(zxid, next, "a proposal with another number");
+        assert_eq!(zxid, next, "the proposal has an unexpected zxid");
         self.next_counter += 1;
         let hash = crc32fast::hash(&entry.payload);
         out.push(Event::Proposed { zxid, hash }.into());
@@ -31,8 +31,8 @@ impl Leader {
 
     fn is_due(&self, local: &LocalState, learner: &LearnerProgress) -> bool {
         let lacks_some = learner.sent < self.last_for(local, learner);
-        let has_room = learner.has_room(local.config.limits.window_bytes);
-        has_room && (lacks_some || learner.stage == SyncStage::Syncing)
+        let has_capacity = learner.has_capacity(local.config.limits.window_bytes);
+        has_capacity && (lacks_some || learner.stage == SyncStage::Syncing)
             || learner.stage >= SyncStage::Resetting && learner.sent < local.log.floor()
     }
 
@@ -45,8 +45,9 @@ impl Leader {
         }
     }
 
-    /// Sends each learner what follows in the log, until its window is full. It gets NewLeader as soon as
-    /// it has been sent everything. A learner starts over if what it needs is no longer in memory.
+    /// Sends each learner the next log entries until its window is full, followed by NewLeader once
+    /// it has been sent the whole history. A learner that needs entries which are no longer in
+    /// memory is disconnected and synchronises again.
     pub fn replicate(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let window_bytes = local.config.limits.window_bytes;
         let due = self.learners.iter();
@@ -55,13 +56,13 @@ impl Leader {
             let last = self.last_for(local, &self.learners[&link]);
             let learner = self.learners.get_mut(&link).expect("just seen");
             if learner.sent < local.log.floor() {
-                out.push(Event::Probe("learner needs what is no longer in memory").into());
+                out.push(Event::Probe("learner fell behind the in-memory log").into());
                 self.drop_learner(local, link, now, out);
                 continue;
             }
             let after = local.log.after(learner.sent);
             let mut next = after.take_while(|entry| entry.zxid <= last).peekable();
-            while next.peek().is_some() && learner.has_room(window_bytes) {
+            while next.peek().is_some() && learner.has_capacity(window_bytes) {
                 let (mut entries, mut bytes) = (Vec::new(), 0);
                 while bytes < PROPOSE_BYTES.min(window_bytes)
                     && let Some(entry) = next.next()
@@ -96,7 +97,7 @@ impl Leader {
         self.deliver(local, out);
     }
 
-    /// Delivers what is committed, and keeps what learners lack.
+    /// Delivers committed entries, and retains those that learners still need.
     pub fn deliver(&self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         let learners = self.learners.values();
         let served = learners.filter(|learner| learner.stage >= SyncStage::Resetting);
@@ -114,7 +115,7 @@ impl Leader {
         learner.map_or(Zxid::ZERO, |learner| learner.acked)
     }
 
-    /// More of the leader's log is durable.
+    /// Handles an advance of the leader's durable zxid.
     pub fn log_durable(
         &mut self,
         local: &mut LocalState,
@@ -136,7 +137,7 @@ impl Leader {
         Transition::None
     }
 
-    /// An epoch record of the leader is durable.
+    /// Handles a durable epoch record on the leader.
     pub fn epochs_durable(
         &mut self,
         local: &mut LocalState,

@@ -1,4 +1,4 @@
-//! Pings: which learners are alive, whether a quorum still follows, and confirmation rounds.
+//! Heartbeats: failure detection for learners, the quorum check, and confirmation rounds.
 //!
 //! In ZooKeeper: the loop of `Leader.lead`, and `Leader.processSync`, which asks no quorum.
 
@@ -11,12 +11,13 @@ use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::message::Message;
 
 impl Leader {
-    /// At once while a learner lacks entries, but after the other proposals that came together with
-    /// them.
+    /// The time of the next ping. While there are unsent entries the timer is due immediately, so
+    /// that proposals that arrived together form one batch.
     pub fn deadline(&self, local: &LocalState) -> Option<Mono> {
-        Some(match self.has_unsent(local) {
-            true => Mono(0),
-            false => self.ping_at,
+        Some(if self.has_unsent(local) {
+            Mono(0)
+        } else {
+            self.ping_at
         })
     }
 
@@ -34,7 +35,7 @@ impl Leader {
         self.ping(now, out);
         out.push(Update::Pinged.into());
         self.count_pongs(local, now, out);
-        self.drop_silent(local, now, out);
+        self.drop_unresponsive(local, now, out);
         self.check_quorum(local, now)
     }
 
@@ -47,45 +48,53 @@ impl Leader {
         }
     }
 
-    /// Closes the links of learners that were silent for too long.
-    pub fn drop_silent(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+    /// Closes the links of learners that have timed out.
+    pub fn drop_unresponsive(
+        &mut self,
+        local: &mut LocalState,
+        now: Now,
+        out: &mut Vec<ZabOutput>,
+    ) {
         let config = &local.config;
         let dropped: Vec<LinkId> = self
             .learners
             .iter()
             .filter(|(_, learner)| {
-                let limit = match learner.stage >= SyncStage::NewLeaderAcked {
-                    true => config.sync_limit,
-                    false => config.init_limit,
+                let limit = if learner.stage >= SyncStage::NewLeaderAcked {
+                    config.sync_limit
+                } else {
+                    config.init_limit
                 };
-                local.after_ticks(learner.heard_at, limit) <= now.mono
+                local.after_ticks(learner.last_contact, limit) <= now.mono
             })
             .map(|(link, _)| *link)
             .collect();
         for link in dropped {
-            out.push(Event::Probe("silent learner dropped").into());
+            out.push(Event::Probe("learner timed out").into());
             self.drop_learner(local, link, now, out);
         }
     }
 
-    /// The leader steps down when no quorum follows, or when nothing gets further before it is established.
+    /// Steps down if no quorum follows, or if the leader makes no progress before it is
+    /// established.
     pub fn check_quorum(&mut self, local: &mut LocalState, now: Now) -> Transition {
         if self.phase != LeaderPhase::Broadcast {
             if local.after_ticks(self.progress_at, local.config.init_limit) <= now.mono {
-                return Transition::Elect("not established in time");
+                return Transition::Elect("epoch not established within initLimit");
             }
             return self.check_own_disk(local, now);
         }
-        if !self.hears_quorum(local, local.config.quorum_silence_ms_max(), now) {
-            return Transition::Elect("not followed by a quorum");
+        if !self.has_quorum_contact(local, local.config.quorum_timeout_ms(), now) {
+            return Transition::Elect("leader lost its quorum");
         }
         if self.next_counter > local.config.limits.epoch_txns {
-            return Transition::Elect("the epoch's counter is used up");
+            return Transition::Elect("zxid counter exhausted");
         }
         Transition::None
     }
 
-    /// An elected server withdraws if a quorum without it has stored the epoch long ago, and only its own disk has not.
+    /// Withdraws an elected server whose own disk has not stored the epoch long after a quorum of
+    /// other servers has.
     fn check_own_disk(&mut self, local: &mut LocalState, now: Now) -> Transition {
         let stored = if self.phase == LeaderPhase::Synchronisation {
             &self.synced
@@ -95,27 +104,27 @@ impl Leader {
         let is_overtaken = local.voters().is_quorum(|voter| stored.contains(&voter));
         let since = self.overtaken_at.unwrap_or(now.mono);
         self.overtaken_at = is_overtaken.then_some(since);
-        let wait_ms = (since.ms_since(self.elected_at)).max(local.config.quorum_silence_ms_max());
+        let wait_ms = (since.ms_since(self.elected_at)).max(local.config.quorum_timeout_ms());
         if !is_overtaken || now.mono < since.plus_ms(wait_ms) {
             return Transition::None;
         }
         local.rest(now.mono);
-        Transition::Elect("the own disk is slower than those of a quorum")
+        Transition::Elect("local disk slower than a quorum")
     }
 
-    /// True if a quorum was heard within this time.
-    pub fn hears_quorum(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
-        let is_heard = |voter: ReplicaId| {
-            let heard_at = self.learner(voter).map(|learner| learner.heard_at);
-            heard_at.is_some_and(|at| at.plus_ms(within_ms) > now.mono)
+    /// True if a quorum has responded within the last `within_ms`.
+    pub fn has_quorum_contact(&self, local: &LocalState, within_ms: u64, now: Now) -> bool {
+        let is_responsive = |voter: ReplicaId| {
+            let last_contact = self.learner(voter).map(|learner| learner.last_contact);
+            last_contact.is_some_and(|at| at.plus_ms(within_ms) > now.mono)
         };
-        (local.voters()).is_quorum(|voter| voter == local.replica() || is_heard(voter))
+        (local.voters()).is_quorum(|voter| voter == local.replica() || is_responsive(voter))
     }
 
-    /// Bytes have arrived from a learner.
+    /// Records that bytes have arrived from a learner.
     pub fn link_active(&mut self, link: LinkId, now: Now) {
         if let Some(learner) = self.learners.get_mut(&link) {
-            learner.heard_at = now.mono;
+            learner.last_contact = now.mono;
         }
     }
 
@@ -126,7 +135,7 @@ impl Leader {
         self.count_pongs(local, now, out);
     }
 
-    /// The round and the time of the last ping that a quorum has answered.
+    /// The round and the send time of the last ping that a quorum has acknowledged.
     pub fn last_confirmed_ping(&self, local: &LocalState, now: Now) -> (u64, Mono) {
         local.voters().reached(|voter| {
             if voter == local.replica() {
@@ -135,19 +144,21 @@ impl Leader {
             let learner = self
                 .learner(voter)
                 .filter(|l| l.stage == SyncStage::UpToDate);
-            learner.map(|l| (l.pong, l.answered)).unwrap_or_default()
+            learner
+                .map(|l| (l.pong, l.ping_sent_at))
+                .unwrap_or_default()
         })
     }
 
     pub fn count_pongs(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
-        let (reached, heard) = self.last_confirmed_ping(local, now);
+        let (reached, confirmed_at) = self.last_confirmed_ping(local, now);
         while let Some((_, committed)) =
             self.confirming.pop_front_if(|(round, _)| *round <= reached)
         {
             out.push(Update::Confirmed { committed }.into());
         }
         if self.serves {
-            let (at, committed) = (heard, self.committed);
+            let (at, committed) = (confirmed_at, self.committed);
             out.push(Update::Followed { at, committed }.into());
         }
     }

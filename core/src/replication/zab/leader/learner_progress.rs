@@ -1,15 +1,16 @@
-//! What the leader knows of one learner: how far it has got, and what is under way to it.
+//! The leader's view of one learner: its replication progress and the entries in flight to it.
 //!
-//! There is one cursor, `sent`. Whatever a learner needs, be it the history of a new epoch, what was
-//! proposed during a snapshot, or the next proposal, follows it in the leader's log and is sent as soon
-//! as the earlier entries are acknowledged ([`super::broadcast`]). So nothing is queued for a learner.
+//! There is a single cursor, `sent`. Everything that a learner needs follows that cursor in the
+//! leader's log: the history of a new epoch, the proposals made during a snapshot transfer, and new
+//! proposals. Entries are sent as acknowledgements free the window ([`super::broadcast`]), so there
+//! is no per-learner queue.
 //!
 //! In ZooKeeper: `LearnerHandler`. In etcd's raft: `tracker.Progress`.
 
 use crate::base::{Mono, ReplicaId, Zxid};
 use std::collections::VecDeque;
 
-/// The steps from connecting to serving clients.
+/// The stages of a learner, from connecting to serving clients.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum SyncStage {
     /// LearnerInfo has arrived.
@@ -18,11 +19,12 @@ pub(super) enum SyncStage {
     EpochSent,
     /// AckEpoch has arrived; waits until a quorum has acknowledged.
     EpochAcked,
-    /// It cuts its log, or gets a snapshot. Entries follow once it has acknowledged that.
+    /// The learner truncates its log or receives a snapshot. Entries follow once it has
+    /// acknowledged that.
     Resetting,
-    /// It gets the history, then NewLeader.
+    /// The learner receives the history, then NewLeader.
     Syncing,
-    /// NewLeader was sent. Like all later stages, this one gets new entries.
+    /// NewLeader was sent. From this stage on, the learner receives new entries.
     NewLeaderSent,
     /// AckNewLeader has arrived.
     NewLeaderAcked,
@@ -43,19 +45,19 @@ pub(super) struct LearnerProgress {
     pub(super) replica: ReplicaId,
     pub(super) stage: SyncStage,
     pub(super) history: Vec<Zxid>,
-    /// The last entry that it has, or that is on its way to it.
+    /// The last entry that the learner has, or that is in flight to it.
     pub(super) sent: Zxid,
-    /// The last entry that it has acknowledged as durable.
+    /// The last entry that the learner has acknowledged as durable.
     pub(super) acked: Zxid,
-    /// The last zxid and the bytes of every message with entries that it has not acknowledged.
-    under_way: VecDeque<(Zxid, usize)>,
-    bytes_under_way: usize,
+    /// The last zxid and the size of every unacknowledged batch of entries.
+    in_flight: VecDeque<(Zxid, usize)>,
+    bytes_in_flight: usize,
     pub(super) transfer: Option<SnapshotTransfer>,
     pub(super) up_to_date_at: Option<Mono>,
-    /// The last ping that it has answered: its round, and when it was sent.
+    /// The round and the send time of the last ping that the learner has acknowledged.
     pub(super) pong: u64,
-    pub(super) answered: Mono,
-    pub(super) heard_at: Mono,
+    pub(super) ping_sent_at: Mono,
+    pub(super) last_contact: Mono,
 }
 
 impl LearnerProgress {
@@ -66,35 +68,35 @@ impl LearnerProgress {
             history: Vec::new(),
             sent: Zxid::ZERO,
             acked: Zxid::ZERO,
-            under_way: VecDeque::new(),
-            bytes_under_way: 0,
+            in_flight: VecDeque::new(),
+            bytes_in_flight: 0,
             transfer: None,
             up_to_date_at: None,
             pong: 0,
-            answered: Mono(0),
-            heard_at: now,
+            ping_sent_at: Mono(0),
+            last_contact: now,
         }
     }
 
-    /// True if more entries may be sent. One always may, however large it is.
-    pub(super) fn has_room(&self, window_bytes: usize) -> bool {
-        self.stage >= SyncStage::Syncing && self.bytes_under_way < window_bytes
+    /// True if the window allows more entries. An empty window admits one entry of any size.
+    pub(super) fn has_capacity(&self, window_bytes: usize) -> bool {
+        self.stage >= SyncStage::Syncing && self.bytes_in_flight < window_bytes
     }
 
-    /// A message with entries up to `sent` leaves.
+    /// Records that a batch of entries up to `sent` was sent.
     pub(super) fn sends(&mut self, bytes: usize) {
-        self.under_way.push_back((self.sent, bytes));
-        self.bytes_under_way += bytes;
+        self.in_flight.push_back((self.sent, bytes));
+        self.bytes_in_flight += bytes;
     }
 
-    /// Returns true if it has got further.
+    /// Records an acknowledgement. Returns true if it advances `acked`.
     pub(super) fn acknowledges(&mut self, zxid: Zxid) -> bool {
         if zxid <= self.acked {
             return false;
         }
         self.acked = zxid;
-        while let Some((_, bytes)) = self.under_way.pop_front_if(|(upto, _)| *upto <= zxid) {
-            self.bytes_under_way -= bytes;
+        while let Some((_, bytes)) = self.in_flight.pop_front_if(|(upto, _)| *upto <= zxid) {
+            self.bytes_in_flight -= bytes;
         }
         true
     }

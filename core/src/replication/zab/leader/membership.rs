@@ -1,7 +1,7 @@
 //! When an established leader begins to serve, and when it proposes a configuration.
 //!
-//! Invariant: a configuration is drafted only while the previous one is committed, so at most one change of the
-//! voters is in flight.
+//! Invariant: a configuration is drafted only while the previous one is committed, so at most one
+//! reconfiguration is in flight.
 
 use super::Leader;
 use super::learner_progress::SyncStage;
@@ -13,7 +13,8 @@ use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::reconfiguration::{next_configuration, waits_for_listed_voters};
 
 impl Leader {
-    /// Takes the next step of the membership. Called on an established leader after every change.
+    /// Performs the next step of a reconfiguration. Called on an established leader after every
+    /// change.
     pub fn reconfigure(
         &mut self,
         local: &mut LocalState,
@@ -28,7 +29,7 @@ impl Leader {
         let synced: Vec<ReplicaId> = synced.collect();
         if let Some(current) = local.delivered_configuration() {
             if !current.is_voter(local.replica()) {
-                return Transition::Elect("is no voter any more");
+                return Transition::Elect("leader is no longer a voter");
             }
             let next = next_configuration(local, current, &synced);
             if self.serves {

@@ -28,8 +28,8 @@ impl Leader {
         match self.phase {
             LeaderPhase::Discovery => Transition::None,
             _ if accepted > self.epoch => {
-                // It has accepted a later epoch and will not follow this one. Only a new election
-                // can choose an epoch that both accept.
+                // The learner has accepted a later epoch and will not follow this one. Only a new
+                // election can choose an epoch that both accept.
                 Transition::Elect("a learner has promised a later epoch")
             }
             LeaderPhase::ProposingEpoch | LeaderPhase::Synchronisation | LeaderPhase::Broadcast => {
@@ -52,7 +52,7 @@ impl Leader {
             .max(local.epochs.accepted)
             .max(local.log.last().epoch());
         if highest.0 >= EPOCH_MAX {
-            let reason = "the epochs are used up: export the data, and import it on every server";
+            let reason = "the epochs are exhausted: export the data, and import it on every server";
             out.push(ZabOutput::Halt {
                 reason: reason.to_string(),
             });
@@ -92,7 +92,7 @@ impl Leader {
         let established = self.phase == LeaderPhase::Broadcast;
         let is_ahead = Position { current, last } > local.position();
         if is_ahead && !established && local.voters().is_voter(learner.replica) {
-            return Transition::Elect("a learner knows more");
+            return Transition::Elect("a learner has a more recent log");
         }
         learner.stage = SyncStage::EpochAcked;
         if promised {
@@ -125,8 +125,8 @@ impl Leader {
         }
     }
 
-    /// Chooses DIFF, TRUNC or SNAP for a learner and sends it. What follows in the log is sent by
-    /// [`Leader::replicate`], also what is proposed from now on.
+    /// Chooses DIFF, TRUNC or SNAP for a learner and sends it. [`Leader::replicate`] sends the
+    /// following entries, including later proposals.
     pub fn synchronise(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
         let learner = self.learners.get_mut(&link).expect("a known learner");
         if self.phase != LeaderPhase::Broadcast && !local.voters().is_voter(learner.replica) {
@@ -162,7 +162,7 @@ impl Leader {
         self.transfer(local, link, out);
     }
 
-    /// Asks for chunks of the snapshot until the limit of unacknowledged ones is reached.
+    /// Requests snapshot chunks until the window of unacknowledged chunks is full.
     pub fn transfer(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
         let bytes_max = local.config.snapshot_chunk_bytes;
         let Some(transfer) = self
@@ -190,7 +190,7 @@ impl Leader {
             return;
         };
         let Some(transfer) = &mut learner.transfer else {
-            return; // Asked for before the last chunk was known.
+            return; // Requested before the last chunk was known.
         };
         transfer.crc.update(&chunk);
         out.push(ZabOutput::Send {
@@ -223,8 +223,8 @@ impl Leader {
         Transition::None
     }
 
-    /// The epoch is established once the whole history and the current epoch are durable on a
-    /// quorum that includes this server.
+    /// Establishes the epoch once the whole history and the current epoch are durable on a quorum
+    /// that includes this server.
     pub fn establish(&mut self, local: &mut LocalState, out: &mut Vec<ZabOutput>) {
         let ready = self.phase == LeaderPhase::Synchronisation
             && local.epochs.current == self.epoch

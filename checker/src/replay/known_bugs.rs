@@ -1,0 +1,51 @@
+//! Reports responses of Apache ZooKeeper that only a known bug explains.
+//!
+//! The tree accepts such a response ([`BugOccurrence`]), so that the rest of the history can be checked.
+
+use super::apply::Replay;
+use super::causes::Reach;
+use super::changes::Change;
+use crate::model::{BugKind, BugOccurrence};
+use crate::verdict::{KnownBug, Property};
+
+/// Adds the known bugs that the last replay found, except where an indeterminate setACL may also
+/// explain the response.
+pub fn collect(replay: &Replay<'_, '_>, bugs: &mut Vec<KnownBug>) {
+    for bug in &replay.tree.bugs {
+        let Some(request) = replay.transaction_at(bug.zxid) else {
+            continue;
+        };
+        let mut others = Vec::new();
+        replay.providers(Change::AclChanged(bug.path), Reach::Ever, &mut others);
+        if bug.kind == BugKind::OldAcl && !others.is_empty() {
+            continue;
+        }
+        let (cause, property, reason) = describe(replay, bug);
+        let missed = replay.transaction_at(bug.missed);
+        let records = missed.into_iter().chain([request]).flat_map(|request| {
+            let request = &replay.prepared.requests[request as usize];
+            [request.invoke, request.done]
+        });
+        let records: Vec<u32> = records.collect();
+        let violation = replay.prepared.violation(property, &records, reason);
+        KnownBug::add(bugs, cause, *violation);
+    }
+}
+
+fn describe(replay: &Replay<'_, '_>, bug: &BugOccurrence) -> (&'static str, Property, String) {
+    let (path, missed) = (replay.tree.paths.name(bug.path), bug.missed);
+    match bug.kind {
+        BugKind::OldAcl => (
+            "a write soon after a setACL is checked against the old ACL",
+            Property::AccessControl,
+            format!("a write was checked against the ACL that {path} had before {missed:#x}"),
+        ),
+        BugKind::EndedChild => (
+            "a delete is rejected with NotEmpty soon after the last child was deleted with its session",
+            Property::LinearizableWrites,
+            format!(
+                "the delete of {path} failed because of a child that was deleted at {missed:#x}"
+            ),
+        ),
+    }
+}

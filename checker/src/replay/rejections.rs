@@ -1,0 +1,209 @@
+//! Checks that every rejected request was rejected for a valid reason.
+//!
+//! This module runs on every history and covers what needs no tree. The replay checks errors that
+//! depend on the tree, `expiry` checks SessionExpired against the session timeout, and `watches`
+//! checks NoWatcher. A lost connection is not a rejection, because it may happen at any time.
+//!
+//! Some errors only come from options and limits that Gamekeeper does not have, or from its
+//! read-only mode, whose connections are not recorded. They are accepted if the header does not say
+//! `sync = quorum`.
+//!
+//! In ZooKeeper: `PrepRequestProcessor`, `FinalRequestProcessor`, `ReadOnlyRequestProcessor`.
+
+use super::prepared_history::{PreparedHistory, Request};
+use crate::history::{Acl, ErrorCode, Op, Path, Start, SyncPromise};
+use crate::verdict::{Property, Violation};
+
+/// Longer ACLs may exceed the limit of a server.
+const ACL_ENTRIES_SURELY_ALLOWED: usize = 10;
+
+/// # Errors
+/// The first unjustified rejection.
+pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
+    let is_gamekeeper = prepared.history.header.sync == SyncPromise::Quorum;
+    // Apache can switch this scheme off (`DigestAuthenticationProvider.enabled`).
+    if let Some(record) = prepared.rejected_identity.filter(|_| is_gamekeeper) {
+        let reason =
+            "digest authentication was rejected, but every name and password is valid".into();
+        return Err(prepared.violation(Property::AccessControl, &[record], reason));
+    }
+    for request in &prepared.requests {
+        let Some((ops, code)) = request.rejection() else {
+            continue;
+        };
+        if may_reject(prepared, request, request.op, code)
+            || ops.iter().any(|op| may_reject(prepared, request, op, code))
+        {
+            continue;
+        }
+        let op = ops.first().unwrap_or(request.op);
+        let (property, why) = match code {
+            ErrorCode::INVALID_ACL => (Property::AccessControl, "its ACL is valid"),
+            ErrorCode::NO_AUTH => (Property::AccessControl, "it requires no permission"),
+            ErrorCode::BAD_VERSION if version(op).is_some() => {
+                (Property::ConditionalWrites, "it has no expected version")
+            }
+            ErrorCode::BAD_ARGUMENTS => (Property::LinearizableWrites, "its path is valid"),
+            ErrorCode::SESSION_MOVED => (
+                Property::LinearizableWrites,
+                "its session had been attached only once",
+            ),
+            _ => (
+                Property::LinearizableWrites,
+                "that error is not valid for this request",
+            ),
+        };
+        let of = op
+            .path()
+            .map_or(String::new(), |path| format!(" of {path}"));
+        let reason = format!("the {}{of} was rejected with {code}, but {why}", op.name());
+        let indices = [request.invoke, request.done];
+        return Err(prepared.violation(property, &indices, reason));
+    }
+    Ok(())
+}
+
+/// The version that an operation expects, -1 for any; None if it never expects one.
+fn version(op: &Op) -> Option<i32> {
+    match op {
+        Op::Delete { version, .. }
+        | Op::Set { version, .. }
+        | Op::SetAcl { version, .. }
+        | Op::Check { version, .. } => Some(*version),
+        _ => None,
+    }
+}
+
+/// True if a server may reject `op`, which is the request or a part of it, with `code`.
+fn may_reject(
+    prepared: &PreparedHistory<'_>,
+    request: &Request<'_>,
+    op: &Op,
+    code: ErrorCode,
+) -> bool {
+    let is_gamekeeper = prepared.history.header.sync == SyncPromise::Quorum;
+    match code {
+        ErrorCode::NO_NODE | ErrorCode::NO_AUTH => op.path().is_some() && !op.asks_no_node(),
+        ErrorCode::BAD_VERSION => version(op).is_some_and(|version| version != -1),
+        ErrorCode::NODE_EXISTS | ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => {
+            matches!(op, Op::Create { .. })
+        }
+        ErrorCode::NOT_EMPTY => matches!(op, Op::Delete { .. }),
+        ErrorCode::NO_WATCHER => matches!(op, Op::RemoveWatches { .. }),
+        ErrorCode::QUOTA_EXCEEDED => match op {
+            Op::Create { path, .. } | Op::Set { path, .. } => {
+                !is_gamekeeper || may_have_quota(prepared, path)
+            }
+            _ => false,
+        },
+        ErrorCode::BAD_ARGUMENTS => has_bad_path(op),
+        ErrorCode::INVALID_ACL => match op {
+            Op::Create { acl, .. } | Op::SetAcl { acl, .. } => {
+                !is_surely_valid(acl, prepared, request, is_gamekeeper)
+            }
+            _ => false,
+        },
+        ErrorCode::SESSION_EXPIRED => *op != Op::Close,
+        // Apache closes the connection instead, but returned this error in a multi before 3.5.4
+        // (ZOOKEEPER-2886). An attempt to reattach counts even if it got no response.
+        ErrorCode::SESSION_MOVED => {
+            let error_ns = prepared.history.header.clock_error_ns.saturating_mul(2);
+            let latest = request.ret.saturating_add(error_ns);
+            let session = prepared.sessions.get(request.session as usize);
+            session.is_none_or(|session| {
+                let is_known_from_its_begin = session.timeout_ns > 0;
+                let again = session.attached_again;
+                !is_known_from_its_begin || again.is_some_and(|time| time <= latest)
+            })
+        }
+        // The transaction exceeds the size limit. Apache returns this error after any exception.
+        ErrorCode::MARSHALLING_ERROR => !is_gamekeeper || op.is_transaction() && *op != Op::Close,
+        _ if is_gamekeeper => false,
+        // The server predates the request type, or has extended types disabled.
+        ErrorCode::UNIMPLEMENTED => match op {
+            Op::Create {
+                stat,
+                server_deletion,
+                ..
+            } => *stat || server_deletion.is_some(),
+            op => op.arranges_watches(),
+        },
+        ErrorCode::NOT_READ_ONLY => {
+            op.is_transaction() && *op != Op::Close || matches!(op, Op::Sync { .. })
+        }
+        ErrorCode::EPHEMERAL_ON_LOCAL_SESSION => {
+            matches!(op, Op::Create { ephemeral, .. } if *ephemeral)
+        }
+        ErrorCode::THROTTLED_OP
+        | ErrorCode::UNKNOWN_SESSION
+        | ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => true,
+        _ => false,
+    }
+}
+
+/// True if a quota for `path` existed in the start state, or a request referred to one.
+fn may_have_quota(prepared: &PreparedHistory<'_>, path: &str) -> bool {
+    let limits = |node: &Path| {
+        let limited = node.strip_prefix("/zookeeper/quota")?;
+        let limited = limited.strip_suffix("/zookeeper_limits")?;
+        Some(path.starts_with(limited))
+    };
+    let given = match &prepared.history.header.start {
+        Start::Fresh => &[][..],
+        Start::Nodes { nodes, .. } => nodes,
+    };
+    let given = given.iter().map(|node| &node.path);
+    let ops = prepared
+        .requests
+        .iter()
+        .flat_map(|request| request.op.parts());
+    let mut paths = given.chain(ops.filter_map(Op::path));
+    paths.any(|node| limits(node) == Some(true))
+}
+
+/// True if a server may reject the path of an operation as invalid.
+fn has_bad_path(op: &Op) -> bool {
+    let Some(path) = op.path() else {
+        return false;
+    };
+    let may_not_go = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
+    let is_rejected = match op {
+        Op::Delete { .. } => may_not_go.contains(&&**path),
+        // Apache checks what is written to the nodes of quotas.
+        Op::Create { .. } | Op::Set { .. } => path.starts_with("/zookeeper/quota/"),
+        _ => false,
+    };
+    let number = match op {
+        Op::Create { sequential, .. } if *sequential => "0",
+        _ => "",
+    };
+    let path = format!("{path}{number}");
+    let is_forbidden = |letter| matches!(letter, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..);
+    let mut names = path.split('/').skip(1);
+    is_rejected
+        || !path.starts_with('/')
+        || path.chars().any(is_forbidden)
+        || path != "/" && names.any(|name| matches!(name, "" | "." | ".."))
+}
+
+/// True if every server accepts the ACL from this client.
+fn is_surely_valid(
+    acl: &[Acl],
+    prepared: &PreparedHistory<'_>,
+    request: &Request<'_>,
+    is_gamekeeper: bool,
+) -> bool {
+    let is_valid = |entry: &Acl| match &*entry.identity.scheme {
+        "world" => &*entry.identity.id == "anyone",
+        "auth" => {
+            let known = prepared.acls.identities(request.who.surely);
+            known.iter().any(|identity| &*identity.scheme == "digest")
+        }
+        "digest" if is_gamekeeper => {
+            let parts: Vec<&str> = entry.identity.id.split(':').collect();
+            parts.len() == 2 && !parts.contains(&"")
+        }
+        _ => false,
+    };
+    (1..=ACL_ENTRIES_SURELY_ALLOWED).contains(&acl.len()) && acl.iter().all(is_valid)
+}

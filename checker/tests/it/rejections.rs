@@ -1,0 +1,344 @@
+//! Every rejection needs a reason. These tests reject requests that must succeed, with every error
+//! code.
+
+use crate::handwritten::*;
+use gamekeeper_checker::history::*;
+use gamekeeper_checker::{Options, Property, Verdict, check};
+use std::collections::BTreeSet;
+
+/// Returns one request of every kind that is valid in the start state.
+fn requests() -> Vec<Op> {
+    let path = || "/a".into();
+    let (watch, version, acl) = (false, 0, Acl::open());
+    let writes = vec![
+        create_with("/m", false, false),
+        create_with("/m", true, false),
+        create_with("/q/n-", false, true),
+        set_op("/a", "1", -1),
+        set_op("/a", "1", 0),
+        Op::Delete {
+            path: path(),
+            version,
+        },
+    ];
+    // Rejected as a whole, and in its first part.
+    let multi = |op: &Op| Op::Multi {
+        ops: vec![op.clone(), set_op("/x", "1", -1)],
+    };
+    let others = vec![
+        Op::SetAcl {
+            path: path(),
+            acl,
+            version,
+        },
+        Op::Close,
+        Op::Get {
+            path: path(),
+            watch,
+        },
+        Op::Exists {
+            path: path(),
+            watch,
+        },
+        Op::Children {
+            path: path(),
+            watch,
+            stat: false,
+        },
+        Op::GetAcl { path: path() },
+        Op::Sync { path: path() },
+        Op::AddWatch {
+            path: path(),
+            mode: WatchMode::Recursive,
+        },
+        Op::RemoveWatches {
+            path: path(),
+            watches: WatchKind::Any,
+        },
+    ];
+    let multis: Vec<Op> = writes.iter().map(multi).collect();
+    [writes, multis, others].concat()
+}
+
+fn connecting(session: i64, time: u64) -> Line {
+    let event = SessionEvent::Connecting {
+        session,
+        last_zxid_seen: 4,
+    };
+    Note {
+        session: 1,
+        time,
+        body: Body::Session(event),
+    }
+}
+
+fn add_watch(time: (u64, u64)) -> Line {
+    let op = Op::AddWatch {
+        path: "/a".into(),
+        mode: WatchMode::Persistent,
+    };
+    Request {
+        session: 1,
+        time,
+        zxid: 4,
+        op,
+        result: Ok(Answer::Done),
+    }
+}
+
+fn completed(time: (u64, u64), op: &Op, result: Result<Answer, ErrorCode>) -> Line {
+    Request {
+        session: 1,
+        time,
+        zxid: if op.is_transaction() { 5 } else { 4 },
+        op: op.clone(),
+        result,
+    }
+}
+
+/// Builds a history in which a request is rejected at 3 ms, soon after the client has connected and
+/// watched `/a`.
+fn scenario(op: &Op, result: Result<Answer, ErrorCode>) -> Vec<Line> {
+    let connected = connected(1, 1, 4000);
+    let watching = add_watch((1, 2));
+    vec![
+        connecting(0, 1),
+        connected,
+        watching,
+        completed((3, 4), op, result),
+    ]
+}
+
+/// Returns the rejections that the checker accepts, as the error and the names of the requests.
+fn accepted(header: Header) -> Vec<String> {
+    let mut accepted = Vec::new();
+    for code in (-130..=0).rev().map(ErrorCode) {
+        let (mut names, mut wrong) = (BTreeSet::new(), 0);
+        for op in requests() {
+            let mut answers = vec![("", Err(code))];
+            if matches!(op, Op::Multi { .. }) {
+                let parts = vec![Err(code), Err(ErrorCode::RUNTIME_INCONSISTENCY)];
+                answers.push((" part", Ok(Answer::Multi(parts))));
+            }
+            for (part, answer) in answers {
+                let lines = scenario(&op, answer);
+                match check(&history(header.clone(), &lines), &Options::default()) {
+                    Verdict::Valid(_) => drop(names.insert(format!("{}{part}", op.name()))),
+                    _ => wrong += 1,
+                }
+            }
+        }
+        let names: Vec<String> = names.into_iter().collect();
+        match (names.is_empty(), wrong) {
+            (true, _) => {}
+            (false, 0) => accepted.push(format!("{code}: all")),
+            (false, _) => accepted.push(format!("{code}: {}", names.join(" "))),
+        }
+    }
+    accepted
+}
+
+/// A transaction may be larger than the servers allow.
+const TOO_LARGE: &str = "MarshallingError: create delete multi multi part set set_acl";
+
+#[test]
+fn unjustified_rejections_are_violations() {
+    assert_eq!(accepted(start()), [TOO_LARGE]);
+}
+
+#[test]
+fn apache_may_reject_for_more_reasons() {
+    let sync = SyncPromise::Leader;
+    // ClickHouse Keeper returns these errors when it does not know the outcome.
+    let any = "add_watch children close create delete exists get get_acl multi remove_watches set \
+               set_acl sync";
+    let expected = [
+        &*format!("ConnectionLoss: {any}"),
+        "MarshallingError: all",
+        "Unimplemented: add_watch remove_watches",
+        &*format!("OperationTimeout: {any}"),
+        "UnknownSession: all",
+        "NotReadOnly: create delete multi multi part set set_acl sync",
+        "EphemeralOnLocalSession: create multi multi part",
+        "SessionClosedRequireSaslAuth: all",
+        "QuotaExceeded: create multi multi part set",
+        "ThrottledOp: all",
+    ];
+    assert_eq!(accepted(Header { sync, ..start() }), expected);
+}
+
+#[test]
+fn unrecorded_writes_explain_only_errors_that_depend_on_the_tree() {
+    let world = World::Open;
+    let expected = [
+        TOO_LARGE,
+        "NoNode: children create delete exists get get_acl multi multi part set set_acl",
+        "NoAuth: children create delete exists get get_acl multi multi part set set_acl",
+        "BadVersion: delete multi multi part set set_acl",
+        "NoChildrenForEphemerals: create multi multi part",
+        "NodeExists: create multi multi part",
+        "NotEmpty: delete multi multi part",
+    ];
+    assert_eq!(accepted(Header { world, ..start() }), expected);
+}
+
+fn assert_wrong(property: Property, lines: &[Line]) {
+    assert_violates(property, lines, &[lines.len() - 1]);
+}
+
+#[test]
+fn a_session_has_moved_only_if_it_was_attached_again() {
+    let op = set_op("/a", "1", -1);
+    let moved = |time| completed((time, time + 1), &op, Err(ErrorCode::SESSION_MOVED));
+    let (begin, again) = (connected(1, 0, 4000), connecting(1, 5));
+    assert_wrong(Property::LinearizableWrites, &[begin.clone(), moved(3)]);
+    assert_valid(&[begin, again, moved(6)]);
+    // Nothing is known about a session whose start was not recorded.
+    assert_valid(&[moved(3)]);
+}
+
+#[test]
+fn quota_exceeded_requires_a_quota() {
+    let exceeded = completed(
+        (2, 3),
+        &set_op("/a", "1", -1),
+        Err(ErrorCode::QUOTA_EXCEEDED),
+    );
+    let limits = |path: &str| {
+        let op = set_op(&format!("/zookeeper/quota{path}/zookeeper_limits"), "", -1);
+        completed((0, 1), &op, Err(ErrorCode::NO_NODE))
+    };
+    assert_valid(&[limits("/a"), exceeded.clone()]);
+    assert_wrong(Property::LinearizableWrites, &[limits("/q"), exceeded]);
+}
+
+#[test]
+fn a_session_has_expired_only_after_its_timeout_or_its_close() {
+    let op = exists(1, (0, 0), "/a", 4, Ok(A0));
+    let Request { op, .. } = op else {
+        unreachable!("exists is a request")
+    };
+    let expired = |time| completed((time, time + 1), &op, Err(ErrorCode::SESSION_EXPIRED));
+    let lines = [connected(1, 0, 100), create(1, (10, 11), "/m", 5)];
+    let with = |more: &[Line]| [&lines, more].concat();
+    assert_wrong(Property::NoEarlyExpiry, &with(&[expired(50)]));
+    assert_valid(&with(&[expired(110)]));
+    assert_valid(&with(&[closed(1, (20, 30), 6), expired(50)]));
+    // The leader that was expiring the session may be replaced by one that is unaware of the
+    // expiry.
+    assert_valid(&with(&[expired(110), create(1, (120, 121), "/n", 6)]));
+}
+
+#[test]
+fn bad_arguments_requires_an_invalid_path() {
+    let delete = |path: &str| Op::Delete {
+        path: path.into(),
+        version: -1,
+    };
+    let answer = |op: &Op| [completed((0, 1), op, Err(ErrorCode::BAD_ARGUMENTS))];
+    for path in ["", "m", "/a/", "/a//m", "/./m", "/a/..", "/\u{7f}", "/😀"] {
+        assert_valid(&answer(&create_with(path, false, false)));
+    }
+    for path in ["/", "/zookeeper/quota"] {
+        assert_valid(&answer(&delete(path)));
+    }
+    for (path, sequential) in [("/a/...", false), ("/a/", true), ("/a/.", true)] {
+        let op = create_with(path, false, sequential);
+        assert_wrong(Property::LinearizableWrites, &answer(&op));
+    }
+    assert_wrong(Property::LinearizableWrites, &answer(&delete("/a")));
+}
+
+#[test]
+fn invalid_acl_requires_a_possibly_invalid_acl() {
+    let set_acl = |acl: &[Acl]| Op::SetAcl {
+        path: "/a".into(),
+        acl: acl.into(),
+        version: -1,
+    };
+    let answer = |acl: &[Acl]| completed((2, 3), &set_acl(acl), Err(ErrorCode::INVALID_ACL));
+    let identity = Identity::new("digest", "ann:hash");
+    let known = [
+        SessionEvent::Auth { identity },
+        SessionEvent::AuthDone { ok: true },
+    ];
+    let known = known.map(|event| Note {
+        session: 1,
+        time: 1,
+        body: Body::Session(event),
+    });
+    let lines = |acl: &[Acl]| [&[connected(1, 0, 4000)], &known[..], &[answer(acl)]].concat();
+    let creator = [Acl::new(31, "auth", "")];
+    for acl in [
+        &[][..],
+        &[Acl::new(31, "digest", "ann")],
+        &[Acl::new(31, "sasl", "ann")],
+    ] {
+        assert_valid(&lines(acl));
+    }
+    assert_valid(&[answer(&creator)]);
+    for acl in [&creator[..], &[Acl::new(1, "digest", "bob:hash")]] {
+        assert_wrong(Property::AccessControl, &lines(acl));
+    }
+}
+
+#[test]
+fn digest_authentication_always_succeeds() {
+    let lines = |scheme, ok| {
+        let identity = Identity::new(scheme, "ann:hash");
+        let events = [
+            SessionEvent::Auth { identity },
+            SessionEvent::AuthDone { ok },
+        ];
+        events.map(|event| Note {
+            session: 1,
+            time: 1,
+            body: Body::Session(event),
+        })
+    };
+    assert_violates(Property::AccessControl, &lines("digest", false), &[0]);
+    assert_valid(&lines("digest", true));
+    assert_valid(&lines("sasl", false));
+}
+
+#[test]
+fn a_registered_watch_is_found() {
+    let op = |watches| Op::RemoveWatches {
+        path: "/a".into(),
+        watches,
+    };
+    let none = |time, watches| completed(time, &op(watches), Err(ErrorCode::NO_WATCHER));
+    let once = |time| get_watching(1, time, "/a", "0", A0, 4, true);
+    for (line, found, other) in [
+        (add_watch((1, 2)), WatchKind::Persistent, WatchKind::Data),
+        (once((1, 2)), WatchKind::Data, WatchKind::Children),
+    ] {
+        for kind in [found, WatchKind::Any] {
+            let lines = [connected(1, 0, 4000), line.clone(), none((3, 4), kind)];
+            assert_violates(Property::WatchOneShot, &lines, &[1, 2]);
+        }
+        assert_valid(&[connected(1, 0, 4000), line.clone(), none((3, 4), other)]);
+        let removed = completed((3, 4), &op(WatchKind::Any), Ok(Answer::Done));
+        assert_valid(&[
+            connected(1, 0, 4000),
+            line,
+            removed,
+            none((5, 6), WatchKind::Any),
+        ]);
+    }
+}
+
+#[test]
+fn the_first_part_that_fails_is_named() {
+    let ops = |version| Op::Multi {
+        ops: vec![
+            set_op("/a", "1", version),
+            create_with("/a//m", false, false),
+        ],
+    };
+    let parts = vec![Err(ErrorCode::OK), Err(ErrorCode::BAD_ARGUMENTS)];
+    let answer = |version| completed((0, 1), &ops(version), Ok(Answer::Multi(parts.clone())));
+    assert_wrong(Property::ConditionalWrites, &[answer(7)]);
+    // No part of the multi is applied.
+    assert_valid(&[answer(0), get(1, (2, 3), "/a", "0", A0, 5)]);
+}

@@ -1,0 +1,143 @@
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.apache.curator.framework.CuratorFramework;
+import org.apache.curator.framework.CuratorFrameworkFactory;
+import org.apache.curator.framework.recipes.atomic.DistributedAtomicLong;
+import org.apache.curator.framework.recipes.cache.CuratorCache;
+import org.apache.curator.framework.recipes.leader.LeaderLatch;
+import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.InterProcessReadWriteLock;
+import org.apache.curator.framework.recipes.locks.InterProcessSemaphoreV2;
+import org.apache.curator.framework.recipes.locks.Lease;
+import org.apache.curator.framework.recipes.nodes.PersistentNode;
+import org.apache.curator.framework.recipes.nodes.PersistentTtlNode;
+import org.apache.curator.retry.ExponentialBackoffRetry;
+import org.apache.zookeeper.CreateMode;
+
+/** Curator's recipes, used by several clients at once. Arguments: servers, rounds. */
+public class Recipes {
+    static final int CLIENTS = 4;
+
+    public static void main(String[] arguments) throws Exception {
+        int rounds = Integer.parseInt(arguments[1]);
+        List<CuratorFramework> clients = new ArrayList<>();
+        for (int i = 0; i < CLIENTS; i++) {
+            CuratorFramework client =
+                    CuratorFrameworkFactory.newClient(
+                            arguments[0], 15000, 10000, new ExponentialBackoffRetry(50, 12, 2000));
+            client.start();
+            clients.add(client);
+        }
+        CuratorCache cache = CuratorCache.build(clients.get(0), "/cached");
+        cache.start();
+        AtomicInteger inside = new AtomicInteger();
+        AtomicInteger writing = new AtomicInteger();
+        AtomicInteger permits = new AtomicInteger();
+        AtomicInteger leading = new AtomicInteger();
+        ExecutorService threads = Executors.newFixedThreadPool(CLIENTS);
+        List<Future<Integer>> all = new ArrayList<>();
+        for (CuratorFramework client : clients) {
+            int me = clients.indexOf(client);
+            Callable<Integer> work =
+                    () -> {
+                        InterProcessMutex mutex = new InterProcessMutex(client, "/mutex");
+                        InterProcessReadWriteLock lock =
+                                new InterProcessReadWriteLock(client, "/readwrite");
+                        InterProcessSemaphoreV2 semaphore =
+                                new InterProcessSemaphoreV2(client, "/semaphore", 2);
+                        DistributedAtomicLong total =
+                                new DistributedAtomicLong(
+                                        client, "/total", new ExponentialBackoffRetry(10, 15, 500));
+                        PersistentNode here =
+                                new PersistentNode(
+                                        client, CreateMode.EPHEMERAL, false, "/here/" + me, new byte[0]);
+                        here.start();
+                        int added = 0;
+                        for (int round = 0; round < rounds; round++) {
+                            mutex.acquire();
+                            check(inside.incrementAndGet() == 1, "two clients hold the mutex");
+                            inside.decrementAndGet();
+                            mutex.release();
+                            lock.writeLock().acquire();
+                            check(writing.incrementAndGet() == 1, "two clients hold the write lock");
+                            writing.decrementAndGet();
+                            lock.writeLock().release();
+                            Lease lease = semaphore.acquire();
+                            check(permits.incrementAndGet() <= 2, "three clients hold the semaphore");
+                            permits.decrementAndGet();
+                            semaphore.returnLease(lease);
+                            if (total.increment().succeeded()) {
+                                added++;
+                            }
+                            byte[] data = String.valueOf(round).getBytes();
+                            client.create()
+                                    .orSetData()
+                                    .creatingParentContainersIfNeeded()
+                                    .forPath("/cached/" + me, data);
+                        }
+                        LeaderLatch latch = new LeaderLatch(client, "/latch");
+                        latch.start();
+                        latch.await();
+                        check(leading.incrementAndGet() == 1, "two lead");
+                        leading.decrementAndGet();
+                        latch.close();
+                        here.close();
+                        return added;
+                    };
+            all.add(threads.submit(() -> endAllOnFailure(work)));
+        }
+        int added = 0;
+        for (Future<Integer> one : all) {
+            added += one.get();
+        }
+        threads.shutdown();
+        CuratorFramework client = clients.get(0);
+        DistributedAtomicLong total =
+                new DistributedAtomicLong(client, "/total", new ExponentialBackoffRetry(10, 15, 500));
+        long counted = total.get().postValue();
+        // If the response to an increment is lost, Curator may retry it.
+        check(counted >= added, counted + " of " + added);
+        String last = String.valueOf(rounds - 1);
+        for (int me = 0; me < CLIENTS; me++) {
+            String path = "/cached/" + me;
+            for (int tries = 0; !last.equals(seen(cache, path)); tries++) {
+                check(tries < 300, path + " is cached as " + seen(cache, path));
+                TimeUnit.MILLISECONDS.sleep(100);
+            }
+        }
+        PersistentTtlNode brief = new PersistentTtlNode(client, "/brief", 5000, new byte[0]);
+        brief.start();
+        check(brief.waitForInitialCreate(30, TimeUnit.SECONDS), "the TTL node was not created");
+        brief.close();
+        cache.close();
+        clients.forEach(CuratorFramework::close);
+        System.out.println("counted " + counted);
+    }
+
+    /** The others would wait for the locks that a failed client holds. */
+    static Integer endAllOnFailure(Callable<Integer> work) {
+        try {
+            return work.call();
+        } catch (Throwable failure) {
+            failure.printStackTrace();
+            Runtime.getRuntime().halt(1);
+            return 0;
+        }
+    }
+
+    static String seen(CuratorCache cache, String path) {
+        return cache.get(path).map(found -> new String(found.getData())).orElse(null);
+    }
+
+    static void check(boolean holds, String otherwise) {
+        if (!holds) {
+            throw new AssertionError(otherwise);
+        }
+    }
+}

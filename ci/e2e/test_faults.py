@@ -1,0 +1,418 @@
+"""Test real servers under partitions, network delay, slow disks and DNS outages.
+
+Each server has its own network namespace and the timing of ZooKeeper's sample configuration. Faults affect
+only the traffic between servers. The cases assert on events; the only time limit is a hang guard.
+SEED selects the workload and the fault order of `history`. KEEP names a directory for the files of failed cases.
+
+Needs root, /dev/net/tun, ip, unshare, a C compiler and kazoo. zkcli and zkcheck must be beside the server binary.
+A missing prerequisite fails the tests, so that a nightly run cannot pass without running them.
+"""
+
+import contextlib
+import fcntl
+import heapq
+import logging
+import os
+import pathlib
+import random
+import re
+import select
+import shutil
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+
+import pytest
+from kazoo.client import KazooClient, KazooState
+from kazoo.exceptions import KazooException
+
+pytestmark = pytest.mark.nightly
+
+HANG_GUARD = 60
+HUNG_DISK = 3600
+TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
+# The test's own address on the client network. Server N is 10.2.0.N there, and 10.1.0.N for its peers.
+TEST_ADDRESS = "10.2.0.100"
+UNSHARE = ["unshare", "--net", "--mount", "--pid", "--kill-child"]
+
+
+def run(*commands):
+    for command in commands:
+        subprocess.run(command.split(), check=True)
+
+
+def wait_for(condition, event):
+    deadline = time.monotonic() + HANG_GUARD
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out after {HANG_GUARD} s waiting for {event}"
+        time.sleep(0.05)
+
+
+class Network:
+    """A packet router between the servers' TUN devices. Unlike netem, it needs no optional queueing discipline."""
+
+    QUEUE_SECONDS = 0.1
+
+    def __init__(self, servers):
+        self.devices = {server.id: server.tun for server in servers}
+        self.rtt, self.bits_per_second, self.isolated = 0.0, float("inf"), set()
+        threading.Thread(target=self.route, daemon=True).start()
+
+    def partition(self, *servers):
+        """Separate these servers from all others. Without arguments, heal the partition."""
+        self.isolated = {server.id for server in servers}
+
+    def route(self):
+        in_flight, busy_until = [], dict.fromkeys(self.devices.values(), 0.0)
+        while True:
+            timeout = max(0, in_flight[0][0] - time.monotonic()) if in_flight else None
+            for device in select.select(list(busy_until), [], [], timeout)[0]:
+                packet, now = os.read(device, 65536), time.monotonic()
+                # The last byte of an IPv4 address is the server id.
+                source, target = packet[15], packet[19]
+                is_routable = packet[0] >> 4 == 4 and target in self.devices
+                is_partitioned = (source in self.isolated) != (target in self.isolated)
+                if is_routable and not is_partitioned and busy_until[device] < now + self.QUEUE_SECONDS:
+                    busy_until[device] = max(busy_until[device], now) + 8 * len(packet) / self.bits_per_second
+                    heapq.heappush(in_flight, (busy_until[device] + self.rtt / 2, target, packet))
+            while in_flight and in_flight[0][0] <= time.monotonic():
+                _, target, packet = heapq.heappop(in_flight)
+                os.write(self.devices[target], packet)
+
+
+class Server:
+    """A server in its own network namespace, with a TUN device for peers and a veth pair for clients."""
+
+    def __init__(self, program, server_id, members):
+        self.program, self.id, self.name = program, server_id, f"zk{server_id}"
+        self.address, self.process = f"10.2.0.{server_id}", None
+        self.directory = pathlib.Path(self.name).absolute()
+        self.directory.mkdir()
+        (self.directory / "myid").write_text(str(server_id))
+        (self.directory / "fsync-delay").touch()
+        timing = ["tickTime=2000", "initLimit=10", "syncLimit=5"]
+        settings = [f"dataDir={self.directory}", "clientPort=2181", "maxClientCnxns=0", "4lw.commands.whitelist=*"]
+        (self.directory / "zoo.cfg").write_text("\n".join(timing + settings + members))
+        self.tun = os.open("/dev/net/tun", os.O_RDWR)
+        fcntl.ioctl(self.tun, TUNSETIFF, struct.pack("16sH22x", b"peers", IFF_TUN | IFF_NO_PI))
+        run(
+            f"ip netns add {self.name}",
+            f"ip link set peers netns {self.name}",
+            f"ip link add {self.name} up master clients type veth peer name eth0 netns {self.name}",
+            f"ip -n {self.name} address add 10.1.0.{server_id}/24 dev peers",
+            f"ip -n {self.name} address add {self.address}/24 dev eth0",
+            *(f"ip -n {self.name} link set {device} up" for device in ("lo", "peers", "eth0")),
+        )
+
+    def start(self):
+        shim = {"LD_PRELOAD": os.path.abspath("slow_fsync.so"), "FSYNC_DELAY_FILE": self.directory / "fsync-delay"}
+        command = ["ip", "netns", "exec", self.name, self.program, self.directory / "zoo.cfg"]
+        with open(self.directory / "log", "a") as log:
+            self.process = subprocess.Popen(command, stderr=log, env=os.environ | shim)
+
+    def assert_running(self):
+        assert self.process.poll() is None, f"server {self.id} exited with code {self.process.returncode}"
+
+    def kill(self):
+        self.assert_running()
+        self.process.kill()
+        self.process.wait()
+        self.process = None
+
+    def delay_fsync(self, seconds):
+        os.truncate(self.directory / "fsync-delay", round(seconds * 1000))
+
+    def query(self, word, field):
+        """Return a field of the response to a four-letter word, or None if the server does not report it."""
+        with contextlib.suppress(OSError), socket.create_connection((self.address, 2181), 5) as connection:
+            connection.sendall(word.encode())
+            match = re.search(rf"^{field}\s+(\S+)", connection.makefile().read(), re.MULTILINE)
+            return match and match[1]
+
+    def count_elections(self):
+        count = self.query("mntr", "zk_looking_count")
+        assert count, f"server {self.id} does not report zk_looking_count"
+        return int(count)
+
+
+class Ensemble:
+    """Running servers that know each other by host name. The observers have the highest ids."""
+
+    def __init__(self, program, voters=3, observers=0):
+        roles = dict(enumerate(["participant"] * voters + ["observer"] * observers, 1))
+        members = [f"server.{n}=zk{n}:2888:3888:{role}" for n, role in roles.items()]
+        # These files are mounted over those in /etc, so later writes to them change name resolution.
+        resolver = {
+            "hosts": "".join(f"10.1.0.{n} zk{n}\n" for n in roles),
+            "resolv.conf": "nameserver 127.0.0.1\n",
+            "nsswitch.conf": "hosts: files dns\n",
+        }
+        for name, text in resolver.items():
+            pathlib.Path(name).write_text(text)
+            run(f"mount --bind {name} /etc/{name}")
+        run("mkdir -p /run/netns", "mount -t tmpfs tmpfs /run/netns")
+        run("ip link add clients up type bridge", f"ip address add {TEST_ADDRESS}/24 dev clients")
+        self.program, self.servers = program, [Server(program, n, members) for n in roles]
+        self.network = Network(self.servers)
+        for server in self.servers:
+            server.start()
+        self.wait_for_leader()
+
+    def wait_for_leader(self, servers=None):
+        """Wait until the servers (by default all) serve clients. Return their leader and a list of the others."""
+        servers, modes = servers or self.servers, []
+
+        def poll_modes():
+            modes[:] = [server.query("srvr", "Mode:") for server in servers]
+            return all(modes) and modes.count("leader") == 1
+
+        wait_for(poll_modes, f"servers {[server.id for server in servers]} to serve under one leader")
+        leader = servers[modes.index("leader")]
+        return leader, [server for server in servers if server is not leader]
+
+    def delay_fsync(self, seconds):
+        for server in self.servers:
+            server.delay_fsync(seconds)
+
+
+class Client(KazooClient):
+    """A session on one server that records when it is disconnected."""
+
+    def __init__(self, server, timeout=10):
+        super().__init__(f"{server.address}:2181", timeout=timeout)
+        self.server, self.disconnects, self.responses = server, [], []
+        self.add_listener(self.record_state)
+        self.start(HANG_GUARD)
+
+    def record_state(self, state):
+        if state != KazooState.CONNECTED:
+            self.disconnects.append(time.monotonic())
+
+    def repeat(self, request, interval):
+        """Call `request(self)` in the background until the first disconnect, and record the response times."""
+
+        def loop():
+            while not self.disconnects:
+                with contextlib.suppress(KazooException):
+                    request(self)
+                    self.responses.append(time.monotonic())
+                time.sleep(interval)
+
+        threading.Thread(target=loop, daemon=True).start()
+        return self
+
+
+def start_writers(servers):
+    return [Client(server).repeat(lambda client: client.set("/", b"x"), 0.02) for server in servers]
+
+
+def assert_progress(clients, responses=10):
+    """Wait for that many further responses to each client. Fail if any client has ever been disconnected."""
+    for client, goal in [(client, len(client.responses) + responses) for client in clients]:
+        wait_for(lambda: client.disconnects or len(client.responses) >= goal, f"responses from {client.server.name}")
+    disconnected = [client.server.name for client in clients if client.disconnects]
+    assert not disconnected, f"{len(disconnected)} of {len(clients)} clients were disconnected, from {disconnected}"
+
+
+def history(ensemble):
+    """zkcheck accepts a history that is recorded under every pair of a slowdown and a leader fault."""
+    seed, network = int(os.environ.get("SEED", "1")), ensemble.network
+    hosts = ",".join(f"{server.address}:2181" for server in ensemble.servers)
+    flags = f"--hosts {hosts} --out history.jsonl --service gamekeeper --clients 2 --seconds 3600 --seed {seed}"
+    with open("recorder.log", "w") as log:
+        command = [ensemble.program.with_name("zkcli"), "record", *flags.split()]
+        recorder = subprocess.Popen(command, stdout=log, stderr=log)
+    slowdowns = [(0, 0), (0.2, 0), (0, 0.2)]
+    schedule = [(*slowdown, fault) for slowdown in slowdowns for fault in ("kill", "isolate")]
+    random.Random(seed).shuffle(schedule)
+    time.sleep(2)
+    for network.rtt, fsync, fault in schedule:
+        ensemble.delay_fsync(fsync)
+        time.sleep(2)
+        leader, followers = ensemble.wait_for_leader()
+        if fault == "kill":
+            leader.kill()
+        else:
+            network.partition(leader)
+        ensemble.wait_for_leader(followers)
+        # An isolated leader stays isolated for longer than the recorder's session timeout of 6 s.
+        time.sleep(2 if fault == "kill" else 8)
+        network.partition()
+        if fault == "kill":
+            leader.start()
+        ensemble.wait_for_leader()
+    network.rtt = 0
+    ensemble.delay_fsync(0)
+    assert recorder.poll() is None, "zkcli record ended before the fault schedule; see recorder.log"
+    recorder.terminate()
+    assert recorder.wait(HANG_GUARD) == 0, "zkcli record failed; see recorder.log"
+    command = [ensemble.program.with_name("zkcheck"), "history.jsonl"]
+    verdict = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    assert verdict.returncode == 0, f"zkcheck did not accept the history of seed {seed}: {verdict.stdout}"
+    return verdict.stdout.splitlines()[0]
+
+
+def failover(ensemble, rtt=0.0, fsync=0.0):
+    """The clients of the followers stay connected when the leader is killed."""
+    ensemble.network.rtt, pauses = rtt, []
+    ensemble.delay_fsync(fsync)
+    for _ in range(3):
+        leader, followers = ensemble.wait_for_leader()
+        writers = start_writers(followers * 2)
+        assert_progress(writers, 3)
+        leader.kill()
+        assert_progress(writers)
+        pauses.append(max(b - a for writer in writers for a, b in zip(writer.responses, writer.responses[1:])))
+        for writer in writers:
+            writer.stop()
+        leader.start()
+    return "longest pause per failover: " + ", ".join(f"{pause:.2f} s" for pause in pauses)
+
+
+def dns(ensemble, hangs):
+    """Failover needs no name resolution as long as no address has changed."""
+    leader, followers = ensemble.wait_for_leader()
+    with socket.socket(type=socket.SOCK_DGRAM) as unresponsive_name_server:
+        if hangs:
+            unresponsive_name_server.bind((TEST_ADDRESS, 53))
+            pathlib.Path("resolv.conf").write_text(f"nameserver {TEST_ADDRESS}\noptions timeout:30 attempts:5\n")
+        pathlib.Path("hosts").write_text("")
+        # getent exits with 2 if the lookup fails, and timeout exits with 124.
+        code = subprocess.run(f"ip netns exec zk1 timeout 5 getent ahosts {leader.name}".split()).returncode
+        assert code == (124 if hangs else 2), f"the DNS outage was not set up: getent exited with code {code}"
+        leader.kill()
+        ensemble.wait_for_leader(followers)
+        assert_progress(start_writers(followers))
+
+
+def stale_lease(ensemble):
+    """A lock holder in a minority with the old leader is disconnected before another client gets the lock."""
+    leader, (*majority, learner) = ensemble.wait_for_leader()
+    holder, contender = Client(learner, timeout=4), Client(majority[0], timeout=30)
+    holder.create("/lock", ephemeral=True)
+    assert_progress([holder.repeat(lambda client: client.get("/lock"), 0.05)])
+    ensemble.network.partition(leader, learner)
+    contender.repeat(lambda client: client.create("/lock", ephemeral=True), 0.05)
+    wait_for(lambda: contender.responses, "the contender to acquire the lock")
+    wait_for(lambda: holder.disconnects, "the old lock holder to be disconnected")
+    margin = contender.responses[0] - holder.disconnects[0]
+    assert margin > 0, f"the old holder stayed connected for {-margin:.1f} s after another client acquired the lock"
+    return f"the old holder was disconnected {margin:.1f} s before the lock changed hands"
+
+
+def busy_client(ensemble):
+    """A client that sends requests more often than once per round trip keeps its session lease."""
+    ensemble.network.rtt = 0.02
+    readers = [Client(server, timeout=4) for server in ensemble.servers]
+    for reader in readers:
+        reader.repeat(lambda client: client.exists("/"), 0.005)
+    # These reads span more than two session timeouts.
+    assert_progress(readers, 2000)
+
+
+def large_write(ensemble):
+    """A write that occupies the leader's link for longer than the failure detection timeout causes no election."""
+    ensemble.network.bits_per_second = 10e6
+    writers, client = start_writers(ensemble.servers), Client(ensemble.wait_for_leader()[0], timeout=30)
+    before = [server.count_elections() for server in ensemble.servers]
+    for number in range(5):
+        write = client.create_async(f"/large-{number}", bytes(1_000_000))
+        wait_for(write.ready, "the response to the large write")
+        assert_progress(writers)
+        after = [server.count_elections() for server in ensemble.servers]
+        assert after == before, f"a large write started an election: zk_looking_count went from {before} to {after}"
+        assert write.successful(), f"the large write failed with {write.exception!r}"
+
+
+def hung_observer(ensemble):
+    """An observer with a hung disk does not serve stale reads indefinitely."""
+    leader, (*_, observer) = ensemble.wait_for_leader()
+    reader, values = Client(observer, timeout=30), set()
+    assert_progress([reader.repeat(lambda client: values.add(client.get("/")[0]), 0.05)])
+    observer.delay_fsync(HUNG_DISK)
+    Client(leader).set("/", b"new")
+    wait_for(lambda: b"new" in values or reader.disconnects, "the observer to serve the new value or to disconnect")
+
+
+def hung_candidate(ensemble):
+    """The healthy majority elects a leader although the preferred candidate has a hung disk."""
+    *healthy, candidate = ensemble.servers
+    if ensemble.wait_for_leader()[0] is candidate:
+        candidate.kill()
+        ensemble.wait_for_leader(healthy)
+        candidate.start()
+    leader, (follower, _) = ensemble.wait_for_leader()
+    # With equal logs, the highest server id wins the election.
+    Client(leader).stop()
+    wait_for(lambda: len({server.query("srvr", "Zxid:") for server in ensemble.servers}) == 1, "equal logs")
+    time.sleep(1)
+    before = follower.count_elections()
+    candidate.delay_fsync(HUNG_DISK)
+    leader.kill()
+    leader.start()
+    ensemble.wait_for_leader(healthy)
+    assert_progress(start_writers(healthy))
+    # The candidate may win once, because its disk hangs only at the first write of the new epoch.
+    elections = follower.count_elections() - before
+    assert elections <= 2, f"the healthy servers needed {elections} elections; the hung candidate may win only one"
+    return f"elections: {elections}"
+
+
+# The test and the ensemble size of each case.
+CASES = {
+    "history": (history, {}),
+    "failover-rtt": (lambda ensemble: failover(ensemble, rtt=0.2), {}),
+    "failover-fsync": (lambda ensemble: failover(ensemble, fsync=0.2), {}),
+    "dns:fails": (lambda ensemble: dns(ensemble, hangs=False), {}),
+    "dns:hangs": (lambda ensemble: dns(ensemble, hangs=True), {}),
+    "stale-lease:follower": (stale_lease, {"voters": 5}),
+    "stale-lease:observer": (stale_lease, {"observers": 1}),
+    "busy-client": (busy_client, {}),
+    "large-write": (large_write, {}),
+    "hung-observer": (hung_observer, {"observers": 1}),
+    "hung-candidate": (hung_candidate, {}),
+}
+
+
+def run_case(program, name):
+    """Run one case as the init process of a PID namespace, whose other processes end when this one exits."""
+    logging.getLogger("kazoo").setLevel(logging.CRITICAL)
+    test, size = CASES[name]
+    try:
+        ensemble = Ensemble(pathlib.Path(program), **size)
+        note = test(ensemble)
+        for server in ensemble.servers:
+            if server.process:
+                server.assert_running()
+    except Exception as error:
+        print(f"{name:22}FAILED  {error if isinstance(error, AssertionError) else repr(error)}", flush=True)
+        os._exit(1)
+    print(f"{name:22}ok      {note or ''}".rstrip(), flush=True)
+    os._exit(0)
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_case(program, name):
+    script, program = pathlib.Path(__file__).absolute(), str(program)
+    missing = [tool for tool in (program, "ip", "unshare", "cc") if not shutil.which(tool)]
+    if not os.access("/dev/net/tun", os.W_OK):
+        missing.append("access to /dev/net/tun")
+    if "unshare" not in missing and subprocess.run([*UNSHARE, "true"], capture_output=True).returncode != 0:
+        missing.append("the privilege to create namespaces (run as root)")
+    assert not missing, f"the case was not run; missing: {', '.join(missing)}"
+    with tempfile.TemporaryDirectory(prefix="faults.") as directory:
+        compiler = ["cc", "-shared", "-fPIC", "-o", "slow_fsync.so", script.with_name("slow_fsync.c")]
+        subprocess.run(compiler, cwd=directory, check=True)
+        code = subprocess.run([*UNSHARE, sys.executable, script, program, name], cwd=directory).returncode
+        if code != 0 and (keep := os.environ.get("KEEP")):
+            shutil.copytree(directory, pathlib.Path(keep, name.replace(":", "-")), dirs_exist_ok=True)
+    assert code == 0, f"{name} failed; its output has the reason"
+
+
+# `test_case` runs this file as a script inside the new namespaces.
+if __name__ == "__main__":
+    run_case(*sys.argv[1:])

@@ -1,0 +1,99 @@
+"""Sends malformed input to every port, and checks that a well-behaved client is unaffected.
+
+Set HOSTILE_SECONDS=3600 to run it for an hour.
+"""
+
+import os
+import pathlib
+import random
+import socket
+import struct
+import threading
+import time
+
+import pytest
+from kazoo.client import KazooClient
+
+from .test_tls import PORT, ensemble  # noqa: F401 (a fixture)
+
+SECONDS = float(os.environ.get("HOSTILE_SECONDS", "10"))
+CONNECT = struct.pack(">iiqiqi", 44, 0, 0, 30000, 0, 16) + bytes(16)
+HELLO = b"GKPW\0\7"
+TLS = b"\x16\x03\x01"
+OPERATIONS = [*range(-1, 23), *range(100, 108), -10, -11]
+# Maximum memory growth of a server over the test, in MB.
+GROWTH = 100
+
+
+def request(draw):
+    header = struct.pack(">ii", draw.choice([1, 2, -1, -2, -4, -8]), draw.choice(OPERATIONS))
+    length = struct.pack(">i", draw.choice([-1, 0, 2, 1_000_000, 2**31 - 1]))
+    body = header + draw.choice([length + b"/a", b""]) + draw.randbytes(draw.randrange(60))
+    return struct.pack(">i", len(body)) + body
+
+
+def for_clients(draw, noise):
+    requests = b"".join(request(draw) for _ in range(draw.randrange(1, 40)))
+    return draw.choice([noise, CONNECT + noise, CONNECT + requests, CONNECT + requests])
+
+
+def for_servers(draw, noise):
+    return draw.choice([noise, HELLO + noise, HELLO + bytes([1, 1, 2, 1]) + noise])
+
+
+def for_operators(draw, noise):
+    get = b"GET /commands/" + noise[:30] + b" HTTP/1.1\r\n\r\n"
+    post = b"POST / HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n"
+    return draw.choice([noise, get, b"GET /metrics HTTP/1.1\r\n\r\n" * 50, post + noise])
+
+
+def for_tls(draw, noise):
+    return draw.choice([noise, TLS + noise, TLS + b"\2\0\1\0\1\xfc\3\3" + noise])
+
+
+def attack(port, bytes_for, end):
+    draw, held = random.Random(port), []
+    while time.monotonic() < end:
+        noise = draw.randbytes(draw.choice([1, 4, 40, 200, 3000, 70000]))
+        try:
+            connection = socket.create_connection(("127.0.0.1", port), 2)
+            connection.settimeout(0.05)
+            connection.sendall(bytes_for(draw, noise))
+            if draw.random() < 0.5:
+                connection.recv(100_000)
+        except OSError:
+            pass
+        # Some connections stay open and idle.
+        held.append(connection)
+        if draw.random() < 0.9 or len(held) > 200:
+            held.pop(0).close()
+
+
+def memory(server):
+    pages = pathlib.Path(f"/proc/{server.pid}/statm").read_text().split()[1]
+    return int(pages) * 4096 / 1e6
+
+
+@pytest.mark.filterwarnings("ignore")
+def test_a_well_behaved_client_is_unaffected(ensemble):  # noqa: F811
+    servers = [ensemble(number, "good") for number in (1, 2, 3)]
+    client = KazooClient(f"127.0.0.1:{PORT + 12}", timeout=10)
+    client.start(timeout=60)
+    client.create("/good")
+    before = [memory(server) for server in servers]
+    end = time.monotonic() + SECONDS
+    ports = {0: for_servers, 10: for_clients, 20: for_tls, 3: for_operators}
+    targets = [(PORT + above + 1, bytes_for, end) for above, bytes_for in ports.items()]
+    attackers = [threading.Thread(target=attack, args=target) for target in targets]
+    for attacker in attackers:
+        attacker.start()
+    while time.monotonic() < end:
+        # Raises if the connection is lost.
+        client.set("/good", b"still")
+        assert client.get("/good")[0] == b"still"
+        time.sleep(0.01)
+    for attacker in attackers:
+        attacker.join()
+    client.stop()
+    assert [server.poll() for server in servers] == [None] * 3
+    assert max(memory(server) for server in servers) < max(before) + GROWTH

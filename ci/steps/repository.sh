@@ -1,0 +1,13 @@
+#!/usr/bin/env bash
+# Builds the book, and checks the links in the documentation, the GitHub workflows, and the licences
+# and sources of the dependencies. Compiles nothing.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+ci/steps/install-tools.sh
+PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin"):$PATH
+
+mdbook build docs
+# Links are checked in the Markdown sources, because some point to repository files outside the book.
+lychee --offline --include-fragments --no-progress ./*.md 'docs/**/*.md'
+actionlint .github/workflows/*.yml
+cargo deny --locked check licenses bans sources

@@ -1,0 +1,508 @@
+//! Corruption of durable data, byte by byte (rows D10 to D16).
+
+use super::fixture::{Action, SCRIPT, StoreFixture};
+use crate::base::event::DiskCondition;
+use crate::base::ids::Zxid;
+use crate::replication::log::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
+use crate::replication::log::testdisk::{PowerCut, Prng};
+use crate::replication::log::{Recovered, StoreEvent};
+
+/// A stopped store with a durable log that the high-water mark covers.
+fn fixture_with_mark() -> StoreFixture {
+    let mut fixture = StoreFixture::new(1);
+    fixture.run_script(SCRIPT);
+    fixture.run_script(&[
+        Action::Append(3),
+        Action::RunUntilIdle,
+        Action::Tick,
+        Action::RunUntilIdle,
+    ]);
+    assert!(fixture.all_durable());
+    fixture.disk.power_cut(PowerCut::Drop);
+    fixture
+}
+
+/// Like `fixture_with_mark`, with one more record that is not proven to be durable.
+fn fixture_with_unmarked_record() -> (StoreFixture, Zxid) {
+    let mut fixture = fixture_with_mark();
+    fixture.restart(None);
+    fixture.recover();
+    fixture.run_script(&[
+        Action::Append(2),
+        Action::RunUntilIdle,
+        Action::Tick,
+        Action::RunUntilIdle,
+    ]);
+    let before = fixture.store.last();
+    fixture.run_script(&[Action::Append(1), Action::RunUntilIdle]);
+    fixture.disk.power_cut(PowerCut::Drop);
+    (fixture, before)
+}
+
+fn files(fixture: &StoreFixture) -> Vec<(String, usize)> {
+    let listing = fixture.disk.listing().into_iter();
+    listing.map(|(file, len)| (file, len as usize)).collect()
+}
+
+/// The name of the newest segment, and its length without the trailing zeroes.
+fn newest_segment(fixture: &StoreFixture) -> (String, usize) {
+    let mut segments = files(fixture).into_iter();
+    let (name, _) = segments
+        .rfind(|f| f.0.starts_with("log."))
+        .expect("a segment");
+    let written = fixture.disk.bytes(&name).iter().rposition(|b| *b != 0);
+    (name, written.map_or(0, |last| last + 1))
+}
+
+fn flip(fixture: &mut StoreFixture, file: &str, at: usize, bits: u8) {
+    let mut bytes = fixture.disk.bytes(file);
+    bytes[at] ^= bits;
+    fixture.disk.put_file(file, bytes);
+}
+
+fn last(recovered: &Recovered) -> Zxid {
+    let snapshot = recovered.snapshot.as_ref().map_or(Zxid::ZERO, |s| s.0);
+    recovered.tail.last().map_or(snapshot, |e| e.zxid)
+}
+
+/// Recovers a corrupt disk, and checks that either nothing is lost or the corruption is reported.
+fn plan_recovery(mut fixture: StoreFixture, what: &str) -> DiskCondition {
+    let before = fixture.state().last();
+    fixture.restart(None);
+    let recovered = fixture.recover_corrupt();
+    let last = last(&recovered);
+    match recovered.condition {
+        DiskCondition::Intact | DiskCondition::PromisesLost => {
+            assert_eq!(last, before, "undetected loss: {what}");
+        }
+        DiskCondition::Corrupt { mark } => assert!(mark > last, "{what}"),
+        DiskCondition::Empty => panic!("undetected loss of the epochs: {what}"),
+    }
+    recovered.condition
+}
+
+#[test]
+fn any_flipped_byte_is_harmless_or_detected() {
+    let fixture = fixture_with_mark();
+    let (mut harmless, mut noticed) = (0, 0);
+    for (file, len) in files(&fixture) {
+        for at in (0..len).step_by(3) {
+            let mut corrupt = fixture.clone();
+            flip(&mut corrupt, &file, at, 0x10);
+            match plan_recovery(corrupt, &format!("{file} at {at}")) {
+                DiskCondition::Intact => harmless += 1,
+                DiskCondition::Corrupt { .. } => noticed += 1,
+                other @ (DiskCondition::Empty | DiskCondition::PromisesLost) => panic!("{other:?}"),
+            }
+        }
+    }
+    assert!(harmless > 100 && noticed > 100, "{harmless} and {noticed}");
+}
+
+#[test]
+fn any_unreadable_or_zeroed_sector_is_harmless_or_detected() {
+    let fixture = fixture_with_mark();
+    for (file, len) in files(&fixture) {
+        for sector in 0..len.div_ceil(512) {
+            let mut spoiled = fixture.clone();
+            spoiled.disk.make_unreadable(&file, sector);
+            plan_recovery(spoiled, &format!("{file}: unreadable sector {sector}"));
+            let mut zeroed = fixture.clone();
+            let mut bytes = fixture.disk.bytes(&file);
+            let end = len.min((sector + 1) * 512);
+            bytes[sector * 512..end].fill(0);
+            zeroed.disk.put_file(&file, bytes);
+            plan_recovery(zeroed, &format!("{file}: zeroed sector {sector}"));
+        }
+    }
+}
+
+#[test]
+fn a_sector_that_is_readable_again_hides_no_loss() {
+    let fixture = fixture_with_mark();
+    for (file, len) in files(&fixture) {
+        for sector in 0..len.div_ceil(512) {
+            let mut fixture = fixture.clone();
+            fixture.disk.make_unreadable(&file, sector);
+            fixture.restart(None);
+            fixture.recover_corrupt();
+            let corrupt = fixture.store.last();
+            fixture.restart(Some(PowerCut::Drop));
+            let recovered = fixture.recover_corrupt();
+            assert_eq!(last(&recovered), corrupt);
+        }
+    }
+}
+
+#[test]
+fn corruption_in_the_last_unproven_record_is_a_torn_tail() {
+    let (fixture, before) = fixture_with_unmarked_record();
+    let head = newest_segment(&fixture);
+    let mut cut = 0;
+    for at in 0..head.1 {
+        let mut corrupt = fixture.clone();
+        flip(&mut corrupt, &head.0, at, 1);
+        corrupt.restart(None);
+        let recovered = corrupt.recover_corrupt();
+        if recovered.condition == DiskCondition::Intact && last(&recovered) < fixture.state().last()
+        {
+            assert_eq!(
+                last(&recovered),
+                before,
+                "more than the last record is lost, at {at}"
+            );
+            cut += 1;
+            let reported = corrupt.state();
+            corrupt.restart(Some(PowerCut::Drop));
+            corrupt.recover();
+            assert_eq!(corrupt.state(), reported);
+        }
+    }
+    assert!(cut > 30, "{cut} truncated");
+}
+
+#[test]
+fn an_unreadable_end_is_corruption_and_not_a_torn_tail() {
+    let mut fixture = fixture_with_mark();
+    fixture.config.segment_bytes = u64::MAX;
+    fixture.restart(None);
+    fixture.recover();
+    // A last record that ends in a sector of its own.
+    let (file, sector) = loop {
+        fixture.run_script(&[Action::Tick, Action::RunUntilIdle]);
+        let (_, before) = newest_segment(&fixture);
+        fixture.run_script(&[Action::Append(1), Action::RunUntilIdle]);
+        let (file, after) = newest_segment(&fixture);
+        if (before - 1) / 512 < (after - 1) / 512 && before % 512 != 0 {
+            break (file, (after - 1) / 512);
+        }
+    };
+    let mut torn = fixture.clone();
+    let bytes = fixture.disk.bytes(&file)[..sector * 512].to_vec();
+    torn.disk.put_file(&file, bytes);
+    torn.restart(None);
+    assert_eq!(torn.recover_corrupt().condition, DiskCondition::Intact);
+    fixture.disk.make_unreadable(&file, sector);
+    assert!(matches!(
+        plan_recovery(fixture, "unreadable"),
+        DiskCondition::Corrupt { .. }
+    ));
+}
+
+#[test]
+fn a_corrupt_log_gets_a_new_incarnation_that_survives_restarts() {
+    let fixture = fixture_with_mark();
+    let (file, len) = newest_segment(&fixture);
+    for at in (0..len).step_by(17) {
+        let mut fixture = fixture.clone();
+        flip(&mut fixture, &file, at, 0x80);
+        fixture.restart(None);
+        let first = fixture.recover_corrupt();
+        if first.condition == DiskCondition::Intact {
+            continue;
+        }
+        for cut in [
+            None,
+            Some(PowerCut::Drop),
+            Some(PowerCut::Mix(Prng(at as u64))),
+        ] {
+            fixture.restart(cut);
+            let again = fixture.recover_corrupt();
+            assert_eq!(again.condition, DiskCondition::Intact);
+            assert_eq!((again.epochs, last(&again)), (first.epochs, last(&first)));
+        }
+        fixture.check_still_works();
+    }
+}
+
+#[test]
+fn recovery_of_a_corrupt_log_survives_power_cuts() {
+    let mut fixture = fixture_with_mark();
+    let (file, len) = newest_segment(&fixture);
+    flip(&mut fixture, &file, len / 2, 1);
+    fixture.restart(None);
+    let first = fixture.disk.executed;
+    let mut whole = fixture.clone();
+    let report = whole.recover_corrupt();
+    assert!(matches!(report.condition, DiskCondition::Corrupt { .. }));
+    for n in first..whole.disk.executed {
+        for cut in [
+            PowerCut::Keep,
+            PowerCut::Drop,
+            PowerCut::Mix(Prng(n)),
+            PowerCut::Mix(Prng(n + 1000)),
+        ] {
+            let mut fixture = fixture.clone();
+            fixture.limit = Some(n);
+            fixture.run();
+            fixture.limit = None;
+            fixture.restart(Some(cut));
+            let again = fixture.recover_corrupt();
+            assert_eq!(again.epochs, report.epochs, "power cut at {n}");
+            assert_eq!(last(&again), last(&report));
+        }
+    }
+}
+
+#[test]
+fn a_corrupt_newest_snapshot_loses_nothing() {
+    let fixture = fixture_with_mark();
+    let snapshots = files(&fixture).into_iter();
+    let newest = snapshots.rev().find(|f| f.0.starts_with("snap."));
+    let (file, len) = newest.expect("a snapshot");
+    for at in (0..len).step_by(11) {
+        let mut corrupt = fixture.clone();
+        flip(&mut corrupt, &file, at, 4);
+        assert_eq!(plan_recovery(corrupt, &file), DiskCondition::Intact);
+    }
+}
+
+#[test]
+fn the_newer_of_two_snapshots_is_never_needed() {
+    let mut fixture = StoreFixture::new(3);
+    fixture.run_script(&[
+        Action::Epochs,
+        Action::Append(5),
+        Action::RunUntilIdle,
+        Action::Snapshot,
+        Action::RunUntilIdle,
+    ]);
+    for round in 1..20 {
+        fixture.run_script(&[
+            Action::Append(round),
+            Action::RunUntilIdle,
+            Action::Snapshot,
+            Action::RunUntilIdle,
+        ]);
+        fixture.run_script(&[Action::Append(round % 4), Action::RunUntilIdle]);
+        let mut corrupt = fixture.clone();
+        corrupt
+            .disk
+            .power_cut(PowerCut::Mix(Prng(u64::from(round))));
+        let newest = files(&corrupt)
+            .into_iter()
+            .rfind(|f| f.0.starts_with("snap."));
+        let (file, len) = newest.expect("a snapshot");
+        flip(&mut corrupt, &file, len / 2, 4);
+        assert_eq!(plan_recovery(corrupt, &file), DiskCondition::Intact);
+    }
+}
+
+/// The corrupt record is between the snapshot and the first record of the next epoch.
+#[test]
+fn a_hole_after_the_snapshot_is_corruption_even_at_the_end_of_an_epoch() {
+    let mut fixture = StoreFixture::new(1);
+    fixture.run_script(&[
+        Action::Epochs,
+        Action::Install,
+        Action::RunUntilIdle,
+        Action::Append(1),
+        Action::RunUntilIdle,
+        // Only begins a new epoch.
+        Action::Truncate(0),
+        Action::Append(2),
+        Action::RunUntilIdle,
+    ]);
+    fixture.disk.power_cut(PowerCut::Drop);
+    let (segment, _) = newest_segment(&fixture);
+    flip(&mut fixture, &segment, 100, 1);
+    let condition = plan_recovery(fixture, &segment);
+    assert!(matches!(condition, DiskCondition::Corrupt { .. }));
+}
+
+#[test]
+fn no_covering_snapshot_is_corruption_and_never_an_empty_start() {
+    let mut fixture = fixture_with_mark();
+    for (file, len) in files(&fixture) {
+        if file.starts_with("snap.") {
+            flip(&mut fixture, &file, len / 2, 4);
+        }
+    }
+    let mark = fixture.state().last();
+    fixture.restart(None);
+    let recovered = fixture.recover_corrupt();
+    assert_eq!((recovered.snapshot, recovered.tail), (None, vec![]));
+    assert!(matches!(recovered.condition, DiskCondition::Corrupt { mark: m } if m >= mark));
+    fixture.restart(Some(PowerCut::Drop));
+    let again = fixture.recover_corrupt();
+    assert_eq!(again.condition, DiskCondition::Intact);
+    fixture.run_script(&[Action::Install, Action::RunUntilIdle]);
+    fixture.check_still_works();
+}
+
+#[test]
+fn any_lost_file_is_harmless_or_detected() {
+    let fixture = fixture_with_mark();
+    for (file, _) in files(&fixture) {
+        let mut lacking = fixture.clone();
+        lacking.disk.remove_file(&file);
+        plan_recovery(lacking, &format!("{file} lost"));
+    }
+}
+
+#[test]
+fn the_mark_reveals_a_lost_tail() {
+    let fixture = fixture_with_mark();
+    for (file, len) in files(&fixture) {
+        let FileKind::Segment(_) = names::parse(&file) else {
+            continue;
+        };
+        for keep in (0..len).rev().step_by(9) {
+            let mut lacking = fixture.clone();
+            let bytes = fixture.disk.bytes(&file)[..keep].to_vec();
+            lacking.disk.put_file(&file, bytes);
+            plan_recovery(lacking, &format!("{file} ends at {keep}"));
+        }
+    }
+}
+
+#[test]
+fn a_misdirected_write_is_detected_at_both_positions() {
+    let fixture = fixture_with_mark();
+    let segments = files(&fixture)
+        .into_iter()
+        .filter(|f| f.0.starts_with("log."));
+    let segments: Vec<(String, usize)> = segments.collect();
+    let mut chance = Prng(5);
+    for (target, target_len) in &segments {
+        for (source, source_len) in &segments {
+            for _ in 0..20 {
+                let from = chance.below(*source_len as u64) as usize & !7;
+                let to = chance.below(*target_len as u64) as usize & !7;
+                let len = (source_len - from).min(target_len - to).min(160);
+                let stray = fixture.disk.bytes(source)[from..from + len].to_vec();
+                let mut run_with_fault = fixture.clone();
+                let mut bytes = fixture.disk.bytes(target);
+                bytes[to..to + len].copy_from_slice(&stray);
+                run_with_fault.disk.put_file(target, bytes);
+                plan_recovery(run_with_fault, &format!("{source} {from} at {target} {to}"));
+            }
+        }
+    }
+}
+
+#[test]
+fn one_corrupt_epoch_file_loses_no_promise() {
+    let fixture = fixture_with_mark();
+    let promise = fixture.recovered_promise();
+    for file in [EPOCH_A, EPOCH_B] {
+        for at in 0..fixture.disk.bytes(file).len() {
+            let mut fixture = fixture.clone();
+            flip(&mut fixture, file, at, 2);
+            fixture.restart(None);
+            let recovered = fixture.recover_corrupt();
+            assert_eq!(recovered.condition, DiskCondition::Intact);
+            assert_eq!(recovered.epochs, promise);
+        }
+    }
+}
+
+#[test]
+fn two_corrupt_epoch_files_mean_lost_promises() {
+    let mut fixture = fixture_with_mark();
+    flip(&mut fixture, EPOCH_A, 20, 2);
+    flip(&mut fixture, EPOCH_B, 20, 2);
+    let mut without_promises = fixture.clone();
+    without_promises.restart(None);
+    let recovered = without_promises.recover_corrupt();
+    assert_eq!(recovered.condition, DiskCondition::PromisesLost);
+}
+
+#[test]
+fn a_disk_with_only_corrupt_epoch_files_is_not_empty() {
+    let mut fixture = StoreFixture::new(1);
+    fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
+    flip(&mut fixture, EPOCH_A, 20, 2);
+    flip(&mut fixture, EPOCH_B, 20, 2);
+    fixture.restart(None);
+    let recovered = fixture.recover_corrupt();
+    assert_eq!(recovered.condition, DiskCondition::PromisesLost);
+}
+
+#[test]
+fn recovery_accepts_any_bytes_in_its_files() {
+    let fixture = fixture_with_mark();
+    let mut chance = Prng(77);
+    for _ in 0..300 {
+        let mut hostile = fixture.clone();
+        for (file, len) in files(&fixture) {
+            let mut bytes = fixture.disk.bytes(&file);
+            match chance.below(5) {
+                0 => bytes.iter_mut().for_each(|b| *b = chance.next() as u8),
+                1 => bytes.truncate(chance.below(len as u64 + 1) as usize),
+                2 => bytes.extend((0..chance.below(900)).map(|n| n as u8)),
+                3 => hostile.disk.remove_file(&file),
+                _ => continue,
+            }
+            hostile.disk.put_file(&file, bytes);
+        }
+        hostile.restart(None);
+        hostile.recover_hostile();
+    }
+}
+
+#[test]
+fn a_wiped_disk_is_reported_as_empty() {
+    let mut fixture = fixture_with_mark();
+    for (file, _) in files(&fixture) {
+        fixture.disk.remove_file(&file);
+    }
+    fixture.restart(None);
+    fixture.run();
+    let recovered = fixture.recovered.clone().expect("recovery ended");
+    assert_eq!(recovered.condition, DiskCondition::Empty);
+}
+
+#[test]
+fn a_lost_mark_counts_as_corruption() {
+    let mut fixture = fixture_with_mark();
+    fixture.disk.remove_file(MARK);
+    assert!(matches!(
+        plan_recovery(fixture, "mark"),
+        DiskCondition::Corrupt { .. }
+    ));
+}
+
+#[test]
+fn a_segment_shorter_than_a_header_is_ignored() {
+    for len in [0, 1, 95] {
+        let mut fixture = fixture_with_mark();
+        fixture.disk.put_file(&names::segment(4000), vec![0; len]);
+        fixture.restart(None);
+        assert_eq!(fixture.recover(), DiskCondition::Intact);
+        assert!(files(&fixture).iter().all(|f| f.0 != names::segment(4000)));
+        fixture.check_still_works();
+    }
+}
+
+#[test]
+fn corruption_before_the_snapshot_is_harmless() {
+    let mut fixture = StoreFixture::new(1);
+    fixture.config.segment_bytes = u64::MAX;
+    fixture.restart(None);
+    fixture.recover();
+    fixture.run_script(&[
+        Action::Epochs,
+        Action::Append(9),
+        Action::RunUntilIdle,
+        Action::Snapshot,
+        Action::RunUntilIdle,
+    ]);
+    fixture.run_script(&[
+        Action::Append(3),
+        Action::RunUntilIdle,
+        Action::Tick,
+        Action::RunUntilIdle,
+    ]);
+    let (file, _) = newest_segment(&fixture);
+    flip(&mut fixture, &file, 200, 1);
+    fixture.events.clear();
+    assert_eq!(
+        plan_recovery(fixture.clone(), "covered"),
+        DiskCondition::Intact
+    );
+    fixture.restart(None);
+    fixture.recover();
+    let probe = StoreEvent::Probe("log: a hole is covered by the snapshot");
+    assert!(fixture.events.contains(&probe));
+}

@@ -1,0 +1,433 @@
+//! Responses: when a pending request becomes ready, and what is sent to its client.
+
+use super::{ClientConnections, Serving};
+use crate::base::limits::{
+    COUNTED_NODE_BYTES, READ_BYTES_PER_STEP, WATCHES_PER_STEP, immediate_response_bytes,
+    unread_bytes,
+};
+use crate::base::{ConnId, Mono, Outbox, Output, Zxid};
+use crate::members::{CONFIG, Configuration};
+use crate::proto::{ErrorCode, OpCode, Response, WatcherEvent, WriteRequest, perms, xid};
+use crate::service::auth;
+use crate::service::conn::{Conn, ConnectionStage};
+use crate::service::database::AppliedTxn;
+use crate::service::forwarding::{ForwardedWrite, LeaderReply, RequestId};
+use crate::service::reads::{self, ReadContext};
+use crate::service::request_queue::Waiting;
+use crate::service::traffic::LastResponse;
+use crate::service::watch::TooManyWatches;
+use crate::service::{StepContext, reply};
+use bytes::Bytes;
+use std::mem::take;
+
+impl ClientConnections {
+    pub fn leader_replied(&mut self, reply: &LeaderReply, out: &mut StepContext<'_>) {
+        let has_begun = self.serving != Serving::Nothing { decided_at: None };
+        match reply {
+            LeaderReply::Begun {
+                last_proposed,
+                led_at,
+            } => {
+                self.renew_all(*led_at, *last_proposed, out);
+                self.serving = Serving::Nothing {
+                    decided_at: Some(*last_proposed),
+                };
+                self.serve_if_decided(out);
+            }
+            // The reply is for a request from before the last `Begin`, possibly from an earlier
+            // process.
+            _ if !has_begun => {}
+            LeaderReply::Marked => {
+                self.credit.refund();
+                self.mark(out);
+                self.drain_fair_queue(out);
+            }
+            LeaderReply::Touched {
+                sessions,
+                at,
+                committed,
+            } => self.renew(sessions, *at, *committed, out),
+            LeaderReply::Rejected { id } => self.rejected(*id, out),
+            LeaderReply::SessionUnknown { id } => self.session_unknown(*id, out),
+            LeaderReply::Synced { id, upto } => self.synced(*id, *upto, out),
+        }
+    }
+
+    /// Handles a sync for which a quorum has confirmed the leader. The client gets its response
+    /// only when everything up to `upto` is applied here, because this server may know of a commit
+    /// and still be waiting for its own disk.
+    fn synced(&mut self, id: RequestId, upto: Zxid, out: &mut StepContext<'_>) {
+        let conn = id.conn;
+        let Some(c) = self.conns.get_mut(&conn) else {
+            return;
+        };
+        for pending in c.queue.iter_mut() {
+            if let Waiting::Sync {
+                id: other,
+                upto: known,
+                ..
+            } = &mut pending.waiting
+                && *other == id
+            {
+                *known = Some(upto);
+            }
+        }
+        if upto > out.database.last_zxid() {
+            self.syncing.insert((upto, conn));
+        }
+        self.advance(conn, out);
+    }
+
+    /// Handles a request that the leader rejected. The connection's earlier requests still
+    /// complete, and then the connection is closed.
+    fn rejected(&mut self, id: RequestId, out: &mut StepContext<'_>) {
+        let Some(c) = self.conns.get_mut(&id.conn) else {
+            return;
+        };
+        if c.stage != ConnectionStage::Gone && c.queue.reject_from(id) {
+            c.stage = ConnectionStage::Ending;
+            self.advance(id.conn, out);
+        } else {
+            self.close(id.conn, out.outbox);
+        }
+    }
+
+    /// Handles an applied transaction: sends the notifications first, then the reply.
+    pub fn applied(&mut self, zxid: Zxid, applied: &AppliedTxn, out: &mut StepContext<'_>) {
+        self.freshness.applied(zxid);
+        for event in &applied.events {
+            let mut frame = None;
+            for conn in self.watches.trigger(event.kind, &event.path) {
+                // Without READ the watch is removed and no event is sent (CVE-2024-23944).
+                let allowed = self
+                    .conns
+                    .get(&conn)
+                    .is_some_and(|c| auth::check(&event.acl, perms::READ, &c.identities).is_ok());
+                if allowed {
+                    let frame = frame.get_or_insert_with(|| {
+                        let (kind, path) = (event.kind, event.path.clone());
+                        WatcherEvent { kind, path }.frame(zxid.to_wire())
+                    });
+                    self.send(conn, frame.clone(), out.outbox);
+                }
+            }
+        }
+        match applied.owner {
+            Some(owner) => self.session_opened(applied.header.session, owner, out),
+            // A createSession without an owner marks the session as closing.
+            None if applied.kind == OpCode::CreateSession => {}
+            None => self.complete_write(zxid, applied, out),
+        }
+        if applied.kind == OpCode::Reconfig {
+            self.complete_reconfig(zxid, out);
+        }
+        if let Some(session) = applied.closed_session
+            && let Some(conn) = self.by_session.get(&session).copied()
+        {
+            self.close(conn, out.outbox);
+        }
+        while let Some((upto, conn)) = self.syncing.first().copied()
+            && upto <= zxid
+        {
+            self.syncing.pop_first();
+            self.advance(conn, out);
+        }
+        self.serve_if_decided(out);
+    }
+
+    /// Matches a transaction to the oldest undecided write of the connection that owns its session.
+    /// This is correct because the leader accepts a session's writes from only one connection, and
+    /// in order.
+    fn complete_write(&mut self, zxid: Zxid, applied: &AppliedTxn, out: &mut StepContext<'_>) {
+        let header = &applied.header;
+        let is_its = |write: &ForwardedWrite| {
+            let ends = write.request == WriteRequest::CloseSession;
+            write.cxid == header.cxid && ends == applied.closed_session.is_some()
+        };
+        let conn = self.by_session.get(&header.session).copied();
+        let written = conn.and_then(|conn| {
+            let c = self.conns.get_mut(&conn)?;
+            let addr = c.addr.ip();
+            let undecided = c.queue.passed().find_map(|request| match &request.waiting {
+                Waiting::Write(write) => Some((write.clone(), request)),
+                _ => None,
+            });
+            let (write, request) = undecided.filter(|(write, _)| is_its(write))?;
+            request.waiting = match applied.kind {
+                OpCode::Reconfig => Waiting::Reconfigured,
+                _ => Waiting::Written(reply::write(request.xid, zxid, applied)),
+            };
+            Some((conn, addr, write))
+        });
+        let write = written.as_ref().map(|(_, addr, write)| (*addr, &**write));
+        let tree = out.database.tree();
+        self.audit
+            .applied(write, self.leads, applied, tree, out.outbox);
+        if let Some((conn, ..)) = written {
+            // This server sees no pings from a client that is paused or has sent its last request,
+            // so a completed write counts as activity.
+            let c = &self.conns[&conn];
+            if c.paused || c.stage != ConnectionStage::Open {
+                self.record_activity(conn, out.now.mono);
+            }
+            self.advance(conn, out);
+        }
+    }
+
+    /// Completes a `reconfig` once its final configuration is applied. Until then the outgoing
+    /// voters are needed, and the caller may stop them as soon as it has the reply.
+    fn complete_reconfig(&mut self, zxid: Zxid, out: &mut StepContext<'_>) {
+        if out
+            .database
+            .configuration()
+            .is_some_and(Configuration::is_joint)
+        {
+            return;
+        }
+        let node = out
+            .database
+            .tree()
+            .get(CONFIG)
+            .expect("the node always exists");
+        let (data, stat) = (node.data().map(Bytes::copy_from_slice), node.stat());
+        let response = Response::GetData { data, stat };
+        let mut completed = Vec::new();
+        for (conn, c) in &mut self.conns {
+            for request in c.queue.iter_mut() {
+                if matches!(request.waiting, Waiting::Reconfigured) {
+                    request.waiting = Waiting::Written(response.frame(request.xid, zxid));
+                    completed.push(*conn);
+                }
+            }
+        }
+        for conn in completed {
+            self.advance(conn, out);
+        }
+    }
+
+    /// Sends the responses to the ready requests at the front of a connection's queue.
+    pub(super) fn advance(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
+        let unread = self.conns.get(&conn).map_or(0, |c| c.queue.unread_bytes());
+        let capacity = immediate_response_bytes(self.limits.client_backlog_bytes);
+        self.respond_within(conn, capacity.saturating_sub(unread), out);
+    }
+
+    /// Like `advance`, with a budget of `capacity` bytes for read responses.
+    pub(super) fn respond_within(
+        &mut self,
+        conn: ConnId,
+        mut capacity: usize,
+        out: &mut StepContext<'_>,
+    ) {
+        let zxid = out.database.last_zxid();
+        let needed_capacity = (self.conns.get(&conn)).is_some_and(|c| c.queue.needs_capacity());
+        let mut read_bytes = 0;
+        while let Some(c) = self.conns.get_mut(&conn)
+            && !c.queue.needs_capacity()
+            && let Some(next) = c.queue.front_mut()
+            && next.is_ready(zxid)
+        {
+            if next.is_long_read() && self.read_bytes >= READ_BYTES_PER_STEP {
+                c.queue.set_needs_capacity(true);
+                break;
+            }
+            let xid = next.xid;
+            let frame = match &mut next.waiting {
+                Waiting::Written(frame) => take(frame),
+                Waiting::Code(code) => reply::header(xid, zxid, *code),
+                Waiting::Sync { path, .. } => {
+                    Response::Sync { path: path.clone() }.frame(xid, zxid)
+                }
+                Waiting::Read(_) => match self.read(conn, capacity, out) {
+                    Some(frame) => {
+                        read_bytes += frame.len();
+                        let c = self
+                            .conns
+                            .get_mut(&conn)
+                            .expect("the connection has a request");
+                        c.queue.record_response(frame.len());
+                        let capacity_max = unread_bytes(self.limits.client_backlog_bytes);
+                        capacity = capacity.min(capacity_max).saturating_sub(frame.len());
+                        frame
+                    }
+                    None => {
+                        capacity = self.more_capacity(conn, capacity, read_bytes, out.outbox);
+                        continue;
+                    }
+                },
+                Waiting::SetWatches { .. } => {
+                    if self.set_watches(conn, out) {
+                        reply::header(xid, zxid, ErrorCode::Ok)
+                    } else {
+                        continue;
+                    }
+                }
+                Waiting::Rejected | Waiting::Write(_) | Waiting::Reconfigured => {
+                    return self.close(conn, out.outbox);
+                }
+            };
+            self.send(conn, frame, out.outbox);
+            self.finish_first(conn, zxid, out.now.mono);
+        }
+        let needs_capacity = (self.conns.get(&conn)).is_some_and(|c| c.queue.needs_capacity());
+        if needs_capacity && !needed_capacity {
+            out.outbox.push(Output::ClientNeedsCapacity { conn });
+        }
+        self.resume_reading(conn, out.outbox);
+        self.send_waiting(conn, out);
+    }
+
+    /// Evaluates the read at the front of the queue. Returns `None` if the response exceeds `capacity`.
+    fn read(&mut self, conn: ConnId, capacity: usize, out: &mut StepContext<'_>) -> Option<Bytes> {
+        let c = &self.conns[&conn];
+        let next = c.queue.front()?;
+        let Waiting::Read(request) = &next.waiting else {
+            return None;
+        };
+        let mut context = ReadContext {
+            database: out.database,
+            watches: &mut self.watches,
+            children_numbers: &mut self.children_numbers,
+            capacity,
+            conn,
+            session: c.session,
+            identities: &c.identities,
+            hides_config: out.database.configuration().is_none_or(|last| {
+                // Data copied from another ensemble holds that ensemble's addresses until the first
+                // entry of a leader's epoch replaces them.
+                let is_copy = self.serving == Serving::Reads
+                    && !last.has_addresses_for(self.me, self.file.as_slice());
+                is_copy || self.may_be_standalone && last.members.len() == 1
+            }),
+        };
+        let frame = reads::respond(&mut context, next.xid, request, out.outbox);
+        let counted = self.children_numbers.take_visited() * COUNTED_NODE_BYTES;
+        self.read_bytes += frame.as_ref().map_or(0, Bytes::len) + counted;
+        frame
+    }
+
+    /// Handles a read at the front of the queue whose response exceeds `capacity`. Returns a larger
+    /// budget, unless the read has to wait for capacity. `read_bytes` is what this connection has
+    /// already been sent in this step.
+    fn more_capacity(
+        &mut self,
+        conn: ConnId,
+        capacity: usize,
+        read_bytes: usize,
+        outbox: &mut Outbox,
+    ) -> usize {
+        let limits = &self.limits;
+        let c = self
+            .conns
+            .get_mut(&conn)
+            .expect("the connection has a request");
+        if capacity >= limits.response_bytes_max {
+            let read = c.queue.front_mut().expect("the connection has a request");
+            read.waiting = Waiting::Code(ErrorCode::MarshallingError);
+            return capacity;
+        }
+        if !c.queue.has_write_in_flight() {
+            c.queue.set_needs_capacity(true);
+            return 0;
+        }
+        // The read cannot wait, because it must not see the write in flight. The queue has reserved
+        // capacity for it, which suffices unless another client has enlarged the node since.
+        let left = limits.client_backlog_bytes.saturating_sub(read_bytes);
+        if left <= capacity {
+            let reason = "the client's unsent responses exceed the buffer limit";
+            self.reject(conn, reason, outbox);
+        }
+        left
+    }
+
+    /// Registers the next batch of a reconnected client's watches. Returns true when none are left.
+    fn set_watches(&mut self, conn: ConnId, out: &mut StepContext<'_>) -> bool {
+        let c = self
+            .conns
+            .get_mut(&conn)
+            .expect("the connection has a request");
+        let Conn {
+            queue, identities, ..
+        } = c;
+        let Some(Waiting::SetWatches { lists, progress }) =
+            queue.front_mut().map(|first| &mut first.waiting)
+        else {
+            return false;
+        };
+        let before = progress.watches();
+        let tree = out.database.tree();
+        let watches = &mut self.watches;
+        let missed = reads::set_watches(watches, tree, conn, identities, lists, progress);
+        let more = progress.watches() - before;
+        self.read_bytes += more * READ_BYTES_PER_STEP / WATCHES_PER_STEP;
+        match missed {
+            Ok(None) => true,
+            Ok(Some(missed)) => {
+                // These events have no zxid, as in ZooKeeper.
+                for event in missed {
+                    self.send(conn, event.frame(-1), out.outbox);
+                }
+                false
+            }
+            // Close the connection, because many clients would mistake an error response for
+            // success.
+            Err(TooManyWatches) => {
+                let reason = "the client's watches would exceed the memory limit";
+                self.reject(conn, reason, out.outbox);
+                false
+            }
+        }
+    }
+
+    /// Removes the completed request at the front of a connection's queue and updates the
+    /// statistics.
+    fn finish_first(&mut self, conn: ConnId, zxid: Zxid, now: Mono) {
+        let c = self
+            .conns
+            .get_mut(&conn)
+            .expect("the connection has a request");
+        let done = c.queue.pop().expect("the connection has a request");
+        self.queued_bytes -= done.bytes;
+        let last = LastResponse {
+            op: done.op,
+            xid: done.xid,
+            zxid,
+            at: now,
+            latency_ns: now.0.saturating_sub(done.received_at.0),
+        };
+        let was_write = matches!(done.waiting, Waiting::Written(_));
+        c.traffic.completed(last, was_write, &mut self.traffic);
+    }
+
+    /// Updates the statistics for a completed ping.
+    pub(super) fn finish_ping(&mut self, conn: ConnId, zxid: Zxid, now: Mono) {
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
+        let last = LastResponse {
+            op: OpCode::Ping.to_wire(),
+            xid: xid::PING,
+            zxid,
+            at: now,
+            latency_ns: now.0.saturating_sub(c.received_at.0),
+        };
+        c.traffic.completed(last, false, &mut self.traffic);
+    }
+
+    /// Resumes reading from a connection if its queue has capacity. Closes the connection if its
+    /// queue is empty and no further request can arrive.
+    fn resume_reading(&mut self, conn: ConnId, outbox: &mut Outbox) {
+        let Some(c) = self.conns.get_mut(&conn) else {
+            return;
+        };
+        let limits = &self.limits;
+        let has_capacity = c.queue.is_empty()
+            || c.queue.len() < limits.conn_requests / 2
+                && c.queue.bytes() < limits.conn_bytes / 2
+                && self.queued_bytes < limits.request_bytes;
+        if (self.stopping || c.stage == ConnectionStage::Gone) && c.queue.is_empty() {
+            self.close(conn, outbox);
+        } else if c.paused && has_capacity && !self.stopping && c.stage == ConnectionStage::Open {
+            c.paused = false;
+            outbox.push(Output::ClientPause { conn, pause: false });
+        }
+    }
+}

@@ -1,0 +1,777 @@
+//! The timeline of a violation: the last events of the servers and clients involved, in time order.
+//!
+//! The timeline also includes events that mention a zxid, session or path from the verdict. Routine
+//! events such as acknowledgements and commits are omitted unless they mention one of those.
+
+use crate::at::{ServerState, first_zxid};
+use crate::evidence::Evidence;
+use crate::read::Run;
+use gamekeeper_checker::describe;
+use gamekeeper_checker::history::{Body, Record, SessionEvent};
+use gamekeeper_rundir::{
+    Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind, Verdict, Zxid,
+};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Write as _};
+
+/// Maximum number of events in a timeline. A third is reserved for events that mention a zxid,
+/// session or path from the verdict.
+const MOMENTS_MAX: usize = 32;
+/// The number of final events that are shown even if they are routine.
+const LAST: usize = 5;
+/// A message with a higher latency than this is shown with its delay.
+const LATENCY_NS: u64 = 20_000_000;
+
+/// Invariants whose violations concern client requests and sessions.
+const ABOUT_CLIENTS: [&str; 3] = ["Liveness", "RequestOrder", "Expiry"];
+/// Messages that establish a candidate as the leader.
+const OF_ELECTIONS: [&str; 9] = [
+    "LearnerInfo",
+    "LeaderInfo",
+    "AckEpoch",
+    "Diff",
+    "Trunc",
+    "SnapBegin",
+    "SnapEnd",
+    "NewLeader",
+    "AckNewLeader",
+];
+/// Messages that allow a server to start serving clients.
+const AFTER_ELECTIONS: [&str; 3] = ["UpToDate", "Begin", "Begun"];
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Who {
+    Server(u16),
+    /// A client, identified by its process number in the history.
+    Client(u32),
+    /// The machine of a client.
+    Machine(u32),
+}
+
+impl fmt::Display for Who {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Who::Server(id) => write!(f, "s{id}"),
+            Who::Client(process) => write!(f, "process {process}"),
+            Who::Machine(number) => write!(f, "c{number}"),
+        }
+    }
+}
+
+/// An event at one server or client.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Moment {
+    /// Nanoseconds since the start of the run.
+    pub time: u64,
+    pub who: Who,
+    /// For a client, the server that it is connected to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<u16>,
+    /// The receivers of a message, with the arrival times.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub to: Vec<(u16, Option<u64>)>,
+    pub text: String,
+    /// Whether the verdict cites this event.
+    pub evidence: bool,
+    #[serde(skip)]
+    pub kind: MomentKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MomentKind {
+    Rare,
+    /// A log line. Included in the timeline if space remains.
+    Logged,
+    /// Occurs for every transaction. Included in the timeline only if the verdict mentions its
+    /// zxid, session or path, or if it is one of the last events.
+    Routine,
+    /// Raw network traffic. Never included in the timeline.
+    Traffic,
+    /// Redundant with another event. Shown only in an explicitly requested time window.
+    Repetition,
+}
+
+impl Moment {
+    pub fn place(&self) -> String {
+        let mut place = self.who.to_string();
+        if let Some(server) = self.server {
+            write!(place, " at s{server}").expect("writing to a String cannot fail");
+        }
+        for (index, (to, _)) in self.to.iter().enumerate() {
+            let arrow = if index == 0 { " -> " } else { "," };
+            write!(place, "{arrow}s{to}").expect("writing to a String cannot fail");
+        }
+        place
+    }
+
+    /// Describes a delayed or lost message. Returns an empty string otherwise.
+    pub fn arrival(&self) -> String {
+        let mut text = String::new();
+        for (to, arrived) in &self.to {
+            let late_ns = arrived.map(|at| at - self.time);
+            match late_ns {
+                None => write!(text, "  (not received by s{to})"),
+                Some(ns) if ns > LATENCY_NS => {
+                    write!(text, "  (reaches s{to} {} ms later)", ns / 1_000_000)
+                }
+                Some(_) => Ok(()),
+            }
+            .expect("writing to a String cannot fail");
+        }
+        text
+    }
+
+    /// Returns the servers involved: the sender and receivers, or the server of a client.
+    pub fn servers(&self) -> impl Iterator<Item = u16> {
+        let own = match self.who {
+            Who::Server(id) => Some(id),
+            Who::Client(_) | Who::Machine(_) => self.server,
+        };
+        own.into_iter().chain(self.to.iter().map(|(to, _)| *to))
+    }
+
+    fn concerns(&self, servers: &BTreeSet<u16>, clients: &BTreeSet<u32>) -> bool {
+        match self.who {
+            // A fault on one server affects the other servers too.
+            Who::Server(_) => {
+                self.text.starts_with("fault: ") || self.servers().any(|id| servers.contains(&id))
+            }
+            Who::Client(process) => clients.contains(&process),
+            Who::Machine(_) => true,
+        }
+    }
+}
+
+/// Returns all server and client events, in time order.
+pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
+    let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
+    let mut all = Vec::new();
+    for event in &run.events {
+        servers.entry(event.server).or_default().take(event);
+        if let Some(mut moment) = of_server(event) {
+            if let Event::Received { from, message, .. } = &event.event {
+                let written = servers.get(from).map(|state| state.written);
+                moment.text.push_str(&false_claim(message, written));
+            }
+            all.push(moment);
+        }
+    }
+    let servers = run.scenario.cluster.servers();
+    all.extend(
+        run.trace
+            .iter()
+            .filter_map(|event| of_world(event, servers)),
+    );
+    for (index, record) in run.history.records.iter().enumerate() {
+        let mut moment = of_client(record);
+        moment.evidence = evidence.records.contains(&index);
+        all.push(moment);
+    }
+    let names = names_of(run);
+    for moment in &mut all {
+        if let Who::Server(id) = moment.who {
+            // Verdict times have microsecond resolution, so several events can match.
+            let is_evident = |id, time| evidence.moments.contains(&(id, time / 1000 * 1000));
+            // A server's action is caused by the message that it receives at the same time.
+            let causes = |(to, arrived): &(u16, Option<u64>)| {
+                arrived.is_some_and(|arrived| is_evident(*to, arrived))
+            };
+            moment.evidence = moment.kind != MomentKind::Repetition
+                && match names.is_empty() {
+                    true if moment.to.is_empty() => is_evident(id, moment.time),
+                    true => moment.to.iter().any(causes),
+                    false => {
+                        is_evident(id, moment.time)
+                            && names_in(&moment.text).any(|name| names.contains(name))
+                    }
+                };
+        }
+    }
+    all.extend(panic(run));
+    all.extend(traffic(run));
+    // On a tie, sort lost messages last: a link loses a suffix of its messages, not a prefix.
+    let is_lost = |moment: &Moment| moment.to.iter().any(|(_, arrived)| arrived.is_none());
+    all.sort_by_key(|moment| (moment.time, is_lost(moment)));
+    merged(all)
+}
+
+/// Returns the raw traffic to servers, for systems that do not report their messages.
+fn traffic(run: &Run) -> Vec<Moment> {
+    if run.scenario.timing.is_some() {
+        return Vec::new();
+    }
+    let mut ends: BTreeMap<u64, BTreeSet<&str>> = BTreeMap::new();
+    for event in &run.trace {
+        if let (TraceKind::Send | TraceKind::Receive, TraceDetail::Numbers([conn, ..])) =
+            (event.kind, &event.detail)
+        {
+            ends.entry(*conn).or_default().insert(&event.host);
+        }
+    }
+    let sent = run.trace.iter().filter_map(|event| {
+        let (TraceKind::Send, TraceDetail::Numbers([conn, bytes, arrival])) =
+            (event.kind, &event.detail)
+        else {
+            return None;
+        };
+        let mut others = ends[conn].iter().filter(|host| **host != event.host);
+        let to = others.next()?.strip_prefix('s')?.parse().ok()?;
+        let arrival = Some(*arrival).filter(|arrival| *arrival <= run.outcome.virtual_ns);
+        Some(Moment {
+            time: event.time,
+            who: who(event)?,
+            server: None,
+            to: vec![(to, arrival)],
+            text: format!("sends {bytes} bytes"),
+            evidence: false,
+            kind: MomentKind::Traffic,
+        })
+    });
+    sent.collect()
+}
+
+fn who(event: &TraceEvent) -> Option<Who> {
+    let server = event.server().map(Who::Server);
+    server.or(event.client().map(Who::Machine))
+}
+
+/// Returns the panic that ended the run, if it occurred on a server or client machine.
+fn panic(run: &Run) -> Option<Moment> {
+    let Verdict::Invalid {
+        records,
+        place: Some(place),
+        ..
+    } = &run.outcome.verdict
+    else {
+        return None;
+    };
+    let (location, task) = place.split_once(" (")?;
+    let host = task.trim_end_matches(')').rsplit(" of ").next()?;
+    let (kind, number) = host.split_at_checked(1)?;
+    Some(Moment {
+        time: run.outcome.virtual_ns,
+        who: match kind {
+            "s" => Who::Server(number.parse().ok()?),
+            "c" => Who::Machine(number.parse().ok()?),
+            _ => return None,
+        },
+        server: None,
+        to: Vec::new(),
+        text: format!("panics at {location}: {}", records.first()?),
+        evidence: true,
+        kind: MomentKind::Rare,
+    })
+}
+
+/// Merges the copies of a broadcast message into one event.
+fn merged(all: Vec<Moment>) -> Vec<Moment> {
+    const SAME_NS: u64 = 1_000_000;
+    const LOOKED_AT: usize = 16;
+    let mut merged: Vec<Moment> = Vec::with_capacity(all.len());
+    for mut moment in all {
+        let same = |last: &&mut Moment| {
+            !last.to.is_empty()
+                && (last.who, &last.text) == (moment.who, &moment.text)
+                && moment.time - last.time < SAME_NS
+        };
+        let mut latest = merged.iter_mut().rev().take(LOOKED_AT);
+        match latest.find(same).filter(|_| !moment.to.is_empty()) {
+            Some(last) => {
+                last.to.append(&mut moment.to);
+                last.to.sort_unstable();
+            }
+            None => merged.push(moment),
+        }
+    }
+    merged
+}
+
+/// Returns a note if an `AckEpoch` reports a longer history than the server has written to disk.
+fn false_claim(message: &str, written: Option<Zxid>) -> String {
+    let claim = message
+        .strip_prefix("AckEpoch")
+        .and_then(|text| text.split("history up to ").nth(1));
+    match (claim.and_then(first_zxid), written) {
+        (Some(claimed), Some(written)) if claimed > written => {
+            format!("  (its log on disk ends at {written})")
+        }
+        (_, _) => String::new(),
+    }
+}
+
+/// Returns the indices of the events that explain the violation, or none if there is no violation.
+pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
+    let records = run.outcome.records();
+    if records.is_empty() {
+        return Vec::new();
+    }
+    let last = all.iter().rposition(|moment| moment.evidence);
+    let end = last.map_or_else(
+        || {
+            // No recorded event matches the verdict, but its time may still be known.
+            let end = evidence
+                .times
+                .map_or(u64::MAX, |(_, last)| last.saturating_add(999));
+            all.partition_point(|moment| moment.time <= end)
+        },
+        |last| last + 1,
+    );
+    let all = &all[..end];
+    let mut servers: BTreeSet<u16> = evidence.moments.iter().map(|(server, _)| *server).collect();
+    let mut clients = BTreeSet::new();
+    for index in &evidence.records {
+        let record = &run.history.records[*index];
+        clients.insert(record.process);
+        servers.extend(record.server.and_then(|server| u16::try_from(server).ok()));
+    }
+    if let Verdict::Invalid {
+        place: Some(place), ..
+    } = &run.outcome.verdict
+    {
+        // A panic in a task `… of s3`.
+        let server = place
+            .rsplit_once(" of s")
+            .and_then(|(_, id)| id.trim_end_matches(')').parse::<u16>().ok());
+        servers.extend(server);
+    }
+    if servers.is_empty() {
+        servers.extend(1..=run.scenario.cluster.servers());
+    }
+
+    let mut chosen = BTreeSet::new();
+    let evident = (0..all.len()).filter(|index| all[*index].evidence);
+    take_ends(&mut chosen, evident.collect(), MOMENTS_MAX / 3);
+    let names = names_of(run);
+    for name in &names {
+        let about = |moment: &Moment| {
+            moment.kind != MomentKind::Repetition && names_in(&moment.text).any(|n| n == *name)
+        };
+        let named = (0..all.len()).filter(|index| about(&all[*index]));
+        take_ends(
+            &mut chosen,
+            named.collect(),
+            (MOMENTS_MAX / 3 / names.len()).max(2),
+        );
+    }
+    // Keep only the last occurrence of a repeated log line.
+    let mut logged = BTreeSet::new();
+    let is_log =
+        |moment: &Moment| moment.kind == MomentKind::Logged || moment.text.starts_with("ERROR");
+    let logged_again = |index: &usize| {
+        let moment = &all[*index];
+        is_log(moment) && !logged.insert((moment.who, &moment.text))
+    };
+    let logged_again: BTreeSet<usize> = (0..all.len()).rev().filter(logged_again).collect();
+    let last = (0..all.len()).rev().filter(|index| {
+        let moment = &all[*index];
+        !matches!(moment.kind, MomentKind::Repetition | MomentKind::Traffic)
+            && !logged_again.contains(index)
+            && moment.concerns(&servers, &clients)
+    });
+    chosen.extend(last.take(LAST));
+    // The election of the current leader is irrelevant to violations that concern clients.
+    let established = if ABOUT_CLIENTS.contains(&property_of(run)) {
+        all.iter()
+            .rposition(|moment| moment.text.starts_with("leads epoch"))
+    } else {
+        None
+    };
+    let is_over = |index: usize| {
+        let message = all[index].text.split(' ').next().unwrap_or_default();
+        established.is_some_and(|end| {
+            index < end && OF_ELECTIONS.contains(&message) || AFTER_ELECTIONS.contains(&message)
+        })
+    };
+    // A client that cannot reach a server retries repeatedly, so show each of its events once.
+    let mut said = BTreeSet::new();
+    for kind in [MomentKind::Rare, MomentKind::Logged] {
+        for index in (0..all.len()).rev() {
+            if chosen.len() >= MOMENTS_MAX {
+                break;
+            }
+            let moment = &all[index];
+            let again =
+                matches!(moment.who, Who::Client(_)) && !said.insert((moment.who, &moment.text));
+            if moment.kind == kind
+                && !again
+                && !logged_again.contains(&index)
+                && !is_over(index)
+                && moment.concerns(&servers, &clients)
+            {
+                chosen.insert(index);
+            }
+        }
+    }
+    chosen.into_iter().collect()
+}
+
+fn property_of(run: &Run) -> &str {
+    match &run.outcome.verdict {
+        Verdict::Invalid { property, .. } => property,
+        Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => "",
+    }
+}
+
+/// Adds at most `most` indices to `chosen`, taken from both ends of `from`.
+fn take_ends(chosen: &mut BTreeSet<usize>, from: Vec<usize>, most: usize) {
+    let half = most / 2;
+    let last = from.len().saturating_sub(most - half);
+    chosen.extend(from.iter().take(half).chain(&from[last..]));
+}
+
+/// Returns the zxids, sessions and paths that the verdict mentions.
+fn names_of(run: &Run) -> BTreeSet<&str> {
+    (run.outcome.records().iter())
+        .flat_map(|record| names_in(record))
+        .collect()
+}
+
+/// Returns the zxids, sessions and paths in `text`. Zxids in a Stat are skipped because they belong
+/// to earlier transactions.
+fn names_in(text: &str) -> impl Iterator<Item = &str> {
+    let is_name = |word: &str| match word.strip_prefix("0x") {
+        Some(digits) => digits.len() > 1,
+        None => word.starts_with('/') && word.len() > 1,
+    };
+    let words = text.split(|c: char| c.is_whitespace() || ",;()[]\"'".contains(c));
+    let mut before = "";
+    words.filter_map(move |word| {
+        let is_in_stat =
+            ["czxid", "mzxid", "pzxid"].contains(&std::mem::replace(&mut before, word));
+        let word = word.trim_end_matches([':', '.']);
+        (is_name(word) && !is_in_stat).then_some(word)
+    })
+}
+
+/// Formats one line per event.
+pub fn lines(moments: &[Moment]) -> String {
+    let width = moments
+        .iter()
+        .map(|moment| moment.place().len())
+        .max()
+        .unwrap_or(0);
+    let mut out = String::new();
+    for moment in moments {
+        let mark = if moment.evidence { '!' } else { ' ' };
+        let (time, place, text) = (seconds(moment.time), moment.place(), plain(&moment.text));
+        let arrival = moment.arrival();
+        writeln!(out, "{mark} {time:>10}  {place:<width$}  {text}{arrival}")
+            .expect("writing to a String cannot fail");
+    }
+    out
+}
+
+/// Formats seconds with microsecond resolution, as verdicts do.
+pub fn seconds(ns: u64) -> String {
+    format!("{}.{:06}", ns / 1_000_000_000, ns / 1000 % 1_000_000)
+}
+
+fn of_server(event: &ServerEvent) -> Option<Moment> {
+    let mut moment = Moment {
+        time: event.time,
+        who: Who::Server(event.server),
+        server: None,
+        to: Vec::new(),
+        text: event_words(&event.event)?,
+        evidence: false,
+        kind: MomentKind::Rare,
+    };
+    moment.kind = match &event.event {
+        Event::Received {
+            from,
+            sent,
+            message,
+        } => {
+            moment.who = Who::Server(*from);
+            moment.time = *sent;
+            moment.to = vec![(event.server, Some(event.time))];
+            kind_of(message)
+        }
+        Event::Lost { to, message } => {
+            moment.to = vec![(*to, None)];
+            kind_of(message)
+        }
+        Event::Role(Role::Electing { .. } | Role::Recovering | Role::Running)
+        | Event::EpochAccepted { .. }
+        | Event::Proposed { .. }
+        | Event::Logged { .. }
+        | Event::Applied { .. } => MomentKind::Repetition,
+        Event::EpochCurrent { .. }
+        | Event::Members { .. }
+        | Event::Acked { .. }
+        | Event::Delivered { .. }
+        | Event::SnapshotTaken { .. }
+        | Event::SessionExpiring { .. } => MomentKind::Routine,
+        _ => MomentKind::Rare,
+    };
+    Some(moment)
+}
+
+fn kind_of(message: &str) -> MomentKind {
+    match message.split(' ').next().unwrap_or_default() {
+        // Each server sends many votes.
+        "Propose" | "Commit" | "Request" | "Reply" | "Notification" => MomentKind::Routine,
+        // Redundant with the server's own `Acked` event.
+        "Ack" => MomentKind::Repetition,
+        _ => MomentKind::Rare,
+    }
+}
+
+/// Replaces control characters, which a terminal could interpret.
+pub fn plain(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// Describes an event. Returns `None` for an unknown kind of event.
+pub fn event_words(event: &Event) -> Option<String> {
+    Some(match event {
+        Event::Recovered {
+            snapshot,
+            last,
+            accepted,
+            current,
+            condition,
+        } => {
+            let condition = condition.to_string().replace('_', " ");
+            format!(
+                "recovered: disk {condition}, log up to {last}, snapshot at {snapshot}, accepted epoch {accepted}, current epoch {current}"
+            )
+        }
+        Event::Role(role) => match role {
+            Role::Running => "runs".into(),
+            Role::Recovering => "recovers from disk".into(),
+            Role::Looking => "looks for a leader".into(),
+            Role::Electing { leader } => format!("elects server {leader}"),
+            Role::Leading { epoch } => format!("leads epoch {epoch}"),
+            Role::Following { leader, epoch } => {
+                format!("follows server {leader} in epoch {epoch}")
+            }
+            Role::Observing { leader, epoch } => {
+                format!("observes server {leader} in epoch {epoch}")
+            }
+            Role::Halted => "halted".into(),
+        },
+        Event::EpochAccepted { epoch } => format!("has accepted epoch {epoch} on disk"),
+        Event::Members { since, majorities } => {
+            let sets = majorities.iter().map(|voters| {
+                // The top bit marks a voter whose incarnation is not known yet.
+                let name = |id: &u16| match id >> 15 {
+                    0 => id.to_string(),
+                    _ => format!("{} (cannot vote yet)", id & 0x7fff),
+                };
+                let voters: Vec<String> = voters.iter().map(name).collect();
+                format!("a majority of {}", voters.join(", "))
+            });
+            let sets: Vec<String> = sets.collect();
+            format!("since {since} a quorum is {}", sets.join(" and "))
+        }
+        Event::EpochCurrent { epoch } => format!("has current epoch {epoch} on disk"),
+        Event::Established { epoch, last } => {
+            format!("established epoch {epoch} on a history up to {last}")
+        }
+        Event::Proposed { zxid, .. } => format!("proposes {zxid}"),
+        Event::Logged { zxid } => format!("writes its log up to {zxid}"),
+        Event::Acked { zxid } => format!("acknowledges {zxid} as durable"),
+        Event::Delivered { zxid, .. } => format!("delivers {zxid}"),
+        Event::Applied { zxid, .. } => format!("has applied {zxid}"),
+        Event::Truncated { zxid } => format!("truncates its log to {zxid}"),
+        Event::SnapshotInstalled { zxid, .. } => {
+            format!("installed the leader's snapshot at {zxid}")
+        }
+        Event::SnapshotTaken { zxid } => format!("snapshot taken at {zxid}"),
+        Event::SessionExpiring { session } => format!("expires session {session:#x}"),
+        Event::Probe { name } => format!("probe: {name}"),
+        Event::Halted { reason } => format!("halted: {reason}"),
+        Event::Received { message, .. } | Event::Lost { message, .. } => message.clone(),
+        Event::DiskFailed { operation, error } => format!("disk: {operation}: {error}"),
+        Event::Other => return None,
+    })
+}
+
+/// Describes a disk fault, given its text in the simulator's trace.
+fn disk_words(text: &str) -> String {
+    let on = |what: &str, file: &str| match file {
+        "*" => format!("the next {what}"),
+        file => format!("the next {what} of {file}"),
+    };
+    match text.split_once(" on ") {
+        Some(("SyncError", file)) => format!("{} fails", on("sync", file)),
+        Some(("WriteError", file)) => format!("{} fails", on("write", file)),
+        Some(("ShortWrite", file)) => format!("{} fails after a partial write", on("write", file)),
+        Some(_) | None => match text.strip_prefix("space Some(") {
+            Some(bytes) => format!("the disk is full at {} bytes", bytes.trim_end_matches(')')),
+            None => match text
+                .strip_prefix("slow by ")
+                .and_then(|text| text.strip_suffix(" ns"))
+            {
+                Some("0") => "disk latency is back to normal".into(),
+                Some(ns) => {
+                    let ms = ns.parse::<u64>().unwrap_or(0) / 1_000_000;
+                    format!("every disk operation is delayed by up to {ms} ms")
+                }
+                None if text.starts_with("restored ") => {
+                    "the disk is rolled back to an earlier state".into()
+                }
+                None => (text.replace("space None", "the disk has free space again"))
+                    .replace("wiped", "the disk is wiped")
+                    .replace("stuck true", "the disk hangs")
+                    .replace("stuck false", "the disk responds again"),
+            },
+        },
+    }
+}
+
+/// Converts a trace event: a log line, or a fault on a server, its disk or its peer connections.
+fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
+    /// Trace texts that end a fault or have no effect.
+    const ENDS: [&str; 3] = ["space None", "slow by 0 ns", "stuck false"];
+    let (mut to, mut kind) = (Vec::new(), MomentKind::Rare);
+    let text = match (event.kind, &event.detail) {
+        (TraceKind::Crash, _) => "crashes".into(),
+        (TraceKind::PowerCut, _) => "loses power".into(),
+        (TraceKind::Pause, _) => "is paused".into(),
+        (TraceKind::Resume, _) => "resumes".into(),
+        (TraceKind::Note, TraceDetail::Text(text)) => {
+            if !["fault: ", "loses ", "ERROR"]
+                .iter()
+                .any(|start| text.starts_with(start))
+            {
+                kind = MomentKind::Logged;
+            }
+            text.clone()
+        }
+        (TraceKind::DiskFault | TraceKind::Clock, TraceDetail::Text(text)) => {
+            if ENDS.contains(&text.as_str()) || text.starts_with("drift") {
+                kind = MomentKind::Repetition;
+            }
+            format!("fault: {}", disk_words(text))
+        }
+        // In `cut 1 to 2`, hosts are numbered with the servers first. The event is redundant
+        // because the nemesis logs its own description of the fault.
+        (TraceKind::Network, TraceDetail::Text(text)) => {
+            let (what, host) = text.rsplit_once(" to ")?;
+            let host = host.parse().ok().filter(|host| *host <= servers)?;
+            to.push((host, Some(event.time)));
+            kind = MomentKind::Repetition;
+            format!("fault: {}", what.rsplit_once(' ')?.0)
+        }
+        _ => return None,
+    };
+    Some(Moment {
+        time: event.time,
+        who: who(event)?,
+        server: None,
+        to,
+        text,
+        evidence: false,
+        kind,
+    })
+}
+
+fn of_client(record: &Record) -> Moment {
+    let sentence = describe(record);
+    let text = sentence
+        .split_once(" s: ")
+        .map_or(sentence.as_str(), |(_, text)| text);
+    Moment {
+        time: record.time,
+        who: Who::Client(record.process),
+        server: record.server.and_then(|server| u16::try_from(server).ok()),
+        to: Vec::new(),
+        text: text.into(),
+        evidence: false,
+        kind: match record.body {
+            Body::Session(
+                SessionEvent::Connected { .. }
+                | SessionEvent::Disconnected
+                | SessionEvent::Expired { .. },
+            ) => MomentKind::Rare,
+            _ => MomentKind::Routine,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lanes::Lanes;
+    use crate::read::read;
+    use crate::testing::Directory;
+
+    fn timeline(dir: &Directory) -> String {
+        let lanes = Lanes::of(&read(dir.path()).unwrap());
+        let timeline: Vec<Moment> = (lanes.timeline.iter())
+            .map(|index| lanes.moments[*index].clone())
+            .collect();
+        lines(&timeline)
+    }
+
+    #[test]
+    fn timeline_ends_with_the_violation() {
+        let text = timeline(&Directory::new("timeline-end"));
+        let last = text.lines().last().unwrap();
+        assert!(last.starts_with("!   2.500000  process 1"), "{text}");
+        assert!(text.contains("leads epoch 2"), "{text}");
+        assert!(
+            !text.contains("halted"),
+            "the halt follows the violation: {text}"
+        );
+    }
+
+    #[test]
+    fn message_received_at_the_violation_is_marked() {
+        let dir = Directory::new("timeline-cause");
+        let outcome = r#"{"seed":5,"verdict":"invalid","property":"Protocol","records":["at 0.003000 s server 2 (process 1) steps down"],"fingerprint":"abc","commits":0,"events":4,"virtual_ns":4000000,"chaos_ns":1,"elections":0,"crashes":0,"recoveries":0,"faults":{},"skipped":{},"ops":{"ok":0,"failed":0,"unknown":0},"probes":{}}"#;
+        dir.put("outcome.json", outcome);
+        let event = |rest| format!(r#"{{"time":3000000,"server":2,"process":1,"event":{rest}}}"#);
+        let events = [
+            r#"{"time":2000000,"server":1,"process":1,"event":"lost","to":2,"message":"SnapEnd"}"#
+                .to_string(),
+            event(r#""received","from":1,"sent":2000000,"message":"NewLeader""#),
+            event(r#""role","role":"looking""#),
+        ];
+        dir.put("events.jsonl", &(events.join("\n") + "\n"));
+        let text = timeline(&dir);
+        let lines: Vec<&str> = text.lines().collect();
+        let [message, lost, role] = lines[..] else {
+            panic!("{text}");
+        };
+        assert!(
+            message.starts_with('!') && message.ends_with("NewLeader"),
+            "{text}"
+        );
+        assert!(lost.contains("SnapEnd  (not received by s2)"), "{text}");
+        assert!(role.starts_with('!'), "{text}");
+    }
+
+    #[test]
+    fn broadcast_message_is_one_event() {
+        let lanes = Lanes::of(&read(Directory::new("timeline-merged").path()).unwrap());
+        let proposals = lanes
+            .moments
+            .iter()
+            .filter(|moment| moment.text.starts_with("Propose"));
+        let proposals: Vec<&Moment> = proposals.collect();
+        assert_eq!(proposals.len(), 1);
+        assert_eq!(proposals[0].to, [(2, Some(1_055_000_000)), (3, None)]);
+        assert_eq!(proposals[0].arrival(), "  (not received by s3)");
+    }
+
+    #[test]
+    fn names_are_zxids_sessions_and_paths() {
+        let text =
+            "at 1.2 s: session 0x11 asks create /a (xid 7), zxid 0x100000005: /b/c, mzxid 0x22.";
+        let names: Vec<&str> = names_in(text).collect();
+        assert_eq!(names, ["0x11", "/a", "0x100000005", "/b/c"]);
+    }
+
+    #[test]
+    fn claim_beyond_the_disk_is_marked() {
+        let message = "AckEpoch accepts the epoch, current epoch 1, history up to 0x20";
+        assert_eq!(false_claim(message, Some(Zxid(0x20))), "");
+        let marked = false_claim(message, Some(Zxid(0x1f)));
+        assert!(marked.contains("ends at 0x1f"), "{marked}");
+    }
+}
