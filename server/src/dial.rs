@@ -64,6 +64,10 @@ pub(crate) async fn dial<R: Runtime>(
     name: Arc<str>,
 ) {
     let peer = hello.to;
+    let refresh = || {
+        let task = refresh_address(shared.clone(), peer, name.clone());
+        shared.runtime.spawn("resolve", task);
+    };
     let (read, write) = match race(
         permit.closed(),
         connect(
@@ -72,6 +76,7 @@ pub(crate) async fn dial<R: Runtime>(
             &shared.known_addresses,
             hello,
             &name,
+            refresh,
         ),
     )
     .await
@@ -114,7 +119,15 @@ pub async fn probe<R: Runtime>(
         to,
         kind: LinkKind::Election,
     };
-    let connected = connect(runtime, config, &KnownAddresses::default(), hello, address).await;
+    let connected = connect(
+        runtime,
+        config,
+        &KnownAddresses::default(),
+        hello,
+        address,
+        || (),
+    )
+    .await;
     let (mut read, _write) = connected.map_err(|(_, error)| error.to_string())?;
     let first_message = async {
         let mut frame = vec![0; PEER_HEADER_BYTES];
@@ -151,15 +164,31 @@ impl KnownAddresses {
     }
 }
 
+/// Replaces the known address of a peer if its name now resolves to others. With slow DNS every dial
+/// uses the known address, where a server of another deployment may be listening by now.
+async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, name: Arc<str>) {
+    let (runtime, known) = (&shared.runtime, &shared.known_addresses);
+    let resolve = async { Ok(runtime.resolve(&name).await?) };
+    let addrs = within(runtime, shared.config.connect_ms_max, resolve).await;
+    let addrs = addrs.unwrap_or_default();
+    let is_outdated = known
+        .get(peer, &name)
+        .is_some_and(|addr| !addrs.contains(&addr));
+    if let Some(addr) = addrs.first().filter(|_| is_outdated) {
+        known.set(peer, &name, *addr);
+    }
+}
+
 /// Tries the addresses of `name` in order. If the name does not resolve promptly, the last address
-/// that worked is tried meanwhile, so an ensemble survives a DNS outage. An error includes the
-/// address that failed.
+/// that worked is tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if that
+/// succeeds before the lookup has ended. An error includes the address that failed.
 async fn connect<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
     known: &KnownAddresses,
     hello: Hello,
     name: &Arc<str>,
+    refresh: impl FnOnce(),
 ) -> Result<(R::Read, R::Write), (String, LinkError)> {
     let resolve = async { Ok(runtime.resolve(name).await?) };
     let mut resolve = pin!(within(runtime, config.connect_ms_max, resolve));
@@ -172,6 +201,9 @@ async fn connect<R: Runtime>(
         if !matches!(resolved, Some(Ok(_)))
             && let Ok(halves) = introduce(runtime, config, hello, name, addr).await
         {
+            if resolved.is_none() {
+                refresh();
+            }
             return Ok(halves);
         }
     }

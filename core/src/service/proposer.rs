@@ -70,7 +70,7 @@ pub struct Proposer {
     /// forwarded it. Credit limits each server's entries (see [`ForwardedRequest::Mark`]), so every
     /// server gets its share regardless of the load on the others.
     backlog: VecDeque<(ServerId, ForwardedRequest)>,
-    /// The sessions that the leader closes itself: expired ones, and the remainder of large ones.
+    /// The sessions that are closing, because they have expired or their clients have asked for it.
     closes: VecDeque<ForwardedWrite>,
     /// How many requests of the backlog precede the next close. Each close may need a commit of its
     /// own, and a long series of them must not stall the clients.
@@ -395,19 +395,18 @@ impl Proposer {
         let (id, session) = (write.id, write.session);
         let is_allowed = id == RequestId::LEADER
             || self.tracker.check(session, owner(origin, id)) == SessionCheck::Ok;
-        let txn = is_allowed.then(|| {
-            if write.request == WriteRequest::CloseSession {
-                self.tracker.set_closing(session);
+        if is_allowed && id != RequestId::LEADER && write.request == WriteRequest::CloseSession {
+            self.tracker.set_closing(session);
+            return self.queue_close(write);
+        }
+        let txn = is_allowed.then(|| match &write.request {
+            WriteRequest::Reconfig(request) => {
+                let joint = self.reconfig(write, request, context.database);
+                joint.unwrap_or_else(|code| Txn::Error {
+                    code: code.to_wire(),
+                })
             }
-            match &write.request {
-                WriteRequest::Reconfig(request) => {
-                    let joint = self.reconfig(write, request, context.database);
-                    joint.unwrap_or_else(|code| Txn::Error {
-                        code: code.to_wire(),
-                    })
-                }
-                _ => self.prepare(write, context),
-            }
+            _ => self.prepare(write, context),
         });
         match txn {
             // The session has too many ephemeral nodes for one transaction. The leader queues the
@@ -418,11 +417,15 @@ impl Proposer {
             }
             txn => return self.propose_or_reject(origin, id, session, write.cxid, txn, context),
         }
-        let rest = ForwardedWrite {
+        self.queue_close(write);
+    }
+
+    /// Makes the close of a session the leader's own work.
+    fn queue_close(&mut self, close: &ForwardedWrite) {
+        self.closes.push_back(ForwardedWrite {
             id: RequestId::LEADER,
-            ..write.clone()
-        };
-        self.closes.push_back(rest);
+            ..close.clone()
+        });
     }
 
     /// Builds the joint configuration for a `reconfig` request. Replication proposes the final one.

@@ -80,6 +80,8 @@ pub enum Feature {
     SingleServer,
 }
 
+const IMPORT_FSYNCS_MAX: u64 = 25;
+
 const EXTREMES: [(Feature, u64); 16] = [
     (Feature::ShortTick, 5),
     (Feature::LongTick, 2),
@@ -184,6 +186,11 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
     }
     if scenario.settings.has(Feature::EarlyFaults) && scenario.settings.start.epoch == 0 {
         scenario.phases.warmup_ms = 1;
+    }
+    if scenario.settings.start.epoch != 0 {
+        // The import that prepares the disks is not part of the run, so it ends before the first fault.
+        let import_ms = IMPORT_FSYNCS_MAX * Delays::of(scenario).fsync_ms;
+        scenario.phases.warmup_ms = scenario.phases.warmup_ms.max(import_ms);
     }
 }
 
@@ -297,7 +304,7 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 40, bytes, depth));
         (settings.workloads).push(one(WorkloadKind::Mix, chaos_ms / 6, 64, depth));
     } else if settings.has(Feature::LargeValues) {
-        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 6, 1_000_000, 3));
+        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 16, 1_000_000, 2));
     }
     if settings.has(Feature::ReadOnlyMode) {
         (settings.workloads).push(one(WorkloadKind::ReadOnly, chaos_ms / 200, 8, 1));

@@ -27,12 +27,14 @@ fn lines(text: &str) -> Vec<String> {
 fn scenario_round_trips_through_a_file() {
     for seed in (0..300).chain([u64::MAX]) {
         let mut generated = generate(seed, INTENSITY_NORMAL);
-        generated.network.links = vec![Link {
-            servers: vec![1],
-            to: vec![2, 3],
-            round_trip_ms: 0,
-        }];
-        generated.settings.workloads[0].servers = vec![2, 1];
+        if generated.cluster.servers() >= 3 {
+            generated.network.links = vec![Link {
+                servers: vec![1],
+                to: vec![2, 3],
+                round_trip_ms: 0,
+            }];
+            generated.settings.workloads[0].servers = vec![2, 1];
+        }
         let text = generated.to_toml();
         assert_eq!(
             Scenario::from_toml(&Gamekeeper::default(), &text).as_ref(),

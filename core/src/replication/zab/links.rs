@@ -80,6 +80,8 @@ pub struct Links {
     ensemble: Option<EnsembleId>,
     /// The addresses from the file and the log.
     configured: Addresses,
+    /// False if a peer that knows none of these addresses may still be of this deployment.
+    pub checks_deployment: bool,
     diallers: BTreeMap<ServerId, Dialler>,
     links: BTreeMap<LinkId, Link>,
     /// The latest status of each peer that is empty or belongs to this server's ensemble.
@@ -103,6 +105,7 @@ impl Links {
             serial: 0,
             ensemble: None,
             configured: Addresses::new(),
+            checks_deployment: true,
             diallers: BTreeMap::new(),
             links: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -317,11 +320,15 @@ impl Links {
 
     // --- verifying and dialling -------------------------------------------------------------------
 
-    /// Closes the links of an empty server to servers of another deployment, which dial it because their server with
-    /// this id had its IP address before. A peer is of this deployment if it responds at a configured address, if it
-    /// knows a configured address, or if a server of its ensemble does either.
+    /// Closes the links to servers of another deployment, which dial this server because their
+    /// server with this id had its IP address before. They may even have this server's ensemble id,
+    /// if its disk is a restored copy.
+    ///
+    /// A peer is of this deployment if it responds at a configured address or knows one. An empty
+    /// server also accepts the rest of such a peer's ensemble. A server with data also accepts
+    /// peers that are not members yet, because they can neither lead nor claim it.
     fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        if self.ensemble.is_some() || self.configured.len() <= 1 {
+        if !self.checks_deployment || self.configured.len() <= 1 {
             return;
         }
         let is_configured = |server: &ServerId, address: &Arc<str>| {
@@ -337,10 +344,13 @@ impl Links {
             (is_listed || knows).then_some((status.process, status.ensemble))
         };
         let related: Vec<_> = self.links.iter().filter_map(is_related).collect();
+        let is_empty = self.ensemble.is_none();
         let is_unrelated = |status: &Arc<Status>| {
-            related.iter().all(|(process, ensemble)| {
-                *process != status.process && (ensemble.is_none() || *ensemble != status.ensemble)
-            })
+            let is_vouched_for = related.iter().any(|(process, ensemble)| {
+                *process == status.process
+                    || is_empty && ensemble.is_some() && *ensemble == status.ensemble
+            });
+            !is_vouched_for && (is_empty || status.members.contains(&status.replica.server))
         };
         for link in self.ids(|_, link| link.status.as_ref().is_some_and(is_unrelated)) {
             self.close(link, now, out);

@@ -253,6 +253,11 @@ impl LocalState {
     fn configure_links(&mut self) {
         let addresses = self.config.file.addresses(self.configuration());
         self.links.configure(self.ensemble(), addresses);
+        // A server with a wildcard line and an unchanged file may have missed that all its peers
+        // have moved. Every other server shares at least its own address with those that dial it.
+        let file = &self.config.file;
+        let is_unchanged = self.configuration().is_some_and(|last| file.trusts(last));
+        self.links.checks_deployment = !(is_unchanged && file.has_wildcard_line());
         self.is_changed = true;
     }
 

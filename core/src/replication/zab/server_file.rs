@@ -81,6 +81,12 @@ impl ServerFile {
         configuration.has_addresses_for(self.me, &self.fingerprints)
     }
 
+    /// True if this server's own line has a wildcard address.
+    pub(super) fn has_wildcard_line(&self) -> bool {
+        let own = self.members.0.get(&self.me);
+        own.is_some_and(Member::is_wildcard)
+    }
+
     /// The addresses to dial for each server, this one included.
     pub fn addresses(&self, configuration: Option<&Configuration>) -> Addresses {
         self.collect_addresses(configuration, |_| true)
