@@ -67,6 +67,9 @@ struct Dialler {
     was_tried: bool,
     /// The last process whose arrival restarted a dial.
     called_back: Option<ProcessId>,
+    /// The last process that responded at a configured address. It outlasts the link, because that
+    /// process may close the link until its own dial has identified this server.
+    listed: Option<ProcessId>,
 }
 
 #[derive(Clone, Debug)]
@@ -274,6 +277,10 @@ impl Links {
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
             dialler.was_tried = true;
+            let dialled = dialler.link.as_ref().zip(self.configured.get(&server));
+            if dialled.is_some_and(|((_, address), configured)| configured.contains(address)) {
+                dialler.listed = Some(process);
+            }
             if is_other_ensemble {
                 let has_other_addresses = dialler.addresses.len() > 1;
                 self.dial_failed(server);
@@ -325,8 +332,7 @@ impl Links {
     /// if its disk is a restored copy.
     ///
     /// A peer is of this deployment if it responds at a configured address or knows one. An empty
-    /// server also accepts the rest of such a peer's ensemble. A server with data also accepts
-    /// peers that are not members yet, because they can neither lead nor claim it.
+    /// server also accepts the rest of such a peer's ensemble.
     fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
         if !self.checks_deployment || self.configured.len() <= 1 {
             return;
@@ -334,23 +340,21 @@ impl Links {
         let is_configured = |server: &ServerId, address: &Arc<str>| {
             (self.configured.get(server)).is_some_and(|configured| configured.contains(address))
         };
-        let is_related = |(id, link): (&LinkId, &Link)| {
+        let is_related = |link: &Link| {
             let status = link.status.as_deref()?;
-            let dialled = self.diallers.get(&link.peer).and_then(|d| d.link.as_ref());
-            let is_listed = dialled
-                .is_some_and(|(own, address)| own == id && is_configured(&link.peer, address));
+            let dialler = self.diallers.get(&link.peer);
+            let is_listed = dialler.is_some_and(|dialler| dialler.listed == Some(status.process));
             let mut known = status.addresses.iter();
             let knows = known.any(|(server, all)| all.iter().any(|a| is_configured(server, a)));
             (is_listed || knows).then_some((status.process, status.ensemble))
         };
-        let related: Vec<_> = self.links.iter().filter_map(is_related).collect();
+        let related: Vec<_> = self.links.values().filter_map(is_related).collect();
         let is_empty = self.ensemble.is_none();
         let is_unrelated = |status: &Arc<Status>| {
-            let is_vouched_for = related.iter().any(|(process, ensemble)| {
+            !related.iter().any(|(process, ensemble)| {
                 *process == status.process
                     || is_empty && ensemble.is_some() && *ensemble == status.ensemble
-            });
-            !is_vouched_for && (is_empty || status.members.contains(&status.replica.server))
+            })
         };
         for link in self.ids(|_, link| link.status.as_ref().is_some_and(is_unrelated)) {
             self.close(link, now, out);
@@ -484,6 +488,7 @@ impl Links {
                 dial_at: now,
                 was_tried: false,
                 called_back: None,
+                listed: None,
             });
             if dialler.addresses != *addresses {
                 dialler.addresses.clone_from(addresses);

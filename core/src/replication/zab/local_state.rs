@@ -254,7 +254,7 @@ impl LocalState {
         let addresses = self.config.file.addresses(self.configuration());
         self.links.configure(self.ensemble(), addresses);
         // A server with a wildcard line and an unchanged file may have missed that all its peers
-        // have moved. Every other server shares at least its own address with those that dial it.
+        // have moved. Any other server can tell its peers by their addresses.
         let file = &self.config.file;
         let is_unchanged = self.configuration().is_some_and(|last| file.trusts(last));
         self.links.checks_deployment = !(is_unchanged && file.has_wildcard_line());
