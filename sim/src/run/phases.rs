@@ -17,7 +17,8 @@ use super::server_log::ServerLog;
 use super::server_monitor::Trigger;
 use super::{config, disk_use};
 use crate::Gamekeeper;
-use crate::scenario::{Delays, Feature, Scenario, TIMEOUT_TICKS_MAX};
+use crate::invariants::Violation;
+use crate::scenario::{Delays, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max};
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientConfig, State};
 use gamekeeper_core::base::event::Role;
@@ -162,7 +163,7 @@ impl Conductor {
         if self.liveness_failure.is_none() && !self.is_violated() {
             self.outlast_sessions().await;
             self.do_final_reads(&survivors).await;
-            self.check_disks(&survivors);
+            self.check_disks(&survivors).await;
         }
         if self.scenario.settings.operator.recover
             && self.liveness_failure.is_none()
@@ -250,7 +251,8 @@ impl Conductor {
         let scenario = &self.scenario;
         let sessions_ms = (TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
         let nodes_ms = TTL_MS_MAX as u64 + 2 * scenario.settings.sizes.expiry_check_ms + 1_000;
-        let wait_ms = sessions_ms.max(nodes_ms).max(FRESH_CONN_MS_MAX + 1_000);
+        // A container may become empty only when a session expires.
+        let wait_ms = (sessions_ms + nodes_ms).max(FRESH_CONN_MS_MAX + 1_000);
         let wait_ns = wait_ms * NS_PER_MS;
         let elections = |conductor: &Conductor| conductor.state.lock().invariants.elections();
         let mut before = None;
@@ -265,17 +267,22 @@ impl Conductor {
         self.state.set_clients_gone(false);
     }
 
-    fn check_disks(&self, survivors: &[ServerId]) {
-        let mut state = self.state.lock();
-        for server in survivors {
-            let host = self.servers[usize::from(server.0) - 1];
-            let disk = self.world.disk(host);
-            if state.violation.is_none()
-                && let Err(violation) = disk_use::check(&self.scenario, *server, &disk)
-            {
-                state.violation = Some(violation);
-            }
+    /// Checks a second time before it reports a violation, because a purge may be in flight.
+    async fn check_disks(&mut self, survivors: &[ServerId]) {
+        if self.find_disk_overuse(survivors).is_some() {
+            let purge_ns = election_ms_max(&self.scenario.settings.timing) * NS_PER_MS;
+            self.run_until(self.world.now_ns() + purge_ns).await;
+            let found = self.find_disk_overuse(survivors);
+            let mut state = self.state.lock();
+            state.violation = state.violation.take().or(found);
         }
+    }
+
+    fn find_disk_overuse(&self, survivors: &[ServerId]) -> Option<Violation> {
+        survivors.iter().find_map(|server| {
+            let disk = self.world.disk(self.servers[usize::from(server.0) - 1]);
+            disk_use::check(&self.scenario, *server, &disk).err()
+        })
     }
 
     /// Operations by result, without those of clients that have not finished.

@@ -242,6 +242,8 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             network.peers.base_us = rng.range(8_000, 15_000);
             network.window_bytes = rng.log_range(10 << 10, 32 << 10);
             *sizes = production_sizes();
+            // Slow transfers need long timeouts, and stability is checked only after those.
+            scenario.phases.chaos_ms *= 2;
         }
         Feature::Bursts => {
             sizes.conn_requests_max = sizes.conn_requests_max.max(100);
