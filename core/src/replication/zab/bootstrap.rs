@@ -63,6 +63,10 @@ pub(super) fn initial_voters(
             _ => Problem::OtherEnsemble(with_data),
         });
     }
+    let rejecting: Vec<ServerId> = local.links.listed_with_data().collect();
+    if !rejecting.is_empty() {
+        return Err(Problem::OtherEnsemble(rejecting));
+    }
     if !local.config.file.may_bootstrap {
         return Err(Problem::BootstrapForbidden);
     }

@@ -70,6 +70,8 @@ struct Dialler {
     /// The last process that responded at a configured address. It outlasts the link, because that
     /// process may close the link until its own dial has identified this server.
     listed: Option<ProcessId>,
+    /// That process had data, and no dial has failed since.
+    has_data: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -154,6 +156,12 @@ impl Links {
         statuses.any(|status| status.process == peer.process)
     }
 
+    /// The servers with data at a configured address, even if they close every link.
+    pub fn listed_with_data(&self) -> impl Iterator<Item = ServerId> {
+        let diallers = self.diallers.iter();
+        diallers.filter_map(|(server, dialler)| dialler.has_data.then_some(*server))
+    }
+
     /// True once a dial to every known server has either returned a status or failed.
     pub fn has_tried_all(&self) -> bool {
         self.diallers.values().all(|dialler| dialler.was_tried)
@@ -229,6 +237,7 @@ impl Links {
     fn dial_failed(&mut self, server: ServerId) {
         if let Some(dialler) = self.diallers.get_mut(&server) {
             dialler.failures += 1;
+            dialler.has_data = false;
             dialler.was_tried = true;
         }
         for link in self.links.values_mut().filter(|link| link.peer == server) {
@@ -260,6 +269,7 @@ impl Links {
     ) {
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
+        let has_data = status.ensemble.is_some();
         let is_other_ensemble = status.is_outside_of(self.ensemble);
         // A sole voter is fenced only while this server's link to it stays open.
         let may_hang_up = status.voters.len() > 1 || self.peers.contains_key(&server);
@@ -279,7 +289,7 @@ impl Links {
             dialler.was_tried = true;
             let dialled = dialler.link.as_ref().zip(self.configured.get(&server));
             if dialled.is_some_and(|((_, address), configured)| configured.contains(address)) {
-                dialler.listed = Some(process);
+                (dialler.listed, dialler.has_data) = (Some(process), has_data);
             }
             if is_other_ensemble {
                 let has_other_addresses = dialler.addresses.len() > 1;
@@ -489,6 +499,7 @@ impl Links {
                 was_tried: false,
                 called_back: None,
                 listed: None,
+                has_data: false,
             });
             if dialler.addresses != *addresses {
                 dialler.addresses.clone_from(addresses);
