@@ -5,7 +5,7 @@ use gamekeeper_checker::Property;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 38] = [
+const INVARIANTS: [(&str, &str, &str); 39] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -23,7 +23,8 @@ const INVARIANTS: [(&str, &str, &str); 38] = [
     ("CommittedIsKept", "a committed entry is never truncated or replaced by an older snapshot", "a leader that was elected without the committed history"),
     ("EnsembleIsolation", "a replica accepts no epoch and no data from another ensemble", "a handshake that does not compare ensemble ids"),
     ("SingleEnsemble", "no second ensemble is bootstrapped beside a reachable one that lists the server", "an empty server that trusts a stale zoo.cfg"),
-    ("CopyIsolation", "a restored copy with its own zoo.cfg and the original never dial each other", "addresses from the log that override those of zoo.cfg"),
+    ("CopyIsolation", "a restored copy with its own zoo.cfg and the original never dial each other, and a server that inherits an address of another deployment does not join it", "addresses from the log that override those of zoo.cfg"),
+    ("NoFalseDuplicate", "a server is rejected as a duplicate only if a second process of its deployment has its id", "a server of another deployment that was trusted because it responded at a member's old address"),
     ("ReconfigReply", "every reconfig request gets its own reply, which says whether it took effect", "a request that was resent, or a reply matched to another write"),
     ("ExplainedDamage", "a server reports corruption only after a fault has corrupted its disk", "a failed fsync that was ignored, or a directory entry that was not synced"),
     ("TreeDigest", "all trees and session tables are equal after the same zxid", "a transaction whose result depends on the server, or an incomplete snapshot"),

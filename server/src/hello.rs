@@ -17,7 +17,7 @@ pub const HELLO_MAGIC: u32 = u32::from_be_bytes(*b"GKPW");
 const TLS_BEGIN: u32 = 0x16_03_01;
 
 /// Version of the peer protocol. Servers with different versions do not connect.
-pub const PEER_WIRE_VERSION: u16 = 8;
+pub const PEER_WIRE_VERSION: u16 = 9;
 
 /// Length of an encoded hello.
 pub const HELLO_BYTES: usize = 24;

@@ -48,6 +48,12 @@ pub enum Problem {
     )]
     OtherEnsemble(Vec<ServerId>),
     #[error(
+        "servers {} have no address in common with this server, so they are taken for another deployment. If they \
+         are members, use the same server.N lines in every zoo.cfg",
+        id_list(.0)
+    )]
+    OtherDeployment(Vec<ServerId>),
+    #[error(
         "this server is the only voter of its ensemble, but zoo.cfg lists {0}. It does not serve until a majority \
          of those voters have joined it with the same list. They must start empty"
     )]

@@ -45,6 +45,8 @@ pub struct ServerStatus {
     /// Number of the process, from 1; 0 before the first.
     pub incarnation: u32,
     pub role: Option<Role>,
+    /// The last leader that this process chose.
+    pub chosen: Option<ServerId>,
     /// The last applied transaction, and the digest after it if it is known.
     pub applied: Option<(Zxid, Option<u64>)>,
     /// The current second, and the inputs handled in it.
@@ -438,6 +440,9 @@ impl RunState {
                 }
                 let status = self.status(by.server);
                 status.role = Some(*role);
+                if let Role::Electing { leader } = role {
+                    status.chosen = Some(*leader);
+                }
                 if role.serves() {
                     status.halted = None;
                 }

@@ -7,8 +7,8 @@ use super::run_state::{RunStateHandle, Signal};
 use super::server_log::ServerLog;
 use crate::invariants::EventSource;
 use bytes::Bytes;
-use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{DiskLane, DiskOp, DiskRequest, Event, Now, ServerId};
+use gamekeeper_core::base::event::{Notice, Role};
+use gamekeeper_core::base::{DiskLane, DiskOp, DiskRequest, Event, Now, Problem, ServerId};
 use gamekeeper_core::committed_log::Entry;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::replication::zab::message::Message;
@@ -317,6 +317,11 @@ impl Monitor for ServerMonitor {
         let by = self.source();
         if let Some(numbers) = numbers_of(event) {
             self.context.note(numbers);
+        }
+        // The operator never starts two processes with one id in a deployment.
+        if let Event::Notice(Notice::Problem(problem @ Problem::Duplicate(_))) = event {
+            let what = format!("{by} is the only process with its id, but reports: {problem}");
+            self.state.violated("NoFalseDuplicate", vec![what]);
         }
         if let Event::Delivered { zxid, hash } = event
             && !self

@@ -77,6 +77,14 @@ pub enum Action {
     StartRemoved {},
     /// Gives a server a new host name, and edits the files one at a time.
     Move { target: Target },
+    /// Moves a server, and gives its old address to a server of another deployment before the
+    /// other members' files are edited.
+    ReuseAddress {
+        target: Target,
+        /// The other server has a copy of the moved server's disk; otherwise it is empty.
+        #[serde(default)]
+        restored: bool,
+    },
     /// Stops all members, gives each a new host name, and starts them.
     MoveAll {},
     /// Replaces a disk and keeps the file. Prefers a server whose stale file lists only itself.
@@ -118,6 +126,7 @@ impl Action {
             Action::ChangeRole { .. } => "change-role",
             Action::StartRemoved {} => "start-removed",
             Action::Move { .. } => "move",
+            Action::ReuseAddress { .. } => "reuse-address",
             Action::MoveAll {} => "move-all",
             Action::ReplaceDisk { .. } => "replace-disk",
             Action::Standalone { .. } => "standalone",
@@ -131,6 +140,7 @@ impl Action {
             Action::Remove { target, .. }
             | Action::ChangeRole { target }
             | Action::Move { target }
+            | Action::ReuseAddress { target, .. }
             | Action::ReplaceDisk { target }
             | Action::Standalone { target, .. } => Some(target),
             _ => None,
@@ -303,6 +313,13 @@ fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
         (3, Action::ChangeRole { target }),
         (3, Action::StartRemoved {}),
         (3, Action::Move { target }),
+        (
+            3,
+            Action::ReuseAddress {
+                target,
+                restored: rng.chance(600),
+            },
+        ),
         (1, Action::MoveAll {}),
         (2, Action::ReplaceDisk { target }),
         (

@@ -65,7 +65,7 @@ pub(super) fn initial_voters(
     }
     let rejecting: Vec<ServerId> = local.links.listed_with_data().collect();
     if !rejecting.is_empty() {
-        return Err(Problem::OtherEnsemble(rejecting));
+        return Err(Problem::WaitsForLeader(rejecting));
     }
     if !local.config.file.may_bootstrap {
         return Err(Problem::BootstrapForbidden);

@@ -478,6 +478,7 @@ fn no_server_can_exhaust_the_epochs() {
                 voters: Vec::new(),
                 file: file.clone(),
                 fingerprints: Vec::new(),
+                recognised: Vec::new(),
                 addresses: Addresses::from([(
                     ServerId(3),
                     vec![file.0[&ServerId(3)].name().into()],

@@ -6,6 +6,9 @@
 //! dial reaches another process. An idle link is closed, because a half-open connection may look
 //! healthy forever.
 //!
+//! An address can pass to a server of another deployment. Two processes that have no address in
+//! common therefore ignore each other until each has responded at an address that the other lists.
+//!
 //! Dialling one server never delays another (ZOOKEEPER-822). In ZooKeeper: `QuorumCnxManager`.
 
 use super::message::{LearnerInfo, Message};
@@ -70,13 +73,14 @@ struct Dialler {
     /// The last process that responded at a configured address. It outlasts the link, because that
     /// process may close the link until its own dial has identified this server.
     listed: Option<ProcessId>,
-    /// That process had data, and no dial has failed since.
+    /// That process had data, and every dial since has returned a status.
     has_data: bool,
 }
 
 #[derive(Clone, Debug)]
 pub struct Links {
     me: ServerId,
+    process: ProcessId,
     /// Initial and maximum backoff before a redial, in ms.
     wait_ms: (u64, u64),
     /// How long a process that dials in waits for the verification of its address, ms.
@@ -94,6 +98,8 @@ pub struct Links {
     /// Processes that ran concurrently with the one at their server's address. They are trusted
     /// only if they respond at that address.
     duplicates: VecDeque<ProcessId>,
+    /// When a link to each server last ended because the two ends had no address in common.
+    unrecognised: BTreeMap<ServerId, Mono>,
     /// The earliest `dial_at`, which is read far more often than it changes.
     dial_at: Option<Mono>,
 }
@@ -105,6 +111,7 @@ impl Links {
         let longest_ms = longest_ms.min(config.sync_limit * config.tick_ms / 2);
         Links {
             me: config.me,
+            process: config.process,
             wait_ms: (first_ms.min(longest_ms).max(1), longest_ms.max(1)),
             verify_ms: config.leader_timeout_ms(),
             serial: 0,
@@ -115,6 +122,7 @@ impl Links {
             links: BTreeMap::new(),
             peers: BTreeMap::new(),
             duplicates: VecDeque::new(),
+            unrecognised: BTreeMap::new(),
             dial_at: None,
         }
     }
@@ -179,6 +187,30 @@ impl Links {
         links.filter_map(|link| link.rejects.then_some(link.peer))
     }
 
+    /// The servers that are not peers because they have no address in common with this one.
+    pub fn unrecognised(&self) -> impl Iterator<Item = ServerId> {
+        let servers = self.unrecognised.keys().copied();
+        servers.filter(|server| !self.peers.contains_key(server))
+    }
+
+    /// The processes that have dialled in and are accepted although they have no address in common
+    /// with this server.
+    pub fn recognised(&self) -> Vec<ProcessId> {
+        let accepted = self.links.iter().filter(|(id, _)| !id.is_dialled());
+        let statuses = accepted.filter_map(|(_, link)| link.status.as_deref());
+        let strangers = statuses.filter(|status| !self.shares_address(status));
+        strangers.map(|status| status.process).collect()
+    }
+
+    /// True if the sender knows some server by an address from this server's file or log. The
+    /// relation is symmetric.
+    fn shares_address(&self, status: &Status) -> bool {
+        status.addresses.iter().any(|(server, theirs)| {
+            let ours = self.configured.get(server);
+            ours.is_some_and(|ours| theirs.iter().any(|address| ours.contains(address)))
+        })
+    }
+
     /// The election links that a server has dialled.
     fn accepted(&self, server: ServerId) -> impl Iterator<Item = (&LinkId, &Link)> {
         self.links.iter().filter(move |(id, link)| {
@@ -187,12 +219,13 @@ impl Links {
     }
 
     /// The serial of the link to the server's address and the status on it, unless a server of
-    /// another ensemble responds there.
+    /// another ensemble or deployment responds there.
     fn dialled_peer(&self, server: ServerId) -> Option<(u64, &Arc<Status>)> {
         let (id, _) = self.diallers.get(&server)?.link.as_ref()?;
         let link = &self.links[id];
         let status = link.status.as_ref()?;
-        (!status.is_outside_of(self.ensemble)).then_some((link.serial, status))
+        let is_peer = link.trust == Trust::Trusted && !status.is_outside_of(self.ensemble);
+        is_peer.then_some((link.serial, status))
     }
 
     // --- inputs ---------------------------------------------------------------------------------
@@ -226,6 +259,10 @@ impl Links {
             let wait_ms = self.wait_ms.0.saturating_mul(1 << rounds.min(16));
             dialler.dial_at = now.plus_ms(wait_ms.min(self.wait_ms.1));
             if link.status.is_none() && !link.rejects {
+                dialler.has_data = false;
+                self.dial_failed(link.peer);
+            } else if link.status.is_some() && link.trust == Trust::Unverified {
+                self.unrecognised.insert(link.peer, now);
                 self.dial_failed(link.peer);
             }
         }
@@ -237,7 +274,6 @@ impl Links {
     fn dial_failed(&mut self, server: ServerId) {
         if let Some(dialler) = self.diallers.get_mut(&server) {
             dialler.failures += 1;
-            dialler.has_data = false;
             dialler.was_tried = true;
         }
         for link in self.links.values_mut().filter(|link| link.peer == server) {
@@ -267,10 +303,14 @@ impl Links {
         now: Mono,
         out: &mut Vec<ZabOutput>,
     ) {
+        let is_other_ensemble = status.is_outside_of(self.ensemble);
+        // A server sends its first status before it knows who has dialled it.
+        let is_undecided = !is_other_ensemble
+            && !self.shares_address(&status)
+            && !status.recognised.contains(&self.process);
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
         let has_data = status.ensemble.is_some();
-        let is_other_ensemble = status.is_outside_of(self.ensemble);
         // A sole voter is fenced only while this server's link to it stays open.
         let may_hang_up = status.voters.len() > 1 || self.peers.contains_key(&server);
         let is_first = link.status.replace(status).is_none();
@@ -278,6 +318,7 @@ impl Links {
         let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
         let dialler = self.diallers.get_mut(&server);
         link.trust = match link.trust {
+            Trust::Unverified if id.is_dialled() && is_undecided => Trust::Unverified,
             _ if id.is_dialled() => Trust::Trusted,
             Trust::Displaced => Trust::Duplicate,
             Trust::Unverified if self.duplicates.contains(&process) => Trust::Displaced,
@@ -286,7 +327,8 @@ impl Links {
         };
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
-            dialler.was_tried = true;
+            let is_trusted = link.trust == Trust::Trusted;
+            dialler.was_tried |= is_trusted;
             let dialled = dialler.link.as_ref().zip(self.configured.get(&server));
             if dialled.is_some_and(|((_, address), configured)| configured.contains(address)) {
                 (dialler.listed, dialler.has_data) = (Some(process), has_data);
@@ -300,7 +342,7 @@ impl Links {
                     // The name may resolve to the real peer by now.
                     self.redial(server, now, out);
                 }
-            } else {
+            } else if is_trusted {
                 dialler.failures = 0;
             }
         } else if is_first && !is_other_ensemble {
@@ -347,16 +389,11 @@ impl Links {
         if !self.checks_deployment || self.configured.len() <= 1 {
             return;
         }
-        let is_configured = |server: &ServerId, address: &Arc<str>| {
-            (self.configured.get(server)).is_some_and(|configured| configured.contains(address))
-        };
         let is_related = |link: &Link| {
             let status = link.status.as_deref()?;
             let dialler = self.diallers.get(&link.peer);
             let is_listed = dialler.is_some_and(|dialler| dialler.listed == Some(status.process));
-            let mut known = status.addresses.iter();
-            let knows = known.any(|(server, all)| all.iter().any(|a| is_configured(server, a)));
-            (is_listed || knows).then_some((status.process, status.ensemble))
+            (is_listed || self.shares_address(status)).then_some((status.process, status.ensemble))
         };
         let related: Vec<_> = self.links.values().filter_map(is_related).collect();
         let is_empty = self.ensemble.is_none();
@@ -367,12 +404,16 @@ impl Links {
             })
         };
         for link in self.ids(|_, link| link.status.as_ref().is_some_and(is_unrelated)) {
+            self.unrecognised.insert(self.links[&link].peer, now);
             self.close(link, now, out);
         }
     }
 
     /// Decides which process is each peer, learns addresses, and dials what is due. Called after every change.
     pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
+        // Long enough for the next dial to the same address.
+        let remember_ms = ADDRESSES_MAX as u64 * (self.wait_ms.1 + self.verify_ms);
+        (self.unrecognised).retain(|_, at| now < at.plus_ms(remember_ms));
         self.close_other_deployments(now, out);
         for server in self.diallers.keys().copied().collect::<Vec<_>>() {
             self.verify(server, now, out);

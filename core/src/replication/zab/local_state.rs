@@ -341,6 +341,7 @@ impl LocalState {
             file: file.members().clone(),
             fingerprints: file.fingerprints().to_vec(),
             addresses: file.relayed_addresses(configuration),
+            recognised: self.links.recognised(),
         }
     }
 

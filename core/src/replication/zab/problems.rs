@@ -23,6 +23,7 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
         .other_ensemble_peers()
         .map(|(peer, _)| peer.replica.server);
     problems.extend(some_of(outsiders).map(Problem::OtherEnsemble));
+    problems.extend(some_of(links.unrecognised()).map(Problem::OtherDeployment));
     let duplicated = some_of(links.duplicated()).into_iter().flatten();
     problems.extend(duplicated.map(Problem::DuplicatePeer));
     let Some(configuration) = local.configuration() else {

@@ -75,6 +75,8 @@ pub struct Status {
     pub fingerprints: Vec<Fingerprint>,
     /// The addresses that the sender may relay, its own included.
     pub addresses: Addresses,
+    /// The processes whose links the sender accepts although they know none of these addresses.
+    pub recognised: Vec<ProcessId>,
 }
 
 /// Shows the fields that decide an election.
@@ -124,6 +126,7 @@ impl Status {
             out.int(id.0.into());
             out.strings(addresses);
         }
+        out.vector(&self.recognised, |out, id| out.long(id.to_wire()));
     }
 
     pub(super) fn read(from: &mut Reader<'_>) -> Result<Status, JuteError> {
@@ -141,6 +144,7 @@ impl Status {
             addresses: read_list(from, |from| {
                 Ok((ServerId::read(from)?, from.strings()?.unwrap_or_default()))
             })?,
+            recognised: read_list(from, |from| read_id(from, ProcessId::from_wire))?,
         })
     }
 }

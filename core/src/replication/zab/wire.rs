@@ -314,6 +314,7 @@ mod tests {
                 fingerprints: vec![file.fingerprint()],
                 file,
                 addresses: [(server, vec!["a:1".into()])].into(),
+                recognised: vec![ProcessId::new(d)],
             }
         })
     }

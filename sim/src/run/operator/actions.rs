@@ -61,6 +61,9 @@ impl Situation<'_> {
             _ if !self.state.has_desired_membership() => {
                 Err(Obstacle::Temporary("no ensemble yet"))
             }
+            Action::ReuseAddress { target, restored } => {
+                self.reuse_address(self.member(target), restored)
+            }
             Action::Add { count, absentee } => self.add(count, absentee),
             Action::Remove {
                 target,
@@ -282,6 +285,30 @@ impl Situation<'_> {
         }
         steps.push(Step::SetMoving(None));
         steps
+    }
+
+    fn reuse_address(&mut self, server: ServerId, restored: bool) -> Steps {
+        // A server that lists only itself has no addresses by which to recognise its deployment.
+        if self.current.voters.len() < 2 {
+            return Err(WRONG_SIZE);
+        }
+        let mut steps = self.move_one(server);
+        let others = steps.split_off(3);
+        let old_name = self.state.deployment.hosts[&server].clone();
+        steps.extend([
+            Step::StartSuccessor {
+                server,
+                old_name,
+                restored,
+            },
+            self.downtime(),
+            Step::UpdateFile(server),
+            Step::Start(server),
+            Step::Sleep(self.rng.log_range(500, 5_000)),
+        ]);
+        steps.extend(others);
+        steps.push(Step::StopCopy);
+        Ok(steps)
     }
 
     fn move_all(&mut self) -> Vec<Step> {

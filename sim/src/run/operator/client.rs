@@ -69,6 +69,14 @@ impl Change {
     fn is_shown_by(&self, data: Option<Bytes>) -> bool {
         parse(data).is_some_and(|(roster, _)| roster == self.next)
     }
+
+    /// True if every member in this text is a requested one, in the requested role.
+    fn is_partly_shown_by(&self, data: Option<Bytes>) -> bool {
+        parse(data).is_some_and(|(roster, _)| {
+            roster.voters.is_subset(&self.next.voters)
+                && roster.observers.is_subset(&self.next.observers)
+        })
+    }
 }
 
 /// The members and the version in the text of `/zookeeper/config`.
@@ -98,6 +106,9 @@ struct Reconfig {
     /// The outcome of an earlier request is unknown, so it may take effect at any time.
     is_in_doubt: bool,
     rejection: Option<ErrorCode>,
+    /// A server's file has only a wildcard line, so a restart invalidates its stored addresses, and
+    /// a reply may omit members.
+    may_omit_members: bool,
 }
 
 impl Reconfig {
@@ -162,6 +173,11 @@ impl Reconfig {
             Ok((_, Response::GetData { data, .. })) if self.change.is_shown_by(data.clone()) => {
                 return Ok(true);
             }
+            Ok((_, Response::GetData { data, .. }))
+                if self.may_omit_members && self.change.is_partly_shown_by(data.clone()) =>
+            {
+                self.is_in_doubt = true
+            }
             Err(ClientError::Server(
                 code @ (ErrorCode::NewConfigNoQuorum
                 | ErrorCode::ReconfigInProgress
@@ -195,7 +211,10 @@ fn client_config(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
 
 impl Operator {
     pub(super) fn start_reconfig(&mut self, change: Change) {
+        let deployment = self.state().deployment.clone();
+        let has_one_line = deployment.files.values().any(|file| file.lines.len() == 1);
         let reconfig = Reconfig {
+            may_omit_members: deployment.settings.wildcard && has_one_line,
             change,
             servers: config::servers_of(&self.builder.scenario),
             timeout_ms: self.timeout_ms(),

@@ -3,16 +3,21 @@
 //! The copy has the original's server ids, incarnations and ensemble id, and its own files.
 //! `CopyIsolation` requires that neither dials the other, and the copy has to elect a leader of its
 //! own. No fault hits it.
+//!
+//! A successor is a single server of such a deployment that has taken over an address of the
+//! original. The original dials it, and `CopyIsolation` requires that it never chooses a leader.
 
 use crate::run::deployment::Deployment;
 use crate::run::hosts::{Machine, WorldBuilder};
 use crate::run::run_state::{RunStateHandle, ServerStatus};
+use gamekeeper_core::base::ServerId;
 use gamekeeper_runner::Keep;
 use gamekeeper_world::HostId;
 use std::net::IpAddr;
 
 pub struct RestoredCopy {
     original: WorldBuilder,
+    /// Empty for a successor.
     original_hosts: Vec<HostId>,
     state: RunStateHandle,
     hosts: Vec<HostId>,
@@ -21,6 +26,32 @@ pub struct RestoredCopy {
 impl RestoredCopy {
     /// Starts the copy. `serial` makes its names and addresses unique.
     pub fn start(original: &WorldBuilder, original_hosts: &[HostId], serial: u16) -> RestoredCopy {
+        let members: Vec<ServerId> = original.state.lock().deployment.desired.members().collect();
+        let disk = |server: ServerId| (server, Some(original_hosts[usize::from(server.0) - 1]));
+        RestoredCopy {
+            original_hosts: original_hosts.to_vec(),
+            ..RestoredCopy::start_servers(original, members.into_iter().map(disk), serial)
+        }
+    }
+
+    /// Starts a successor that `name` resolves to, with a copy of the disk of a host or empty.
+    pub fn start_successor(
+        original: &WorldBuilder,
+        server: ServerId,
+        disk: Option<HostId>,
+        name: &str,
+        serial: u16,
+    ) -> RestoredCopy {
+        let copy = RestoredCopy::start_servers(original, [(server, disk)].into_iter(), serial);
+        original.world.set_alias(name, Some(copy.hosts[0]));
+        copy
+    }
+
+    fn start_servers(
+        original: &WorldBuilder,
+        disks: impl Iterator<Item = (ServerId, Option<HostId>)>,
+        serial: u16,
+    ) -> RestoredCopy {
         let Deployment {
             desired, settings, ..
         } = original.state.lock().deployment.clone();
@@ -29,7 +60,7 @@ impl RestoredCopy {
             original.scenario.cluster.servers(),
         );
         let state = RunStateHandle::of(
-            Deployment::named(&prefix, machines, desired.clone(), settings),
+            Deployment::named(&prefix, machines, desired, settings),
             false,
         );
         // The invariants of one ensemble need its history from the start.
@@ -42,22 +73,18 @@ impl RestoredCopy {
         };
         let world = &original.world;
         let [high, low] = serial.to_be_bytes();
-        let machines = desired.members().map(|server| Machine {
+        let machines = disks.map(|(server, disk)| Machine {
             server,
             name: format!("copy{serial}.{server}"),
             ip: IpAddr::from([11, high, low, server.0 as u8]),
             trigger: Default::default(),
-            image: Some(
-                world
-                    .disk(original_hosts[usize::from(server.0) - 1])
-                    .image(),
-            ),
+            image: disk.map(|host| world.disk(host).image()),
         });
         let hosts: Vec<HostId> = machines.map(|machine| builder.server(machine)).collect();
         hosts.iter().for_each(|host| world.start(*host));
         RestoredCopy {
             original: original.clone(),
-            original_hosts: original_hosts.to_vec(),
+            original_hosts: Vec::new(),
             state,
             hosts,
         }
@@ -78,6 +105,15 @@ impl RestoredCopy {
     }
 
     fn check_isolation(&self) {
+        let state = self.state.lock();
+        let mut chosen = state.statuses.values().filter_map(|status| status.chosen);
+        if let Some(leader) = chosen.next().filter(|_| self.original_hosts.is_empty()) {
+            let what = format!(
+                "a server of another deployment got a member's address, and chose server {leader} as its leader"
+            );
+            self.original.state.violated("CopyIsolation", vec![what]);
+        }
+        drop(state);
         let world = &self.original.world;
         for (server, original) in (1..).zip(&self.original_hosts) {
             let dials =

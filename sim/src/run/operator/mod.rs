@@ -81,6 +81,12 @@ enum Step {
     /// Checks that the recovered ensemble has this node, and commits a write.
     Verify(String),
     StartCopy,
+    /// Starts a server of another deployment under a name that a member has given up.
+    StartSuccessor {
+        server: ServerId,
+        old_name: String,
+        restored: bool,
+    },
     AwaitCopy,
     StopCopy,
 }
@@ -394,6 +400,17 @@ impl Operator {
                     &self.servers,
                     self.serial,
                 ));
+            }
+            Step::StartSuccessor {
+                server,
+                old_name,
+                restored,
+            } => {
+                self.serial += 1;
+                let disk = restored.then(|| self.host(*server));
+                let (builder, serial) = (&self.builder, self.serial);
+                let copy = RestoredCopy::start_successor(builder, *server, disk, old_name, serial);
+                self.copy = Some(copy);
             }
             Step::AwaitCopy if nemesis.has_name_outage() => {
                 self.since_ns = self.now_ns();
