@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v6
-      - run: rustup update stable && cargo +stable build --release --locked -p gamekeeper-sim -p gamekeeper-reports
+      - run: rustup update stable && cargo +stable build --release --locked -p gamekeeper-sim
       - run: tar -cf binaries.tar ci/known-failures.txt -C target/release sim report
       - uses: actions/upload-artifact@v7
         with:
@@ -73,7 +73,7 @@ jobs:
           key: sweep-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: sweep-
       # If there are no results, `merge` fails and leaves the history unchanged.
-      # reports/tests/workflow.rs tests this script.
+      # sim/tests/integration/workflow.rs tests this script.
       - run: |
           tar -xf binaries.tar
           merge() {

@@ -8,13 +8,13 @@
 pub mod certificate;
 pub mod certify;
 pub mod explain;
+pub mod history;
 mod model;
 mod partial_history;
 mod replay;
 pub mod txnlog;
 mod verdict;
 
-pub use gamekeeper_history as history;
 pub use history::{Header, History, Record};
 pub use replay::{Options, check, check_verified, check_with_certificate};
 pub use verdict::{KnownBug, Property, Summary, Verdict, Violation, describe};

@@ -1,5 +1,5 @@
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use gamekeeper_history::{Header, Start, SyncPromise, World};
+use gamekeeper_checker::history::{Header, Start, SyncPromise, World};
 use gamekeeper_workload::WorkloadKind;
 use std::ffi::OsString;
 use std::path::PathBuf;

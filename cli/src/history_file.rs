@@ -6,7 +6,7 @@
 //! recording fails.
 
 use crate::usage_error::UsageError;
-use gamekeeper_history::{Header, Record, World, Writer};
+use gamekeeper_checker::history::{Header, Record, World, Writer};
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
@@ -230,7 +230,7 @@ fn header_line(header: &Header) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_history::{self as history, Body};
+    use gamekeeper_checker::history::{self as history, Body};
     use std::io::BufReader;
 
     fn final_mark() -> Record {

@@ -1,5 +1,5 @@
-//! The `zkcli` binary: a client shell, and recorders that capture histories from live clusters for
-//! `zkcheck`.
+//! The library behind two binaries: `zkcli`, a client shell that also records the histories of live
+//! clusters, and `zkcheck`, which checks histories.
 //!
 //! | module | content |
 //! |---|---|
@@ -9,6 +9,7 @@
 //! | [`history_file`] | writes the history |
 //! | [`record`] | runs workloads against a cluster |
 //! | [`proxy`] | records the connections of existing clients |
+//! | [`third_party`] | checks and explains the histories of other tools, for `zkcheck` |
 
 pub mod arguments;
 pub mod history_file;
@@ -17,6 +18,7 @@ pub mod proxy;
 pub mod record;
 pub mod shell;
 mod stop;
+pub mod third_party;
 mod usage_error;
 
 pub use usage_error::UsageError;

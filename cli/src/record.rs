@@ -11,12 +11,12 @@ use crate::shell::{Failure, session::Session};
 use crate::stop::until_stopped;
 use crate::usage_error::UsageError;
 use bytes::Bytes;
+use gamekeeper_checker::history::{Header, Start, StartNode, Value, World};
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::{
     Acl, CreateOp, CreateRequest, ErrorCode, ReadRequest, Request, Response, SetAclRequest,
     WatchRequest, WriteRequest,
 };
-use gamekeeper_history::{Header, Start, StartNode, Value, World};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_workload::{
@@ -303,7 +303,7 @@ async fn read_node(client: &Client, path: &str) -> Result<(i64, StartNode), Clie
         path: path.into(),
         data: Some(Value::from("")),
         stat: convert::stat(&stat),
-        acl: gamekeeper_history::Acl::open().to_vec(),
+        acl: gamekeeper_checker::history::Acl::open().to_vec(),
         server_deletion: None,
     };
     Ok((zxid.to_wire(), node))

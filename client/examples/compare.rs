@@ -10,8 +10,8 @@
 
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientConfig, ClientError, Events, State};
-use gamekeeper_core::base::{SessionId, Zxid};
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::ids::{SessionId, Zxid};
+use gamekeeper_protocol::{
     Acl, AddWatchMode, CheckRequest, CreateOp, CreateRequest, DeleteRequest, Id, MultiOp,
     MultiResult, ReadOp, ReadRequest, Request, Response, SetAclRequest, SetDataRequest, Stat,
     WatchRequest, WatcherType, WriteRequest,

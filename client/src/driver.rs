@@ -12,7 +12,7 @@ use crate::session::{ClientSession, Input, Outcome, Output, RequestId};
 use crate::shared::Shared;
 use crate::tap::Tap;
 use bytes::{Buf, Bytes, BytesMut};
-use gamekeeper_core::proto::Request;
+use gamekeeper_protocol::Request;
 use gamekeeper_runtime::{Runtime, Timer};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};

@@ -1,6 +1,6 @@
 //! Why a request failed, and what the caller can conclude.
 
-use gamekeeper_core::proto::ErrorCode;
+use gamekeeper_protocol::ErrorCode;
 use thiserror::Error;
 
 /// Why a request failed.

@@ -2,7 +2,7 @@
 
 use crate::limits::REPLY_BYTES_MAX;
 use bytes::{Buf, Bytes, BytesMut};
-use gamekeeper_core::proto::{FRAME_HEADER_BYTES, frame_bytes};
+use gamekeeper_protocol::{FRAME_HEADER_BYTES, frame_bytes};
 use thiserror::Error;
 
 /// An invalid length.

@@ -12,7 +12,7 @@ use crate::session::{ClientSession, Outcome, SessionConfig, State};
 use crate::shared::{Events, Shared};
 use crate::tap::Tap;
 use bytes::Bytes;
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::{
     Acl, CreateMode, CreateOp, CreateRequest, DeleteRequest, ErrorCode, MultiOp, MultiResult,
     ReadRequest, Request, Response, SetAclRequest, SetDataRequest, Stat, WatchRequest,
     WriteRequest,

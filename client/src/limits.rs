@@ -1,4 +1,4 @@
-//! The client's limits. Protocol limits are defined in `gamekeeper_core`.
+//! The client's limits. Protocol limits are defined in `gamekeeper_protocol`.
 
 /// Maximum number of queued or pending requests per session. Further requests wait in the handle.
 pub const OUTSTANDING_MAX: usize = 1000;

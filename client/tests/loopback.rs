@@ -7,9 +7,9 @@
 use bytes::{Bytes, BytesMut};
 use gamekeeper_client::frame::FrameDecoder;
 use gamekeeper_client::{Client, ClientConfig, ClientError, Output, State, Tap};
-use gamekeeper_core::base::{SessionId, Zxid};
-use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::ids::{SessionId, Zxid};
+use gamekeeper_protocol::jute::Record;
+use gamekeeper_protocol::{
     Acl, ConnectRequest, ConnectResponse, CreateMode, ErrorCode, EventType, ReadRequest,
     ReplyHeader, Request, RequestHeader, Response, Stat, WatchRequest, WatcherEvent, WriteRequest,
 };

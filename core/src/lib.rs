@@ -20,10 +20,10 @@
 
 pub mod base;
 pub mod committed_log;
-pub mod jute;
 pub mod members;
-pub mod proto;
 pub mod replication;
 pub mod server;
 pub mod service;
 pub mod txn;
+
+pub use gamekeeper_protocol::{self as proto, jute};

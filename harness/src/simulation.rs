@@ -3,8 +3,7 @@
 use crate::escapes;
 use crate::machine::{Outcome, Program, host, program};
 use crate::signals::{Signal, Signals};
-use gamekeeper_history::History;
-use gamekeeper_rundir::{Cluster, Event, Role, ServerEvent, Verdict};
+use gamekeeper_reports::rundir::{Cluster, Event, Role, ServerEvent, Verdict};
 use gamekeeper_runner::nemesis::{FaultCounts, Nemesis, WorldFaultInjector};
 use gamekeeper_runner::plan::{CrashPoint, Fault};
 use gamekeeper_runner::scenario::{NoSettings, Problems, Scenario};
@@ -120,7 +119,7 @@ impl Simulation {
             conductor.run(scenario).await;
             (self.check)();
         });
-        let mut outcome = gamekeeper_rundir::Outcome::new(scenario.seed);
+        let mut outcome = gamekeeper_reports::rundir::Outcome::new(scenario.seed);
         let recorded = lock(&recorded).take();
         let (world, faults, events): (World, FaultCounts, Events) =
             recorded.expect("a run begins with it");
@@ -170,7 +169,7 @@ impl Simulation {
 /// What the process of a run tells.
 #[derive(Serialize, Deserialize)]
 struct Told {
-    outcome: gamekeeper_rundir::Outcome,
+    outcome: gamekeeper_reports::rundir::Outcome,
     events: String,
     trace: String,
 }
@@ -236,8 +235,6 @@ impl System for Simulation {
 
     fn run(&self, scenario: &Scenario<NoSettings>, keep: Keep) -> Run {
         let mut run = Run::new(scenario.seed);
-        gamekeeper_history::write(&mut run.history, &History::default())
-            .expect("a vector takes everything");
         match run_alone(&scenario.to_toml(), keep) {
             Ok(told) => {
                 run.outcome = told.outcome;

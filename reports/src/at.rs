@@ -1,9 +1,9 @@
 //! Reconstructs the state of every server at a given time from its earlier events.
 
 use crate::read::Run;
+use crate::rundir::{Event, Role, ServerEvent, Zxid};
+use crate::system::RecordKind;
 use crate::timeline::{Who, event_words, seconds};
-use gamekeeper_checker::history::{Body, SessionEvent};
-use gamekeeper_rundir::{Event, Role, ServerEvent, Zxid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
@@ -175,24 +175,15 @@ pub fn text(run: &Run, time: u64) -> String {
 /// Lists the sessions of the recorded clients that are connected to `server` at `time`.
 fn sessions(run: &Run, server: u16, time: u64) -> String {
     let mut connected = BTreeSet::new();
-    for record in run
-        .history
-        .records
-        .iter()
-        .take_while(|record| record.time <= time)
-    {
-        match record.body {
-            Body::Session(SessionEvent::Connected { session, .. })
-                if record.server == Some(server.into()) =>
-            {
+    for record in run.history.iter().take_while(|record| record.time <= time) {
+        match record.kind {
+            RecordKind::Connected { session } if record.server == Some(server.into()) => {
                 connected.insert((record.process, session));
             }
-            Body::Session(
-                SessionEvent::Connected { .. }
-                | SessionEvent::Disconnected
-                | SessionEvent::Expired { .. }
-                | SessionEvent::Abandoned { .. },
-            ) => connected.retain(|(process, _)| *process != record.process),
+            RecordKind::Connected { .. }
+            | RecordKind::Disconnected
+            | RecordKind::Expired
+            | RecordKind::Abandoned => connected.retain(|(process, _)| *process != record.process),
             _ => {}
         }
     }
@@ -209,12 +200,11 @@ fn sessions(run: &Run, server: u16, time: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::read;
     use crate::testing::Directory;
 
     #[test]
     fn state_shows_entries_that_are_not_yet_on_disk() {
-        let run = read(Directory::new("at").path()).unwrap();
+        let run = Directory::new("at").read().unwrap();
         let text = text(&run, 1_060_000_000);
         for part in [
             "s1  leads epoch 1 since 0.500000 s",

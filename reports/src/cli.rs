@@ -3,6 +3,7 @@
 use crate::lanes::Lanes;
 use crate::read::read;
 use crate::summary::{Summary, seconds};
+use crate::system::Interpreter;
 use crate::{at, html, perfetto, timeline};
 use clap::Args;
 use std::fs;
@@ -73,8 +74,8 @@ impl RunArguments {
     }
 
     /// Prints the report and writes the requested files.
-    pub fn report(&self) -> Result<(), String> {
-        let run = read(&self.dir).map_err(|error| error.to_string())?;
+    pub fn report(&self, interpreter: &dyn Interpreter) -> Result<(), String> {
+        let run = read(&self.dir, interpreter).map_err(|error| error.to_string())?;
         if self.at.is_some() && run.scenario.timing.is_none() {
             return Err("these servers do not report their state: use --from and --to".into());
         }

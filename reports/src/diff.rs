@@ -1,8 +1,8 @@
 //! Compares two sweeps by their failures and by the fingerprint and verdict of each run.
 
 use crate::results::SweepRun;
+use crate::rundir::Error;
 use crate::sweep::{Failure, SweepSummary, merge};
-use gamekeeper_rundir::Error;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,8 +87,8 @@ impl fmt::Display for Difference {
 mod tests {
     use super::*;
     use crate::results::{ResultsWriter, Sweep};
+    use crate::rundir::Verdict;
     use crate::testing::{Directory, sweep_run};
-    use gamekeeper_rundir::Verdict;
 
     fn results(first: u64, failures: [&str; 3]) -> Directory {
         let dir = Directory::new("diff");

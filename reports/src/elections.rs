@@ -1,7 +1,7 @@
 //! The established leaders of a run, as reported by the servers.
 
 use crate::lanes::{ServerLane, State};
-use gamekeeper_rundir::{Event, Role, ServerEvent, Zxid};
+use crate::rundir::{Event, Role, ServerEvent, Zxid};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -78,12 +78,11 @@ fn led_until(servers: &[ServerLane], event: &ServerEvent) -> u64 {
 mod tests {
     use super::*;
     use crate::lanes::Lanes;
-    use crate::read::read;
     use crate::testing::Directory;
 
     #[test]
     fn elections_have_learners_commits_and_gaps() {
-        let elections = Lanes::of(&read(Directory::new("elections").path()).unwrap()).elections;
+        let elections = Lanes::of(&Directory::new("elections").read().unwrap()).elections;
         assert_eq!(elections.len(), 2);
         assert_eq!(
             (elections[0].leader, elections[0].until),

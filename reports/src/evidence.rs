@@ -1,9 +1,8 @@
 //! Finds the history records and times that a verdict's messages refer to, so that reports can
 //! highlight them. Messages in an unknown format are ignored.
 
-use gamekeeper_checker::describe;
-use gamekeeper_checker::history::Record;
-use gamekeeper_rundir::millionths;
+use crate::rundir::millionths;
+use crate::system::ClientRecord;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
@@ -17,24 +16,22 @@ pub struct Evidence {
 }
 
 impl Evidence {
-    /// Parses the formats of [`describe`] (`process 1 at 2.500000 s: …`) and of simulator events
+    /// Parses the formats of client records (`process 1 at 2.500000 s: …`) and of simulator events
     /// (`at 2.500000 s server 1 …`).
-    pub fn of(sentences: &[String], records: &[Record]) -> Evidence {
+    pub fn of(sentences: &[String], records: &[ClientRecord]) -> Evidence {
         let mut found = Evidence::default();
         let mut times = Vec::new();
         for sentence in sentences {
-            if let Some((process, micros)) = client_moment(sentence) {
-                let here =
-                    |record: &Record| record.process == process && record.time / 1000 == micros;
+            if let Some((process, micros, text)) = client_moment(sentence) {
+                let here = |record: &ClientRecord| {
+                    record.process == process && record.time / 1000 == micros
+                };
                 let near = records
                     .iter()
                     .enumerate()
                     .filter(|(_, record)| here(record));
                 let near: Vec<usize> = near.map(|(index, _)| index).collect();
-                let same = near
-                    .iter()
-                    .copied()
-                    .filter(|i| describe(&records[*i]) == *sentence);
+                let same = near.iter().copied().filter(|i| records[*i].text == text);
                 let same: Vec<usize> = same.collect();
                 found
                     .records
@@ -50,10 +47,11 @@ impl Evidence {
     }
 }
 
-fn client_moment(sentence: &str) -> Option<(u32, u64)> {
+fn client_moment(sentence: &str) -> Option<(u32, u64, &str)> {
     let (process, rest) = sentence.strip_prefix("process ")?.split_once(" at ")?;
-    let (seconds, _) = rest.split_once(" s")?;
-    Some((process.parse().ok()?, millionths(seconds)?))
+    let (seconds, text) = rest.split_once(" s")?;
+    let text = text.strip_prefix(": ").unwrap_or(text);
+    Some((process.parse().ok()?, millionths(seconds)?, text))
 }
 
 fn server_moment(sentence: &str) -> Option<(u16, u64)> {
@@ -65,13 +63,12 @@ fn server_moment(sentence: &str) -> Option<(u16, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::read;
     use crate::testing::Directory;
 
     #[test]
     fn evidence_is_found_by_its_text() {
-        let run = read(Directory::new("evidence").path()).unwrap();
-        let evidence = Evidence::of(run.outcome.records(), &run.history.records);
+        let run = Directory::new("evidence").read().unwrap();
+        let evidence = Evidence::of(run.outcome.records(), &run.history);
         assert_eq!(evidence.records, BTreeSet::from([7]));
         assert_eq!(evidence.times, Some((2_500_000_000, 2_500_000_000)));
         let text = "at 1.000002 s server 3 (process 2) delivered 0x1".to_string();

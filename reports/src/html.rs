@@ -305,11 +305,10 @@ pub fn escape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::read;
     use crate::testing::{Directory, HOSTILE};
 
     fn whole_page(dir: &Directory) -> String {
-        let run = read(dir.path()).unwrap();
+        let run = dir.read().unwrap();
         let lanes = Lanes::of(&run);
         page(&run, &lanes, &Summary::of(&run, &lanes))
     }

@@ -5,9 +5,9 @@
 use crate::elections::{Election, elections};
 use crate::evidence::Evidence;
 use crate::read::Run;
+use crate::rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
+use crate::system::{ClientRecord, Completion, RecordKind};
 use crate::timeline::{self, Moment};
-use gamekeeper_checker::history::{Body, Record, SessionEvent};
-use gamekeeper_rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -90,29 +90,10 @@ pub struct ServerLane {
     pub pauses: Vec<(u64, u64)>,
 }
 
-/// The result of an operation.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Completion {
-    Ok,
-    Failed,
-    Unknown,
-}
-
-impl Completion {
-    /// Returns the display name, which is also the name of the result's colour in the stylesheet.
-    pub fn name(self) -> &'static str {
-        match self {
-            Completion::Ok => "ok",
-            Completion::Failed => "failed",
-            Completion::Unknown => "unknown",
-        }
-    }
-}
-
 /// One request of a client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Operation {
-    pub xid: i32,
+    pub id: i32,
     /// Index of the invocation record.
     pub invoke: usize,
     /// Index of the record of the response or of the connection loss.
@@ -127,14 +108,15 @@ pub struct Operation {
 pub struct ClientLane {
     pub process: u32,
     pub operations: Vec<Operation>,
-    /// Indices of records about sessions and watches.
-    pub others: Vec<usize>,
+    pub connections: u64,
+    pub expired: u64,
+    pub notified: u64,
 }
 
 impl Lanes {
     pub fn of(run: &Run) -> Lanes {
         let last_event = run.events.last().map_or(0, |event| event.time);
-        let last_record = run.history.records.iter().map(|record| record.time).max();
+        let last_record = run.history.iter().map(|record| record.time).max();
         let end = run
             .outcome
             .virtual_ns
@@ -145,14 +127,14 @@ impl Lanes {
         let servers: Vec<ServerLane> = (1..=cluster.servers())
             .map(|id| server_lane(run, id, id > cluster.voters && id <= cluster.members(), end))
             .collect();
-        let evidence = Evidence::of(run.outcome.records(), &run.history.records);
+        let evidence = Evidence::of(run.outcome.records(), &run.history);
         let moments = timeline::moments(run, &evidence);
         Lanes {
             timeline: timeline::choose(run, &evidence, &moments),
             moments,
             end,
             elections: elections(&run.events, &servers),
-            clients: client_lanes(&run.history.records, end),
+            clients: client_lanes(&run.history, end),
             servers,
         }
     }
@@ -272,72 +254,48 @@ fn take_event(spans: &mut Spans, event: &ServerEvent) {
     spans.enter(event.time, state, leader, epoch);
 }
 
-fn client_lanes(records: &[Record], end: u64) -> Vec<ClientLane> {
+fn client_lanes(records: &[ClientRecord], end: u64) -> Vec<ClientLane> {
     let mut lanes: BTreeMap<u32, ClientLane> = BTreeMap::new();
     for (index, record) in records.iter().enumerate() {
         let lane = lanes.entry(record.process).or_default();
         lane.process = record.process;
-        let (xid, completion) = match &record.body {
-            Body::Invoke { xid, .. } => {
-                lane.operations.push(Operation {
-                    xid: *xid,
-                    invoke: index,
-                    end: None,
-                    from: record.time,
-                    until: end,
-                    completion: Completion::Unknown,
-                });
-                continue;
+        match record.kind {
+            RecordKind::Invoke { id, .. } => lane.operations.push(Operation {
+                id,
+                invoke: index,
+                end: None,
+                from: record.time,
+                until: end,
+                completion: Completion::Unknown,
+            }),
+            RecordKind::Complete { id, completion } => {
+                // Ids restart with each session, so match the most recent pending request.
+                let mut latest = lane.operations.iter_mut().rev();
+                if let Some(operation) = latest.find(|op| op.id == id && op.end.is_none()) {
+                    operation.end = Some(index);
+                    operation.until = record.time;
+                    operation.completion = completion;
+                }
             }
-            Body::Return {
-                xid, result: Ok(_), ..
-            } => (*xid, Completion::Ok),
-            Body::Return {
-                xid,
-                result: Err(_),
-                ..
-            } => (*xid, Completion::Failed),
-            Body::Lost { xid } => (*xid, Completion::Unknown),
-            Body::Notify { .. } | Body::Session(_) | Body::Final => {
-                lane.others.push(index);
-                continue;
-            }
-            Body::Ping { .. } => continue,
-        };
-        // Xids restart with each session, so match the most recent pending request.
-        let open = lane.operations.iter_mut().rev();
-        if let Some(operation) = { open }.find(|op| op.xid == xid && op.end.is_none()) {
-            operation.end = Some(index);
-            operation.until = record.time;
-            operation.completion = completion;
+            RecordKind::Connected { .. } => lane.connections += 1,
+            RecordKind::Expired => lane.expired += 1,
+            RecordKind::Notified => lane.notified += 1,
+            RecordKind::Disconnected
+            | RecordKind::Abandoned
+            | RecordKind::Final
+            | RecordKind::Other => {}
         }
     }
     lanes.into_values().collect()
 }
 
-pub fn session_word(event: &SessionEvent) -> &'static str {
-    match event {
-        SessionEvent::Connecting { .. } => "connecting",
-        SessionEvent::Connected { .. } => "connected",
-        SessionEvent::Disconnected => "disconnected",
-        SessionEvent::Expired { .. } => "expired",
-        SessionEvent::Abandoned { .. } => "abandoned",
-        SessionEvent::SetWatches { .. } => "set watches",
-        SessionEvent::SetWatchesDone { .. } => "watches set",
-        SessionEvent::WatchesLeftOut => "watches left out",
-        SessionEvent::Auth { .. } => "auth",
-        SessionEvent::AuthDone { .. } => "auth done",
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::read;
     use crate::testing::Directory;
 
     fn lanes(name: &str) -> Lanes {
-        Lanes::of(&read(Directory::new(name).path()).unwrap())
+        Lanes::of(&Directory::new(name).read().unwrap())
     }
 
     #[test]

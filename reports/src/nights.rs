@@ -4,7 +4,7 @@
 //! The history records only when a failure first appeared. A failure is accepted only if a
 //! maintainer adds its signature to the list of known failures.
 
-use gamekeeper_rundir::Error;
+use crate::rundir::Error;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::fs;

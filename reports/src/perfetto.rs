@@ -83,12 +83,11 @@ fn track_name((pid, tid): (u32, u32), who: Who) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::read;
     use crate::testing::Directory;
 
     #[test]
     fn each_message_that_arrived_is_a_flow() {
-        let lanes = Lanes::of(&read(Directory::new("perfetto").path()).unwrap());
+        let lanes = Lanes::of(&Directory::new("perfetto").read().unwrap());
         let trace = trace(&lanes);
         let events = trace["traceEvents"].as_array().unwrap();
         let count = |ph: &str| events.iter().filter(|event| event["ph"] == ph).count();

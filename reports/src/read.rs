@@ -1,8 +1,10 @@
-//! Reads the parts of a run directory that reports need. [`gamekeeper_rundir`] describes the files.
+//! Reads the parts of a run directory that reports need. [`crate::rundir`] describes the files.
 
+use crate::rundir::{
+    EVENTS, Error, HISTORY, Outcome, RunDir, SCENARIO, ServerEvent, TraceEvent, Verdict,
+};
 use crate::scenario::Scenario;
-use gamekeeper_checker::history::History;
-use gamekeeper_rundir::{EVENTS, Error, Outcome, RunDir, SCENARIO, ServerEvent, TraceEvent};
+use crate::system::{ClientRecord, Interpreter, Meaning};
 use std::path::Path;
 
 /// The content of a run directory.
@@ -10,7 +12,9 @@ use std::path::Path;
 pub struct Run {
     pub outcome: Outcome,
     pub scenario: Scenario,
-    pub history: History,
+    /// The meaning of the violated property.
+    pub meaning: Option<Meaning>,
+    pub history: Vec<ClientRecord>,
     /// The events that servers reported, sorted by time.
     pub events: Vec<ServerEvent>,
     /// The events of the simulated world, sorted by time.
@@ -24,7 +28,7 @@ pub struct Run {
 /// # Errors
 ///
 /// Fails on the first file that is missing, truncated, malformed or of an unsupported version.
-pub fn read(dir: &Path) -> Result<Run, Error> {
+pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
     let dir = RunDir::open(dir)?;
     let scenario: Scenario = dir.scenario()?;
     if scenario.cluster.voters == 0 {
@@ -32,7 +36,17 @@ pub fn read(dir: &Path) -> Result<Run, Error> {
             .file(SCENARIO)?
             .malformed(1, "the cluster has no voters"));
     }
-    let (outcome, history) = (dir.outcome()?, dir.history()?);
+    let (outcome, history) = (dir.outcome()?, dir.file(HISTORY)?);
+    // The interpreter may be Gamekeeper's even if the run is that of a system without a history.
+    let history = if history.bytes.is_empty() && scenario.timing.is_none() {
+        Vec::new()
+    } else {
+        interpreter.history(&history)?
+    };
+    let meaning = match &outcome.verdict {
+        Verdict::Invalid { property, .. } => interpreter.meaning(property),
+        Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => None,
+    };
     let (mut events, mut trace) = (dir.events()?, dir.trace()?);
     let servers = 1..=scenario.cluster.servers();
     if let Some(index) = events
@@ -47,6 +61,7 @@ pub fn read(dir: &Path) -> Result<Run, Error> {
     Ok(Run {
         outcome,
         scenario,
+        meaning,
         history,
         events,
         trace,
@@ -56,18 +71,17 @@ pub fn read(dir: &Path) -> Result<Run, Error> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::rundir::{TraceDetail, TraceKind};
     use crate::testing::Directory;
-    use gamekeeper_rundir::{TraceDetail, TraceKind};
     use std::fs;
 
     #[test]
     fn whole_directory_is_read() {
         let dir = Directory::new("read-whole");
-        let run = read(dir.path()).unwrap();
+        let run = dir.read().unwrap();
         assert_eq!(run.scenario.cluster.servers(), 3);
         assert_eq!(run.outcome.verdict.name(), "invalid");
-        assert_eq!(run.history.records.len(), 8);
+        assert_eq!(run.history.len(), 8);
         let last = run.trace.last().expect("the trace has events");
         assert_eq!((last.server(), last.kind), (Some(1), TraceKind::Start));
         assert_eq!(last.detail, TraceDetail::Numbers([2, 0, 0]));
@@ -85,7 +99,7 @@ mod tests {
                 "line 2: ",
             ),
             ("outcome.json", Some("{\"seed\":5,"), "line 1: "),
-            ("history.jsonl", Some(""), "line 1: "),
+            ("history.jsonl", Some("{\n"), "line 1: "),
             ("history.jsonl", None, "history.jsonl: "),
             ("events.jsonl", Some("{\"time\":5\n"), "line 1: "),
             (
@@ -110,7 +124,7 @@ mod tests {
                 Some(bytes) => dir.put(name, bytes),
                 None => dir.remove(name),
             }
-            let error = read(dir.path()).unwrap_err().to_string();
+            let error = dir.read().unwrap_err().to_string();
             assert!(
                 error.contains(name) && error.contains(expected) && !error.contains('\n'),
                 "{name}: {error}"
@@ -133,7 +147,7 @@ mod tests {
             for end in (0..whole.len()).step_by(7) {
                 fs::write(dir.path().join(name), &whole[..end]).unwrap();
                 // A file that is truncated at a line boundary may be valid.
-                if let Err(error) = read(dir.path()) {
+                if let Err(error) = dir.read() {
                     assert!(error.to_string().contains(name), "{error}");
                 }
             }

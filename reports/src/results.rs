@@ -7,7 +7,7 @@
 //! Files written by older versions remain readable because every new field has a default. Any other
 //! change requires a new [`VERSION`].
 
-use gamekeeper_rundir::{Error, Outcome};
+use crate::rundir::{Error, Outcome};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -311,8 +311,8 @@ fn resumed(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rundir::Verdict;
     use crate::testing::{Directory, sweep_run};
-    use gamekeeper_rundir::Verdict;
 
     fn run(seed: u64) -> SweepRun {
         sweep_run(seed, Verdict::invalid("P5", vec!["went back".into()]))

@@ -1,7 +1,7 @@
 //! The part of `scenario.toml` that reports show. Other keys are ignored, and faults are untyped
 //! because older directories may contain kinds that the simulator no longer supports.
 
-use gamekeeper_rundir::{Cluster, Phases, Timing};
+use crate::rundir::{Cluster, Phases, Timing};
 use serde::Deserialize;
 
 #[derive(Clone, PartialEq, Debug, Deserialize)]

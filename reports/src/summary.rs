@@ -1,12 +1,11 @@
 //! The summary of a run, as text or as one JSON object.
 
 use crate::elections::Election;
-use crate::lanes::{Completion, Lanes, ServerLane, Span, State};
-use crate::meaning::meaning;
+use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
+use crate::rundir::{Outcome, counted, counts};
+use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
 use crate::timeline::{self, Moment, plain};
-use gamekeeper_checker::history::{Body, Op, Record, SessionEvent};
-use gamekeeper_rundir::{Outcome, Verdict, counted, counts};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,6 +16,8 @@ const STRIP_CHARS: u64 = 72;
 #[derive(Debug, Serialize)]
 pub struct Summary {
     pub outcome: Outcome,
+    #[serde(skip)]
+    meaning: Option<Meaning>,
     pub voters: u16,
     pub observers: u16,
     pub traffic: String,
@@ -89,6 +90,7 @@ impl Summary {
         Summary {
             reduced: reduced.map(|(_, reduced)| reduced.trim().into()),
             outcome: run.outcome.clone(),
+            meaning: run.meaning,
             voters: run.scenario.cluster.voters,
             observers: run.scenario.cluster.observers,
             traffic: traffic.join(", "),
@@ -98,7 +100,7 @@ impl Summary {
                 .iter()
                 .map(|lane| server_summary(lane, lanes.end))
                 .collect(),
-            clients: client_summaries(run, lanes),
+            clients: lanes.clients.iter().map(client_summary).collect(),
             requests: request_summaries(run, lanes),
             elections: lanes.elections.clone(),
             timeline: lanes
@@ -179,15 +181,10 @@ impl Summary {
 
     /// Returns what the violated property requires, and the usual cause of a violation.
     pub fn meaning(&self) -> Vec<(&'static str, &'static str)> {
-        let Verdict::Invalid { property, .. } = &self.outcome.verdict else {
-            return Vec::new();
-        };
-        let (holds, breaks) = meaning(property).unzip();
-        let holds = holds.map(|text| ("requires", text));
-        holds
-            .into_iter()
-            .chain(breaks.flatten().map(|text| ("usual cause", text)))
-            .collect()
+        let requires = self.meaning.map(|meaning| ("requires", meaning.requires));
+        let cause = self.meaning.and_then(|meaning| meaning.usual_cause);
+        let cause = cause.map(|cause| ("usual cause", cause));
+        requires.into_iter().chain(cause).collect()
     }
 
     pub fn ensemble(&self) -> String {
@@ -359,68 +356,37 @@ fn letter(state: State) -> char {
     }
 }
 
-fn client_summaries(run: &Run, lanes: &Lanes) -> Vec<ClientSummary> {
-    let summarize = |lane: &crate::lanes::ClientLane| {
-        let mut client = ClientSummary {
-            process: lane.process,
-            ..ClientSummary::default()
-        };
-        for operation in &lane.operations {
-            match operation.completion {
-                Completion::Ok => client.ok += 1,
-                Completion::Failed => client.failed += 1,
-                Completion::Unknown => client.unknown += 1,
-            }
-        }
-        for index in &lane.others {
-            match &run.history.records[*index].body {
-                Body::Session(SessionEvent::Connected { .. }) => client.connections += 1,
-                Body::Session(SessionEvent::Expired { .. }) => client.expired += 1,
-                Body::Notify { .. } => client.notified += 1,
-                Body::Session(_)
-                | Body::Invoke { .. }
-                | Body::Return { .. }
-                | Body::Lost { .. }
-                | Body::Ping { .. }
-                | Body::Final => {}
-            }
-        }
-        client
+fn client_summary(lane: &ClientLane) -> ClientSummary {
+    let count = |completion| {
+        let operations = lane.operations.iter();
+        operations.filter(|op| op.completion == completion).count() as u64
     };
-    lanes.clients.iter().map(summarize).collect()
+    ClientSummary {
+        process: lane.process,
+        ok: count(Completion::Ok),
+        failed: count(Completion::Failed),
+        unknown: count(Completion::Unknown),
+        connections: lane.connections,
+        expired: lane.expired,
+        notified: lane.notified,
+    }
 }
 
 fn request_summaries(run: &Run, lanes: &Lanes) -> Vec<RequestSummary> {
-    let records = &run.history.records;
-    let is_final = |record: &Record| record.body == Body::Final;
+    let records = &run.history;
+    let is_final = |record: &ClientRecord| record.kind == RecordKind::Final;
     let last = records.iter().position(is_final).unwrap_or(records.len());
     // Per row: the latencies of completed requests, and the waits of those without a response.
     let mut rows: BTreeMap<(u32, String), [Vec<u64>; 2]> = BTreeMap::new();
     let operations = lanes.clients.iter().flat_map(|lane| &lane.operations);
     for operation in operations.filter(|operation| operation.invoke < last) {
         let record = &records[operation.invoke];
-        let Body::Invoke { op, .. } = &record.body else {
+        let RecordKind::Invoke { name, class, .. } = &record.kind else {
             continue;
         };
-        let family = match op {
-            Op::Create { .. }
-            | Op::Delete { .. }
-            | Op::Set { .. }
-            | Op::SetAcl { .. }
-            | Op::Multi { .. }
-            | Op::Close => "writes",
-            Op::Sync { .. } => "syncs",
-            Op::Exists { .. }
-            | Op::Get { .. }
-            | Op::Children { .. }
-            | Op::GetAcl { .. }
-            | Op::Check { .. }
-            | Op::AddWatch { .. }
-            | Op::RemoveWatches { .. } => "reads",
-        };
         let server = record.server.unwrap_or(0);
-        let at_server = (server, format!("s{server} {family}"));
-        for name in [(0, op.name().to_string()), at_server] {
+        let at_server = (server, format!("s{server} {class}"));
+        for name in [(0, name.clone()), at_server] {
             let [completed, unknown] = rows.entry(name).or_default();
             let times = match operation.completion {
                 Completion::Ok | Completion::Failed => completed,
@@ -452,11 +418,10 @@ fn request_summaries(run: &Run, lanes: &Lanes) -> Vec<RequestSummary> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::read::read;
     use crate::testing::Directory;
 
     fn summary(name: &str) -> Summary {
-        let run = read(Directory::new(name).path()).unwrap();
+        let run = Directory::new(name).read().unwrap();
         Summary::of(&run, &Lanes::of(&run))
     }
 

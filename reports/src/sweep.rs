@@ -5,7 +5,7 @@
 
 use crate::nights::{Night, Seen};
 use crate::results::{Results, Sweep, SweepRun};
-use gamekeeper_rundir::{Error, Verdict, counts};
+use crate::rundir::{Error, Verdict, counts};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

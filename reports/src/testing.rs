@@ -1,8 +1,10 @@
 //! Test fixtures: a sweep run, and a small run directory with three servers, two clients and one
 //! violation. The directory is deleted when dropped.
 
+use crate::read::{Run, read};
 use crate::results::SweepRun;
-use gamekeeper_rundir::{Outcome, Verdict};
+use crate::rundir::{Error, File, Outcome, Verdict};
+use crate::system::{ClientRecord, Generic, Interpreter, Meaning};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -42,15 +44,14 @@ target = "leader"
 const OUTCOME: &str = r#"{"seed":5,"verdict":"invalid","property":"P5 monotonic-reads","records":["went back","process 1 at 2.500000 s: notified of NodeDeleted /HOSTILE at zxid 0x200000001"],"fingerprint":"abc","commits":2,"events":9,"virtual_ns":4000000000,"chaos_ns":1,"elections":2,"crashes":1,"recoveries":1,"faults":{"kill":1},"skipped":{},"ops":{"ok":1,"failed":1,"unknown":1},"probes":{}}
 "#;
 
-const HISTORY: &str = r#"{"type":"header","version":1}
-{"type":"session","process":1,"time":100000000,"server":1,"session":"0x1","event":"connected","timeout_ms":1000}
-{"type":"invoke","process":1,"time":1000000000,"server":1,"session":"0x1","xid":1,"f":"create","path":"/HOSTILE","value":""}
-{"type":"ok","process":1,"time":1100000000,"server":1,"xid":1,"zxid":4294967297,"answer":"path","path":"/HOSTILE"}
-{"type":"invoke","process":2,"time":1200000000,"server":1,"session":"0x2","xid":1,"f":"exists","path":"/b"}
-{"type":"fail","process":2,"time":1300000000,"server":1,"xid":1,"zxid":4294967297,"error":"NoNode"}
-{"type":"invoke","process":2,"time":1900000000,"server":1,"session":"0x2","xid":2,"f":"delete","path":"/HOSTILE"}
-{"type":"info","process":2,"time":2100000000,"server":1,"xid":2}
-{"type":"notify","process":1,"time":2500000999,"server":2,"zxid":8589934593,"event":"NodeDeleted","path":"/HOSTILE"}
+const HISTORY: &str = r#"{"process":1,"time":100000000,"server":1,"kind":{"Connected":{"session":1}},"text":"connected"}
+{"process":1,"time":1000000000,"server":1,"kind":{"Invoke":{"id":1,"name":"create","class":"writes"}},"text":"sends create /HOSTILE"}
+{"process":1,"time":1100000000,"server":1,"kind":{"Complete":{"id":1,"completion":"Ok"}},"text":"created /HOSTILE"}
+{"process":2,"time":1200000000,"server":1,"kind":{"Invoke":{"id":1,"name":"exists","class":"reads"}},"text":"sends exists /b"}
+{"process":2,"time":1300000000,"server":1,"kind":{"Complete":{"id":1,"completion":"Failed"}},"text":"NoNode"}
+{"process":2,"time":1900000000,"server":1,"kind":{"Invoke":{"id":2,"name":"delete","class":"writes"}},"text":"sends delete /HOSTILE"}
+{"process":2,"time":2100000000,"server":1,"kind":{"Complete":{"id":2,"completion":"Unknown"}},"text":"abandoned"}
+{"process":1,"time":2500000999,"server":2,"kind":"Notified","text":"notified of NodeDeleted /HOSTILE at zxid 0x200000001"}
 "#;
 
 const EVENTS: &str = r#"{"time":10000000,"server":1,"process":1,"event":"recovered","snapshot":"0x0","last":"0x0","accepted":0,"current":0,"condition":"empty"}
@@ -96,6 +97,19 @@ pub fn sweep_run(seed: u64, verdict: Verdict) -> SweepRun {
     }
 }
 
+/// Reads a history whose lines are [`ClientRecord`]s.
+struct Records;
+
+impl Interpreter for Records {
+    fn history(&self, file: &File) -> Result<Vec<ClientRecord>, Error> {
+        file.parse_lines(|line| serde_json::from_str(line).map_err(|error| error.to_string()))
+    }
+
+    fn meaning(&self, property: &str) -> Option<Meaning> {
+        Generic.meaning(property)
+    }
+}
+
 pub struct Directory(PathBuf);
 
 impl Directory {
@@ -122,6 +136,10 @@ impl Directory {
 
     pub fn path(&self) -> &Path {
         &self.0
+    }
+
+    pub fn read(&self) -> Result<Run, Error> {
+        read(&self.0, &Records)
     }
 
     pub fn put(&self, name: &str, text: &str) {

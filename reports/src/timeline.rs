@@ -6,11 +6,8 @@
 use crate::at::{ServerState, first_zxid};
 use crate::evidence::Evidence;
 use crate::read::Run;
-use gamekeeper_checker::describe;
-use gamekeeper_checker::history::{Body, Record, SessionEvent};
-use gamekeeper_rundir::{
-    Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind, Verdict, Zxid,
-};
+use crate::rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind, Verdict, Zxid};
+use crate::system::{ClientRecord, RecordKind};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
@@ -164,7 +161,7 @@ pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
             .iter()
             .filter_map(|event| of_world(event, servers)),
     );
-    for (index, record) in run.history.records.iter().enumerate() {
+    for (index, record) in run.history.iter().enumerate() {
         let mut moment = of_client(record);
         moment.evidence = evidence.records.contains(&index);
         all.push(moment);
@@ -322,7 +319,7 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
     let mut servers: BTreeSet<u16> = evidence.moments.iter().map(|(server, _)| *server).collect();
     let mut clients = BTreeSet::new();
     for index in &evidence.records {
-        let record = &run.history.records[*index];
+        let record = &run.history[*index];
         clients.insert(record.process);
         servers.extend(record.server.and_then(|server| u16::try_from(server).ok()));
     }
@@ -556,12 +553,7 @@ pub fn event_words(event: &Event) -> Option<String> {
         Event::EpochAccepted { epoch } => format!("has accepted epoch {epoch} on disk"),
         Event::Members { since, majorities } => {
             let sets = majorities.iter().map(|voters| {
-                // The top bit marks a voter whose incarnation is not known yet.
-                let name = |id: &u16| match id >> 15 {
-                    0 => id.to_string(),
-                    _ => format!("{} (cannot vote yet)", id & 0x7fff),
-                };
-                let voters: Vec<String> = voters.iter().map(name).collect();
+                let voters: Vec<String> = voters.iter().map(u16::to_string).collect();
                 format!("a majority of {}", voters.join(", "))
             });
             let sets: Vec<String> = sets.collect();
@@ -670,24 +662,18 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
     })
 }
 
-fn of_client(record: &Record) -> Moment {
-    let sentence = describe(record);
-    let text = sentence
-        .split_once(" s: ")
-        .map_or(sentence.as_str(), |(_, text)| text);
+fn of_client(record: &ClientRecord) -> Moment {
     Moment {
         time: record.time,
         who: Who::Client(record.process),
         server: record.server.and_then(|server| u16::try_from(server).ok()),
         to: Vec::new(),
-        text: text.into(),
+        text: record.text.clone(),
         evidence: false,
-        kind: match record.body {
-            Body::Session(
-                SessionEvent::Connected { .. }
-                | SessionEvent::Disconnected
-                | SessionEvent::Expired { .. },
-            ) => MomentKind::Rare,
+        kind: match record.kind {
+            RecordKind::Connected { .. } | RecordKind::Disconnected | RecordKind::Expired => {
+                MomentKind::Rare
+            }
             _ => MomentKind::Routine,
         },
     }
@@ -697,11 +683,10 @@ fn of_client(record: &Record) -> Moment {
 mod tests {
     use super::*;
     use crate::lanes::Lanes;
-    use crate::read::read;
     use crate::testing::Directory;
 
     fn timeline(dir: &Directory) -> String {
-        let lanes = Lanes::of(&read(dir.path()).unwrap());
+        let lanes = Lanes::of(&dir.read().unwrap());
         let timeline: Vec<Moment> = (lanes.timeline.iter())
             .map(|index| lanes.moments[*index].clone())
             .collect();
@@ -748,7 +733,7 @@ mod tests {
 
     #[test]
     fn broadcast_message_is_one_event() {
-        let lanes = Lanes::of(&read(Directory::new("timeline-merged").path()).unwrap());
+        let lanes = Lanes::of(&Directory::new("timeline-merged").read().unwrap());
         let proposals = lanes
             .moments
             .iter()

@@ -129,7 +129,7 @@ fn main() -> ExitCode {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_rundir::Verdict;
+    use gamekeeper_reports::rundir::Verdict;
     use gamekeeper_runner::{Keep, System};
     use gamekeeper_sim::scenario::ScenarioFile;
 

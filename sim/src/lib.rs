@@ -4,7 +4,9 @@
 //! settings of servers and clients, [`run`] executes it, and [`invariants`] and the checker verify
 //! the run. `docs/SIMULATION.md` is the manual.
 
+mod interpreter;
 pub mod invariants;
+mod meaning;
 mod milestones;
 pub mod run;
 pub mod scenario;

@@ -4,7 +4,8 @@ use crate::milestones::milestones;
 use crate::run::{self, ClientProgram, explain_history};
 use crate::scenario::{self, Scenario, Settings};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
-use gamekeeper_rundir::Cluster;
+use gamekeeper_reports::rundir::Cluster;
+use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::PlannedFault;
 use gamekeeper_runner::scenario::{Problems, program};
 use gamekeeper_runner::shrink::Shrinker;
@@ -105,6 +106,10 @@ impl System for Gamekeeper {
 
     fn explain(&self, run: &Run) -> Option<Explanation> {
         explain_history(&run.history)
+    }
+
+    fn interpreter(&self) -> &dyn Interpreter {
+        self
     }
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Gamekeeper>) {

@@ -10,13 +10,13 @@
 //! In ZooKeeper: `ClientCnxn.SendThread.readResponse`.
 
 use bytes::Bytes;
+use gamekeeper_checker::history::{self as seen, Answer, Identity, Op, SessionEvent, WatchMode};
 use gamekeeper_client::frame::{BadLength, FrameDecoder};
-use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::jute::Record;
+use gamekeeper_protocol::{
     AuthPacket, ConnectRequest, ConnectResponse, OpCode, ReplyHeader, Request, RequestHeader,
     Response, WatcherEvent, xid,
 };
-use gamekeeper_history::{self as seen, Answer, Identity, Op, SessionEvent, WatchMode};
 use gamekeeper_workload::convert;
 use std::collections::VecDeque;
 use std::fmt;

@@ -25,7 +25,7 @@ use crate::history_file::HistoryFile;
 use crate::hosts;
 use crate::stop::until_stopped;
 use crate::usage_error::UsageError;
-use gamekeeper_history::{Start, World};
+use gamekeeper_checker::history::{Start, World};
 use gamekeeper_tokio::TokioRuntime;
 use relay::relay;
 use session_registry::SessionRegistry;

@@ -8,7 +8,7 @@
 use super::decoder::{Decoded, LeftOutReason, Password};
 use crate::history_file::HistoryFile;
 use crate::usage_error::UsageError;
-use gamekeeper_history::{Body, Record, SessionEvent, World};
+use gamekeeper_checker::history::{Body, Record, SessionEvent, World};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tokio::TokioRuntime;
 use std::collections::{BTreeMap, VecDeque};

@@ -5,9 +5,9 @@
 //! again. If every attempt fails, other clients are evidently using the cluster.
 
 use crate::usage_error::UsageError;
+use gamekeeper_checker::history::{ServerDeletion, Start, StartNode, Value};
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
-use gamekeeper_core::proto::{ErrorCode, ReadRequest, Request, Response, WatchRequest};
-use gamekeeper_history::{ServerDeletion, Start, StartNode, Value};
+use gamekeeper_protocol::{ErrorCode, ReadRequest, Request, Response, WatchRequest};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_workload::convert;
 use std::collections::VecDeque;

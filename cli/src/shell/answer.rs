@@ -1,9 +1,9 @@
 //! Formats responses and errors, either as zkCli.sh does or as JSON.
 
 use super::commands::PERMS;
+use gamekeeper_checker::history::Value;
 use gamekeeper_client::ClientError;
-use gamekeeper_core::proto::{ErrorCode, Response, Stat};
-use gamekeeper_history::Value;
+use gamekeeper_protocol::{ErrorCode, Response, Stat};
 use gamekeeper_workload::convert;
 use jiff::{Timestamp, tz::TimeZone};
 use serde_json::json;
@@ -115,7 +115,7 @@ impl Answer {
                 (Answer::new(text, json), stat)
             }
             Response::GetAcl { acl, stat } => {
-                let entry = |entry: &gamekeeper_core::proto::Acl| {
+                let entry = |entry: &gamekeeper_protocol::Acl| {
                     let letters = PERMS.iter().filter(|(_, bit)| entry.perms & bit != 0);
                     let letters: String = letters.map(|(letter, _)| letter).collect();
                     (entry.id.scheme.clone(), entry.id.id.clone(), letters)

@@ -5,12 +5,12 @@ use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::path;
+use gamekeeper_protocol::{
     Acl, AddWatchMode, CreateMode, CreateOp, CreateRequest, DeleteRequest, Id, ReadRequest,
     ReconfigRequest, Request, SetAclRequest, SetDataRequest, WatchRequest, WatcherType,
     WriteRequest, perms,
 };
-use gamekeeper_core::service::tree::path;
 use std::fmt::Write;
 use std::fs;
 use std::str::FromStr;

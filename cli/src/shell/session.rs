@@ -3,7 +3,7 @@
 use super::{Failure, ShellOptions};
 use crate::hosts;
 use gamekeeper_client::{Client, ClientConfig, ClientError, Output, State, Tap};
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::{
     DeleteRequest, ErrorCode, MultiOp, MultiResult, ReadRequest, Request, Response, WatchRequest,
     WriteRequest,
 };

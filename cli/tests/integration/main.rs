@@ -6,3 +6,15 @@ mod decoder;
 mod live;
 mod proxy;
 mod shell;
+mod zkcheck;
+
+#[path = "../../../checker/tests/it/log_file/mod.rs"]
+mod log_file;
+
+// The checker's own tests use the rest of these.
+#[allow(dead_code)]
+#[path = "../../../checker/tests/it/dice/mod.rs"]
+mod dice;
+#[allow(dead_code)]
+#[path = "../../../checker/tests/it/handwritten/mod.rs"]
+mod handwritten;

@@ -5,8 +5,8 @@
 //! disconnects from an unresponsive server after 4 s.
 
 use super::*;
-use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::jute::Record;
+use gamekeeper_protocol::{
     AddWatchMode, ConnectRequest, ConnectResponse, DeleteRequest, EventType, ReadRequest,
     ReplyHeader, RequestHeader, Stat, WatchRequest, WatcherEvent, WriteRequest, xid,
 };

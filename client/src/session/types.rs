@@ -3,8 +3,8 @@
 use super::WatchLists;
 use crate::error::ClientError;
 use bytes::Bytes;
-use gamekeeper_core::base::{SessionId, Xid, Zxid};
-use gamekeeper_core::proto::{ErrorCode, Request, Response, WatcherEvent};
+use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
+use gamekeeper_protocol::{ErrorCode, Request, Response, WatcherEvent};
 use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,7 +7,7 @@
 //! In ZooKeeper: `ZooKeeper.ZKWatchManager`.
 
 use crate::limits::SET_WATCHES_BYTES_MAX;
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::{
     AddWatchMode, ErrorCode, EventType, ReadRequest, Request, Response, WatcherType,
 };
 use std::collections::BTreeSet;
@@ -138,7 +138,7 @@ impl WatchBook {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_core::proto::WatchRequest;
+    use gamekeeper_protocol::WatchRequest;
 
     fn exists(path: &str) -> Request {
         Request::Read(ReadRequest::Exists(WatchRequest {

@@ -4,9 +4,9 @@
 
 use super::WatchLists;
 use bytes::Bytes;
-use gamekeeper_core::base::{SessionId, Xid, Zxid};
-use gamekeeper_core::jute::{JuteError, Record, Writer};
-use gamekeeper_core::proto::{
+use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
+use gamekeeper_protocol::jute::{JuteError, Record, Writer};
+use gamekeeper_protocol::{
     AuthPacket, ConnectRequest, ConnectResponse, ErrorCode, ReplyHeader, Request, RequestHeader,
     Response, SetWatches, WatcherEvent, xid,
 };

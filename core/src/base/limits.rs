@@ -78,8 +78,7 @@ impl Default for WatchLimits {
     }
 }
 
-/// Maximum size of a client frame and of a znode, in bytes: the default of `jute.maxbuffer`.
-pub const FRAME_BYTES_MAX: usize = 0xf_ffff;
+pub use gamekeeper_protocol::FRAME_BYTES_MAX;
 
 /// The largest `jute.maxbuffer` that can be configured, in bytes.
 pub const FRAME_BYTES_CEILING: usize = 64 << 20;

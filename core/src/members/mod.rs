@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 
-/// The znode that shows the configuration to clients.
-pub const CONFIG: &str = "/zookeeper/config";
+pub use gamekeeper_protocol::path::CONFIG;
 
 /// Maximum length of a DNS name, in bytes.
 const HOST_BYTES_MAX: usize = 255;

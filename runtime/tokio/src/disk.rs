@@ -8,7 +8,7 @@
 //! dropped, nothing touches the directory, so the same process can start another server on it.
 
 use bytes::Bytes;
-use gamekeeper_core::base::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
+use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::hash::{BuildHasher, RandomState};

@@ -13,7 +13,7 @@ mod trust;
 use crate::disk::TokioDisk;
 use crate::tls::{Connection, Tls};
 use crate::trust::Identity;
-use gamekeeper_core::base::{Mono, Now};
+use gamekeeper_io::{Mono, Now};
 use gamekeeper_runtime::{Listener, Runtime, Timer};
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};

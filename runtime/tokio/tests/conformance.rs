@@ -1,6 +1,6 @@
 //! Runs the conformance tests on tokio.
 
-use gamekeeper_core::base::{DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
+use gamekeeper_io::{DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
 use gamekeeper_runtime::conformance::{disk, network, timers};
 use gamekeeper_runtime::{Disk, Runtime};
 use gamekeeper_tokio::TokioRuntime;

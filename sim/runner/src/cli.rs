@@ -16,8 +16,8 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::RunArguments;
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::results::SHARDS_MAX;
+use gamekeeper_reports::rundir::{RunDir, counted};
 use gamekeeper_reports::summary::Summary;
-use gamekeeper_rundir::{RunDir, counted};
 use indicatif::{ProgressBar, ProgressStyle};
 use std::fs;
 use std::io::Write as _;
@@ -177,7 +177,7 @@ pub fn main(system: &impl System) -> ExitCode {
         Some(Command::Sweep(args)) => run_sweep(system, &args),
         Some(Command::Replay { dir }) => replay(system, &dir),
         Some(Command::Shrink(args)) => run_shrink(system, &args),
-        Some(Command::Report(args)) => args.report().map(|()| 0),
+        Some(Command::Report(args)) => args.report(system.interpreter()).map(|()| 0),
     };
     match done {
         Ok(code) => ExitCode::from(code),
@@ -265,7 +265,7 @@ fn keep_run<S: System>(
     for file in explained {
         outln!("explained  {}", file.display());
     }
-    print_timeline(dir)
+    print_timeline(system, dir)
 }
 
 /// Returns the exit code. The code of a failed run or sweep takes precedence over an error in
@@ -290,12 +290,13 @@ fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
     for record in outcome.records() {
         outln!("           - {record}");
     }
-    print_timeline(dir)
+    print_timeline(system, dir)
 }
 
 /// Prints the events before the violation of a saved run, if it has one.
-fn print_timeline(dir: &Path) -> Result<(), String> {
-    let run = gamekeeper_reports::read::read(dir).map_err(|e| e.to_string())?;
+fn print_timeline(system: &impl System, dir: &Path) -> Result<(), String> {
+    let run =
+        gamekeeper_reports::read::read(dir, system.interpreter()).map_err(|e| e.to_string())?;
     out!("{}", Summary::of(&run, &Lanes::of(&run)).timeline_text());
     Ok(())
 }

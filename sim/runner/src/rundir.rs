@@ -1,9 +1,9 @@
-//! Writes run directories, and reads them to replay a run. [`gamekeeper_rundir`] describes the
+//! Writes run directories, and reads them to replay a run. [`gamekeeper_reports::rundir`] describes the
 //! files.
 
 use crate::scenario::Scenario;
 use crate::{Run, System};
-use gamekeeper_rundir::{
+use gamekeeper_reports::rundir::{
     self as files, EVENTS, EXPLANATION, Error, FILES, HISTORY, OUTCOME, Outcome, REDUCED, RunDir,
     SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
 };
@@ -42,7 +42,7 @@ pub fn read<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, 
         outcome: dir.outcome()?,
         revision: dir.revision(),
     };
-    dir.history()?;
+    system.interpreter().history(&dir.file(HISTORY)?)?;
     dir.events()?;
     dir.trace()?;
     Ok(recorded)
@@ -186,7 +186,6 @@ mod tests {
     use super::*;
     use crate::scenario::INTENSITY_NORMAL;
     use crate::testing::Plain;
-    use gamekeeper_history::{self as history, History};
 
     fn fresh(name: &str) -> PathBuf {
         let dir = std::env::temp_dir().join(format!("gamekeeper-{}-{name}", std::process::id()));
@@ -200,7 +199,6 @@ mod tests {
         let scenario = Plain.generate(5, INTENSITY_NORMAL);
         let mut run = Run::new(5);
         run.outcome.program = Plain.name();
-        history::write(&mut run.history, &History::default()).unwrap();
         write(&Plain, &dir, &scenario, &run).unwrap();
         let read = read(&Plain, &dir).unwrap();
         assert_eq!((read.scenario, read.outcome), (scenario, run.outcome));

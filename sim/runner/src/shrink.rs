@@ -11,7 +11,7 @@
 use crate::System;
 use crate::plan::Fault;
 use crate::scenario::{Scenario, ScenarioFile};
-use gamekeeper_rundir::{HALTED, Verdict, mask_numbers};
+use gamekeeper_reports::rundir::{HALTED, Verdict, mask_numbers};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;

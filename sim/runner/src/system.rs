@@ -3,7 +3,8 @@
 use crate::plan::{CrashPoint, Fault, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, program};
 use crate::shrink::Shrinker;
-use gamekeeper_rundir::{Cluster, Outcome, Verdict};
+use gamekeeper_reports::rundir::{Cluster, Outcome, Verdict};
+use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -44,6 +45,11 @@ pub trait System: Sync + Sized {
     /// Explains why the history of a run is invalid.
     fn explain(&self, _run: &Run) -> Option<Explanation> {
         None
+    }
+
+    /// Returns the interpreter of this system's histories and properties, for reports.
+    fn interpreter(&self) -> &dyn Interpreter {
+        &Generic
     }
 
     /// Tries smaller settings with [`Shrinker::try_with`].
@@ -108,7 +114,7 @@ pub enum Keep {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Run {
     pub outcome: Outcome,
-    /// What clients observed, in the checker's format.
+    /// What clients observed, in the format that [`System::interpreter`] reads.
     pub history: Vec<u8>,
     /// What servers reported, one JSON object per line.
     pub events: Vec<u8>,

@@ -3,7 +3,7 @@
 use crate::plan::CrashPoint;
 use crate::scenario::{NoSettings, Problems, Scenario};
 use crate::{Keep, Run, Subject, System};
-use gamekeeper_rundir::Cluster;
+use gamekeeper_reports::rundir::Cluster;
 
 pub struct Plain;
 

@@ -17,7 +17,7 @@
 //! | [`all::PROTOCOL_ERRORS`] | |
 //! | [`monotonic`] | |
 //!
-//! `reports/src/meaning.rs` describes each invariant and the usual causes of a violation.
+//! `sim/src/meaning.rs` describes each invariant and the usual causes of a violation.
 //!
 //! What clients observe is checked by `gamekeeper_checker` instead. Each invariant handles an event
 //! in O(log n) and does not keep it. Deliveries are checked for each process: a restarted server

@@ -4,7 +4,7 @@
 use crate::scenario::Operator;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::members::{Member, Members};
-use gamekeeper_rundir::Cluster;
+use gamekeeper_reports::rundir::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Server ids with their roles.

@@ -11,7 +11,7 @@ use gamekeeper_checker::history::{
 };
 use gamekeeper_checker::{Options, Verdict as CheckerVerdict, check, describe};
 use gamekeeper_core::base::Zxid;
-use gamekeeper_rundir::{Outcome, Verdict};
+use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_runner::Explanation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;

@@ -7,7 +7,7 @@ use super::phases::Conductor;
 use super::run_state::RunState;
 use crate::scenario::Scenario;
 use gamekeeper_checker::history::{Answer, Body, ErrorCode, History, write};
-use gamekeeper_rundir::{Ops, Verdict};
+use gamekeeper_reports::rundir::{Ops, Verdict};
 use gamekeeper_runner::nemesis::FaultCounts;
 use gamekeeper_runner::{Keep, Run, panicked};
 use gamekeeper_world::{self as world, STACK_BYTES, World};

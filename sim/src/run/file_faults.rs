@@ -6,7 +6,7 @@ use super::disk_corruption::{
 use super::run_state::RunStateHandle;
 use super::server_monitor::Trigger;
 use gamekeeper_core::base::ServerId;
-use gamekeeper_disk::SECTOR_BYTES;
+use gamekeeper_io::simulated::SECTOR_BYTES;
 use gamekeeper_runner::nemesis::{Corruption, ServerFaults};
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_world::{DiskControl, Rot};

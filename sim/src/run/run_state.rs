@@ -11,7 +11,7 @@ use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::{Epoch, Event, ServerId, SessionId, Zxid};
-use gamekeeper_rundir as rundir;
+use gamekeeper_reports::rundir;
 use gamekeeper_world::lock;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;

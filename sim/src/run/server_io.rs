@@ -14,7 +14,7 @@ use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_core::service::forwarding::{ForwardedRequest, LeaderReply};
 use gamekeeper_core::txn::{self, Txn};
-use gamekeeper_rundir::Event;
+use gamekeeper_reports::rundir::Event;
 use gamekeeper_world::World;
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ use gamekeeper_core::members::Members;
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::server::{Input, Output};
-use gamekeeper_rundir as rundir;
+use gamekeeper_reports::rundir;
 use gamekeeper_runner::plan::CrashPoint;
 use gamekeeper_server::{Flow, Monitor, Question};
 use gamekeeper_world::DiskControl;

@@ -5,7 +5,7 @@
 
 use super::{Scenario, Sizes};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
-use gamekeeper_rundir::{Cluster, Timing};
+use gamekeeper_reports::rundir::{Cluster, Timing};
 use gamekeeper_runner::scenario::{Latency, Problems};
 
 /// Shortest session timeout that a server grants, in ticks.

@@ -3,7 +3,7 @@
 use super::constraints::{client_bytes_min, link_bytes_min};
 use super::profile::Feature;
 use super::{Scenario, Settings, Sizes, Start, Workload, operator};
-use gamekeeper_rundir::{Cluster, Timing};
+use gamekeeper_reports::rundir::{Cluster, Timing};
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 

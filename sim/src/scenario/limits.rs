@@ -2,7 +2,7 @@
 
 use super::Scenario;
 use super::draw::{EPOCH_MAX, EPOCH_TXNS_MAX};
-use gamekeeper_rundir::Cluster;
+use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};
 

@@ -5,7 +5,7 @@
 //! every cluster, and the shrinker can remove any action.
 
 use super::Scenario;
-use gamekeeper_rundir::Cluster;
+use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::scenario::MS_MAX;
 use gamekeeper_world::random::{RandomStream, fork};

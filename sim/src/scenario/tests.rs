@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Gamekeeper;
-use gamekeeper_rundir::Verdict;
+use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::System;
 use gamekeeper_runner::plan::{Fault, Target};
 use gamekeeper_runner::scenario::Link;

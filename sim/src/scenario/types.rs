@@ -1,7 +1,7 @@
 //! The settings of the service and of its clients.
 
 use super::{Feature, Operator};
-use gamekeeper_rundir::Timing;
+use gamekeeper_reports::rundir::Timing;
 use gamekeeper_workload::{WorkloadKind, WorkloadSpec};
 use serde::{Deserialize, Serialize};
 use std::fmt;

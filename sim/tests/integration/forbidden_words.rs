@@ -7,7 +7,18 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Crates whose code runs in the simulator.
-const INSIDE: [&str; 6] = ["core", "server", "client", "workload", "sim", "sim/disk"];
+const INSIDE: [&str; 10] = [
+    "io",
+    "runtime",
+    "protocol",
+    "core",
+    "client",
+    "server",
+    "sim",
+    "sim/runner",
+    "sim/workload",
+    "sim/world",
+];
 
 /// The forbidden words, with the reason.
 const FORBIDDEN: [(&str, &str); 14] = [

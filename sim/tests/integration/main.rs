@@ -3,6 +3,8 @@
 mod cli;
 mod determinism;
 mod forbidden_words;
+mod layers;
 mod negative_scenarios;
 mod regressions;
 mod sweep;
+mod workflow;

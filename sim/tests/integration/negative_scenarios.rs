@@ -5,7 +5,7 @@
 //! runs show that faults are injected, histories are recorded and violations are found. Every file
 //! in `scenarios/negative` must be in the table below.
 
-use gamekeeper_rundir::Verdict;
+use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::ScenarioFile;

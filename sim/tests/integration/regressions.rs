@@ -3,7 +3,7 @@
 //! The header of each file in `scenarios/regressions` names the patch that reintroduces the bug
 //! (`ci/mutants.sh --scenario FILE NAME`).
 
-use gamekeeper_rundir::Verdict;
+use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::ScenarioFile;

@@ -10,7 +10,7 @@ use super::disk::control::DiskControl;
 use super::host_id::HostId;
 use super::hosts::World;
 use super::latency::LatencyModel;
-use gamekeeper_rundir::TraceKind;
+use gamekeeper_reports::rundir::TraceKind;
 
 impl World {
     fn net<T>(&self, act: impl FnOnce(&mut Net, &mut Env<'_>) -> T) -> T {

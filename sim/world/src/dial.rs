@@ -7,8 +7,8 @@
 use super::conn::{Conn, ConnRef, Env, Half, Net};
 use super::host_id::HostId;
 use super::timers::{NEVER, Waiter};
-use gamekeeper_disk::Key;
-use gamekeeper_rundir::TraceKind;
+use gamekeeper_io::simulated::Key;
+use gamekeeper_reports::rundir::TraceKind;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! Latency distributions.
 
-use gamekeeper_disk::Key;
+use gamekeeper_io::simulated::Key;
 
 /// A distribution of latencies: `base`, plus up to `spread`, plus up to `tail` in some cases. All
 /// parts are uniformly distributed.

@@ -7,7 +7,7 @@
 use super::conn::{Conn, Env, Net, SideState};
 use super::host_id::HostId;
 use super::route::purpose;
-use gamekeeper_rundir::TraceKind;
+use gamekeeper_reports::rundir::TraceKind;
 
 /// One in this many sides of broken connections does not detect the failure by itself.
 const UNNOTICED_IN: u64 = 4;

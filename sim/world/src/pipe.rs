@@ -5,7 +5,7 @@
 //! kept, and discards everything written later.
 
 use super::timers::{NEVER, Timers, Waiter};
-use gamekeeper_disk::Key;
+use gamekeeper_io::simulated::Key;
 use std::collections::VecDeque;
 use tokio::io::ReadBuf;
 

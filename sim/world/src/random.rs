@@ -3,7 +3,7 @@
 //! Streams with different labels are independent, so an additional sample in one consumer does not
 //! affect the others. Only integer arithmetic is used, so every build generates the same numbers.
 
-use gamekeeper_disk::mix;
+use gamekeeper_io::simulated::mix;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 

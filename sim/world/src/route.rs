@@ -4,7 +4,7 @@
 
 use super::host_id::HostId;
 use super::latency::LatencyModel;
-use gamekeeper_disk::Key;
+use gamekeeper_io::simulated::Key;
 
 /// Distinguishes the random numbers that belong to one chunk of data.
 pub(super) mod purpose {

@@ -7,7 +7,7 @@ use super::panics::take_panic;
 use super::state::Process;
 use super::stream::{self, SimListener, SimRead, SimWrite};
 use super::timers::Waiter;
-use gamekeeper_disk::Key;
+use gamekeeper_io::simulated::Key;
 use gamekeeper_io::{Mono, Now};
 use gamekeeper_runtime::{Runtime, Timer};
 use madsim::runtime::NodeHandle;

@@ -11,7 +11,7 @@ use super::route::NetConfig;
 use super::timers::{Timers, lock};
 use crate::trace::{LOG_LINES_DEFAULT, LogDetail, Trace};
 use gamekeeper_io::Now;
-use gamekeeper_rundir::TraceKind;
+use gamekeeper_reports::rundir::TraceKind;
 use madsim::runtime::{Handle, NodeHandle};
 use std::fmt;
 use std::future::Future;

@@ -9,7 +9,7 @@ use super::dial::{Dial, DialResult};
 use super::host_id::HostId;
 use super::state::Process;
 use super::timers::{SleepUntil, Waiter};
-use gamekeeper_rundir::TraceKind;
+use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Listener;
 use std::fmt;
 use std::future::{pending, poll_fn};

@@ -5,8 +5,8 @@
 //! happens and not on how tasks are scheduled. The log keeps the newest events, one per line, in
 //! fixed columns.
 
-use gamekeeper_disk::mix;
-use gamekeeper_rundir::{TraceDetail, TraceEvent, TraceKind};
+use gamekeeper_io::simulated::mix;
+use gamekeeper_reports::rundir::{TraceDetail, TraceEvent, TraceKind};
 use std::collections::VecDeque;
 use std::fmt::{self, Write};
 

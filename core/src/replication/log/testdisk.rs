@@ -5,7 +5,7 @@
 //! not simulated.
 
 use crate::base::disk::{DiskError, DiskOp, DiskValue};
-use gamekeeper_disk::{Error, Key, SECTOR_BYTES, Store};
+use gamekeeper_io::simulated::{Error, Key, SECTOR_BYTES, Store};
 use std::collections::BTreeMap;
 
 /// Random numbers (splitmix64).

@@ -16,11 +16,11 @@ pub mod acl;
 pub mod digest;
 pub mod node;
 mod nodes;
-pub mod path;
 pub mod point_in_time;
 pub mod quota;
 
 pub use acl::AclList;
+pub use gamekeeper_protocol::path;
 pub use node::{Node, Owner, StoredStat, next_version};
 pub use nodes::PathHasher;
 pub use point_in_time::{SnapshotId, TreeLoader};

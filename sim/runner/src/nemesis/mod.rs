@@ -24,7 +24,7 @@ use crate::Subject;
 use crate::plan::{CrashPoint, Death, PlannedFault, Target};
 use crate::scenario::Scenario;
 use corruption_budget::CorruptionBudget;
-use gamekeeper_rundir::Outcome;
+use gamekeeper_reports::rundir::Outcome;
 use gamekeeper_world::lock;
 use gamekeeper_world::random::RandomStream;
 use std::collections::{BTreeMap, BTreeSet};

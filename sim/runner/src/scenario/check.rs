@@ -3,7 +3,7 @@
 
 use super::types::{INTENSITY_PERMILLE_MAX, Scenario};
 use crate::plan::{CrashPoint, Fault, Target};
-use gamekeeper_rundir::Cluster;
+use gamekeeper_reports::rundir::Cluster;
 use std::collections::BTreeSet;
 use std::fmt;
 

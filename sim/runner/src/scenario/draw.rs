@@ -2,7 +2,7 @@
 //! stream.
 
 use super::types::{ClockSkew, DiskLatency, INTENSITY_NORMAL, Latency, Network, Scenario};
-use gamekeeper_rundir::{Cluster, Phases};
+use gamekeeper_reports::rundir::{Cluster, Phases};
 use gamekeeper_world::random::{RandomStream, fork};
 
 impl<S> Scenario<S> {

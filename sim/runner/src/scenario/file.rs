@@ -6,7 +6,7 @@
 use super::check::{Problem, Problems, check, check_effects, check_servers};
 use super::types::{INTENSITY_NORMAL, Scenario};
 use crate::System;
-use gamekeeper_rundir::Cluster;
+use gamekeeper_reports::rundir::Cluster;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde::de::Error as _;

@@ -1,7 +1,7 @@
 //! The text form of a scenario that is printed before a run.
 
 use super::types::{INTENSITY_NORMAL, Latency, Scenario};
-use gamekeeper_rundir::counted;
+use gamekeeper_reports::rundir::counted;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;

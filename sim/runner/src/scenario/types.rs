@@ -1,7 +1,7 @@
 //! The parts of a scenario.
 
 use crate::plan::PlannedFault;
-use gamekeeper_rundir::{Cluster, Phases};
+use gamekeeper_reports::rundir::{Cluster, Phases};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

@@ -8,8 +8,8 @@ use crate::conn::Env;
 use crate::host_id::HostId;
 use crate::hosts::World;
 use crate::timers::NEVER;
-use gamekeeper_disk::{Store, garbage};
-use gamekeeper_rundir::TraceKind;
+use gamekeeper_io::simulated::{Store, garbage};
+use gamekeeper_reports::rundir::TraceKind;
 use std::fmt;
 use std::ops::Range;
 

@@ -15,9 +15,9 @@ use super::conn::Env;
 use super::host_id::HostId;
 use super::latency::LatencyModel;
 use super::timers::{NEVER, Waiter};
-use gamekeeper_disk::{Error, Key, Store};
+use gamekeeper_io::simulated::{Error, Key, Store};
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
-use gamekeeper_rundir::TraceKind;
+use gamekeeper_reports::rundir::TraceKind;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Maximum file size. A larger file indicates a bug in the system under test, and must not exhaust

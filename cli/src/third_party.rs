@@ -1,0 +1,296 @@
+//! Reads, checks and explains histories of registers, queues, locks and other [`Model`]s, as
+//! recorded by Jepsen and similar tools. The command is in `bin/zkcheck`.
+
+use gamekeeper_checker::explain::timeline::Picture;
+use gamekeeper_checker::explain::{
+    Budget, Effect, Evidence, Explanation, Kind, Part, Reduced, Reducer, describe, summary,
+};
+use gamekeeper_linearizability::formats::{
+    File, FormatError, ModelHistory, Operations, Report, Settings, read,
+};
+use gamekeeper_linearizability::models::{Keyed, Register, RegisterOp, RegisterOutcome};
+use gamekeeper_linearizability::zookeeper::check_zookeeper;
+use gamekeeper_linearizability::{
+    self as linear, Model, OperationOf, Property, Verdict, Violation, check_within,
+};
+
+/// Maximum number of characters shown for an operation, a state or a reason.
+const SHOWN_CHARS_MAX: usize = 400;
+/// Maximum number of states shown.
+const STATES_LISTED_MAX: usize = 8;
+
+/// The result for one history.
+pub struct Checked {
+    pub report: Report,
+    /// Present if the history is invalid and an explanation was requested.
+    pub explanation: Option<Explanation>,
+}
+
+/// Checks operations with their zxids. Returns the verdict and the number of steps.
+type Check<M> = fn(&M, &[OperationOf<M>], &[Option<i64>], &linear::Budget) -> (Verdict, u64);
+
+/// Finds the operation that wrote the value that another operation read.
+type Source<M> = fn(&ModelHistory<M>, usize) -> Option<usize>;
+
+struct Context<'a> {
+    file: &'a File,
+    limit: &'a linear::Budget,
+    /// The reduction budget, if an explanation was requested.
+    budget: Option<Budget>,
+    judge: &'a dyn Fn(Verdict) -> Verdict,
+}
+
+/// Reads and checks a history. With a `budget`, explains a violation.
+///
+/// # Errors
+/// The format is unknown, the bytes do not follow it, or the model does not fit the requests.
+pub fn check(
+    bytes: &[u8],
+    settings: &Settings,
+    budget: Option<Budget>,
+) -> Result<Checked, FormatError> {
+    let file = read(bytes, settings)?;
+    let judge = |verdict| file.judge(verdict, bytes, settings);
+    let context = Context {
+        file: &file,
+        limit: &settings.budget,
+        budget,
+        judge: &judge,
+    };
+    Ok(match &file.operations {
+        Operations::Register(input) => checked(context, input, linearizability, writer),
+        Operations::ZooKeeper(input) => checked(context, input, check_zookeeper, writer),
+        Operations::KeyValue(input) => checked(context, input, linearizability, |_, _| None),
+        Operations::Set(input) => checked(context, input, linearizability, |_, _| None),
+        Operations::Queue(input) => checked(context, input, linearizability, |_, _| None),
+        Operations::Mutex(input) => checked(context, input, linearizability, |_, _| None),
+        Operations::Lock(input) => checked(context, input, linearizability, |_, _| None),
+        Operations::Counter(input) => checked(context, input, linearizability, |_, _| None),
+    })
+}
+
+fn linearizability<M: Model>(
+    model: &M,
+    history: &[OperationOf<M>],
+    _: &[Option<i64>],
+    budget: &linear::Budget,
+) -> (Verdict, u64) {
+    check_within(model, history, budget)
+}
+
+fn checked<M: Model>(
+    context: Context,
+    input: &ModelHistory<M>,
+    check: Check<M>,
+    source: Source<M>,
+) -> Checked {
+    let (verdict, _) = check(&input.model, &input.history, &input.zxids, context.limit);
+    let verdict = (context.judge)(verdict);
+    let explanation = match (&verdict, context.budget) {
+        (Verdict::Invalid(violation), Some(budget)) => Some(explain(
+            context.file,
+            input,
+            violation,
+            budget,
+            check,
+            source,
+        )),
+        _ => None,
+    };
+    Checked {
+        report: Report::new(input, verdict),
+        explanation,
+    }
+}
+
+fn explain<M: Model>(
+    file: &File,
+    input: &ModelHistory<M>,
+    violation: &Violation,
+    budget: Budget,
+    check: Check<M>,
+    source: Source<M>,
+) -> Explanation {
+    let mut named = vec![(violation.operation, String::new())];
+    named.extend(violation.with.iter().cloned());
+    let source = source(input, violation.operation);
+    if let Some(source) = source.filter(|source| named.iter().all(|(index, _)| index != source)) {
+        named.push((source, "wrote the value that was read".into()));
+    }
+    // A linearizability violation also lists in-flight operations, which a reduction may remove.
+    let is_required = |index: &usize| {
+        let linearizable = violation.property == Property::Linearizability;
+        let needed = [Some(violation.operation), violation.left_by(), source];
+        !linearizable || needed.contains(&Some(*index))
+    };
+    let evidence: Vec<usize> = named.iter().map(|(index, _)| *index).collect();
+    let required = evidence.iter().copied().filter(is_required);
+    let required = required.map(|index| index as u32).collect();
+    let reduced = reduce(file, input, violation, required, budget, check);
+    let kept = reduced.as_ref().map_or(&[][..], |(_, kept)| kept);
+    let needed = kept.iter().map(|&index| index as usize).collect();
+    let states = violation.states.iter().take(STATES_LISTED_MAX);
+    let mut before: Vec<String> = states.map(|state| shorten(state)).collect();
+    for state in before.iter_mut().skip(1) {
+        state.insert_str(0, "or ");
+    }
+    match violation.states.len() + violation.states_left - before.len() {
+        0 => {}
+        more => before.push(format!("or one of {more} more")),
+    }
+    Explanation {
+        writes: Vec::new(),
+        property: violation.property.code(),
+        name: violation.property.name(),
+        model: input.name,
+        demands: violation.property.promise(),
+        reason: shorten(&violation.reason),
+        evidence: named
+            .iter()
+            .map(|(index, role)| Evidence {
+                effect: effect(input, *index),
+                role: shorten(role),
+                expected: String::new(),
+            })
+            .collect(),
+        before,
+        picture: Picture::around(
+            input.history.len(),
+            &evidence,
+            needed,
+            |index| {
+                let operation = &input.history[index];
+                (time(operation.call), operation.ret.map(time))
+            },
+            |index| effect(input, index),
+        ),
+        reduced: reduced.map(|(reduced, _)| reduced),
+    }
+}
+
+/// Reduces the history to fewer operations with the same violation: the same operation is the first
+/// to be unexplained, the same operation produced the preceding state, and no state is possible
+/// there that was impossible in the full history. Also returns the indices of the kept operations.
+fn reduce<M: Model>(
+    file: &File,
+    input: &ModelHistory<M>,
+    violation: &Violation,
+    required: Vec<u32>,
+    budget: Budget,
+    check: Check<M>,
+) -> Option<(Reduced, Vec<u32>)> {
+    let of = |index: u32| &input.history[index as usize];
+    let knows_states = violation.states_left == 0 && !violation.states.is_empty();
+    let fails = |part: &Part<()>, configurations| {
+        let history: Vec<_> = part.kept.iter().map(|&index| of(index).clone()).collect();
+        let zxid = |index: &u32| input.zxids.get(*index as usize).copied().flatten();
+        let zxids: Vec<_> = part.kept.iter().map(zxid).collect();
+        let budget = linear::Budget {
+            configurations,
+            ..linear::Budget::default()
+        };
+        let (verdict, steps) = check(&input.model, &history, &zxids, &budget);
+        let Verdict::Invalid(found) = verdict else {
+            return (false, steps);
+        };
+        let known = |state| violation.states.contains(state);
+        let original = |index: usize| part.kept[index] as usize;
+        let same = found.property == violation.property
+            && original(found.operation) == violation.operation
+            && found.left_by().map(original) == violation.left_by()
+            && (!knows_states || found.states_left == 0 && found.states.iter().all(known));
+        (same, steps)
+    };
+    let whole = Part {
+        kept: (0..input.history.len() as u32).collect(),
+        rest: (),
+    };
+    let end = input.history[violation.operation].ret;
+    let mut reducer = Reducer::new(whole, required, budget, fails)?;
+    reducer.leave_out_by(|index| end.is_none_or(|end| of(index).call > end).then_some(()));
+    reducer.leave_out_by(|index| Some(input.model.key(&of(index).op)));
+    loop {
+        let before = reducer.part.kept.len();
+        reducer.leave_out_by(|index| Some(of(index).client));
+        reducer.leave_out_by(|index| {
+            let (op, outcome) = (&of(index).op, of(index).outcome.as_ref());
+            input.model.related(op, outcome)
+        });
+        reducer.leave_out_singles();
+        if reducer.spent().is_some() || reducer.part.kept.len() == before {
+            break;
+        }
+    }
+    let (all, spent, kept) = (input.history.len(), reducer.spent(), reducer.part.kept);
+    let reduced = Reduced {
+        summary: summary(kept.len(), all, "operations", reducer.checks, spent),
+        minimal: spent.is_none(),
+        start: None,
+        story: kept
+            .iter()
+            .map(|&index| effect(input, index as usize))
+            .collect(),
+        file: file.part(&kept),
+    };
+    Some((reduced, kept))
+}
+
+/// Returns the last write of the value that `reader` observed, among those called before it
+/// returned.
+fn writer(input: &ModelHistory<Keyed<Register>>, reader: usize) -> Option<usize> {
+    let read = &input.history[reader];
+    let value = match (read.op.1, read.outcome) {
+        (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => value,
+        (RegisterOp::Cas(from, _), Some(RegisterOutcome::Swapped(true))) => from,
+        (RegisterOp::Read | RegisterOp::Write(_) | RegisterOp::Cas(..), _) => return None,
+    };
+    let wrote = |index: &usize| {
+        let one = &input.history[*index];
+        let writes = match one.op.1 {
+            RegisterOp::Write(written) => written == value,
+            RegisterOp::Cas(_, to) => {
+                to == value && one.outcome != Some(RegisterOutcome::Swapped(false))
+            }
+            RegisterOp::Read => false,
+        };
+        let in_time = read.ret.is_none_or(|ret| one.call <= ret);
+        writes && in_time && one.op.0 == read.op.0 && *index != reader
+    };
+    let writers = (0..input.history.len()).filter(wrote);
+    writers.max_by_key(|index| input.history[*index].call)
+}
+
+fn effect<M: Model>(input: &ModelHistory<M>, index: usize) -> Effect {
+    let operation = &input.history[index];
+    Effect {
+        kind: operation.ret.map_or(Kind::Unanswered, |_| Kind::Ok),
+        process: operation.client,
+        session: 0,
+        server: None,
+        from: time(operation.call),
+        until: operation.ret.map(time),
+        zxid: input.zxids.get(index).copied().flatten(),
+        what: shorten(
+            &input
+                .model
+                .describe_operation(&operation.op, operation.outcome.as_ref()),
+        ),
+        answer: String::new(),
+        records: Vec::new(),
+        line: Some(input.lines[index]),
+    }
+}
+
+/// Converts a time to `u64`. The formats do not allow negative times.
+fn time(time: i64) -> u64 {
+    u64::try_from(time).unwrap_or(0)
+}
+
+/// Returns text from a history as a single line of bounded length.
+fn shorten(text: &str) -> String {
+    let text = describe::plain(text);
+    match text.char_indices().nth(SHOWN_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}

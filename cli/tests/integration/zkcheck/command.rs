@@ -1,0 +1,415 @@
+//! End-to-end tests of zkcheck: the exit code is the verdict, errors are one line, and memory is
+//! bounded.
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+
+/// Address space limit for runs with hostile input, in KiB.
+const MEMORY_KIB_MAX: u32 = 1_500_000;
+
+const HEADER: &str = r#"{"type":"header","version":1}"#;
+const REQUEST: &str =
+    r#"{"type":"invoke","process":1,"time":10,"session":"0x1","xid":1,"f":"get","path":"/a"}"#;
+const RESPONSE: &str = r#"{"type":"fail","process":1,"time":20,"xid":1,"zxid":9,"error":"NoNode"}"#;
+const SECOND_REQUEST: &str =
+    r#"{"type":"invoke","process":1,"time":30,"session":"0x1","xid":2,"f":"get","path":"/a"}"#;
+const STALE_RESPONSE: &str =
+    r#"{"type":"fail","process":1,"time":40,"xid":2,"zxid":8,"error":"NoNode"}"#;
+
+/// A temporary directory that is removed when dropped.
+struct TempDir(PathBuf);
+
+impl TempDir {
+    fn new(name: &str) -> TempDir {
+        let directory = std::env::temp_dir().join(format!("zkcheck-{}-{name}", std::process::id()));
+        fs::create_dir_all(&directory).unwrap();
+        TempDir(directory)
+    }
+
+    fn file(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
+        let file = self.0.join(name);
+        fs::write(&file, bytes).unwrap();
+        file
+    }
+}
+
+impl Drop for TempDir {
+    fn drop(&mut self) {
+        // The directory is temporary, so a failure to remove it is harmless.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn lines(lines: &[&str]) -> String {
+    lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+fn valid() -> String {
+    lines(&[HEADER, REQUEST, RESPONSE])
+}
+
+fn invalid() -> String {
+    lines(&[HEADER, REQUEST, RESPONSE, SECOND_REQUEST, STALE_RESPONSE])
+}
+
+fn zkcheck() -> Command {
+    Command::new(env!("CARGO_BIN_EXE_zkcheck"))
+}
+
+fn run(arguments: &[&str], files: &[&Path]) -> Output {
+    zkcheck().args(arguments).args(files).output().unwrap()
+}
+
+/// Runs zkcheck with `bytes` on standard input, under a memory limit.
+fn fed(arguments: &[&str], bytes: &[u8]) -> Output {
+    let limited = format!("ulimit -v {MEMORY_KIB_MAX}; exec \"$0\" \"$@\"");
+    let mut child = Command::new("sh")
+        .args(["-c", &limited, env!("CARGO_BIN_EXE_zkcheck")])
+        .args(arguments)
+        .arg("-")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // zkcheck may exit before it has read all of the input.
+    let _ = child.stdin.take().unwrap().write_all(bytes);
+    child.wait_with_output().unwrap()
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8(bytes.to_vec()).unwrap()
+}
+
+/// Asserts exit code 2, one error line that contains `named`, and no other output.
+fn assert_rejected(what: &str, output: &Output, named: &str) {
+    let error_line = text(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{what}: {error_line}");
+    assert_eq!(error_line.lines().count(), 1, "{what}: {error_line}");
+    assert!(error_line.contains(named), "{what}: {error_line}");
+    assert!(!error_line.contains("panicked"), "{what}: {error_line}");
+    assert!(error_line.len() < 1000, "{what}: {error_line}");
+    assert!(!error_line.trim_end().contains(char::is_control), "{what}");
+    assert!(output.stdout.is_empty(), "{what}: {}", text(&output.stdout));
+}
+
+/// Returns small hostile inputs, each with a substring that its error must contain.
+fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
+    let with = |line: &str| lines(&[HEADER, REQUEST, line]).into_bytes();
+    let truncated = valid().trim_end().as_bytes()[..valid().len() - 12].to_vec();
+    let garbage: Vec<u8> = (0..20_000u32)
+        .map(|i| (i.wrapping_mul(2_654_435_761) >> 13) as u8)
+        .collect();
+    let mut not_utf8 = valid().into_bytes();
+    let at = not_utf8.len() - 20;
+    not_utf8[at] = 0xff;
+    let nested = format!(
+        r#"{{"type":"invoke","ops":{}"#,
+        r#"[{"ops":"#.repeat(100_000)
+    );
+    vec![
+        ("empty", Vec::new(), "empty"),
+        ("only blank lines", b"\n\n\n".to_vec(), "empty"),
+        ("truncated in a record", truncated, "line 3"),
+        (
+            "truncated in the header",
+            HEADER.as_bytes()[..12].to_vec(),
+            "line 1",
+        ),
+        ("garbage", garbage, "zkcheck: -: "),
+        ("zeros", vec![0; 100_000], "zkcheck: -: "),
+        ("invalid UTF-8", not_utf8, "line 3: invalid UTF-8"),
+        (
+            "no header",
+            lines(&[REQUEST, RESPONSE]).into_bytes(),
+            "line 1",
+        ),
+        (
+            "a future version",
+            br#"{"type":"header","version":999}"#.to_vec(),
+            "version",
+        ),
+        (
+            "a wrong type",
+            with(&RESPONSE.replace("20", "\"soon\"")),
+            "line 3, field `time`",
+        ),
+        (
+            "a negative time",
+            with(&RESPONSE.replace("20", "-20")),
+            "line 3, field `time`",
+        ),
+        (
+            "a number too large",
+            with(&RESPONSE.replace(":9", ":9e99")),
+            "line 3, field `zxid`",
+        ),
+        (
+            "an unknown error code",
+            with(&RESPONSE.replace("NoNode", "NoLuck")),
+            "line 3, field `error`",
+        ),
+        (
+            "a field missing",
+            with(r#"{"type":"fail","process":1,"time":20,"zxid":9}"#),
+            "line 3, field `xid`",
+        ),
+        ("deep nesting", with(&nested), "line 3"),
+        (
+            "a response without a request",
+            lines(&[HEADER, RESPONSE]).into_bytes(),
+            "record 1",
+        ),
+        (
+            "time going backwards",
+            with(&RESPONSE.replace("20", "5")),
+            "record 2",
+        ),
+    ]
+}
+
+#[test]
+fn malformed_input_is_rejected_in_one_line() {
+    for (what, bytes, named) in hostile() {
+        assert_rejected(what, &fed(&[], &bytes), named);
+    }
+}
+
+#[test]
+fn json_error_is_one_object() {
+    for (what, bytes, _) in hostile() {
+        let output = fed(&["--json"], &bytes);
+        assert_eq!(output.status.code(), Some(2), "{what}");
+        let object: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(object["verdict"], "unreadable", "{what}");
+    }
+}
+
+#[test]
+fn huge_lines_are_rejected_with_bounded_memory() {
+    let long = [HEADER.as_bytes(), b"\n", &vec![b'a'; 40 << 20]].concat();
+    assert_rejected("a long line", &fed(&[], &long), "line 2: longer than");
+    let no_lines = vec![b'{'; 40 << 20];
+    assert_rejected("no line at all", &fed(&[], &no_lines), "line 1");
+    for (field, item) in [
+        ("results", "{},"),
+        ("ops", "{},"),
+        ("acl", "[],"),
+        ("names", "\"\","),
+    ] {
+        let items = item.repeat((15 << 20) / item.len());
+        let line =
+            format!(r#"{{"type":"ok","process":1,"time":20,"xid":1,"zxid":9,"{field}":[{items}"#);
+        let bytes = lines(&[HEADER, REQUEST, &line]);
+        assert_rejected(field, &fed(&[], bytes.as_bytes()), "line 3");
+    }
+}
+
+#[test]
+fn open_errors_name_the_file() {
+    let directory = TempDir::new("names");
+    let missing = directory.0.join("missing.jsonl");
+    assert_rejected("a missing file", &run(&[], &[&missing]), "missing.jsonl");
+    assert_rejected("a directory", &run(&[], &[&directory.0]), "is a directory");
+    let odd = directory.0.join("odd\u{1b}[31m\nname");
+    assert_rejected("an odd name", &run(&[], &[&odd]), "name");
+}
+
+#[test]
+fn the_worst_of_several_files_is_the_exit_code() {
+    let directory = TempDir::new("several");
+    let good = directory.file("good.jsonl", valid());
+    let bad = directory.file("bad.jsonl", invalid());
+    let broken = directory.file("broken.jsonl", "nothing");
+    let code = |files: &[&Path]| run(&["--json"], files).status.code();
+    assert_eq!(code(&[&good]), Some(0));
+    assert_eq!(code(&[&good, &bad, &good]), Some(1));
+    assert_eq!(code(&[&bad, &broken, &good]), Some(2));
+    let output = run(&["--json"], &[&good, &broken, &bad]);
+    let verdicts: Vec<serde_json::Value> = text(&output.stdout)
+        .lines()
+        .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()["verdict"].clone())
+        .collect();
+    assert_eq!(verdicts, ["valid", "unreadable", "invalid"]);
+}
+
+#[test]
+fn standard_input_is_checked_like_a_file() {
+    assert_eq!(fed(&[], valid().as_bytes()).status.code(), Some(0));
+    let output = fed(&[], invalid().as_bytes());
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text(&output.stdout).contains("P5 monotonic-reads"));
+    assert!(output.stderr.is_empty());
+}
+
+#[test]
+fn usage_errors_are_one_line_with_a_hint() {
+    let directory = TempDir::new("usage");
+    let good = directory.file("good.jsonl", valid());
+    assert_rejected("an unknown flag", &run(&["--jsno"], &[&good]), "--json");
+    assert_rejected("nothing to do", &run(&[], &[]), "zkcheck FILE");
+    assert_rejected(
+        "a contradiction",
+        &run(&["--open", "--closed"], &[&good]),
+        "--closed",
+    );
+    let two = run(&["--reduce", "out"], &[&good, &good]);
+    assert_rejected("one output for two", &two, "--reduce");
+    let bad = directory.file("bad.jsonl", invalid());
+    let nowhere = directory.0.join("no").join("such").join("directory");
+    let output = run(&["--html", nowhere.to_str().unwrap()], &[&bad]);
+    assert_rejected("an unwritable output", &output, "directory");
+}
+
+#[test]
+fn violation_is_explained_reduced_and_rendered() {
+    let directory = TempDir::new("explain");
+    let bad = directory.file("bad.jsonl", invalid());
+    let (small, page) = (
+        directory.0.join("small.jsonl"),
+        directory.0.join("page.html"),
+    );
+    let arguments = [
+        "--reduce",
+        small.to_str().unwrap(),
+        "--html",
+        page.to_str().unwrap(),
+    ];
+    let output = run(&arguments, &[&bad]);
+    assert_eq!(output.status.code(), Some(1));
+    let printed = text(&output.stdout);
+    for word in [
+        "P5 monotonic-reads",
+        "evidence",
+        "zxid 0x9",
+        "zxid 0x8",
+        "reduced",
+    ] {
+        assert!(printed.contains(word), "{word}: {printed}");
+    }
+    assert_eq!(run(&[], &[&small]).status.code(), Some(1));
+    assert!(
+        fs::read_to_string(&page)
+            .unwrap()
+            .contains("monotonic-reads")
+    );
+    let object = run(&["--json", "--explain"], &[&bad]);
+    let object: serde_json::Value = serde_json::from_slice(&object.stdout).unwrap();
+    assert_eq!(object["reduced"]["story"].as_array().unwrap().len(), 2);
+    assert_eq!(object["evidence"][1]["zxid"], 8);
+}
+
+#[test]
+fn third_party_violation_is_explained_reduced_and_rendered() {
+    let directory = TempDir::new("third-party");
+    let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/FORMATS.md");
+    let formats = fs::read_to_string(formats).unwrap();
+    for (kind, ending) in [("tsv", "tsv"), ("edn", "edn"), ("log", "tsv")] {
+        let bad = directory.file(kind, block(&formats, &format!("{kind} invalid")));
+        let small = directory.0.join(format!("small.{ending}"));
+        let page = directory.0.join("page.html");
+        let arguments = [
+            "--reduce",
+            small.to_str().unwrap(),
+            "--html",
+            page.to_str().unwrap(),
+        ];
+        let output = run(&arguments, &[&bad]);
+        assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
+        let printed = text(&output.stdout);
+        for word in [
+            "invalid: linearizability (model ",
+            "evidence",
+            "before",
+            "reduced",
+        ] {
+            assert!(printed.contains(word), "{word}: {printed}");
+        }
+        let object = run(&["--json", "--explain"], &[&small]);
+        assert_eq!(object.status.code(), Some(1), "{printed}");
+        let object: serde_json::Value = serde_json::from_slice(&object.stdout).unwrap();
+        assert_eq!(object["reduced"]["minimal"], true);
+        assert!(object["evidence"][0]["line"].is_u64(), "{object}");
+        assert!(
+            fs::read_to_string(&page)
+                .unwrap()
+                .contains("linearizability")
+        );
+    }
+}
+
+#[test]
+fn closed_standard_output_does_not_panic() {
+    let directory = TempDir::new("pipe");
+    let bad = directory.file("bad.jsonl", invalid());
+    let mut child = zkcheck()
+        .arg(&bad)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    drop(child.stdout.take());
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
+    assert!(output.stderr.is_empty());
+}
+
+#[test]
+fn help_covers_examples_exit_codes_and_options() {
+    let help = text(&run(&["--help"], &[]).stdout);
+    for word in [
+        "Examples",
+        "Exit code",
+        "--explain",
+        "--reduce",
+        "--html",
+        "zkcheck -",
+    ] {
+        assert!(help.contains(word), "{word}");
+    }
+    let properties = text(&run(&["properties"], &[]).stdout);
+    assert_eq!(properties.lines().count(), 20);
+}
+
+/// Returns the first fenced code block of the given kind in a document.
+fn block<'a>(document: &'a str, kind: &str) -> &'a str {
+    let (_, rest) = document.split_once(&format!("```{kind}\n")).unwrap();
+    rest.split_once("```").unwrap().0
+}
+
+#[test]
+fn guide_matches_the_actual_output() {
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/CHECKER.md");
+    let guide = fs::read_to_string(guide).unwrap();
+    let directory = TempDir::new("guide");
+    directory.file("lost.jsonl", block(&guide, "jsonl"));
+    directory.file("stale.tsv", block(&guide, "tsv"));
+    let printed = |file: &str| {
+        let mut run = zkcheck();
+        let run = run.args(["--explain", file]).current_dir(&directory.0);
+        text(&run.output().unwrap().stdout)
+    };
+    let (_, after) = guide.split_once("```tsv").unwrap();
+    assert_eq!(printed("lost.jsonl"), block(&guide, "text"));
+    assert_eq!(printed("stale.tsv"), block(after, "text"));
+    for line in text(&run(&["properties"], &[]).stdout).lines() {
+        let mut words = line.split_whitespace();
+        let (code, name) = (words.next().unwrap(), words.next().unwrap());
+        assert!(guide.contains(&format!("| {code} | {name} |")), "{line}");
+    }
+}
+
+#[test]
+fn history_without_a_response_is_unknown() {
+    let registers = b"# client\tcall\treturn\tf\tkey\targ1\targ2\tout\tzxid\n";
+    for empty in [lines(&[HEADER]), lines(&[HEADER, REQUEST])] {
+        for bytes in [empty.as_bytes(), registers] {
+            let output = fed(&[], bytes);
+            let said = text(&output.stdout);
+            assert_eq!(output.status.code(), Some(3), "{said}");
+            assert!(said.contains("nothing was checked"), "{said}");
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests of `zkcheck`.
+
+mod command;
+mod inputs;
+mod logs;
+mod third_party;

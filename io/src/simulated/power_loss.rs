@@ -1,0 +1,285 @@
+//! The effect of a power loss on unsynced data (rows D2, D3, D4, D9).
+//!
+//! Each pending write is kept, dropped, or torn at sector boundaries. A dropped write may still
+//! have extended the file, with zeros or random bytes. Truncations are kept or dropped. Directory
+//! changes are either kept or dropped individually, or a prefix of them is kept, as with a journal.
+//! Synced data never changes. Everything that survives is durable.
+
+use super::key::Key;
+use super::store::{Change, Error, Inode, SECTOR_BYTES, Store, put};
+use std::ops::Range;
+
+/// One in this many sectors that were allocated but never written contains random bytes.
+const GARBAGE_IN: u64 = 8;
+
+/// What happens to a pending change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Survival {
+    Kept,
+    Dropped,
+    /// Dropped, but the file is as long as if it had been kept.
+    LengthOnly,
+    Torn,
+}
+
+fn survival(key: Key) -> Survival {
+    match key.below(8) {
+        0..=2 => Survival::Kept,
+        3..=4 => Survival::Dropped,
+        5 => Survival::LengthOnly,
+        _ => Survival::Torn,
+    }
+}
+
+impl Store {
+    /// Simulates a power loss. Returns a description of each lost change.
+    pub fn lose_power(&mut self, key: Key) -> Vec<String> {
+        let mut lost = self.lose_names(key.and(1));
+        for (number, file) in &mut self.inodes {
+            let changes = file.lose_changes(key.and(2).and(*number));
+            let name = self.names.iter().find(|(_, inode)| *inode == number);
+            match (changes, name) {
+                (0, _) | (_, None) => {}
+                (1, Some((name, _))) => lost.push(format!("a write to `{name}`")),
+                (_, Some((name, _))) => lost.push(format!("{changes} writes to `{name}`")),
+            }
+        }
+        self.restart();
+        lost
+    }
+
+    /// Simulates a power loss after the disk has persisted all pending changes.
+    pub fn keep_unsynced(&mut self) {
+        for file in self.inodes.values_mut() {
+            file.sync();
+        }
+        self.sync_dir();
+        self.restart();
+    }
+
+    /// Simulates a power loss that drops all unsynced changes.
+    pub fn lose_unsynced(&mut self) {
+        self.name_changes.clear();
+        for file in self.inodes.values_mut() {
+            file.pending.clear();
+        }
+        self.restart();
+    }
+
+    /// Simulates a failed sync (row D5) that has persisted only some sectors. Afterwards no change
+    /// is pending, and the visible bytes are unchanged.
+    pub fn sync_torn(&mut self, name: &str, key: Key) -> Result<(), Error> {
+        self.file_mut(name)?.lose_changes(key);
+        Ok(())
+    }
+
+    /// Resets the visible state to the durable state.
+    fn restart(&mut self) {
+        for file in self.inodes.values_mut() {
+            file.live.clone_from(&file.durable);
+        }
+        self.names.clone_from(&self.durable_names);
+        self.collect();
+    }
+
+    fn lose_names(&mut self, key: Key) -> Vec<String> {
+        let mut lost = Vec::new();
+        let as_journal = key.chance(500);
+        let kept_first = key.and(1).upto(self.name_changes.len() as u64);
+        for (nth, change) in (0..).zip(self.name_changes.drain(..)) {
+            let kept = if as_journal {
+                nth < kept_first
+            } else {
+                key.and(2).and(nth).chance(500)
+            };
+            if kept {
+                change.apply(&mut self.durable_names)
+            } else {
+                lost.push(change.to_string())
+            }
+        }
+        lost
+    }
+}
+
+impl Inode {
+    /// Keeps, drops or tears each pending change. Returns the number of changes not fully kept.
+    fn lose_changes(&mut self, key: Key) -> usize {
+        let durable = &mut self.durable;
+        let mut lost = 0;
+        for (nth, change) in (0..).zip(self.pending.drain(..)) {
+            let key = key.and(nth);
+            let survival = survival(key);
+            lost += usize::from(survival != Survival::Kept);
+            match (&change, survival) {
+                (_, Survival::Kept) => change.apply(durable),
+                (_, Survival::Dropped)
+                | (Change::Truncate { .. }, Survival::LengthOnly | Survival::Torn) => {}
+                (Change::Write { offset, data }, Survival::LengthOnly) => {
+                    extend(durable, offset + data.len() as u64, key.and(1));
+                }
+                (Change::Write { offset, data }, Survival::Torn) => {
+                    tear(durable, *offset, data, key.and(2));
+                }
+            }
+        }
+        lost
+    }
+}
+
+/// Keeps some sectors of a write.
+fn tear(durable: &mut Vec<u8>, offset: u64, data: &[u8], key: Key) {
+    let mut longest = 0;
+    for (nth, range) in (0..).zip(sectors(offset, data.len() as u64)) {
+        if key.and(nth).chance(500) {
+            let part = (range.start - offset) as usize..(range.end - offset) as usize;
+            extend(durable, range.start, key.and(nth).and(1));
+            put(durable, range.start, &data[part]);
+            longest = range.end;
+        }
+    }
+    if key.chance(300) {
+        extend(
+            durable,
+            longest.max(offset + data.len() as u64),
+            key.and(u64::MAX),
+        );
+    }
+}
+
+/// Extends a file without writing: the new bytes are zeros, or random in some sectors.
+fn extend(durable: &mut Vec<u8>, len: u64, key: Key) {
+    let old = durable.len() as u64;
+    if len <= old {
+        return;
+    }
+    durable.resize(len as usize, 0);
+    for (nth, range) in (0..).zip(sectors(old, len - old)) {
+        let key = key.and(nth);
+        if key.below(GARBAGE_IN) == 0 {
+            garbage(&mut durable[range.start as usize..range.end as usize], key);
+        }
+    }
+}
+
+/// Fills `bytes` with random data.
+pub fn garbage(bytes: &mut [u8], key: Key) {
+    for (nth, part) in (0..).zip(bytes.chunks_mut(8)) {
+        let word = key.and(nth).word().to_le_bytes();
+        part.copy_from_slice(&word[..part.len()]);
+    }
+}
+
+/// Splits a range of a file at sector boundaries.
+fn sectors(offset: u64, len: u64) -> impl Iterator<Item = Range<u64>> {
+    let end = offset + len;
+    let mut start = offset;
+    std::iter::from_fn(move || {
+        let next = (start / SECTOR_BYTES + 1) * SECTOR_BYTES;
+        let range = start..next.min(end);
+        start = range.end;
+        (range.start < range.end).then_some(range)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use std::collections::BTreeSet;
+
+    fn synced() -> Store {
+        let mut store = Store::default();
+        store.create("log").unwrap();
+        store.write("log", 0, Bytes::from(vec![1; 1000])).unwrap();
+        store.sync("log").unwrap();
+        store.sync_dir();
+        store
+    }
+
+    fn cut(store: &Store, seed: u64) -> Store {
+        let mut store = store.clone();
+        store.lose_power(Key::new(seed, "test"));
+        store
+    }
+
+    #[test]
+    fn synced_data_is_never_changed() {
+        let store = synced();
+        for seed in 0..200 {
+            assert_eq!(cut(&store, seed).durable("log"), Some(&[1; 1000][..]));
+        }
+        let mut store = store;
+        store
+            .write("log", 1000, Bytes::from(vec![2; 3000]))
+            .unwrap();
+        for seed in 0..200 {
+            let after = cut(&store, seed);
+            let log = after.durable("log").unwrap();
+            assert!(log.len() >= 1000 && log[..1000] == [1; 1000]);
+            assert_eq!(after.read("log", 0, 9999).unwrap(), log);
+        }
+    }
+
+    #[test]
+    fn unsynced_write_is_kept_dropped_or_torn() {
+        let mut store = synced();
+        store
+            .write("log", 1000, Bytes::from(vec![2; 2000]))
+            .unwrap();
+        let mut seen = BTreeSet::new();
+        for seed in 0..300 {
+            let after = cut(&store, seed);
+            let tail = &after.durable("log").unwrap()[1000..];
+            let twos = tail.iter().filter(|byte| **byte == 2).count();
+            let zeroes = tail.iter().filter(|byte| **byte == 0).count();
+            seen.insert(match (tail.len(), twos, zeroes) {
+                (0, ..) => "dropped",
+                (2000, 2000, _) => "kept",
+                (2000, 0, 2000) => "zeroes",
+                (_, twos, zeroes) if twos > 0 && zeroes > 0 => "torn",
+                _ => "other",
+            });
+        }
+        let all = ["dropped", "kept", "other", "torn", "zeroes"];
+        assert_eq!(seen, all.into_iter().collect());
+    }
+
+    #[test]
+    fn later_write_may_survive_an_earlier_one() {
+        let mut store = synced();
+        store.write("log", 1024, Bytes::from(vec![2; 512])).unwrap();
+        store.write("log", 1536, Bytes::from(vec![3; 512])).unwrap();
+        let reordered = (0..300).any(|seed| {
+            let after = cut(&store, seed);
+            let log = after.durable("log").unwrap();
+            log.len() == 2048 && log[1024..1536] == [0; 512] && log[1536..] == [3; 512]
+        });
+        assert!(reordered);
+    }
+
+    #[test]
+    fn unsynced_rename_may_survive_without_its_data() {
+        let mut store = synced();
+        store.create("tmp").unwrap();
+        store.write("tmp", 0, Bytes::from(vec![4; 100])).unwrap();
+        store.rename("tmp", "snap").unwrap();
+        let mut seen = BTreeSet::new();
+        for seed in 0..300 {
+            let after = cut(&store, seed);
+            let whole = |name: &str| after.durable(name).map(|bytes| bytes == [4; 100]);
+            seen.insert((whole("tmp"), whole("snap")));
+        }
+        assert!(seen.contains(&(None, Some(false))), "name before data");
+        assert!(seen.contains(&(None, Some(true))), "both");
+        assert!(seen.contains(&(Some(true), None)), "rename lost");
+        assert!(seen.contains(&(None, None)), "all lost");
+    }
+
+    #[test]
+    fn writes_are_split_at_sector_boundaries() {
+        let cuts: Vec<_> = sectors(500, 600).collect();
+        assert_eq!(cuts, [500..512, 512..1024, 1024..1100]);
+        assert_eq!(sectors(512, 0).count(), 0);
+    }
+}

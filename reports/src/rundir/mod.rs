@@ -1,0 +1,211 @@
+//! The run directory: everything needed to replay a run, check it again and report on it.
+//!
+//! | file | content | type |
+//! |---|---|---|
+//! | `version` | the version of this layout | |
+//! | `scenario.toml` | the complete scenario with its plan | [`Cluster`], [`Timing`], [`Phases`]; the rest is known to the simulator only |
+//! | `outcome.json` | the outcome, one JSON object | [`Outcome`] |
+//! | `revision` | the commit and a hash of the binary that wrote the directory | |
+//! | `history.jsonl` | what clients observed, in a format that the system under test defines | |
+//! | `events.jsonl` | what servers reported, one JSON object per line | [`ServerEvent`] |
+//! | `trace.log` | the event log of the simulator, in fixed columns | [`TraceEvent`] |
+//! | `explanation.txt` | only for an invalid history: the violation in detail | |
+//! | `reduced.jsonl` | only for an invalid history: a smaller history with the same violation | |
+//!
+//! Directories written by older versions remain readable: a new field has a default, a renamed
+//! field has an alias, and an event of an unknown kind becomes [`Event::Other`]. Any other change
+//! requires a new [`VERSION`].
+//!
+//! An error is one line with the file name and, if applicable, the line number. A truncated file is
+//! an error.
+
+mod event;
+mod outcome;
+mod scenario;
+mod trace;
+
+pub use event::{DiskCondition, Event, Role, ServerEvent, Zxid};
+pub use outcome::{HALTED, Ops, Outcome, Verdict, counted, counts, mask_numbers};
+pub use scenario::{Cluster, Phases, Timing};
+pub use trace::{TraceDetail, TraceEvent, TraceKind, millionths};
+
+use serde::de::DeserializeOwned;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+pub const VERSION: u32 = 1;
+
+pub const VERSION_FILE: &str = "version";
+pub const SCENARIO: &str = "scenario.toml";
+pub const OUTCOME: &str = "outcome.json";
+pub const REVISION: &str = "revision";
+pub const HISTORY: &str = "history.jsonl";
+pub const EVENTS: &str = "events.jsonl";
+pub const TRACE: &str = "trace.log";
+pub const EXPLANATION: &str = "explanation.txt";
+pub const REDUCED: &str = "reduced.jsonl";
+pub const FILES: [&str; 9] = [
+    VERSION_FILE,
+    SCENARIO,
+    OUTCOME,
+    REVISION,
+    HISTORY,
+    EVENTS,
+    TRACE,
+    EXPLANATION,
+    REDUCED,
+];
+
+/// Larger files are rejected.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{}: {reason}", path.display())]
+    File { path: PathBuf, reason: String },
+    #[error("{}: line {line}: {reason}", path.display())]
+    Line {
+        path: PathBuf,
+        /// The line number, starting at 1.
+        line: usize,
+        reason: String,
+    },
+}
+
+impl Error {
+    pub fn file(path: &Path, reason: impl ToString) -> Error {
+        Error::File {
+            path: path.to_path_buf(),
+            reason: one_line(&reason.to_string()),
+        }
+    }
+}
+
+/// A run directory of the current [`VERSION`]. Its files are read on demand.
+#[derive(Clone, Debug)]
+pub struct RunDir(PathBuf);
+
+impl RunDir {
+    pub fn open(path: &Path) -> Result<RunDir, Error> {
+        let dir = RunDir(path.to_path_buf());
+        let file = dir.file(VERSION_FILE)?;
+        let found = String::from_utf8_lossy(&file.bytes);
+        if found.trim() != VERSION.to_string() {
+            let shown: String = found.trim().chars().take(20).collect();
+            let reason =
+                format!("version {shown:?} is not supported; this tool reads version {VERSION}");
+            return Err(file.malformed(1, reason));
+        }
+        Ok(dir)
+    }
+
+    pub fn file(&self, name: &str) -> Result<File, Error> {
+        let path = self.0.join(name);
+        let length = fs::metadata(&path).map_err(|error| Error::file(&path, error))?;
+        if length.len() > FILE_BYTES_MAX {
+            let reason = format!("larger than {FILE_BYTES_MAX} bytes");
+            return Err(Error::file(&path, reason));
+        }
+        let bytes = fs::read(&path).map_err(|error| Error::file(&path, error))?;
+        Ok(File { path, bytes })
+    }
+
+    /// Reads the part of the scenario that `T` has fields for.
+    pub fn scenario<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        let file = self.file(SCENARIO)?;
+        let text = file.text()?;
+        toml::from_str(text).map_err(|error| {
+            let at = error.span().map_or(0, |span| span.start).min(text.len());
+            file.malformed(line_of(&text.as_bytes()[..at]), error.message())
+        })
+    }
+
+    pub fn outcome(&self) -> Result<Outcome, Error> {
+        let file = self.file(OUTCOME)?;
+        let outcome = serde_json::from_slice(&file.bytes);
+        outcome.map_err(|error| file.malformed(error.line().max(1), plain(&error)))
+    }
+
+    /// Returns the revision, or `unknown` for an old directory without that file.
+    pub fn revision(&self) -> String {
+        let file = self.file(REVISION);
+        file.map_or("unknown".into(), |file| {
+            String::from_utf8_lossy(&file.bytes).trim().to_string()
+        })
+    }
+
+    /// Reads the events that servers reported, one per line.
+    pub fn events(&self) -> Result<Vec<ServerEvent>, Error> {
+        self.file(EVENTS)?
+            .parse_lines(|line| serde_json::from_str(line).map_err(|error| plain(&error)))
+    }
+
+    /// Reads the trace of the simulated world, skipping the optional comment about dropped lines.
+    pub fn trace(&self) -> Result<Vec<TraceEvent>, Error> {
+        let lines = self.file(TRACE)?.parse_lines(|line| {
+            let comment = line.starts_with('#');
+            (!comment).then(|| line.parse()).transpose()
+        })?;
+        Ok(lines.into_iter().flatten().collect())
+    }
+
+    /// Returns the checker's explanation if the history is invalid.
+    pub fn explanation(&self) -> Option<String> {
+        let file = self.file(EXPLANATION).ok()?;
+        Some(String::from_utf8_lossy(&file.bytes).into_owned())
+    }
+}
+
+/// The path and contents of a file.
+#[derive(Debug)]
+pub struct File {
+    pub path: PathBuf,
+    pub bytes: Vec<u8>,
+}
+
+impl File {
+    pub fn text(&self) -> Result<&str, Error> {
+        std::str::from_utf8(&self.bytes).map_err(|error| {
+            let head = &self.bytes[..error.valid_up_to()];
+            self.malformed(line_of(head), "invalid UTF-8")
+        })
+    }
+
+    pub fn malformed(&self, line: usize, reason: impl ToString) -> Error {
+        Error::Line {
+            path: self.path.clone(),
+            line,
+            reason: one_line(&reason.to_string()),
+        }
+    }
+
+    /// Parses every line. An unterminated last line is an error.
+    pub fn parse_lines<T>(
+        &self,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> Result<Vec<T>, Error> {
+        let text = self.text()?;
+        let lines = text.split_inclusive('\n').enumerate().map(|(index, line)| {
+            let whole = line.strip_suffix('\n');
+            let whole = whole.ok_or_else(|| "truncated: the last line has no newline".to_string());
+            whole
+                .and_then(&parse)
+                .map_err(|reason| self.malformed(index + 1, reason))
+        });
+        lines.collect()
+    }
+}
+
+fn line_of(head: &[u8]) -> usize {
+    head.iter().filter(|byte| **byte == b'\n').count() + 1
+}
+
+/// Removes "at line 1 column n", which would be mistaken for a line of the file.
+fn plain(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    text.split(" at line ").next().unwrap_or(&text).to_string()
+}
+
+fn one_line(text: &str) -> String {
+    text.replace(['\n', '\r'], " ")
+}

@@ -1,0 +1,113 @@
+//! What reports need to know about the system under test: how to read its client history, and what
+//! its properties mean.
+
+use crate::rundir::{Error, File};
+
+/// Interprets the parts of a run directory whose format the system under test defines.
+pub trait Interpreter {
+    /// Parses `history.jsonl`. The records are in the order of observation.
+    fn history(&self, file: &File) -> Result<Vec<ClientRecord>, Error>;
+
+    /// Describes a property that a verdict names. Returns `None` for an unknown name, such as one
+    /// from another version.
+    fn meaning(&self, property: &str) -> Option<Meaning>;
+}
+
+/// The interpreter for a system that records no history and has no properties of its own.
+pub struct Generic;
+
+impl Interpreter for Generic {
+    fn history(&self, _: &File) -> Result<Vec<ClientRecord>, Error> {
+        Ok(Vec::new())
+    }
+
+    fn meaning(&self, property: &str) -> Option<Meaning> {
+        let (requires, usual_cause) = match property {
+            "panic" => ("no process panics", "a failed assertion"),
+            "determinism" => (
+                "a scenario always produces the same run",
+                "a source of randomness or time outside of the simulated world",
+            ),
+            _ => return None,
+        };
+        Some(Meaning {
+            requires,
+            usual_cause: Some(usual_cause),
+        })
+    }
+}
+
+/// What a property requires and, if known, the usual cause of a violation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Meaning {
+    pub requires: &'static str,
+    pub usual_cause: Option<&'static str>,
+}
+
+/// Something that a client sent or received.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(serde::Deserialize))]
+pub struct ClientRecord {
+    /// The number of the client.
+    pub process: u32,
+    /// Nanoseconds since the start of the run.
+    pub time: u64,
+    /// The server of the client's connection, if known.
+    pub server: Option<u32>,
+    pub kind: RecordKind,
+    /// A one-line description. A verdict cites the record as `process P at T s: TEXT`.
+    pub text: String,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(test, derive(serde::Deserialize))]
+pub enum RecordKind {
+    /// The client sent a request.
+    Invoke {
+        /// Unique among the client's pending requests.
+        id: i32,
+        /// The kind of request, such as `create`.
+        name: String,
+        /// The class of the request, such as `writes`.
+        class: String,
+    },
+    /// The client received the response to a request, or abandoned the request.
+    Complete {
+        id: i32,
+        completion: Completion,
+    },
+    /// The client attached to a new or existing session.
+    Connected {
+        session: i64,
+    },
+    Disconnected,
+    /// The client learned that its session has expired.
+    Expired,
+    /// The client abandoned its session without closing it.
+    Abandoned,
+    /// A notification arrived.
+    Notified,
+    /// The faults have ended, and the final reads begin.
+    Final,
+    Other,
+}
+
+/// The result of an operation.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[cfg_attr(test, derive(serde::Deserialize))]
+pub enum Completion {
+    Ok,
+    Failed,
+    Unknown,
+}
+
+impl Completion {
+    /// Returns the display name, which is also the name of the result's colour in the stylesheet.
+    pub fn name(self) -> &'static str {
+        match self {
+            Completion::Ok => "ok",
+            Completion::Failed => "failed",
+            Completion::Unknown => "unknown",
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! The `report` command.
+//!
+//! Reporting on a run exits with code 0 once the report is written, regardless of the verdict. Any
+//! command exits with code 2 and one line on standard error if a file cannot be read or written.
+
+use clap::{Args, Parser, Subcommand};
+use gamekeeper_reports::cli::{RunArguments, print};
+use gamekeeper_reports::diff::Difference;
+use gamekeeper_reports::sweep::merge;
+use gamekeeper_reports::{ci, nights};
+use gamekeeper_sim::Gamekeeper;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// Summarise a simulator run directory, or the results of sweeps.
+#[derive(Parser)]
+#[command(name = "report", version)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+struct Cli {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    run: Option<RunArguments>,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Merge and summarise the results of several sweeps, or of all shards of one sweep.
+    ///
+    /// Exit code: 1 if a run found a violation that is not listed as known, 3 if a run was
+    /// undecided, tested nothing or is missing, and 0 otherwise.
+    Merge(MergeArguments),
+    /// Compare two sweeps: list new failures, and runs whose fingerprint or verdict changed.
+    ///
+    /// Exit code: 0 if there are no differences, and 1 otherwise.
+    Diff {
+        /// The results of `sim sweep`: a file or a directory.
+        old: PathBuf,
+        new: PathBuf,
+        /// Print one JSON object instead of text.
+        #[arg(long)]
+        json: bool,
+    },
+}
+
+#[derive(Args)]
+struct MergeArguments {
+    /// The results of `sim sweep`. Directories are searched recursively.
+    #[arg(required = true, value_name = "FILE|DIR")]
+    paths: Vec<PathBuf>,
+    /// Report when each failure first appeared. FILE holds the failures of earlier nightly runs,
+    /// and this run is added to it.
+    #[arg(long, value_name = "FILE", requires = "night")]
+    history: Option<PathBuf>,
+    /// The name of this nightly run in the history. An entry with the same name is replaced.
+    #[arg(long, value_name = "NAME", requires = "history")]
+    night: Option<String>,
+    /// Accept the known failures listed in FILE, one signature per line, as printed after "1 x". A
+    /// missing file counts as an empty list.
+    #[arg(long, value_name = "FILE")]
+    known: Option<PathBuf>,
+    /// Print one JSON object instead of text.
+    #[arg(long, group = "format")]
+    json: bool,
+    /// Print JUnit XML instead of text, with one test case per failure.
+    #[arg(long, group = "format")]
+    junit: bool,
+    /// Print GitHub Actions annotations instead of text.
+    #[arg(long, group = "format")]
+    github: bool,
+}
+
+fn main() -> ExitCode {
+    let cli = match Cli::try_parse() {
+        Ok(cli) => cli,
+        Err(error) => {
+            let code = if error.use_stderr() { 2 } else { 0 };
+            // A failure to print the error cannot be reported either.
+            let _ = error.print();
+            return ExitCode::from(code);
+        }
+    };
+    let done = match (&cli.command, &cli.run) {
+        (Some(Command::Merge(arguments)), _) => report_merged(arguments),
+        (Some(Command::Diff { old, new, json }), _) => report_difference(old, new, *json),
+        (None, Some(arguments)) => arguments.report(&Gamekeeper::default()).map(|()| 0),
+        (None, None) => Err("no run directory was given (see --help)".into()),
+    };
+    match done {
+        Ok(code) => ExitCode::from(code),
+        Err(reason) => {
+            eprintln!("report: {reason}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn report_merged(arguments: &MergeArguments) -> Result<u8, String> {
+    let mut summary = merge(&arguments.paths, |_| ()).map_err(|error| error.to_string())?;
+    let text = |error: gamekeeper_reports::rundir::Error| error.to_string();
+    let known = arguments.known.as_deref().map(nights::listed);
+    let known = known.transpose().map_err(text)?;
+    let earlier = match (&arguments.history, &arguments.night) {
+        (Some(file), Some(name)) => Some(nights::record(file, summary.night(name)).map_err(text)?),
+        _ => None,
+    };
+    if earlier.is_some() || known.is_some() {
+        summary.compare(&earlier.unwrap_or_default(), &known.unwrap_or_default());
+    }
+    print(&match () {
+        () if arguments.json => format!("{}\n", summary.to_json()),
+        () if arguments.junit => ci::junit(&summary),
+        () if arguments.github => ci::annotations(&summary),
+        () => summary.to_string(),
+    })?;
+    Ok(summary.exit_code())
+}
+
+fn report_difference(old: &Path, new: &Path, json: bool) -> Result<u8, String> {
+    let difference = Difference::between(old, new).map_err(|error| error.to_string())?;
+    print(&if json {
+        let text = serde_json::to_string(&difference).map_err(|error| error.to_string())?;
+        format!("{text}\n")
+    } else {
+        difference.to_string()
+    })?;
+    Ok(difference.exit_code())
+}

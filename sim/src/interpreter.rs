@@ -1,0 +1,121 @@
+//! Translates ZooKeeper histories and Gamekeeper's properties for the reports.
+
+use crate::Gamekeeper;
+use crate::meaning::meaning;
+use gamekeeper_checker::explain::describe;
+use gamekeeper_checker::history::{self, Body, Op, ReadError, Record, SessionEvent};
+use gamekeeper_reports::rundir::{Error, File};
+use gamekeeper_reports::system::{
+    ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
+};
+
+impl Interpreter for Gamekeeper {
+    fn history(&self, file: &File) -> Result<Vec<ClientRecord>, Error> {
+        let history = history::read(file.bytes.as_slice()).map_err(|error| match error {
+            ReadError::Io(error) => Error::file(&file.path, error),
+            ReadError::Line {
+                line,
+                field,
+                reason,
+            } => {
+                let field = field.map(|field| format!("field `{field}`: "));
+                let reason = format!("{}{reason}", field.unwrap_or_default());
+                file.malformed(usize::try_from(line).unwrap_or(usize::MAX), reason)
+            }
+        })?;
+        Ok(history.records.iter().map(client_record).collect())
+    }
+
+    fn meaning(&self, property: &str) -> Option<Meaning> {
+        meaning(property).or_else(|| Generic.meaning(property))
+    }
+}
+
+fn client_record(record: &Record) -> ClientRecord {
+    let complete = |id: &i32, completion| RecordKind::Complete {
+        id: *id,
+        completion,
+    };
+    let kind = match &record.body {
+        Body::Invoke { xid, op, .. } => RecordKind::Invoke {
+            id: *xid,
+            name: op.name().into(),
+            class: class(op).into(),
+        },
+        Body::Return { xid, result, .. } if result.is_ok() => complete(xid, Completion::Ok),
+        Body::Return { xid, .. } => complete(xid, Completion::Failed),
+        Body::Lost { xid } => complete(xid, Completion::Unknown),
+        Body::Notify { .. } => RecordKind::Notified,
+        Body::Session(SessionEvent::Connected { session, .. }) => {
+            RecordKind::Connected { session: *session }
+        }
+        Body::Session(SessionEvent::Disconnected) => RecordKind::Disconnected,
+        Body::Session(SessionEvent::Expired { .. }) => RecordKind::Expired,
+        Body::Session(SessionEvent::Abandoned { .. }) => RecordKind::Abandoned,
+        Body::Session(_) | Body::Ping { .. } => RecordKind::Other,
+        Body::Final => RecordKind::Final,
+    };
+    ClientRecord {
+        process: record.process,
+        time: record.time,
+        server: record.server,
+        kind,
+        text: describe::body(&record.body),
+    }
+}
+
+fn class(op: &Op) -> &'static str {
+    match op {
+        Op::Create { .. }
+        | Op::Delete { .. }
+        | Op::Set { .. }
+        | Op::SetAcl { .. }
+        | Op::Multi { .. }
+        | Op::Close => "writes",
+        Op::Sync { .. } => "syncs",
+        Op::Exists { .. }
+        | Op::Get { .. }
+        | Op::Children { .. }
+        | Op::GetAcl { .. }
+        | Op::Check { .. }
+        | Op::AddWatch { .. }
+        | Op::RemoveWatches { .. } => "reads",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HISTORY: &str = r#"{"type":"header","version":1}
+{"type":"invoke","process":2,"time":1200000000,"server":1,"session":"0x2","xid":1,"f":"exists","path":"/b"}
+{"type":"fail","process":2,"time":1300000000,"server":1,"xid":1,"zxid":4294967297,"error":"NoNode"}
+"#;
+
+    fn read(text: &str) -> Result<Vec<ClientRecord>, Error> {
+        Gamekeeper::default().history(&File {
+            path: "history.jsonl".into(),
+            bytes: text.into(),
+        })
+    }
+
+    #[test]
+    fn records_have_the_text_that_a_verdict_cites() {
+        let records = read(HISTORY).unwrap();
+        let (id, completion) = (1, Completion::Failed);
+        let (name, class) = ("exists".into(), "reads".into());
+        assert_eq!(records[0].kind, RecordKind::Invoke { id, name, class });
+        assert_eq!(records[1].kind, RecordKind::Complete { id, completion });
+        let history = history::read(HISTORY.as_bytes()).unwrap();
+        assert_eq!(
+            gamekeeper_checker::describe(&history.records[0]),
+            format!("process 2 at 1.200000 s: {}", records[0].text)
+        );
+    }
+
+    #[test]
+    fn empty_history_is_an_error_with_file_and_line() {
+        let error = read("").unwrap_err().to_string();
+        assert!(error.starts_with("history.jsonl: line 1: "), "{error}");
+    }
+}

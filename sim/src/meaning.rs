@@ -1,0 +1,82 @@
+//! Describes what each property and invariant requires, and the usual causes of a violation.
+
+use gamekeeper_checker::Property;
+use gamekeeper_reports::system::Meaning;
+
+/// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
+/// property in Zab's TLA+ specification.
+#[rustfmt::skip]
+const INVARIANTS: [(&str, &str, &str); 37] = [
+    ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
+    ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
+    ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
+    ("TotalOrder", "every process delivers each transaction once, in zxid order", "a transaction that was delivered twice or late"),
+    ("Integrity", "every delivered transaction was proposed by a leader", "data corruption on disk or in transit"),
+    ("LocalPrimaryOrder", "only one process proposes in an epoch, with counters from 1 without a gap", "a leader that keeps proposing after it has lost its epoch"),
+    ("GlobalPrimaryOrder", "a transaction of an old epoch is delivered only if the next leader has it", "a deposed leader that still commits"),
+    ("PrimaryIntegrity", "a new leader has every previously delivered transaction", "an election that ignores the log, or a server that reports a longer history than it has on disk"),
+    ("DurableAck", "every transaction that a server acknowledged is on its disk after every restart", "an acknowledgement sent before the fsync"),
+    ("AckedLogIsDurable", "every transaction that a server acknowledges would survive a power failure at that moment", "an acknowledgement sent before the fsync, or for an entry that was never written"),
+    ("CommittedLogIsDurable", "when a transaction is first delivered, a quorum of the replicas in the leader's configuration has it on disk", "a commit with too few acknowledgements, or with those of another incarnation"),
+    ("EstablishedQuorum", "a quorum of the replicas in a new leader's configuration has its epoch on disk", "NEWLEADER acknowledged before the epoch is durable, or a corrupt server that counts itself"),
+    ("EpochHasHistory", "a replica stores a current epoch only when it holds that epoch's history durably", "NEWLEADER sent to a non-voter that has only the committed entries"),
+    ("ConfigurationInLog", "a server uses the last configuration in its own log", "a configuration that survived a truncation, or one taken from zoo.cfg"),
+    ("CommittedIsKept", "a committed entry is never truncated or replaced by an older snapshot", "a leader that was elected without the committed history"),
+    ("EnsembleIsolation", "a replica accepts no epoch and no data from another ensemble", "a handshake that does not compare ensemble ids"),
+    ("SingleEnsemble", "no second ensemble is bootstrapped beside a reachable one that lists the server", "an empty server that trusts a stale zoo.cfg"),
+    ("CopyIsolation", "a restored copy with its own zoo.cfg and the original never dial each other, and a server that inherits an address of another deployment does not join it", "addresses from the log that override those of zoo.cfg"),
+    ("NoFalseDuplicate", "a server is rejected as a duplicate only if a second process of its deployment has its id", "a server of another deployment that was trusted because it responded at a member's old address"),
+    ("ReconfigReply", "every reconfig request gets its own reply, which says whether it took effect", "a request that was resent, or a reply matched to another write"),
+    ("ExplainedDamage", "a server reports corruption only after a fault has corrupted its disk", "a failed fsync that was ignored, or a directory entry that was not synced"),
+    ("TreeDigest", "all trees and session tables are equal after the same zxid", "a transaction whose result depends on the server, or an incomplete snapshot"),
+    ("MonotonicEpochs", "the epochs on a disk never decrease", "an epoch that was not written"),
+    ("Protocol", "no server or client receives a message or response that the protocol does not allow in its current state", "a message sent twice, too early, or to the wrong role; a response sent without validation"),
+    ("Liveness", "a healthy quorum has a leader that commits, and its clients receive responses", "a message or a request that was dropped, or a timer that was not set"),
+    ("RequestOrder", "the writes of a connection take effect in order, and none is skipped", "a request that was dropped when its client disconnected or the leader changed"),
+    ("Expiry", "state owned by a session ends with the session, and a TTL node ends with its TTL", "a session that is kept alive by something other than its client, or an expiry scan that stopped"),
+    ("liveness", "once the faults have ended, a write commits and all trees become equal", "a server that waits for an event that never occurs"),
+    ("BoundedWork", "a server handles a bounded number of inputs per second", "a timer that is always due"),
+    ("BoundedDelay", "no client waits long while the server processes the requests of other clients", "an unbounded time slice"),
+    ("SessionLease", "no server serves a session after its expiry is committed", "a lease that was renewed without a quorum"),
+    ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
+    ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit", "a disk timeout that another event restarts"),
+    ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
+    ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
+    ("BoundedDisk", "the files on a disk stay within their bounds", "old logs or snapshots that are not deleted"),
+    ("recorder", "the recorded history is one that clients can observe", "a bug in the recorder, not in the servers"),
+];
+
+/// Returns what the property requires and, if known, the usual cause of a violation. Returns `None`
+/// for an unknown name, such as one from another version.
+pub fn meaning(property: &str) -> Option<Meaning> {
+    let code = property.split(' ').next();
+    let known = Property::ALL
+        .iter()
+        .find(|known| Some(known.code()) == code);
+    let invariant = INVARIANTS.iter().find(|(name, ..)| *name == property);
+    match (known, invariant) {
+        (Some(known), _) => Some(Meaning {
+            requires: known.demands(),
+            usual_cause: None,
+        }),
+        (None, Some((_, requires, cause))) => Some(Meaning {
+            requires,
+            usual_cause: Some(cause),
+        }),
+        (None, None) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn properties_and_invariants_have_a_meaning() {
+        let property = meaning("P5 monotonic-reads").unwrap();
+        assert!(property.requires.contains("never sees an older state"));
+        assert_eq!(property.usual_cause, None);
+        assert!(meaning("Agreement").unwrap().usual_cause.is_some());
+        assert_eq!(meaning("of next year"), None);
+    }
+}

@@ -1,0 +1,104 @@
+//! Checks the dependencies between the crates of the workspace against `docs/ARCHITECTURE.md`.
+
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// The top-level directories, from the bottom layer to the top layer.
+const LAYERS: [&str; 10] = [
+    "io", "runtime", "protocol", "core", "client", "server", "checker", "reports", "sim", "cli",
+];
+
+/// The direct dependencies of each crate, including those of its tests. A crate is identified by
+/// its directory.
+struct Workspace(BTreeMap<String, BTreeSet<String>>);
+
+#[derive(Deserialize)]
+struct Metadata {
+    workspace_root: PathBuf,
+    packages: Vec<Package>,
+}
+
+#[derive(Deserialize)]
+struct Package {
+    manifest_path: PathBuf,
+    dependencies: Vec<Dependency>,
+}
+
+#[derive(Deserialize)]
+struct Dependency {
+    /// `None` for a crate from a registry.
+    path: Option<PathBuf>,
+}
+
+impl Workspace {
+    fn read() -> Workspace {
+        let output = Command::new(env!("CARGO"))
+            .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
+            .current_dir(env!("CARGO_MANIFEST_DIR"))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{output:?}");
+        let metadata: Metadata = serde_json::from_slice(&output.stdout).unwrap();
+        let directory = |path: &Path| {
+            let relative = path.strip_prefix(&metadata.workspace_root).unwrap();
+            relative.display().to_string()
+        };
+        let crates = metadata.packages.iter().map(|package| {
+            let paths = package
+                .dependencies
+                .iter()
+                .filter_map(|d| d.path.as_deref());
+            let name = directory(package.manifest_path.parent().unwrap());
+            (name, paths.map(directory).collect())
+        });
+        Workspace(crates.collect())
+    }
+
+    /// Asserts that `user` depends, directly or indirectly, on no crate outside `allowed`.
+    fn assert_uses_only(&self, user: &str, allowed: &[&str]) {
+        for used in &self.0[user] {
+            assert!(
+                allowed.contains(&used.as_str()),
+                "{user} depends on {used}, which is not in {allowed:?}"
+            );
+            self.assert_uses_only(used, allowed);
+        }
+    }
+}
+
+fn layer(directory: &str) -> usize {
+    let top = directory.split('/').next();
+    let layer = LAYERS.iter().position(|layer| Some(*layer) == top);
+    layer.unwrap_or_else(|| panic!("{directory} is in no layer"))
+}
+
+#[test]
+fn no_dependency_points_upward() {
+    for (user, dependencies) in &Workspace::read().0 {
+        for used in dependencies {
+            assert!(layer(used) <= layer(user), "{user} depends on {used}");
+        }
+    }
+}
+
+#[test]
+fn general_simulator_depends_on_no_zookeeper_crate() {
+    let general = ["io", "runtime", "reports", "sim/world"];
+    Workspace::read().assert_uses_only("sim/runner", &general);
+}
+
+#[test]
+fn client_and_tokio_runtime_do_not_depend_on_the_server() {
+    let workspace = Workspace::read();
+    workspace.assert_uses_only("client", &["io", "runtime", "runtime/tokio", "protocol"]);
+    workspace.assert_uses_only("runtime/tokio", &["io", "runtime"]);
+}
+
+#[test]
+fn checker_shares_no_code_with_the_server() {
+    let workspace = Workspace::read();
+    workspace.assert_uses_only("checker", &[]);
+    workspace.assert_uses_only("checker/linearizability", &[]);
+}

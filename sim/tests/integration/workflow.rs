@@ -1,0 +1,125 @@
+//! Runs the last script of `.github/workflows/sweep.yml` over a series of nightly runs, as a GitHub
+//! runner would.
+
+use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
+use gamekeeper_reports::rundir::{Outcome, Verdict};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const BUG: &str = "P5: went back";
+
+/// A runner's working directory. Only the cache persists between nightly runs.
+struct Runner(PathBuf);
+
+impl Runner {
+    fn new() -> Runner {
+        let name = format!("gamekeeper-workflow-{}", std::process::id());
+        let runner = Runner(std::env::temp_dir().join(name));
+        fs::create_dir_all(&runner.0).unwrap();
+        runner
+    }
+
+    /// Simulates a nightly sweep of two seeds. `valid` has one entry per completed run: `true` if
+    /// it was valid, and `false` if it hit the bug.
+    fn night(&self, number: u32, valid: &[bool], listed: &str) -> (i32, String) {
+        let path = |name: &str| self.0.join(name);
+        let _ = fs::remove_dir_all(path("results"));
+        if !valid.is_empty() {
+            results(&path("results"), valid);
+        }
+        fs::create_dir_all(path("ci")).unwrap();
+        fs::write(path("ci/known-failures.txt"), listed).unwrap();
+        let binary = Path::new(env!("CARGO_BIN_EXE_report"));
+        let packed = Command::new("tar")
+            .args(["-cf", "binaries.tar", "ci/known-failures.txt", "-C"])
+            .args([binary.parent().unwrap(), Path::new("report")])
+            .current_dir(&self.0)
+            .status();
+        assert!(packed.unwrap().success());
+        fs::remove_dir_all(path("ci")).unwrap();
+        fs::write(path("summary"), "").unwrap();
+        let done = Command::new("bash")
+            .args(["--noprofile", "--norc", "-eo", "pipefail", "-c"])
+            .arg(last_script())
+            .current_dir(&self.0)
+            .env("GITHUB_RUN_NUMBER", number.to_string())
+            .env("GITHUB_STEP_SUMMARY", path("summary"))
+            .output()
+            .unwrap();
+        let summary = fs::read_to_string(path("summary")).unwrap();
+        (done.status.code().unwrap(), summary)
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        // The directory is temporary, so a failure to remove it is harmless.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn results(dir: &Path, valid: &[bool]) {
+    let sweep = Sweep::new("sim sweep".into(), "abc", (0, 2), (0, 1));
+    let mut writer = ResultsWriter::open(dir, &sweep, false, |_| ()).unwrap();
+    for (seed, valid) in (0..).zip(valid) {
+        let verdict = match valid {
+            true => Verdict::Valid,
+            false => Verdict::invalid("P5", vec!["went back".into()]),
+        };
+        let outcome = Outcome {
+            verdict,
+            ..Outcome::new(seed)
+        };
+        let run = SweepRun {
+            outcome,
+            scenario: None,
+            coverage: Vec::new(),
+            replay: "sim --seed 0".into(),
+            dir: None,
+            not_kept: None,
+        };
+        writer.add(&run).unwrap();
+    }
+}
+
+/// Returns the body of the workflow's last `run: |` block.
+fn last_script() -> String {
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../.github/workflows/sweep.yml"
+    );
+    let workflow = fs::read_to_string(file).unwrap();
+    let (_, script) = workflow.rsplit_once("- run: |\n").unwrap();
+    let lines = script
+        .lines()
+        .map_while(|line| line.strip_prefix("          "));
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn failure_fails_every_nightly_run_until_it_is_gone_or_listed() {
+    let runner = Runner::new();
+    let (fails, valid) = ([false, true], [true, true]);
+    let expect = |number, runs: &[bool], listed, code, text: &str| {
+        let (was, summary) = runner.night(number, runs, listed);
+        assert_eq!(was, code, "night {number}: {summary}");
+        assert!(summary.contains(text), "night {number}: {summary}");
+    };
+    expect(8, &[], "", 2, "results");
+    expect(9, &fails, "", 1, "new        1 x P5");
+    expect(9, &fails, "", 1, "new        1 x P5");
+    expect(10, &fails, "", 1, "since 9\n");
+    expect(11, &[], "", 2, "results");
+    expect(12, &[true], "", 3, "not seen   P5");
+    expect(13, &fails, "", 1, "open       1 x P5");
+    expect(14, &valid, "", 0, "not seen   P5");
+    expect(15, &valid, "", 0, "valid 2");
+    expect(16, &fails, "", 1, "back       1 x P5");
+    expect(16, &fails, "", 1, "since 9, gone in 14");
+    expect(17, &fails, BUG, 0, "known      1 x P5");
+    expect(18, &valid, BUG, 0, "remove it from the list");
+    expect(19, &fails, "", 1, "since 16, gone in 18");
+    // When an old nightly run is merged again, later runs are ignored.
+    expect(10, &fails, "", 1, "since 9\n");
+}

@@ -1,0 +1,399 @@
+//! One client of a workload.
+//!
+//! The kinds of workload decide only what to request. An actor continues until it is stopped,
+//! whatever happens to the cluster: errors are counted, and a lost session is replaced by a new
+//! client object, which is a new process in the history. If a response does not arrive within
+//! [`Actor::request_timeout_ms`], the session is abandoned.
+//!
+//! All random choices come from the actor's own stream.
+
+use crate::application::Application;
+use crate::chroot::Chroot;
+use crate::recorder::Recorder;
+use crate::requests::{self, Mode};
+use crate::run::ClientTask;
+use crate::spec::{WorkloadKind, WorkloadSpec};
+use crate::time_limit::TimeLimit;
+use bytes::Bytes;
+use gamekeeper_client::{
+    Client, ClientConfig, ClientError, Events, InFlight, Outcome, State, Watched,
+};
+use gamekeeper_protocol::Request;
+use gamekeeper_protocol::ids::SessionId;
+use gamekeeper_runtime::Runtime;
+use rand::RngExt;
+use rand::seq::SliceRandom;
+use rand_chacha::ChaCha8Rng;
+use std::net::SocketAddr;
+use std::ops::AddAssign;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Server {
+    /// The server id in the history.
+    pub id: u32,
+    pub addr: SocketAddr,
+}
+
+/// A signal that stops the clients. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub struct Stop(Arc<AtomicBool>);
+
+impl Stop {
+    pub fn new() -> Stop {
+        Stop::default()
+    }
+
+    /// Sets the signal permanently. Clients finish their current step first.
+    pub fn set(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+/// Requests of a workload by result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Stats {
+    pub ok: u64,
+    /// Requests that had no effect: they returned an error, or were never sent.
+    pub failed: u64,
+    /// Requests whose connection was lost before the response.
+    pub unknown: u64,
+    /// Sessions that were abandoned because a request timed out although the connection was alive.
+    pub timed_out: u64,
+    pub sessions: u64,
+}
+
+impl Stats {
+    pub(crate) fn count(&mut self, outcome: &Outcome) {
+        match outcome {
+            Ok(_) => self.ok += 1,
+            Err(ClientError::ConnectionLoss) => self.unknown += 1,
+            Err(_) => self.failed += 1,
+        }
+    }
+}
+
+impl AddAssign for Stats {
+    fn add_assign(&mut self, other: Stats) {
+        self.ok += other.ok;
+        self.failed += other.failed;
+        self.unknown += other.unknown;
+        self.timed_out += other.timed_out;
+        self.sessions += other.sessions;
+    }
+}
+
+pub(crate) struct Actor<R: Runtime> {
+    pub(crate) rt: R,
+    pub(crate) spec: WorkloadSpec,
+    pub(crate) rng: ChaCha8Rng,
+    pub(crate) stats: Stats,
+    /// The client's index within its workload; part of every name and value that it writes.
+    pub(crate) index: u32,
+    root: Chroot,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) recorder: Recorder,
+    stop: Stop,
+    session: Option<(Client, Events)>,
+    /// The requests submitted to the current or most recent session.
+    application: Application,
+    time_limit: TimeLimit<R>,
+    serial: u64,
+    ops: u64,
+}
+
+impl<R: Runtime> Actor<R> {
+    pub(crate) fn new(task: ClientTask<R>) -> Actor<R> {
+        Actor {
+            time_limit: TimeLimit::new(task.rt.clone()),
+            rt: task.rt,
+            spec: task.spec,
+            rng: task.rng,
+            stats: Stats::default(),
+            index: task.index,
+            root: Chroot::default(),
+            servers: task.servers,
+            recorder: task.recorder,
+            stop: task.stop,
+            session: None,
+            application: Application::default(),
+            serial: 0,
+            ops: 0,
+        }
+    }
+
+    pub(crate) fn set_root(&mut self, root: Chroot) {
+        self.root = root;
+    }
+
+    /// False when the actor was stopped or has done all its operations.
+    pub(crate) fn should_continue(&self) -> bool {
+        let spent = self.spec.ops_max > 0 && self.ops >= self.spec.ops_max;
+        !spent && !self.stop.is_set()
+    }
+
+    /// The request timeout. It is longer than a session can survive without any message, so it
+    /// fires only if a server responds to pings but not to requests.
+    fn request_timeout_ms(&self) -> u64 {
+        u64::from(self.spec.timeout_ms) * 4
+    }
+
+    /// Pauses, and sometimes moves the session to another server, which must not show older data
+    /// than the last one.
+    pub(crate) async fn think(&mut self) {
+        let (low, high) = (self.spec.think_ms_min, self.spec.think_ms_max);
+        // In microseconds, so that actors do not act at the same time.
+        let us = self
+            .rng
+            .random_range(u64::from(low) * 1000..=u64::from(high) * 1000);
+        let at = self.rt.now().mono + std::time::Duration::from_micros(us.max(1));
+        self.rt.sleep_until(at).await;
+        let roams =
+            self.spec.roam_permille > 0 && self.rng.random_range(0..1000) < self.spec.roam_permille;
+        if roams && let Some((client, _)) = &self.session {
+            // The next request replaces a session that has ended.
+            let _over = client.switch_server().await;
+        }
+    }
+
+    /// A number that is unique within this client.
+    pub(crate) fn serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    /// A value that is unique within the run: workload, client and serial number, padded to a
+    /// random length.
+    pub(crate) fn value(&mut self) -> Bytes {
+        let serial = self.serial();
+        let label = format!("{:?}-{}-{serial}", self.spec.kind, self.index);
+        let longest = (self.spec.value_bytes_max as usize).max(label.len());
+        let length = self.rng.random_range(label.len()..=longest);
+        let mut value = label.into_bytes();
+        value.resize(length, b'.');
+        Bytes::from(value)
+    }
+
+    pub(crate) fn chance(&mut self, percent: u32) -> bool {
+        self.rng.random_range(0..100) < percent
+    }
+
+    pub(crate) fn key(&mut self) -> u32 {
+        self.rng.random_range(0..self.spec.keys)
+    }
+
+    /// The current session; opens a new one if there is none or it has ended. `None` if it is not
+    /// connected yet: the caller pauses and tries again.
+    pub(crate) async fn attached(&mut self) -> Option<Client> {
+        if self
+            .session
+            .as_ref()
+            .is_none_or(|(c, _)| c.state().is_over())
+        {
+            self.open();
+        }
+        let (client, _) = self.session.as_ref()?;
+        let client = client.clone();
+        let wait = u64::from(self.spec.timeout_ms).min(ATTACH_WAIT_MS);
+        let state = self.time_limit.run(wait, client.ready()).await?;
+        matches!(state, State::Connected { .. }).then_some(client)
+    }
+
+    async fn send(&mut self, client: &Client, request: Request) -> Result<InFlight, ClientError> {
+        let request = self.root.outward(request);
+        self.application.asks(request.clone());
+        client.send(request).await
+    }
+
+    fn count(&mut self, outcome: &Outcome) {
+        self.stats.count(outcome);
+        if let Ok((zxid, _)) = outcome
+            && let Err(error) = self.application.check_returned(*zxid)
+        {
+            let error = format!("client library {error}");
+            self.recorder.report_protocol_error(error);
+        }
+    }
+
+    /// Chooses a session timeout. Some clients request less or more than servers grant, but never
+    /// so little that every connection would time out.
+    fn timeout_ms(&mut self) -> u32 {
+        let usual = self.spec.timeout_ms;
+        if self.chance(20) {
+            self.rng
+                .random_range(usual / 4 + 1..=usual.saturating_mul(3) / 2)
+        } else {
+            usual
+        }
+    }
+
+    /// Opens a new client object. The old one, if any, is abandoned.
+    pub(crate) fn open(&mut self) {
+        self.servers.shuffle(&mut self.rng);
+        let config = ClientConfig {
+            servers: self.servers.iter().map(|s| s.addr).collect(),
+            timeout_ms: self.timeout_ms(),
+            rest_ms: self.rng.random_range(REST_MS_MIN..=REST_MS_MAX),
+            read_only: false,
+        };
+        let servers = self.servers.iter().map(|s| s.id).collect();
+        self.application = Application::new(config.timeout_ms);
+        let tap = self.recorder.session_recorder(servers);
+        let tap = tap.for_application(self.application.clone());
+        self.stats.sessions += 1;
+        self.session = Some(Client::open(&self.rt, config, tap));
+    }
+
+    /// `None` without a connection.
+    pub(crate) fn session_id(&self) -> Option<SessionId> {
+        match self.session.as_ref()?.0.state() {
+            State::Connected { session, .. } => Some(session),
+            _ => None,
+        }
+    }
+
+    /// Leaves the session open; it will expire.
+    pub(crate) fn abandon(&mut self) {
+        self.session = None;
+    }
+
+    /// Closes the session and waits a limited time for the response.
+    pub(crate) async fn close(&mut self) {
+        if let Some((client, _)) = self.session.take() {
+            let request_timeout = self.request_timeout_ms();
+            let _ = self.time_limit.run(request_timeout, client.close()).await;
+        }
+    }
+
+    /// Sends requests and closes the session without waiting for their responses.
+    pub(crate) async fn close_behind(&mut self, requests: Vec<Request>) {
+        let Some(client) = self.attached().await else {
+            return;
+        };
+        let mut flights = Vec::new();
+        for request in requests {
+            if let Ok(flight) = self.send(&client, request).await {
+                flights.push(flight);
+            }
+        }
+        self.close().await;
+        let request_timeout = self.request_timeout_ms();
+        for flight in flights {
+            let outcome = self.time_limit.run(request_timeout, flight.outcome()).await;
+            self.count(&outcome.unwrap_or(Err(ClientError::ConnectionLoss)));
+        }
+    }
+
+    /// Retries an idempotent request until the server responds, even with an error, or the actor
+    /// should stop.
+    pub(crate) async fn submit_until_response(&mut self, request: Request) {
+        while self.should_continue() {
+            match self.submit(request.clone()).await {
+                Some(Ok(_) | Err(ClientError::Server(_))) => return,
+                Some(Err(_)) | None => self.think().await,
+            }
+        }
+    }
+
+    /// Creates these nodes unless they exist; parents come first.
+    pub(crate) async fn ensure_exist(&mut self, paths: &[String]) {
+        for path in paths {
+            self.submit_until_response(requests::create(path, Bytes::new(), Mode::Persistent))
+                .await;
+        }
+    }
+
+    /// Submits one request. Returns `None` if there is no session or the request timed out.
+    pub(crate) async fn submit(&mut self, request: Request) -> Option<Outcome> {
+        self.submit_all(vec![request]).await.pop()
+    }
+
+    /// Sends all requests without waiting in between, and returns the outcomes in order. There are
+    /// fewer outcomes than requests if the session ended.
+    pub(crate) async fn submit_all(&mut self, requests: Vec<Request>) -> Vec<Outcome> {
+        let Some(client) = self.attached().await else {
+            return Vec::new();
+        };
+        // Locks and watches wait for the events of their own watches.
+        let waits = matches!(self.spec.kind, WorkloadKind::Lock | WorkloadKind::Watches);
+        if !waits {
+            self.drain_events().await;
+        }
+        let mut flights: Vec<InFlight> = Vec::with_capacity(requests.len());
+        for mut request in requests {
+            if !waits && self.ops.is_multiple_of(WATCHED_EVERY) {
+                requests::set_watch(&mut request);
+            }
+            match self.send(&client, request).await {
+                Ok(flight) => flights.push(flight),
+                Err(_) => break,
+            }
+            self.ops += 1;
+        }
+        let mut outcomes = Vec::with_capacity(flights.len());
+        let mut waiting = flights.len() as u64;
+        for flight in flights {
+            let request_timeout = self.request_timeout_ms();
+            let Some(outcome) = self.time_limit.run(request_timeout, flight.outcome()).await else {
+                tracing::warn!(kind = ?self.spec.kind, index = self.index, "request timed out; abandoning the session");
+                self.stats.timed_out += 1;
+                self.stats.unknown += waiting;
+                self.abandon();
+                break;
+            };
+            waiting -= 1;
+            self.count(&outcome);
+            let inward = |(zxid, response)| (zxid, self.root.inward(response));
+            outcomes.push(outcome.map(inward));
+        }
+        outcomes
+    }
+
+    /// Adds a digest credential. Returns false if there was no connection.
+    pub(crate) async fn add_digest_auth(&mut self, user: &str, password: &str) -> bool {
+        let client = self.attached().await;
+        if let Some(client) = &client {
+            let secret = Bytes::from(format!("{user}:{password}"));
+            let request_timeout = self.request_timeout_ms();
+            self.application.adds_credential(secret.clone());
+            // If the response is lost, the client resends its credentials after it reconnects.
+            let _ = self
+                .time_limit
+                .run(request_timeout, client.add_auth("digest", secret))
+                .await;
+        }
+        client.is_some()
+    }
+
+    /// The next watch event, if one comes within `ms`.
+    pub(crate) async fn event(&mut self, ms: u64) -> Option<Watched> {
+        let (_, events) = self.session.as_mut()?;
+        let event = self.time_limit.run(ms, events.next()).await.flatten()?;
+        Some(self.root.inward_event(event))
+    }
+
+    /// Discards the events received so far.
+    pub(crate) async fn drain_events(&mut self) {
+        if let Some((_, events)) = self.session.as_mut() {
+            std::future::poll_fn(|cx| {
+                while let std::task::Poll::Ready(Some(_)) = events.poll_next(cx) {}
+                std::task::Poll::Ready(())
+            })
+            .await;
+        }
+    }
+}
+
+/// Every n-th request sets a watch if it is a read.
+const WATCHED_EVERY: u64 = 16;
+/// Maximum wait for a connection before the stop signal is checked again.
+const ATTACH_WAIT_MS: u64 = 1000;
+/// Minimum backoff after a client has tried every server.
+const REST_MS_MIN: u32 = 50;
+/// Maximum backoff after a client has tried every server.
+const REST_MS_MAX: u32 = 500;

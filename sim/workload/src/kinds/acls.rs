@@ -1,0 +1,90 @@
+//! Digest identities and protected nodes.
+//!
+//! Each client is one of three users, or has no identity, and tries all operations on nodes whose
+//! ACLs change all the time. Tests P20: data, Stat and events are only returned if the node's ACL
+//! allows it at that zxid.
+
+use crate::actor::Actor;
+use crate::requests::{self, Mode};
+use gamekeeper_checker::history::digest_identity;
+use gamekeeper_protocol::{Acl, Request};
+use gamekeeper_runtime::Runtime;
+use rand::RngExt;
+
+const ROOT: &str = "/acl";
+
+/// Names and passwords. Together they may do anything with any node.
+pub const USERS: [(&str, &str); 3] = [("ann", "owl"), ("bob", "elk"), ("cat", "fox")];
+
+const READ: i32 = 1;
+const WRITE: i32 = 2;
+const CREATE: i32 = 4;
+const DELETE: i32 = 8;
+const ADMIN: i32 = 16;
+const ALL: i32 = 31;
+
+pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
+    actor.ensure_exist(&[ROOT.into()]).await;
+    let mut known_to = 0;
+    while actor.should_continue() {
+        actor.think().await;
+        // A new session has no identity, sometimes for long; one client in four never gets one.
+        if known_to != actor.stats.sessions && actor.index % 4 != 3 && actor.chance(60) {
+            let (user, password) = USERS[actor.index as usize % USERS.len()];
+            actor.add_digest_auth(user, password).await;
+            known_to = actor.stats.sessions;
+        } else if actor.chance(2) {
+            let (user, password) = USERS[actor.rng.random_range(0..USERS.len())];
+            actor.add_digest_auth(user, password).await;
+        }
+        let depth = actor.rng.random_range(1..=actor.spec.pipeline);
+        let requests = (0..depth).map(|_| generate(actor)).collect();
+        actor.submit_all(requests).await;
+    }
+}
+
+fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
+    let key = format!("{ROOT}/k{}", actor.key());
+    let child = format!("{key}/c");
+    match actor.rng.random_range(0..100) {
+        0..15 => requests::create_with(&key, actor.value(), Mode::Persistent, acl(actor)),
+        15..22 => requests::create_with(&child, actor.value(), Mode::Ephemeral, acl(actor)),
+        22..30 => requests::delete(&child, requests::ANY),
+        30..36 => requests::delete(&key, requests::ANY),
+        36..50 => requests::get(&key, actor.chance(20)),
+        50..62 => requests::set(&key, actor.value(), requests::ANY),
+        62..68 => requests::exists(&key, actor.chance(20)),
+        68..74 => requests::children2(&key, actor.chance(20)),
+        74..84 => requests::get_acl(&key),
+        84..94 => requests::set_acl(&key, acl(actor), requests::ANY),
+        94..96 => requests::set_acl(&key, acl(actor), actor.rng.random_range(0..3)),
+        _ => requests::multi(vec![
+            requests::op_check(&key, 0),
+            requests::op_set(&key, actor.value(), requests::ANY),
+        ]),
+    }
+}
+
+/// A random ACL, valid in most cases.
+fn acl<R: Runtime>(actor: &mut Actor<R>) -> Vec<Acl> {
+    let (user, password) = USERS[actor.rng.random_range(0..USERS.len())];
+    let identity = digest_identity(&format!("{user}:{password}"));
+    let digest = |perms| requests::acl(perms, &identity.scheme, &identity.id);
+    match actor.rng.random_range(0..100) {
+        0..25 => vec![requests::acl(ALL, "world", "anyone")],
+        25..45 => vec![digest(ALL)],
+        45..60 => vec![requests::acl(READ, "world", "anyone"), digest(ALL)],
+        60..70 => vec![
+            digest(READ | ADMIN),
+            requests::acl(CREATE | DELETE, "world", "anyone"),
+        ],
+        70..80 => vec![
+            requests::acl(WRITE | ADMIN, "world", "anyone"),
+            digest(READ),
+        ],
+        // Rejected if the session has no identity.
+        80..95 => vec![requests::acl(ALL, "auth", "")],
+        95..98 => vec![],
+        _ => vec![requests::acl(ALL, "nonsense", "x")],
+    }
+}

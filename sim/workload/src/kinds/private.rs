@@ -1,0 +1,212 @@
+//! Nodes that only one client uses, so that the client can predict every response.
+//!
+//! Tests what a history cannot express: quota limits, the usage that servers report, descendant
+//! counts, and the ephemeral nodes of a session.
+
+use crate::actor::Actor;
+use crate::requests::{self, Mode};
+use gamekeeper_client::{ClientError, Outcome};
+use gamekeeper_protocol::ids::SessionId;
+use gamekeeper_protocol::{ErrorCode, Request, Response};
+use gamekeeper_runtime::Runtime;
+use rand::RngExt;
+use std::collections::BTreeMap;
+
+const ROOT: &str = "/private";
+const QUOTAS: &str = "/zookeeper/quota/private";
+/// Longest value, in bytes.
+const BYTES_MAX: usize = 60;
+
+/// A client's model of its own nodes.
+struct Nodes {
+    /// The client's session count when the model was read. A new session invalidates the model.
+    sessions: u64,
+    /// For each node, the size of its data and whether it is ephemeral.
+    children: BTreeMap<String, (usize, bool)>,
+    /// The hard limits on nodes and bytes, once this client has set them.
+    limits: Option<(usize, usize)>,
+}
+
+impl Nodes {
+    /// The node count and the data size. The count includes the parent node.
+    fn usage(&self) -> (usize, usize) {
+        let bytes = self.children.values().map(|(bytes, _)| bytes).sum();
+        (1 + self.children.len(), bytes)
+    }
+
+    /// Applies a write to the model, unless the write exceeds the quota and must be rejected.
+    fn write(&mut self, path: String, bytes: usize, ephemeral: bool) -> Expected {
+        let old = self.children.get(&path).copied();
+        let (count, sum) = self.usage();
+        let next_count = count + usize::from(old.is_none());
+        let next_sum = sum - old.map_or(0, |(bytes, _)| bytes) + bytes;
+        let (count_max, bytes_max) = self.limits.expect("the limits are set first");
+        if next_count > count_max.max(count) || next_sum > bytes_max.max(sum) {
+            return Expected::Error(ErrorCode::QuotaExceeded);
+        }
+        self.children.insert(path, (bytes, ephemeral));
+        Expected::Anything
+    }
+}
+
+/// The expected response.
+#[derive(Debug)]
+enum Expected {
+    Error(ErrorCode),
+    Anything,
+    Number(usize),
+    Paths(Vec<String>),
+    Data(String),
+}
+
+pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
+    let (root, quota) = (
+        format!("{ROOT}/{}", actor.index),
+        format!("{QUOTAS}/{}", actor.index),
+    );
+    let [limits, usage] = ["limits", "stats"].map(|name| format!("{quota}/zookeeper_{name}"));
+    let all = [ROOT, &root, QUOTAS, &quota, &limits, &usage].map(String::from);
+    actor.ensure_exist(&all).await;
+    let mut known = None;
+    while actor.should_continue() {
+        actor.think().await;
+        let Some(mut nodes) = known.take() else {
+            known = look(actor, &root).await;
+            continue;
+        };
+        let depth = actor.rng.random_range(1..=actor.spec.pipeline);
+        let generated = (0..depth).map(|_| generate(actor, &root, [&limits, &usage], &mut nodes));
+        let (pipeline, expected): (Vec<Request>, Vec<Expected>) = generated.unzip();
+        let outcomes = actor.submit_all(pipeline.clone()).await;
+        // After a request with an unknown outcome the nodes are unknown too.
+        let answers: Vec<_> = outcomes.into_iter().map_while(answer_of).collect();
+        if nodes.sessions != actor.stats.sessions {
+            continue;
+        }
+        for ((asked, expected), answer) in pipeline.iter().zip(&expected).zip(&answers) {
+            if !is_as(expected, answer) {
+                let client = actor.index;
+                let error = format!(
+                    "client {client} is the only user of {root}, but got {answer:?} for {asked:?} instead of {expected:?}"
+                );
+                actor.recorder.report_protocol_error(error);
+            }
+        }
+        known = (answers.len() == pipeline.len()).then_some(nodes);
+    }
+}
+
+fn answer_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
+    match outcome {
+        Ok((_, response)) => Some(Ok(response)),
+        Err(ClientError::Server(code)) => Some(Err(code)),
+        Err(_) => None,
+    }
+}
+
+fn is_as(expected: &Expected, answer: &Result<Response, ErrorCode>) -> bool {
+    match (expected, answer) {
+        (Expected::Error(code), answer) => *answer == Err(*code),
+        (Expected::Anything, answer) => answer.is_ok(),
+        (Expected::Number(number), Ok(Response::GetAllChildrenNumber { number: actual })) => {
+            usize::try_from(*actual) == Ok(*number)
+        }
+        (Expected::Paths(paths), Ok(Response::GetEphemerals { paths: actual })) => {
+            let mut actual: Vec<&str> = actual.iter().map(|path| &**path).collect();
+            actual.sort_unstable();
+            actual.iter().eq(paths.iter())
+        }
+        (Expected::Data(text), Ok(Response::GetData { data, .. })) => {
+            data.as_deref() == Some(text.as_bytes())
+        }
+        _ => false,
+    }
+}
+
+/// Reads the nodes. Returns `None` if that failed, or an earlier session still owns some of them.
+async fn look<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
+    actor.submit(requests::sync(root)).await?.ok()?;
+    let sessions = actor.stats.sessions;
+    let names = match actor.submit(requests::children(root, false)).await? {
+        Ok((_, Response::GetChildren { children })) => children,
+        _ => return None,
+    };
+    let mut nodes = Nodes {
+        sessions,
+        children: BTreeMap::new(),
+        limits: None,
+    };
+    for name in names {
+        let path = requests::join(root, &name);
+        let stat = match actor.submit(requests::exists(&path, false)).await? {
+            Ok((_, Response::Exists { stat })) => stat,
+            _ => return None,
+        };
+        let is_ephemeral = stat.owner != SessionId::NONE;
+        if is_ephemeral && Some(stat.owner) != actor.session_id() {
+            return None;
+        }
+        let bytes = usize::try_from(stat.data_length).ok()?;
+        nodes.children.insert(path, (bytes, is_ephemeral));
+    }
+    (actor.stats.sessions == sessions).then_some(nodes)
+}
+
+/// Generates a request, and applies its expected effect to `nodes`.
+fn generate<R: Runtime>(
+    actor: &mut Actor<R>,
+    root: &str,
+    [limits, usage]: [&str; 2],
+    nodes: &mut Nodes,
+) -> (Request, Expected) {
+    let path = format!("{root}/n{}", actor.rng.random_range(0..10));
+    let bytes = actor.rng.random_range(0..BYTES_MAX);
+    let data = vec![b'.'; bytes].into();
+    match (actor.rng.random_range(0..100), nodes.children.get(&path)) {
+        (chance, _) if chance < 10 || nodes.limits.is_none() => {
+            let most = (
+                actor.rng.random_range(1..12),
+                actor.rng.random_range(0..BYTES_MAX * 8),
+            );
+            nodes.limits = Some(most);
+            let text = format!("countHardLimit={},byteHardLimit={}", most.0, most.1);
+            let request = requests::set(limits, text.into(), requests::ANY);
+            (request, Expected::Anything)
+        }
+        (10..20, _) => {
+            let number = Expected::Number(nodes.children.len());
+            (requests::all_children_number(root), number)
+        }
+        (20..30, _) => {
+            let ephemeral = nodes.children.iter().filter(|(_, (_, is))| *is);
+            let paths = ephemeral.map(|(path, _)| path.clone()).collect();
+            (
+                requests::own_ephemerals(&format!("{root}/")),
+                Expected::Paths(paths),
+            )
+        }
+        (30..40, _) => {
+            let (count, bytes) = nodes.usage();
+            let text = format!("count={count},bytes={bytes}");
+            (requests::get(usage, false), Expected::Data(text))
+        }
+        (chance, None) => {
+            let (mode, ephemeral) = match chance % 3 {
+                0 => (Mode::Ephemeral, true),
+                _ => (Mode::Persistent, false),
+            };
+            let request = requests::create(&path, data, mode);
+            (request, nodes.write(path, bytes, ephemeral))
+        }
+        (40..70, Some(_)) => {
+            nodes.children.remove(&path);
+            let request = requests::delete(&path, requests::ANY);
+            (request, Expected::Anything)
+        }
+        (_, Some((_, ephemeral))) => {
+            let ephemeral = *ephemeral;
+            let request = requests::set(&path, data, requests::ANY);
+            (request, nodes.write(path, bytes, ephemeral))
+        }
+    }
+}

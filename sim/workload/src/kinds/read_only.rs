@@ -1,0 +1,64 @@
+//! A client that also accepts servers in read-only mode.
+//!
+//! Such a server has no leader, so the history's rules for sessions do not apply, and this client
+//! is not recorded. It checks its own invariants instead: no response is older than an earlier one,
+//! the root never loses a change that the client has seen, and a write is either decided by a
+//! leader or rejected with `NotReadOnly`.
+
+use crate::actor::Actor;
+use crate::requests;
+use gamekeeper_client::{Client, ClientConfig, ClientError};
+use gamekeeper_protocol::ids::Zxid;
+use gamekeeper_protocol::{ErrorCode, Response};
+use gamekeeper_runtime::Runtime;
+
+pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
+    while actor.should_continue() {
+        let config = ClientConfig {
+            servers: actor.servers.iter().map(|server| server.addr).collect(),
+            timeout_ms: actor.spec.timeout_ms,
+            rest_ms: 100,
+            read_only: true,
+        };
+        let (client, _events) = Client::open(&actor.rt, config, ());
+        if let Err(error) = use_session(actor, &client).await {
+            let error = format!("a server in a read-only client's session {error}");
+            actor.recorder.report_protocol_error(error);
+        }
+        let _lost = client.close().await;
+    }
+}
+
+async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Result<(), String> {
+    let (mut last_zxid, mut last_pzxid) = (Zxid::ZERO, Zxid::ZERO);
+    while actor.should_continue() && !client.state().is_over() {
+        actor.think().await;
+        match client.submit(requests::exists("/", false)).await {
+            Ok((zxid, Response::Exists { stat })) => {
+                if zxid < last_zxid || stat.pzxid < last_pzxid || stat.pzxid > zxid {
+                    return Err(format!(
+                        "returned {stat:?} at zxid {zxid}, after zxid {last_zxid}"
+                    ));
+                }
+                (last_zxid, last_pzxid) = (zxid, stat.pzxid);
+            }
+            other @ (Ok(_) | Err(ClientError::Server(_))) => {
+                return Err(format!("responded to a read of the root with {other:?}"));
+            }
+            Err(_) => continue,
+        }
+        match client
+            .submit(requests::delete("/absent", requests::ANY))
+            .await
+        {
+            Err(ClientError::Server(ErrorCode::NoNode | ErrorCode::NotReadOnly)) => {}
+            other @ (Ok(_) | Err(ClientError::Server(_))) => {
+                return Err(format!(
+                    "responded to the deletion of an absent node with {other:?}"
+                ));
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(())
+}

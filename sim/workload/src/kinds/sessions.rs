@@ -1,0 +1,66 @@
+//! Short sessions with ephemeral nodes. They are closed, closed with requests in flight, or
+//! abandoned.
+//!
+//! Tests sessions and ephemerals: a create that races with the close of its session
+//! (ZOOKEEPER-1208), ephemerals that exist without their session (P13, P14), a session table that
+//! is older than the tree after recovery (ZOOKEEPER-1367).
+
+use crate::actor::Actor;
+use crate::requests::{self, Mode};
+use gamekeeper_protocol::Request;
+use gamekeeper_runtime::Runtime;
+use rand::RngExt;
+
+const ROOT: &str = "/sessions";
+/// Maximum number of nodes from earlier sessions that are checked again.
+const REMEMBERED_MAX: usize = 8;
+
+pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
+    actor.ensure_exist(&[ROOT.into()]).await;
+    let mut remembered: Vec<String> = Vec::new();
+    while actor.should_continue() {
+        actor.think().await;
+        let (mut requests, paths) = ephemerals(actor);
+        requests.push(requests::children2(ROOT, false));
+        requests.extend(remembered.iter().map(|path| requests::exists(path, false)));
+        let outcomes = actor.submit_all(requests).await;
+        remembered.extend(paths);
+        let surplus = remembered.len().saturating_sub(REMEMBERED_MAX);
+        remembered.drain(..surplus);
+        if !outcomes.is_empty() {
+            end_session(actor, &mut remembered).await;
+        }
+    }
+}
+
+/// One to three ephemeral nodes, some of them sequential.
+fn ephemerals<R: Runtime>(actor: &mut Actor<R>) -> (Vec<Request>, Vec<String>) {
+    let (mut requests, mut paths) = (Vec::new(), Vec::new());
+    for _ in 0..actor.rng.random_range(1..=3) {
+        let serial = actor.serial();
+        let path = format!("{ROOT}/e{}-{serial}", actor.index);
+        let value = actor.value();
+        if actor.chance(30) {
+            let path = format!("{path}-");
+            requests.push(requests::create(&path, value, Mode::EphemeralSequential));
+        } else {
+            requests.push(requests::create2(&path, value, Mode::Ephemeral));
+            paths.push(path);
+        }
+    }
+    (requests, paths)
+}
+
+/// Closes or abandons the session, or keeps it.
+async fn end_session<R: Runtime>(actor: &mut Actor<R>, remembered: &mut Vec<String>) {
+    match actor.rng.random_range(0..100) {
+        0..30 => actor.close().await,
+        30..50 => {
+            let (requests, paths) = ephemerals(actor);
+            remembered.extend(paths);
+            actor.close_behind(requests).await;
+        }
+        50..65 => actor.abandon(),
+        _ => {}
+    }
+}

@@ -1,0 +1,573 @@
+//! Records what clients observe, in the checker's format.
+//!
+//! A run has one [`Recorder`], and each client object has one [`SessionRecorder`]. All records are
+//! totally ordered by time. The times come from one clock: virtual time in the simulator, a
+//! monotonic clock elsewhere. Passwords are replaced by the identities that they authenticate.
+//!
+//! | event of the client | record |
+//! |---|---|
+//! | request or closeSession sent | `invoke`, one for each read of a multiRead |
+//! | reply | `ok` or `fail`, with the zxid of the header |
+//! | connection lost with a pending request | `info` |
+//! | handshake, credentials, setWatches, ping, end of a session | session records |
+//! | request that was never sent, failed dial | none: no server has seen it |
+
+use crate::application::{Application, WatchModel};
+use crate::convert;
+use gamekeeper_checker::history::{
+    Body, Header, History, Identity, SessionEvent, WatchMode, digest_identity,
+};
+use gamekeeper_client::{ClientError, Output, Reason, Sent, State, Tap};
+use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
+use gamekeeper_protocol::{ErrorCode, OpCode, Request, Response, WriteRequest};
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::mem::replace;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The process number of records that belong to no client.
+const NO_PROCESS: u32 = 0;
+
+/// The history of a run. Clones share it.
+#[derive(Clone)]
+pub struct Recorder {
+    recording: Arc<Mutex<Recording>>,
+    clock: Arc<dyn Fn() -> u64 + Send + Sync>,
+}
+
+struct Recording {
+    history: History,
+    processes: u32,
+    protocol_error: Option<String>,
+    lost_connections: Vec<LostConnection>,
+    /// The oldest pending request of each process.
+    outstanding: BTreeMap<u32, Outstanding>,
+    /// Whether granted timeouts are compared with the bounds in the header.
+    checks_timeouts: bool,
+}
+
+/// The oldest pending request of a connection.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Outstanding {
+    pub process: u32,
+    pub server: u32,
+    pub session: i64,
+    /// When the client began to connect, in ns.
+    pub connected: u64,
+    pub xid: i32,
+    pub op: OpCode,
+    /// When the request was sent, or when the previous request completed, in ns.
+    pub since: u64,
+}
+
+impl fmt::Display for Outstanding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "client {} (session {:#x}) has waited since {} ms for the response to {:?} (xid {}) from server {}",
+            self.process,
+            self.session,
+            self.since / 1_000_000,
+            self.op,
+            self.xid,
+            self.server
+        )
+    }
+}
+
+/// A connection that the server closed, or that the client closed after a timeout.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LostConnection {
+    pub process: u32,
+    pub server: u32,
+    pub session: i64,
+    /// The number of successful handshakes for this session.
+    pub connects: usize,
+    /// The negotiated session timeout in ms; 0 if the handshake did not complete on this
+    /// connection.
+    pub timeout_ms: u64,
+    /// When the client began to connect, in ns.
+    pub connected: u64,
+    /// When the server closed the connection or, after a timeout, when it last sent anything, in
+    /// ns.
+    pub since: u64,
+    pub until: u64,
+}
+
+impl Recorder {
+    /// Creates a recorder. `clock` returns nanoseconds and must be monotonic.
+    pub fn new(header: Header, clock: impl Fn() -> u64 + Send + Sync + 'static) -> Recorder {
+        Recorder {
+            recording: Arc::new(Mutex::new(Recording {
+                history: History::new(header),
+                processes: NO_PROCESS,
+                protocol_error: None,
+                lost_connections: Vec::new(),
+                outstanding: BTreeMap::new(),
+                checks_timeouts: false,
+            })),
+            clock: Arc::new(clock),
+        }
+    }
+
+    /// A recorder for a new client object, which is a new process in the history. `servers` are the
+    /// server ids, in the order in which the client tries them.
+    pub fn session_recorder(&self, servers: Vec<u32>) -> SessionRecorder {
+        let mut recording = self.lock();
+        recording.processes += 1;
+        SessionRecorder {
+            recorder: self.clone(),
+            process: recording.processes,
+            servers,
+            server: 0,
+            handshake_sent: false,
+            closed: false,
+            session: SessionId::NONE,
+            pings: VecDeque::new(),
+            pending_requests: VecDeque::new(),
+            connected: 0,
+            last_received: 0,
+            connects: 0,
+            timeout_ms: 0,
+            several: VecDeque::new(),
+            several_sent: 0,
+            application: None,
+            watches: WatchModel::default(),
+        }
+    }
+
+    /// Marks the point after which there are no faults and everything is read.
+    pub fn mark_final(&self) {
+        let mut recording = self.lock();
+        let time = (self.clock)();
+        recording.history.push(NO_PROCESS, time, Body::Final);
+    }
+
+    /// The first protocol violation that a client observed.
+    pub fn protocol_error(&self) -> Option<String> {
+        self.lock().protocol_error.clone()
+    }
+
+    /// The connections that were lost since the last call.
+    pub fn take_lost_connections(&self) -> Vec<LostConnection> {
+        std::mem::take(&mut self.lock().lost_connections)
+    }
+
+    /// The oldest pending request of every connection that has one.
+    pub fn outstanding(&self) -> Vec<Outstanding> {
+        self.lock().outstanding.values().cloned().collect()
+    }
+
+    /// Enables checking every negotiated timeout. The header must state the servers' exact bounds.
+    pub fn check_timeouts(&self) {
+        self.lock().checks_timeouts = true;
+    }
+
+    /// Records a protocol violation. `error` starts with the server at fault, if there is one.
+    pub(crate) fn report_protocol_error(&self, error: String) {
+        let us = (self.clock)() / 1000;
+        let error = format!("at {}.{:06} s {error}", us / 1_000_000, us % 1_000_000);
+        self.lock().protocol_error.get_or_insert(error);
+    }
+
+    /// The session timeouts that servers grant, in ms.
+    pub(crate) fn timeouts_ms(&self) -> RangeInclusive<u64> {
+        let header = &self.lock().history.header;
+        header.timeout_ms_min..=header.timeout_ms_max
+    }
+
+    pub fn len(&self) -> usize {
+        self.lock().history.records.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the history and starts an empty one with the same header.
+    pub fn take(&self) -> History {
+        let mut recording = self.lock();
+        let empty = History::new(recording.history.header.clone());
+        replace(&mut recording.history, empty)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Recording> {
+        // Records are added atomically, so a panic elsewhere leaves a valid history.
+        self.recording
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Recorder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Recorder")
+            .field("records", &self.len())
+            .finish_non_exhaustive()
+    }
+}
+
+/// Records the events of one client object.
+#[derive(Debug)]
+pub struct SessionRecorder {
+    recorder: Recorder,
+    process: u32,
+    servers: Vec<u32>,
+    /// Index of the connected server in `servers`.
+    server: usize,
+    handshake_sent: bool,
+    closed: bool,
+    session: SessionId,
+    /// Send times of the pending pings on this connection. The client closes an unresponsive
+    /// connection after two of them.
+    pings: VecDeque<u64>,
+    /// Requests that were sent and have neither completed nor been reported as lost.
+    pending_requests: VecDeque<(Xid, OpCode)>,
+    /// When the client began to connect.
+    connected: u64,
+    /// When the server last sent something, or the client began to connect.
+    last_received: u64,
+    /// The number of successful handshakes for this session.
+    connects: usize,
+    /// The negotiated session timeout in ms; 0 until the handshake completes on this connection.
+    timeout_ms: u64,
+    /// Pending requests that do not map to exactly one history operation, oldest first, each with
+    /// the synthetic xids of its operations.
+    several: VecDeque<(Xid, Vec<i32>)>,
+    /// The number of synthetic xids assigned so far.
+    several_sent: i32,
+    application: Option<Application>,
+    watches: WatchModel,
+}
+
+impl SessionRecorder {
+    /// Also checks what the client library sends and returns against what the application
+    /// submitted.
+    pub(crate) fn for_application(mut self, application: Application) -> SessionRecorder {
+        self.application = Some(application);
+        self
+    }
+
+    fn write(&self, body: Body) {
+        let server = self.servers[self.server];
+        let mut recording = self.recorder.lock();
+        // Taken under the lock: otherwise a record with a later time could come first.
+        let time = (self.recorder.clock)();
+        recording.history.push_at(self.process, time, server, body);
+    }
+
+    fn lost(&self, reason: Reason) {
+        let until = (self.recorder.clock)();
+        let since = match reason {
+            Reason::Broken => until,
+            Reason::Silence | Reason::ConnectTimeout => self.last_received,
+            _ => return,
+        };
+        let (process, server) = (self.process, self.servers[self.server]);
+        let mut recording = self.recorder.lock();
+        recording.lost_connections.push(LostConnection {
+            process,
+            server,
+            session: self.session.0,
+            connects: self.connects,
+            timeout_ms: self.timeout_ms,
+            connected: self.connected,
+            since,
+            until,
+        });
+    }
+
+    /// Publishes the oldest pending request after it has changed.
+    fn publish_oldest(&self) {
+        let mut recording = self.recorder.lock();
+        let Some((xid, op)) = self.pending_requests.front() else {
+            recording.outstanding.remove(&self.process);
+            return;
+        };
+        let oldest = Outstanding {
+            process: self.process,
+            server: self.servers[self.server],
+            session: self.session.0,
+            connected: self.connected,
+            xid: xid.0,
+            op: *op,
+            since: (self.recorder.clock)(),
+        };
+        recording.outstanding.insert(self.process, oldest);
+    }
+
+    fn sent(&mut self, what: &Sent) {
+        let body = match what {
+            Sent::Connect {
+                session,
+                last_zxid_seen,
+            } => {
+                self.handshake_sent = true;
+                Body::Session(SessionEvent::Connecting {
+                    session: session.0,
+                    last_zxid_seen: last_zxid_seen.to_wire(),
+                })
+            }
+            Sent::Request { xid, request } => {
+                self.pending_requests.push_back((*xid, request.op()));
+                if self.pending_requests.len() == 1 {
+                    self.publish_oldest();
+                }
+                return self.requested(*xid, request);
+            }
+            Sent::SetWatches { relative, lists } => {
+                self.watches.record_reregistration(lists);
+                Body::Session(SessionEvent::SetWatches {
+                    relative_zxid: relative.to_wire(),
+                    data: lists.data.clone(),
+                    exist: lists.exist.clone(),
+                    child: lists.child.clone(),
+                    persistent: WatchMode::join(lists.persistent.clone(), lists.recursive.clone()),
+                })
+            }
+            Sent::Auth { scheme, secret } => {
+                if let Some(application) = &self.application {
+                    self.library(application.check_credential_sent(secret));
+                }
+                let identity = identity(scheme, secret);
+                Body::Session(SessionEvent::Auth { identity })
+            }
+            Sent::Ping => {
+                self.pings.push_back((self.recorder.clock)());
+                return;
+            }
+        };
+        self.write(body);
+    }
+
+    fn requested(&mut self, xid: Xid, request: &Request) {
+        if let Some(application) = &self.application
+            && *request != Request::Write(WriteRequest::CloseSession)
+        {
+            self.library(application.check_sent(request));
+        }
+        let ops = convert::ops(request);
+        let mut xids = vec![xid.0];
+        if ops.len() != 1 {
+            // Synthetic xids, from a range that no client uses.
+            let first = i32::MIN + self.several_sent;
+            self.several_sent += ops.len() as i32;
+            xids = (first..).take(ops.len()).collect();
+            self.several.push_back((xid, xids.clone()));
+        }
+        let session = self.session.0;
+        for (xid, op) in xids.into_iter().zip(ops) {
+            self.write(Body::Invoke { session, xid, op });
+        }
+    }
+
+    /// Returns the history's xids for a request that has completed or was lost.
+    fn xids_of(&mut self, xid: Xid) -> Vec<i32> {
+        let several = self.several.pop_front_if(|(sent, _)| *sent == xid);
+        several.map_or_else(|| vec![xid.0], |(_, xids)| xids)
+    }
+
+    fn library(&self, result: Result<(), String>) {
+        if let Err(error) = result {
+            let error = format!("the library of client {} {error}", self.process);
+            self.recorder.report_protocol_error(error);
+        }
+    }
+
+    fn answered(
+        &mut self,
+        (xid, zxid): (Xid, Zxid),
+        request: &Request,
+        result: &Result<Response, ErrorCode>,
+    ) {
+        let is_close = *request == Request::Write(WriteRequest::CloseSession);
+        self.pending_requests.pop_front();
+        self.publish_oldest();
+        self.closed |= is_close && result.is_ok();
+        self.watches.answered(request, result);
+        if let Some(application) = &self.application
+            && result.is_ok()
+            && !is_close
+        {
+            application.record_response(zxid);
+        }
+        let results = convert::results(request, result);
+        let zxid = zxid.to_wire();
+        for (xid, result) in self.xids_of(xid).into_iter().zip(results) {
+            self.write(Body::Return { xid, zxid, result });
+        }
+    }
+
+    fn state(&mut self, state: State) {
+        let event = match state {
+            State::Connecting | State::Disconnected => return,
+            State::Connected {
+                session,
+                timeout_ms,
+                reattached,
+                ..
+            } => {
+                self.timeout_ms = timeout_ms;
+                if let Some(application) = &self.application {
+                    let checked =
+                        application.check_connected(timeout_ms, self.recorder.timeouts_ms());
+                    if self.recorder.lock().checks_timeouts {
+                        self.library(checked);
+                    }
+                }
+                self.watches.connected();
+                let before = replace(&mut self.session, session);
+                self.connects = 1 + if before == session { self.connects } else { 0 };
+                SessionEvent::Connected {
+                    session: session.0,
+                    timeout_ms,
+                    reattached,
+                    address: None,
+                }
+            }
+            State::Expired => SessionEvent::Expired {
+                session: self.session.0,
+            },
+            State::AuthFailed | State::Closed => {
+                if self.closed || self.session == SessionId::NONE {
+                    return;
+                }
+                SessionEvent::Abandoned {
+                    session: self.session.0,
+                }
+            }
+        };
+        self.write(Body::Session(event));
+    }
+}
+
+fn identity(scheme: &str, secret: &[u8]) -> Identity {
+    match scheme {
+        "digest" => digest_identity(&String::from_utf8_lossy(secret)),
+        other => Identity::new(other, ""),
+    }
+}
+
+impl Tap for SessionRecorder {
+    fn on_output(&mut self, output: &Output) {
+        if !matches!(output, Output::Send { .. } | Output::Drop { .. }) {
+            self.last_received = (self.recorder.clock)();
+        }
+        if !matches!(
+            output,
+            Output::Send {
+                what: Sent::Auth { .. } | Sent::SetWatches { .. },
+                ..
+            }
+        ) {
+            let watches = self.watches.check_reregistered();
+            self.library(watches);
+        }
+        match output {
+            Output::Connect { server } => {
+                if !std::mem::take(&mut self.pending_requests).is_empty() {
+                    let client = self.process;
+                    let error = "did not report lost requests to its caller";
+                    let error = format!("client {client} {error}");
+                    self.recorder.report_protocol_error(error);
+                }
+                self.server = *server;
+                self.connected = self.last_received;
+                self.handshake_sent = false;
+                self.timeout_ms = 0;
+                self.pings.clear();
+            }
+            Output::Send { what, .. } => self.sent(what),
+            Output::Drop { reason, .. } => {
+                self.lost(*reason);
+                if let Reason::Garbled | Reason::OutOfOrder = reason {
+                    let (client, server) = (self.process, self.servers[self.server]);
+                    let what = match reason {
+                        Reason::Garbled => "a reply that cannot be decoded",
+                        _ => "a reply that does not belong to its oldest request",
+                    };
+                    let error = format!("server {server} sent client {client} {what}");
+                    self.recorder.report_protocol_error(error);
+                }
+                if std::mem::take(&mut self.handshake_sent) {
+                    self.write(Body::Session(SessionEvent::Disconnected));
+                }
+            }
+            Output::Reply {
+                xid,
+                zxid,
+                request,
+                result,
+                ..
+            } => {
+                self.answered((*xid, *zxid), request, result);
+            }
+            Output::Lost { xid, .. } => {
+                self.pending_requests.pop_front();
+                self.publish_oldest();
+                for xid in self.xids_of(*xid) {
+                    self.write(Body::Lost { xid });
+                }
+            }
+            Output::Rejected { error, .. } => {
+                if let (ClientError::NotSent, Some(application)) = (error, &self.application) {
+                    application.record_not_sent();
+                }
+            }
+            Output::AuthAnswered { error, .. } => {
+                let ok = error.is_none();
+                self.write(Body::Session(SessionEvent::AuthDone { ok }));
+            }
+            Output::SetWatchesAnswered { zxid } => {
+                let zxid = zxid.to_wire();
+                self.write(Body::Session(SessionEvent::SetWatchesDone { zxid }));
+            }
+            Output::PingAnswered { .. } => {
+                if let Some(sent) = self.pings.pop_front() {
+                    self.write(Body::Ping { sent });
+                }
+            }
+            Output::Event(watched) => {
+                let event = &watched.event;
+                self.watches.notified(event.kind, &event.path);
+                self.write(Body::Notify {
+                    zxid: watched.zxid,
+                    event: convert::event(event.kind),
+                    path: event.path.clone(),
+                });
+            }
+            Output::State(state) => self.state(*state),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    #[test]
+    fn records_from_many_threads_are_sorted_by_time() {
+        let ticks = AtomicU64::new(0);
+        let recorder = Recorder::new(Header::default(), move || {
+            let time = ticks.fetch_add(1, Ordering::SeqCst);
+            std::thread::yield_now();
+            time
+        });
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                let mut session_recorder = recorder.session_recorder(vec![1]);
+                scope.spawn(move || {
+                    for _ in 0..2000 {
+                        session_recorder
+                            .on_output(&Output::SetWatchesAnswered { zxid: Zxid::ZERO });
+                    }
+                });
+            }
+        });
+        let records = recorder.take().records;
+        assert_eq!(records.len(), 8000);
+        assert!(records.is_sorted_by_key(|record| record.time));
+    }
+}
