@@ -1,7 +1,6 @@
 //! Reads, checks and explains histories of registers, queues, locks and other [`Model`]s, as
 //! recorded by Jepsen and similar tools. The command is in `bin/zkcheck`.
 
-use gamekeeper_checker::explain::timeline::Picture;
 use gamekeeper_checker::explain::{
     Budget, Effect, Evidence, Explanation, Kind, Part, Reduced, Reducer, describe, summary,
 };
@@ -127,8 +126,6 @@ fn explain<M: Model>(
     let required = evidence.iter().copied().filter(is_required);
     let required = required.map(|index| index as u32).collect();
     let reduced = reduce(file, input, violation, required, budget, check);
-    let kept = reduced.as_ref().map_or(&[][..], |(_, kept)| kept);
-    let needed = kept.iter().map(|&index| index as usize).collect();
     let states = violation.states.iter().take(STATES_LISTED_MAX);
     let mut before: Vec<String> = states.map(|state| shorten(state)).collect();
     for state in before.iter_mut().skip(1) {
@@ -154,23 +151,13 @@ fn explain<M: Model>(
             })
             .collect(),
         before,
-        picture: Picture::around(
-            input.history.len(),
-            &evidence,
-            needed,
-            |index| {
-                let operation = &input.history[index];
-                (time(operation.call), operation.ret.map(time))
-            },
-            |index| effect(input, index),
-        ),
-        reduced: reduced.map(|(reduced, _)| reduced),
+        reduced,
     }
 }
 
 /// Reduces the history to fewer operations with the same violation: the same operation is the first
 /// to be unexplained, the same operation produced the preceding state, and no state is possible
-/// there that was impossible in the full history. Also returns the indices of the kept operations.
+/// there that was impossible in the full history.
 fn reduce<M: Model>(
     file: &File,
     input: &ModelHistory<M>,
@@ -178,7 +165,7 @@ fn reduce<M: Model>(
     required: Vec<u32>,
     budget: Budget,
     check: Check<M>,
-) -> Option<(Reduced, Vec<u32>)> {
+) -> Option<Reduced> {
     let of = |index: u32| &input.history[index as usize];
     let knows_states = violation.states_left == 0 && !violation.states.is_empty();
     let fails = |part: &Part<()>, configurations| {
@@ -222,7 +209,7 @@ fn reduce<M: Model>(
         }
     }
     let (all, spent, kept) = (input.history.len(), reducer.spent(), reducer.part.kept);
-    let reduced = Reduced {
+    Some(Reduced {
         summary: summary(kept.len(), all, "operations", reducer.checks, spent),
         minimal: spent.is_none(),
         start: None,
@@ -231,8 +218,7 @@ fn reduce<M: Model>(
             .map(|&index| effect(input, index as usize))
             .collect(),
         file: file.part(&kept),
-    };
-    Some((reduced, kept))
+    })
 }
 
 /// Returns the last write of the value that `reader` observed, among those called before it

@@ -109,7 +109,7 @@ impl Effect {
         who
     }
 
-    pub(super) fn time(&self, time: u64) -> String {
+    fn time(&self, time: u64) -> String {
         match self.line {
             Some(_) => time.to_string(),
             None => describe::time(time),

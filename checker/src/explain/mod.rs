@@ -1,5 +1,5 @@
-//! Explains a violation: the conflicting requests, the expected response, the prior state, a
-//! reduced history that fails in the same way, and a timeline.
+//! Explains a violation: the conflicting requests, the expected response, the prior state, and a
+//! reduced history that fails in the same way.
 //!
 //! | module | contains |
 //! |---|---|
@@ -7,14 +7,12 @@
 //! | `expected` | the expected response to a read |
 //! | `reduce` | delta debugging |
 //! | `reduce_records` | delta debugging of ZooKeeper histories |
-//! | `timeline` | the HTML page |
 
 pub mod describe;
 mod effect;
 mod expected;
 mod reduce;
 mod reduce_records;
-pub mod timeline;
 
 pub use effect::{Effect, Kind};
 pub use reduce::{Budget, Part, Reducer};
@@ -26,7 +24,6 @@ use crate::verdict::Violation;
 use effect::Unit;
 use serde::Serialize;
 use std::fmt;
-use timeline::Picture;
 
 /// How many effects of the reduced history are printed.
 const EFFECTS_MAX: usize = 40;
@@ -55,8 +52,6 @@ pub struct Explanation {
     pub writes: Vec<Effect>,
     /// None if no smaller history was found within the budget.
     pub reduced: Option<Reduced>,
-    #[serde(skip)]
-    pub picture: Picture,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -104,10 +99,6 @@ pub fn explain(
         .filter(|&at| units[at].records().any(named))
         .collect();
     let reduction = reduce(history, options, violation, budget);
-    let origin = reduction
-        .as_ref()
-        .map_or(&[][..], |reduction| &reduction.origin);
-    let needed = |at: &usize| origin.binary_search(&(units[*at].first as usize)).is_ok();
     let before = describe::plain(&violation.state_before);
     let before = before.split("; ").filter(|state| !state.is_empty());
     Explanation {
@@ -118,16 +109,6 @@ pub fn explain(
         demands: violation.property.demands(),
         reason: describe::plain(&violation.reason),
         before: before.map(str::to_string).collect(),
-        picture: Picture::around(
-            units.len(),
-            &evidence,
-            (0..units.len()).filter(needed).collect(),
-            |at| {
-                let time = |record: u32| history.records[record as usize].time;
-                (time(units[at].first), units[at].second.map(time))
-            },
-            |at| Effect::of(history, &units[at]),
-        ),
         evidence: evidence
             .iter()
             .map(|&at| Evidence {

@@ -3,7 +3,6 @@
 
 use crate::handwritten::*;
 use crate::reference_service;
-use gamekeeper_checker::explain::timeline::{Lane, Span, Tone};
 use gamekeeper_checker::explain::{Budget, Explanation, Reduction, explain, reduce};
 use gamekeeper_checker::history::{self, Answer, Body, ErrorCode, Header, History, Op};
 use gamekeeper_checker::{Options, Property, Verdict, Violation, check};
@@ -290,29 +289,10 @@ fn back_in_time(path: &str) -> History {
     history
 }
 
-fn page_of(history: &History, lanes: &[Lane]) -> String {
-    let options = Options::default();
-    let Verdict::Invalid(violation) = check(history, &options) else {
-        panic!("valid");
-    };
-    let explanation = explain(history, &options, &violation, Budget::default());
-    match lanes {
-        [] => explanation.page("<i>name</i>").unwrap(),
-        lanes => explanation.section(lanes).unwrap(),
-    }
-}
-
 #[test]
-fn hostile_path_is_escaped_in_the_page_and_the_terminal() {
+fn hostile_path_is_escaped_for_the_terminal() {
     let hostile = "/\"><script>alert('x')</script>\u{1b}[31m\u{0}&";
-    let page = page_of(&back_in_time(hostile), &[]);
-    assert!(
-        !page.contains("<script") && !page.contains("<i>name"),
-        "{page}"
-    );
     let odd = |c: char| c.is_control() && c != '\n';
-    assert!(!page.contains(odd));
-    assert!(page.contains("alert("), "the path is shown");
     let options = Options::default();
     let Verdict::Invalid(violation) = check(&back_in_time(hostile), &options) else {
         panic!("valid");
@@ -324,64 +304,4 @@ fn hostile_path_is_escaped_in_the_page_and_the_terminal() {
         Budget::default(),
     );
     assert!(!told.to_string().contains(odd) && !violation.to_string().contains(odd));
-}
-
-#[test]
-fn page_is_self_contained_and_has_no_scripts() {
-    for (history, _) in invalid(0..4) {
-        let page = page_of(&history, &[]);
-        for word in ["<script", "http:", "https:", "src=", "@import", "url("] {
-            assert!(!page.contains(word), "{word}");
-        }
-    }
-}
-
-#[test]
-fn page_shows_only_the_window_around_the_violation() {
-    let mut history = back_in_time("/a");
-    let last = history.records.split_off(2);
-    for xid in 10..20_010 {
-        let time = u64::from(xid as u32) * 20_000;
-        let op = Op::Sync { path: "/s".into() };
-        let invoke = Body::Invoke {
-            session: 0x12,
-            xid,
-            op,
-        };
-        let result = Ok(Answer::Done);
-        history.push(2, time, invoke);
-        history.push(
-            2,
-            time + 5,
-            Body::Return {
-                xid,
-                zxid: 9,
-                result,
-            },
-        );
-    }
-    history.records.extend(last);
-    let page = page_of(&history, &[]);
-    assert!(page.len() < 200_000, "{} bytes", page.len());
-    assert!(page.contains("omitted"));
-}
-
-#[test]
-fn extra_lanes_are_clipped_to_the_window() {
-    let span = |label: &str, from, until| Span {
-        from,
-        until,
-        label: label.into(),
-        words: format!("{label} in words"),
-        tone: Tone::Strong,
-    };
-    let lane = Lane {
-        name: "server 1".into(),
-        spans: vec![
-            span("leading", 0, 2_000_000_000),
-            span("long-after", 5_000_000_000, 6_000_000_000),
-        ],
-    };
-    let page = page_of(&back_in_time("/a"), &[lane]);
-    assert!(page.contains("leading in words") && !page.contains("long-after"));
 }

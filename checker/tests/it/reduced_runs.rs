@@ -65,7 +65,6 @@ fn every_violation_reduces_to_a_few_records() {
                 assert!(told.contains(word), "{word}: {told}");
             }
             assert!((1..=5).contains(&explanation.evidence.len()), "{told}");
-            explanation.page(name).unwrap();
             let size = small.records.len();
             println!("{} {name}: {}", violation.property.code(), reduced.summary);
             sizes.entry((property, name)).or_default().push(size);

@@ -20,8 +20,8 @@ Examples:
   zkcheck --open history.jsonl              allow for writes by unrecorded clients
   zkcheck --ignore-zxid history.jsonl       check the responses alone, ignoring zxids
   zkcheck --explain history.jsonl           explain a violation with a reduced history
-  zkcheck --reduce small.jsonl --html why.html history.jsonl
-                                            write the reduced history and an HTML timeline
+  zkcheck --reduce small.jsonl history.jsonl
+                                            write the reduced history
   zkcheck --reduce small.tsv registers.tsv  reduce a third-party history
   zkcheck properties                        list the checked properties, P1 to P20
 

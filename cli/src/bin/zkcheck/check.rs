@@ -15,10 +15,8 @@ pub fn run(arguments: &CheckArguments) -> Result<u8, String> {
     if arguments.files.is_empty() {
         return Err("no history given; `zkcheck FILE…` checks files, and `zkcheck -` checks standard input (see `zkcheck --help`)".into());
     }
-    if let (Some(flag), 2..) = (arguments.explain.writes(), arguments.files.len()) {
-        return Err(format!(
-            "{flag} writes a single file, so it accepts only one history; run zkcheck once per history"
-        ));
+    if arguments.explain.reduce.is_some() && arguments.files.len() > 1 {
+        return Err("--reduce writes a single file, so it accepts only one history; run zkcheck once per history".into());
     }
     if arguments
         .files
@@ -110,7 +108,7 @@ fn check_history(
         verdict => verdict,
     };
     let explained = if arguments.explain.wanted() {
-        (arguments.explain).apply(file, &history, options, &verdict)?
+        arguments.explain.apply(&history, options, &verdict)?
     } else {
         None
     };

@@ -1,12 +1,11 @@
-//! `--explain`, `--reduce` and `--html`.
+//! `--explain` and `--reduce`.
 
 use clap::Args;
 use gamekeeper_checker::explain::{self, Budget, Explanation};
 use gamekeeper_checker::history::History;
 use gamekeeper_checker::{Options, Verdict};
-use std::fmt::Display;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 #[derive(Args, Debug)]
 pub struct ExplainArguments {
@@ -17,9 +16,6 @@ pub struct ExplainArguments {
     /// for registers, and EDN for other third-party histories. Implies --explain; one input only.
     #[arg(long, value_name = "OUT")]
     pub reduce: Option<PathBuf>,
-    /// Write an HTML page with a timeline around the violation. Implies --explain; one input only.
-    #[arg(long, value_name = "OUT")]
-    pub html: Option<PathBuf>,
     /// Check at most this many candidate histories during a reduction.
     #[arg(long, value_name = "N", default_value_t = Budget::default().checks)]
     pub checks: u32,
@@ -27,22 +23,15 @@ pub struct ExplainArguments {
 
 impl ExplainArguments {
     pub fn wanted(&self) -> bool {
-        self.explain || self.reduce.is_some() || self.html.is_some()
+        self.explain || self.reduce.is_some()
     }
 
-    /// Returns the flag that writes an output file, if any. Such a flag allows only one input.
-    pub fn writes(&self) -> Option<&'static str> {
-        let reduce = self.reduce.as_ref().map(|_| "--reduce");
-        reduce.or(self.html.as_ref().map(|_| "--html"))
-    }
-
-    /// Explains a violation and writes the requested files.
+    /// Explains a violation and writes the reduced history, if requested.
     ///
     /// # Errors
     /// A file could not be written: one line that names it.
     pub fn apply(
         &self,
-        name: &Path,
         history: &History,
         options: &Options,
         verdict: &Verdict,
@@ -51,22 +40,18 @@ impl ExplainArguments {
             return Ok(None);
         };
         let explanation = explain::explain(history, options, violation, self.budget());
-        self.write(name, &explanation)?;
+        self.write(&explanation)?;
         Ok(Some(explanation))
     }
 
-    /// Writes the requested files.
+    /// Writes the reduced history, if requested.
     ///
     /// # Errors
     /// A file could not be written: one line that names it.
-    pub fn write(&self, name: &Path, explanation: &Explanation) -> Result<(), String> {
+    pub fn write(&self, explanation: &Explanation) -> Result<(), String> {
         if let (Some(file), Some(reduced)) = (&self.reduce, &explanation.reduced) {
-            fs::write(file, &reduced.file).map_err(|error| named(file, &error))?;
-        }
-        if let Some(file) = &self.html {
-            let page = explanation.page(&name.display().to_string());
-            let page = page.map_err(|error| named(file, &error))?;
-            fs::write(file, page).map_err(|error| named(file, &error))?;
+            fs::write(file, &reduced.file)
+                .map_err(|error| format!("{}: {error}", file.display()))?;
         }
         Ok(())
     }
@@ -78,8 +63,4 @@ impl ExplainArguments {
             ..Budget::default()
         }
     }
-}
-
-fn named(file: &Path, error: &dyn Display) -> String {
-    format!("{}: {error}", file.display())
 }

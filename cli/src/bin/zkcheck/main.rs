@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `arguments` | the command line and its help |
 //! | `check` | `zkcheck FILE…`: read, check, print |
-//! | `explain` | `--explain`, `--reduce`, `--html` |
+//! | `explain` | `--explain`, `--reduce` |
 //! | `third_party` | histories of Jepsen and other tools |
 //! | `input` | files, pipes and standard input |
 //! | `source` | reads ZooKeeper histories |

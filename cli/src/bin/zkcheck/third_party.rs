@@ -91,7 +91,7 @@ pub fn check(
         return Ok(Some(Outcome::Empty));
     }
     if let Some(explanation) = &checked.explanation {
-        explain.write(input.name(), explanation)?;
+        explain.write(explanation)?;
     }
     Ok(Some(Outcome::ThirdParty(Box::new(checked))))
 }

@@ -259,24 +259,16 @@ fn usage_errors_are_one_line_with_a_hint() {
     assert_rejected("one output for two", &two, "--reduce");
     let bad = directory.file("bad.jsonl", invalid());
     let nowhere = directory.0.join("no").join("such").join("directory");
-    let output = run(&["--html", nowhere.to_str().unwrap()], &[&bad]);
+    let output = run(&["--reduce", nowhere.to_str().unwrap()], &[&bad]);
     assert_rejected("an unwritable output", &output, "directory");
 }
 
 #[test]
-fn violation_is_explained_reduced_and_rendered() {
+fn violation_is_explained_and_reduced() {
     let directory = TempDir::new("explain");
     let bad = directory.file("bad.jsonl", invalid());
-    let (small, page) = (
-        directory.0.join("small.jsonl"),
-        directory.0.join("page.html"),
-    );
-    let arguments = [
-        "--reduce",
-        small.to_str().unwrap(),
-        "--html",
-        page.to_str().unwrap(),
-    ];
+    let small = directory.0.join("small.jsonl");
+    let arguments = ["--reduce", small.to_str().unwrap()];
     let output = run(&arguments, &[&bad]);
     assert_eq!(output.status.code(), Some(1));
     let printed = text(&output.stdout);
@@ -290,11 +282,6 @@ fn violation_is_explained_reduced_and_rendered() {
         assert!(printed.contains(word), "{word}: {printed}");
     }
     assert_eq!(run(&[], &[&small]).status.code(), Some(1));
-    assert!(
-        fs::read_to_string(&page)
-            .unwrap()
-            .contains("monotonic-reads")
-    );
     let object = run(&["--json", "--explain"], &[&bad]);
     let object: serde_json::Value = serde_json::from_slice(&object.stdout).unwrap();
     assert_eq!(object["reduced"]["story"].as_array().unwrap().len(), 2);
@@ -302,20 +289,14 @@ fn violation_is_explained_reduced_and_rendered() {
 }
 
 #[test]
-fn third_party_violation_is_explained_reduced_and_rendered() {
+fn third_party_violation_is_explained_and_reduced() {
     let directory = TempDir::new("third-party");
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/FORMATS.md");
     let formats = fs::read_to_string(formats).unwrap();
     for (kind, ending) in [("tsv", "tsv"), ("edn", "edn"), ("log", "tsv")] {
         let bad = directory.file(kind, block(&formats, &format!("{kind} invalid")));
         let small = directory.0.join(format!("small.{ending}"));
-        let page = directory.0.join("page.html");
-        let arguments = [
-            "--reduce",
-            small.to_str().unwrap(),
-            "--html",
-            page.to_str().unwrap(),
-        ];
+        let arguments = ["--reduce", small.to_str().unwrap()];
         let output = run(&arguments, &[&bad]);
         assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
         let printed = text(&output.stdout);
@@ -332,11 +313,6 @@ fn third_party_violation_is_explained_reduced_and_rendered() {
         let object: serde_json::Value = serde_json::from_slice(&object.stdout).unwrap();
         assert_eq!(object["reduced"]["minimal"], true);
         assert!(object["evidence"][0]["line"].is_u64(), "{object}");
-        assert!(
-            fs::read_to_string(&page)
-                .unwrap()
-                .contains("linearizability")
-        );
     }
 }
 
@@ -364,7 +340,6 @@ fn help_covers_examples_exit_codes_and_options() {
         "Exit code",
         "--explain",
         "--reduce",
-        "--html",
         "zkcheck -",
     ] {
         assert!(help.contains(word), "{word}");

@@ -354,14 +354,14 @@ fn incomplete_reduction_names_the_exhausted_budget() {
 }
 
 #[test]
-fn page_of_a_third_party_history_is_safe_and_shows_the_evidence() {
+fn hostile_value_is_escaped_for_the_terminal() {
     let hostile = "<script>alert('x')</script>\u{1b}[31m";
     let text = format!("# x\n1\t0\t10\tr\tx\t-\t-\t{hostile}\t-1\n");
     let explanation = explained(&text).explanation.unwrap();
-    let page = explanation.page("<i>name</i>").unwrap();
-    assert!(!page.contains("<script") && !page.contains("<i>name"));
-    assert!(page.contains("alert(") && page.contains("client 1"));
     let odd = |c: char| c.is_control() && c != '\n';
     let printed = explanation.to_string();
-    assert!(!page.contains(odd) && !printed.contains(odd), "{printed}");
+    assert!(
+        printed.contains("alert(") && !printed.contains(odd),
+        "{printed}"
+    );
 }
