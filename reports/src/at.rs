@@ -3,7 +3,7 @@
 use crate::read::Run;
 use crate::rundir::{Event, Role, ServerEvent, Zxid};
 use crate::system::RecordKind;
-use crate::timeline::{Who, event_words, seconds};
+use crate::timeline::{OF_ELECTIONS, Who, event_words, seconds};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
@@ -11,20 +11,6 @@ use std::fmt::Write as _;
 const LOST_NS: u64 = 1_000_000_000;
 /// Maximum number of messages listed per pair of servers.
 const LISTED_MAX: usize = 3;
-
-/// The messages of Zab's discovery and synchronisation phases.
-const STAGES: [&str; 10] = [
-    "LearnerInfo",
-    "LeaderInfo",
-    "AckEpoch",
-    "Diff",
-    "Trunc",
-    "SnapBegin",
-    "SnapEnd",
-    "NewLeader",
-    "AckNewLeader",
-    "UpToDate",
-];
 
 #[derive(Clone, Debug, Default)]
 pub struct ServerState {
@@ -79,7 +65,7 @@ impl ServerState {
                     self.memory = zxid;
                 }
                 let kind = message.split(' ').next().unwrap_or_default();
-                if STAGES.contains(&kind) {
+                if OF_ELECTIONS.contains(&kind) || kind == "UpToDate" {
                     self.stage = Some((kind.into(), *from));
                 }
             }

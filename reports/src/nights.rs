@@ -64,10 +64,7 @@ impl fmt::Display for Seen {
 /// name is replaced.
 pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
     let file_error = |error| Error::file(path, error);
-    let text = match fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        text => text.map_err(file_error)?,
-    };
+    let text = read_or_empty(path)?;
     let parse = |(at, line)| {
         serde_json::from_str(line).map_err(|_| Error::Line {
             path: path.to_path_buf(),
@@ -102,13 +99,17 @@ pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
 /// Reads the list of known failures: one signature per line, with `#` starting a comment line. A
 /// missing file counts as an empty list.
 pub fn listed(path: &Path) -> Result<Vec<String>, Error> {
-    let text = match fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-        text => text.map_err(|error| Error::file(path, error))?,
-    };
+    let text = read_or_empty(path)?;
     let lines = text.lines().map(str::trim);
     let signatures = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
     Ok(signatures.map(str::to_string).collect())
+}
+
+fn read_or_empty(path: &Path) -> Result<String, Error> {
+    match fs::read_to_string(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        text => text.map_err(|error| Error::file(path, error)),
+    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@
 //! Files written by older versions remain readable because every new field has a default. Any other
 //! change requires a new [`VERSION`].
 
-use crate::rundir::{Error, Outcome};
+use crate::rundir::{Error, Outcome, plain};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -185,11 +185,7 @@ impl Lines {
             return Ok(None);
         }
         self.line += 1;
-        let value = serde_json::from_slice(&line).map_err(|error| {
-            let text = error.to_string();
-            // Drop serde's position, which is relative to this line.
-            self.malformed(text.split(" at line ").next().unwrap_or_default())
-        })?;
+        let value = serde_json::from_slice(&line).map_err(|e| self.malformed(&plain(&e)))?;
         self.bytes += line.len() as u64;
         Ok(Some(value))
     }

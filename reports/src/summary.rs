@@ -3,7 +3,7 @@
 use crate::elections::Election;
 use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
-use crate::rundir::{Outcome, counted, counts};
+use crate::rundir::{Outcome, counts};
 use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
 use crate::timeline::{self, Moment, plain};
 use serde::Serialize;
@@ -20,6 +20,8 @@ pub struct Summary {
     meaning: Option<Meaning>,
     pub voters: u16,
     pub observers: u16,
+    #[serde(skip)]
+    ensemble: String,
     pub traffic: String,
     pub timing: String,
     pub servers: Vec<ServerSummary>,
@@ -93,6 +95,7 @@ impl Summary {
             meaning: run.meaning,
             voters: run.scenario.cluster.voters,
             observers: run.scenario.cluster.observers,
+            ensemble: run.scenario.cluster.describe(),
             traffic: traffic.join(", "),
             timing: timing.unwrap_or_default(),
             servers: lanes
@@ -133,7 +136,7 @@ impl Summary {
         }
         line("seed", outcome.seed.to_string());
         line("fingerprint", plain(&outcome.fingerprint));
-        line("ensemble", self.ensemble());
+        line("ensemble", self.ensemble.clone());
         line("timing", self.timing.clone());
         line("traffic", plain(&self.traffic));
         line("happened", self.happened());
@@ -185,16 +188,6 @@ impl Summary {
         let cause = self.meaning.and_then(|meaning| meaning.usual_cause);
         let cause = cause.map(|cause| ("usual cause", cause));
         requires.into_iter().chain(cause).collect()
-    }
-
-    pub fn ensemble(&self) -> String {
-        match self.observers {
-            0 => counted(self.voters, "server"),
-            observers => {
-                let voters = counted(self.voters, "voter");
-                format!("{voters}, {}", counted(observers, "observer"))
-            }
-        }
     }
 
     pub fn happened(&self) -> String {

@@ -23,7 +23,7 @@ const LATENCY_NS: u64 = 20_000_000;
 /// Invariants whose violations concern client requests and sessions.
 const ABOUT_CLIENTS: [&str; 3] = ["Liveness", "RequestOrder", "Expiry"];
 /// Messages that establish a candidate as the leader.
-const OF_ELECTIONS: [&str; 9] = [
+pub(crate) const OF_ELECTIONS: [&str; 9] = [
     "LearnerInfo",
     "LeaderInfo",
     "AckEpoch",

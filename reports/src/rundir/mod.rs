@@ -201,7 +201,7 @@ fn line_of(head: &[u8]) -> usize {
 }
 
 /// Removes "at line 1 column n", which would be mistaken for a line of the file.
-fn plain(error: &serde_json::Error) -> String {
+pub(crate) fn plain(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.split(" at line ").next().unwrap_or(&text).to_string()
 }

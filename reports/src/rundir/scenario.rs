@@ -1,5 +1,6 @@
 //! The sections of `scenario.toml` that are needed to interpret the other files.
 
+use super::counted;
 use serde::{Deserialize, Serialize};
 
 /// The size of the cluster. Voters have server ids 1 to `voters`, followed by observers and spares.
@@ -23,6 +24,17 @@ impl Cluster {
     /// Returns the number of initial members.
     pub fn members(&self) -> u16 {
         self.voters.saturating_add(self.observers)
+    }
+
+    /// Describes the initial members: `3 servers`, or `3 voters, 1 observer`.
+    pub fn describe(&self) -> String {
+        match self.observers {
+            0 => counted(self.voters, "server"),
+            observers => {
+                let voters = counted(self.voters, "voter");
+                format!("{voters}, {}", counted(observers, "observer"))
+            }
+        }
     }
 
     /// Returns `f`, the number of voters that may fail while the others still form a quorum.

@@ -71,15 +71,7 @@ struct MergeArguments {
 }
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
-        Ok(cli) => cli,
-        Err(error) => {
-            let code = if error.use_stderr() { 2 } else { 0 };
-            // A failure to print the error cannot be reported either.
-            let _ = error.print();
-            return ExitCode::from(code);
-        }
-    };
+    let cli = Cli::parse();
     let done = match (&cli.command, &cli.run) {
         (Some(Command::Merge(arguments)), _) => report_merged(arguments),
         (Some(Command::Diff { old, new, json }), _) => report_difference(old, new, *json),

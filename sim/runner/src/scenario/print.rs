@@ -9,13 +9,7 @@ use std::path::Path;
 impl<S> Scenario<S> {
     /// Two lines that identify the run: its seed and intensity, and the size of the ensemble.
     pub fn headline(&self) -> String {
-        let ensemble = match (self.cluster.voters, self.cluster.observers) {
-            (servers, 0) => counted(servers, "server"),
-            (voters, observers) => {
-                let voters = counted(voters, "voter");
-                format!("{voters}, {}", counted(observers, "observer"))
-            }
-        };
+        let ensemble = self.cluster.describe();
         let (seed, intensity) = (self.seed, permille(self.intensity_permille));
         format!("scenario   seed {seed}, intensity {intensity}\nensemble   {ensemble}")
     }
