@@ -3,7 +3,7 @@
 //! Frames are handled without their 4-byte length prefix, which the `server` crate adds and
 //! removes. The exception is [`frame_bytes`], which clients and servers use to delimit frames in a
 //! stream. This crate only decodes and encodes. The server decides whether a request is allowed,
-//! and validates its [`path`].
+//! and validates its [`path`](mod@path).
 //!
 //! Invariants: [`Request::encode`] can encode everything that [`Request::decode`] accepts;
 //! malformed bytes yield an error, never a panic.

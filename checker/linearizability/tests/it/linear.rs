@@ -4,11 +4,8 @@
 //! The verdicts must be equal, and the order of every valid verdict must satisfy the enumerator's
 //! own rules.
 
-#[allow(dead_code)] // Only `seeds` is used.
-#[path = "../../tests/it/dice/mod.rs"]
-mod dice;
-mod generate;
-
+use crate::dice;
+use crate::generate::{Settings, Values, generate};
 use gamekeeper_linearizability::models::{
     Mutex, MutexOp, NIL, Queue, QueueOp, QueueOutcome, Register, RegisterOp, RegisterOutcome, Set,
     SetOp, SetOutcome, Symbol, Text, TextOp, TextOutcome,
@@ -16,7 +13,6 @@ use gamekeeper_linearizability::models::{
 use gamekeeper_linearizability::{
     Budget, Class, Model, Operation, OperationOf, Verdict, check, check_within,
 };
-use generate::{Settings, Values, generate};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::cell::Cell;

@@ -2,10 +2,10 @@
 //!
 //! Each operation in these single-object histories takes effect at a point within its interval, so
 //! they are valid for any number of clients, latency, values and lost responses. Long histories
-//! reach complex interleavings that the short random histories of `tests/linear.rs` rarely contain.
+//! reach complex interleavings that the short random histories of `linear.rs` rarely contain.
 //!
 //! ```sh
-//! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test simulated    # more of them
+//! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test it simulated    # more of them
 //! ```
 
 use gamekeeper_linearizability::models::{

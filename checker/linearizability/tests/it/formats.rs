@@ -1,11 +1,9 @@
 //! Tests of third-party history formats: the documented examples, the errors for malformed input,
 //! and that no input makes the parser panic.
 
-mod generate;
-
+use crate::generate::{self, Values, generate};
 use gamekeeper_linearizability::Budget;
 use gamekeeper_linearizability::formats::{Format, ModelName, Settings, check};
-use generate::{Values, generate};
 use proptest::prelude::*;
 
 const FORMATS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/FORMATS.md");
