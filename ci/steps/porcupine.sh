@@ -49,7 +49,7 @@ for seed in $(seq "$rounds"); do
         # shellcheck disable=SC2086 # GENERATE is several words
         "$built/examples/generate" "clients=$clients" "operations=$operations" "seed=$seed" \
             "values=$values" ${GENERATE:-} >"$work/history.tsv"
-        timed "$zkcheck" --ignore-zxid -
+        timed "$zkcheck" -
         ours=$code quick=$spent
         [ "$ours" != 2 ] || { cat "$work/said"; exit 2; }
         timed "$work/porcupine" "$limit"

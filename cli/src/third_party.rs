@@ -8,10 +8,7 @@ use gamekeeper_linearizability::formats::{
     File, FormatError, ModelHistory, Operations, Report, Settings, read,
 };
 use gamekeeper_linearizability::models::{Keyed, Register, RegisterOp, RegisterOutcome};
-use gamekeeper_linearizability::zookeeper::check_zookeeper;
-use gamekeeper_linearizability::{
-    self as linear, Model, OperationOf, Property, Verdict, Violation, check_within,
-};
+use gamekeeper_linearizability::{self as linear, Model, Verdict, Violation, check_within};
 
 /// Maximum number of characters shown for an operation, a state or a reason.
 const SHOWN_CHARS_MAX: usize = 400;
@@ -24,9 +21,6 @@ pub struct Checked {
     /// Present if the history is invalid and an explanation was requested.
     pub explanation: Option<Explanation>,
 }
-
-/// Checks operations with their zxids. Returns the verdict and the number of steps.
-type Check<M> = fn(&M, &[OperationOf<M>], &[Option<i64>], &linear::Budget) -> (Verdict, u64);
 
 /// Finds the operation that wrote the value that another operation read.
 type Source<M> = fn(&ModelHistory<M>, usize) -> Option<usize>;
@@ -57,43 +51,23 @@ pub fn check(
         judge: &judge,
     };
     Ok(match &file.operations {
-        Operations::Register(input) => checked(context, input, linearizability, writer),
-        Operations::ZooKeeper(input) => checked(context, input, check_zookeeper, writer),
-        Operations::KeyValue(input) => checked(context, input, linearizability, |_, _| None),
-        Operations::Set(input) => checked(context, input, linearizability, |_, _| None),
-        Operations::Queue(input) => checked(context, input, linearizability, |_, _| None),
-        Operations::Mutex(input) => checked(context, input, linearizability, |_, _| None),
-        Operations::Lock(input) => checked(context, input, linearizability, |_, _| None),
-        Operations::Counter(input) => checked(context, input, linearizability, |_, _| None),
+        Operations::Register(input) => checked(context, input, writer),
+        Operations::KeyValue(input) => checked(context, input, |_, _| None),
+        Operations::Set(input) => checked(context, input, |_, _| None),
+        Operations::Queue(input) => checked(context, input, |_, _| None),
+        Operations::Mutex(input) => checked(context, input, |_, _| None),
+        Operations::Lock(input) => checked(context, input, |_, _| None),
+        Operations::Counter(input) => checked(context, input, |_, _| None),
     })
 }
 
-fn linearizability<M: Model>(
-    model: &M,
-    history: &[OperationOf<M>],
-    _: &[Option<i64>],
-    budget: &linear::Budget,
-) -> (Verdict, u64) {
-    check_within(model, history, budget)
-}
-
-fn checked<M: Model>(
-    context: Context,
-    input: &ModelHistory<M>,
-    check: Check<M>,
-    source: Source<M>,
-) -> Checked {
-    let (verdict, _) = check(&input.model, &input.history, &input.zxids, context.limit);
+fn checked<M: Model>(context: Context, input: &ModelHistory<M>, source: Source<M>) -> Checked {
+    let (verdict, _) = check_within(&input.model, &input.history, context.limit);
     let verdict = (context.judge)(verdict);
     let explanation = match (&verdict, context.budget) {
-        (Verdict::Invalid(violation), Some(budget)) => Some(explain(
-            context.file,
-            input,
-            violation,
-            budget,
-            check,
-            source,
-        )),
+        (Verdict::Invalid(violation), Some(budget)) => {
+            Some(explain(context.file, input, violation, budget, source))
+        }
         _ => None,
     };
     Checked {
@@ -107,7 +81,6 @@ fn explain<M: Model>(
     input: &ModelHistory<M>,
     violation: &Violation,
     budget: Budget,
-    check: Check<M>,
     source: Source<M>,
 ) -> Explanation {
     let mut named = vec![(violation.operation, String::new())];
@@ -116,16 +89,13 @@ fn explain<M: Model>(
     if let Some(source) = source.filter(|source| named.iter().all(|(index, _)| index != source)) {
         named.push((source, "wrote the value that was read".into()));
     }
-    // A linearizability violation also lists in-flight operations, which a reduction may remove.
-    let is_required = |index: &usize| {
-        let linearizable = violation.property == Property::Linearizability;
-        let needed = [Some(violation.operation), violation.left_by(), source];
-        !linearizable || needed.contains(&Some(*index))
-    };
+    // The evidence also lists in-flight operations, which a reduction may remove.
+    let needed = [Some(violation.operation), violation.left_by(), source];
+    let is_required = |index: &usize| needed.contains(&Some(*index));
     let evidence: Vec<usize> = named.iter().map(|(index, _)| *index).collect();
     let required = evidence.iter().copied().filter(is_required);
     let required = required.map(|index| index as u32).collect();
-    let reduced = reduce(file, input, violation, required, budget, check);
+    let reduced = reduce(file, input, violation, required, budget);
     let states = violation.states.iter().take(STATES_LISTED_MAX);
     let mut before: Vec<String> = states.map(|state| shorten(state)).collect();
     for state in before.iter_mut().skip(1) {
@@ -137,10 +107,10 @@ fn explain<M: Model>(
     }
     Explanation {
         writes: Vec::new(),
-        property: violation.property.code(),
-        name: violation.property.name(),
+        property: "",
+        name: "linearizability",
         model: input.name,
-        demands: violation.property.promise(),
+        demands: "All operations have a total order that respects real time and explains every response.",
         reason: shorten(&violation.reason),
         evidence: named
             .iter()
@@ -164,26 +134,22 @@ fn reduce<M: Model>(
     violation: &Violation,
     required: Vec<u32>,
     budget: Budget,
-    check: Check<M>,
 ) -> Option<Reduced> {
     let of = |index: u32| &input.history[index as usize];
     let knows_states = violation.states_left == 0 && !violation.states.is_empty();
     let fails = |part: &Part<()>, configurations| {
         let history: Vec<_> = part.kept.iter().map(|&index| of(index).clone()).collect();
-        let zxid = |index: &u32| input.zxids.get(*index as usize).copied().flatten();
-        let zxids: Vec<_> = part.kept.iter().map(zxid).collect();
         let budget = linear::Budget {
             configurations,
             ..linear::Budget::default()
         };
-        let (verdict, steps) = check(&input.model, &history, &zxids, &budget);
+        let (verdict, steps) = check_within(&input.model, &history, &budget);
         let Verdict::Invalid(found) = verdict else {
             return (false, steps);
         };
         let known = |state| violation.states.contains(state);
         let original = |index: usize| part.kept[index] as usize;
-        let same = found.property == violation.property
-            && original(found.operation) == violation.operation
+        let same = original(found.operation) == violation.operation
             && found.left_by().map(original) == violation.left_by()
             && (!knows_states || found.states_left == 0 && found.states.iter().all(known));
         (same, steps)
@@ -255,7 +221,7 @@ fn effect<M: Model>(input: &ModelHistory<M>, index: usize) -> Effect {
         server: None,
         from: time(operation.call),
         until: operation.ret.map(time),
-        zxid: input.zxids.get(index).copied().flatten(),
+        zxid: None,
         what: shorten(
             &input
                 .model

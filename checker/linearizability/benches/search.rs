@@ -1,4 +1,4 @@
-//! Benchmarks linearizability checking without zxids: one register, and clients that are never
+//! Benchmarks linearizability checking: one register, and clients that are never
 //! idle.
 //!
 //! The cases are 5 and 10 clients with 100,000 operations, 20 clients with 1,000 operations, and 20
@@ -37,8 +37,7 @@ fn search(criterion: &mut Criterion) {
                     broken,
                     ..Settings::default()
                 };
-                let rows = generate(&settings);
-                let history: Vec<_> = rows.into_iter().map(|(operation, _)| operation).collect();
+                let history = generate(&settings);
                 let name =
                     format!("{clients} clients, {operations} ops, {indeterminate} indeterminate");
                 let kind = format!("{values:?}{}", if broken { ", broken" } else { "" });

@@ -1,7 +1,7 @@
 //! The result of a search: the order that it found, or the reason why there is none.
 
 use super::search::Search;
-use super::verdict::{LEFT_STATE, Property, Violation};
+use super::verdict::{LEFT_STATE, Violation};
 use super::{Class, Model};
 
 /// Maximum number of states that a violation stores, and that its reason lists.
@@ -94,7 +94,6 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
         let others =
             others.map(|op| (op as usize, "in flight, but does not explain it".to_owned()));
         Violation {
-            property: Property::Linearizability,
             operation: op as usize,
             with: last.into_iter().chain(others).collect(),
             reason,

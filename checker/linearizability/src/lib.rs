@@ -20,7 +20,6 @@
 //! | `distinct` | histories whose values are all different, decided by sorting |
 //! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | all others: just-in-time linearization |
 //! | [`models`] | registers, texts, sets, queues, locks |
-//! | [`zookeeper`] | registers with zxids, checked against ZooKeeper's weaker guarantees |
 //! | [`formats`] | files: Jepsen's and Knossos' events, tab-separated lines |
 //!
 //! Spec: Herlihy and Wing, *Linearizability* (1990), whose locality theorem allows
@@ -38,14 +37,13 @@ mod search;
 mod slots;
 mod states;
 mod verdict;
-pub mod zookeeper;
 
 use distinct::Decision;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::hash::Hash;
 
-pub use verdict::{Linearization, Property, Verdict, Violation};
+pub use verdict::{Linearization, Verdict, Violation};
 
 /// The sequential specification of an object.
 ///
@@ -257,8 +255,10 @@ pub fn check_within<M: Model>(
     history: &[OperationOf<M>],
     budget: &Budget,
 ) -> (Verdict, u64) {
-    if let Some(malformed) = malformed(history) {
-        return (malformed, 0);
+    let is_reversed = |one: &OperationOf<M>| one.ret.is_some_and(|ret| ret < one.call);
+    if let Some(index) = history.iter().position(is_reversed) {
+        let reason = "it returns before it is called".to_owned();
+        return (Verdict::Malformed { index, reason }, 0);
     }
     let mut objects: BTreeMap<M::Key, Vec<u32>> = BTreeMap::new();
     for (index, operation) in (0..).zip(history) {
@@ -299,14 +299,6 @@ pub fn check_within<M: Model>(
     )
 }
 
-/// Returns a `Malformed` verdict if an operation returns before it is called.
-fn malformed<Op, Outcome>(history: &[Operation<Op, Outcome>]) -> Option<Verdict> {
-    let mut intervals = history.iter().map(|one| (one.call, one.ret));
-    let index = intervals.position(|(call, ret)| ret.is_some_and(|ret| ret < call))?;
-    let reason = "it returns before it is called".to_owned();
-    Some(Verdict::Malformed { index, reason })
-}
-
 /// Checks the operations on one object, by sorting if possible and by a search otherwise.
 fn check_object<M: Model>(
     model: &M,
@@ -336,7 +328,7 @@ fn check_object<M: Model>(
             let (verdict, visited) = search::search(model, key, history, &budget);
             let verdict = match verdict {
                 Verdict::Unknown(_) => {
-                    let violation = Violation::new(Property::Linearizability, &operations, reason);
+                    let violation = Violation::new(&operations, reason);
                     Verdict::Invalid(Box::new(violation))
                 }
                 Verdict::Valid(_) => unreachable!("sorting and search contradict each other"),

@@ -1,55 +1,8 @@
-//! Verdicts, properties and violations.
-
-/// Declares the properties: number, name, and what must hold.
-macro_rules! properties {
-    ($($variant:ident = $code:literal $name:literal $promise:literal)*) => {
-        /// Linearizability, or one of ZooKeeper's guarantees for registers.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Property { $(#[doc = $promise] $variant,)* }
-
-        impl Property {
-            /// Returns the property's number, which is empty for linearizability.
-            pub fn code(self) -> &'static str {
-                match self { $(Property::$variant => $code,)* }
-            }
-
-            pub fn name(self) -> &'static str {
-                match self { $(Property::$variant => $name,)* }
-            }
-
-            pub fn promise(self) -> &'static str {
-                match self { $(Property::$variant => $promise,)* }
-            }
-        }
-    };
-}
-
-properties! {
-    Linearizability = "" "linearizability"
-        "All operations have a total order that respects real time and explains every response."
-    LinearizableWrites = "P1" "linearizable-writes"
-        "All writes have a total order that respects real time, and replaying it yields every response."
-    ConditionalWrites = "P2" "conditional-writes"
-        "A compare-and-set succeeds if and only if the register has the expected value."
-    SessionFifo = "P3" "session-fifo"
-        "A client's requests take effect in the order in which it sent them."
-    ReadYourWrites = "P4" "read-your-writes"
-        "A client's read sees every write that it sent before."
-    MonotonicReads = "P5" "monotonic-reads"
-        "A client never sees an older state than one that it has already seen."
-    OneOrder = "P6" "one-order"
-        "All clients see prefixes of the same order of writes, over all keys together."
-    NoFutureReads = "P7" "no-future-reads"
-        "No value is read before its write is invoked."
-    ReplicasAgree = "P18" "replicas-agree"
-        "All reads at the same zxid see the same state."
-    ZxidSanity = "P19" "zxid-sanity"
-        "Every transaction has a unique zxid."
-}
+//! Verdicts and violations.
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// An order that explains the history. For linearizability it has been replayed.
+    /// An order that explains the history. It has been replayed.
     Valid(Linearization),
     Invalid(Box<Violation>),
     /// The check was inconclusive, for this reason.
@@ -83,7 +36,6 @@ pub struct Linearization {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
-    pub property: Property,
     /// The operation that no order explains. After a search: the earliest return at which every
     /// order fails.
     pub operation: usize,
@@ -111,7 +63,7 @@ impl Violation {
     }
 
     /// Creates a violation from conflicting operations. The first one is reported as the culprit.
-    pub(super) fn new(property: Property, operations: &[u32], reason: impl Into<String>) -> Self {
+    pub(super) fn new(operations: &[u32], reason: impl Into<String>) -> Self {
         let (first, others) = operations
             .split_first()
             .expect("a violation has an operation");
@@ -119,7 +71,6 @@ impl Violation {
             .iter()
             .map(|at| (*at as usize, "contradicts it".to_owned()));
         Violation {
-            property,
             operation: *first as usize,
             with: others.collect(),
             reason: reason.into(),

@@ -32,7 +32,7 @@ const REQUESTS: [(ModelName, &[&str]); 7] = [
 /// Returns the operation that is used to set up the initial state of an object.
 fn puts(model: ModelName) -> &'static str {
     match model {
-        ModelName::Register | ModelName::ZooKeeper => "write",
+        ModelName::Register => "write",
         ModelName::KeyValue => "put",
         ModelName::Set | ModelName::Counter => "add",
         ModelName::Queue => "enqueue",
@@ -270,7 +270,6 @@ fn model_history<M: Model<Key = ()>>(
         },
         history,
         lines,
-        zxids: Vec::new(),
     })
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | format | module | models |
 //! |---|---|---|
-//! | tab-separated registers | `tsv` | registers; with zxids, registers with ZooKeeper's guarantees |
+//! | tab-separated registers | `tsv` | registers |
 //! | Jepsen's events as EDN or JSON, Porcupine's key-value logs | `edn`, `events`, `jepsen` | all |
 //! | Knossos' text log | `edn`, `events`, `jepsen` | registers |
 //!
@@ -30,8 +30,6 @@ pub struct ModelHistory<M: Model> {
     pub history: Vec<OperationOf<M>>,
     /// The line number of each operation in the file, starting at 1.
     pub lines: Vec<u32>,
-    /// The zxid of each operation. Empty if the file has no zxids.
-    pub zxids: Vec<Option<i64>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -4,7 +4,6 @@ use super::events::{self, Call, Kind};
 use super::report::Report;
 use super::{FormatError, ModelHistory, jepsen, quoted, start, tsv};
 use crate::models::{Counter, Keyed, Lock, Mutex, Queue, Register, Set, Text};
-use crate::zookeeper::check_zookeeper;
 use crate::{Budget, Model, Verdict, check_within};
 
 /// Declares an enum whose variants have names on the command line.
@@ -37,7 +36,7 @@ named! {
 }
 
 named! {
-    ModelName, 8,
+    ModelName, 7,
     Register = "register",
     KeyValue = "kv",
     Set = "set",
@@ -45,7 +44,6 @@ named! {
     Mutex = "mutex",
     Lock = "lock",
     Counter = "counter",
-    ZooKeeper = "zookeeper",
 }
 
 impl Format {
@@ -111,7 +109,7 @@ pub struct Settings {
     /// With `None`, objects start empty, but a history that is valid only with a different initial
     /// state is reported as unknown instead of invalid.
     pub start: Option<String>,
-    /// Check as if no zxid had been recorded.
+    /// Accept a tab-separated file that has zxids, and ignore them.
     pub ignore_zxid: bool,
     pub budget: Budget,
 }
@@ -120,7 +118,6 @@ pub struct Settings {
 #[derive(Debug, Clone)]
 pub enum Operations {
     Register(ModelHistory<Keyed<Register>>),
-    ZooKeeper(ModelHistory<Keyed<Register>>),
     KeyValue(ModelHistory<Keyed<Text>>),
     Set(ModelHistory<Keyed<Set>>),
     Queue(ModelHistory<Keyed<Queue>>),
@@ -160,10 +157,6 @@ pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
         Operations::Mutex(case) => linearizable(case, budget, judge),
         Operations::Lock(case) => linearizable(case, budget, judge),
         Operations::Counter(case) => linearizable(case, budget, judge),
-        Operations::ZooKeeper(case) => {
-            let found = check_zookeeper(&case.model, &case.history, &case.zxids, budget);
-            Report::new(case, judge(found.0))
-        }
     })
 }
 
@@ -183,41 +176,24 @@ pub fn read(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
         FormatError::new(1, "beginning", reason)
     })?;
     match format {
-        Format::Tsv => of_registers(tsv::read(bytes, settings.start.as_deref())?, settings),
+        Format::Tsv => of_registers(bytes, settings),
         Format::Edn | Format::Json => of_calls(events::of_edn(bytes)?, settings),
         Format::Log => of_calls(events::of_log(bytes)?, settings),
     }
 }
 
-/// Selects the model for a register history. By default, registers with zxids are checked against
-/// ZooKeeper's guarantees, and others for linearizability.
-fn of_registers(
-    mut case: ModelHistory<Keyed<Register>>,
-    settings: &Settings,
-) -> Result<File, FormatError> {
-    let wrong = |reason: String| Err(FormatError::new(1, "--model", reason));
-    let has_zxids = !settings.ignore_zxid && case.zxids.iter().any(Option::is_some);
-    let operations = match settings.model {
-        Some(ModelName::ZooKeeper) if settings.ignore_zxid => {
-            return wrong("the zookeeper model needs zxids; remove --ignore-zxid".into());
-        }
-        None | Some(ModelName::ZooKeeper) if settings.model.is_some() || has_zxids => {
-            case.name = ModelName::ZooKeeper.name();
-            Operations::ZooKeeper(case)
-        }
-        None | Some(ModelName::Register) => {
-            case.zxids.clear();
-            Operations::Register(case)
-        }
-        Some(other) => {
-            let other = other.name();
-            return wrong(format!(
-                "the tab-separated format supports only registers, not a {other}"
-            ));
-        }
-    };
-    let calls = Vec::new();
-    Ok(File { operations, calls })
+fn of_registers(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
+    if let Some(other) = settings.model.filter(|model| *model != ModelName::Register) {
+        let other = other.name();
+        let reason = format!("the tab-separated format supports only registers, not a {other}");
+        return Err(FormatError::new(1, "--model", reason));
+    }
+    let ignore_zxid = settings.ignore_zxid || settings.model.is_some();
+    let registers = tsv::read(bytes, settings.start.as_deref(), ignore_zxid)?;
+    Ok(File {
+        operations: Operations::Register(registers),
+        calls: Vec::new(),
+    })
 }
 
 fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> {
@@ -234,11 +210,6 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> 
         ModelName::Mutex => Operations::Mutex(jepsen::mutexes(&calls)?),
         ModelName::Lock => Operations::Lock(jepsen::locks(&calls)?),
         ModelName::Counter => Operations::Counter(jepsen::counters(&calls)?),
-        ModelName::ZooKeeper => {
-            let reason =
-                "the zookeeper model needs zxids, which only the tab-separated format carries";
-            return Err(FormatError::new(1, "--model", reason));
-        }
     };
     Ok(File { operations, calls })
 }
@@ -275,7 +246,7 @@ impl File {
     /// tab-separated lines, and other models as EDN events.
     pub fn part(&self, kept: &[u32]) -> Vec<u8> {
         match &self.operations {
-            Operations::Register(input) | Operations::ZooKeeper(input) => tsv::part(input, kept),
+            Operations::Register(input) => tsv::part(input, kept),
             Operations::KeyValue(_)
             | Operations::Set(_)
             | Operations::Queue(_)

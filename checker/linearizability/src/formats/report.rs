@@ -10,7 +10,7 @@ const STATES_LISTED_MAX: usize = 8;
 /// The verdict on a third-party history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// The model that the history was checked against, such as `register`, `queue` or `zookeeper`.
+    /// The model that the history was checked against, such as `register` or `queue`.
     pub model: &'static str,
     pub operations: usize,
     /// The number of indeterminate operations.
@@ -73,9 +73,8 @@ impl Report {
             Verdict::Invalid(found) => {
                 let records = self.records.iter();
                 let records = records.map(|(line, words)| json!({ "line": line, "words": words }));
-                object["name"] = found.property.name().into();
-                let code = Some(found.property.code()).filter(|code| !code.is_empty());
-                object["property"] = code.into();
+                object["name"] = "linearizability".into();
+                object["property"] = Value::Null;
                 object["reason"] = found.reason.as_str().into();
                 object["records"] = records.collect();
                 object["states_before"] = states(&found.states, found.states_left).into();
@@ -114,8 +113,7 @@ impl fmt::Display for Report {
                 }
             }
             Verdict::Invalid(found) => {
-                let property = format!("{} {}", found.property.code(), found.property.name());
-                writeln!(f, "invalid: {}: {}", property.trim_start(), found.reason)?;
+                writeln!(f, "invalid: linearizability: {}", found.reason)?;
                 for (line, words) in &self.records {
                     writeln!(f, "  line {line}: {words}")?;
                 }

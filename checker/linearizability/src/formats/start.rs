@@ -29,7 +29,7 @@ pub(super) fn question(start: &str) -> String {
 /// Returns the possible initial states, most likely first.
 pub(super) fn candidates(operations: &Operations) -> Vec<String> {
     let mut found = match operations {
-        Operations::Register(case) | Operations::ZooKeeper(case) => {
+        Operations::Register(case) => {
             let name = |value: &Symbol| case.model.symbols.name(*value);
             seen_first(case, |one| match (&one.op.1, &one.outcome) {
                 (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => Some(name(value)),

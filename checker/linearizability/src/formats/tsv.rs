@@ -13,23 +13,31 @@ const FIELDS: [&str; 9] = [
     "client", "call", "return", "f", "key", "arg1", "arg2", "out", "zxid",
 ];
 
-type Row = (OperationOf<Keyed<Register>>, Option<i64>);
+/// Why a file with zxids is rejected by default: it probably comes from ZooKeeper, whose reads may be
+/// stale, so a linearizability violation would be misleading.
+const HAS_ZXID: &str = "is a zxid, but this format is checked only for linearizability, which ZooKeeper's reads do not \
+    guarantee; pass --ignore-zxid to check that anyway, or record a native history with `zkcli proxy` to check \
+    ZooKeeper's guarantees";
 
 pub(super) fn read(
     bytes: &[u8],
     start: Option<&str>,
+    ignore_zxid: bool,
 ) -> Result<ModelHistory<Keyed<Register>>, FormatError> {
     if !bytes.starts_with(b"#") {
         return Err(FormatError::new(1, "first line", "must begin with `#`"));
     }
-    let (mut history, mut lines, mut zxids) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut history, mut lines) = (Vec::new(), Vec::new());
     let mut symbols = Symbols::default();
     for (line, number) in bytes.split(|byte| *byte == b'\n').zip(1..).skip(1) {
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         if !line.is_empty() {
-            let (operation, zxid) = Line::split(line, number)?.operation(&mut symbols)?;
-            history.push(operation);
-            zxids.push(zxid);
+            let line = Line::split(line, number)?;
+            history.push(line.operation(&mut symbols)?);
+            let zxid = line.number(8, -1, i64::MAX, "a zxid, or -1 if unknown")?;
+            if zxid >= 0 && !ignore_zxid {
+                return Err(line.error(8, HAS_ZXID));
+            }
             lines.push(u32::try_from(number).unwrap_or(u32::MAX));
         }
     }
@@ -48,7 +56,6 @@ pub(super) fn read(
         },
         history,
         lines,
-        zxids,
     })
 }
 
@@ -72,7 +79,10 @@ impl<'a> Line<'a> {
         Err(FormatError::new(number, field, reason))
     }
 
-    fn operation(&self, symbols: &mut Symbols) -> Result<Row, FormatError> {
+    fn operation(
+        &self,
+        symbols: &mut Symbols,
+    ) -> Result<OperationOf<Keyed<Register>>, FormatError> {
         let client = self.number(0, 0, i64::from(u32::MAX), "a number from 0 to 2^32 - 1")? as u32;
         let call = self.number(1, 0, i64::MAX, "nanoseconds, 0 or more")?;
         let ret = self.number(2, -1, i64::MAX, "nanoseconds, or -1 for never")?;
@@ -104,15 +114,13 @@ impl<'a> Line<'a> {
             }
             _ => return Err(self.error(3, "must be one of r, w, c")),
         };
-        let zxid = self.number(8, -1, i64::MAX, "a zxid, or -1 if unknown")?;
-        let operation = Operation {
+        Ok(Operation {
             client,
             call,
             ret,
             op: (key, op),
             outcome: ret.map(|_| outcome),
-        };
-        Ok((operation, (zxid >= 0).then_some(zxid)))
+        })
     }
 
     fn number(&self, field: usize, min: i64, max: i64, what: &str) -> Result<i64, FormatError> {
@@ -153,9 +161,7 @@ pub(super) fn part(input: &ModelHistory<Keyed<Register>>, kept: &[u32]) -> Vec<u
             operation.ret.unwrap_or(-1),
         );
         let (key, arg1, arg2) = (name(operation.op.0), name(arg1), name(arg2));
-        let zxid = input.zxids.get(index).copied().flatten().unwrap_or(-1);
-        let line =
-            format_args!("{client}\t{call}\t{ret}\t{f}\t{key}\t{arg1}\t{arg2}\t{out}\t{zxid}");
+        let line = format_args!("{client}\t{call}\t{ret}\t{f}\t{key}\t{arg1}\t{arg2}\t{out}\t-1");
         writeln!(file, "{line}").expect("writing to a String cannot fail");
     }
     file.into_bytes()

@@ -2,7 +2,7 @@
 //!
 //! The generator is deterministic across machines, and is used by benchmarks and tests. It
 //! simulates a register in which every operation takes effect at a point within its interval, so a
-//! history is linearizable and consistent with its zxids unless `broken` or `stale` is set.
+//! history is linearizable unless `broken` or `stale` is set.
 
 #![allow(dead_code)] // Not every test uses all of it.
 
@@ -59,8 +59,7 @@ impl Default for Settings {
     }
 }
 
-/// An operation and the zxid of its response.
-pub type Row = (Operation<RegisterOp, RegisterOutcome>, Option<i64>);
+pub type Row = Operation<RegisterOp, RegisterOutcome>;
 
 /// Generates a history. Values are symbols from 1 up, and rows are sorted by call time.
 pub fn generate(settings: &Settings) -> Vec<Row> {
@@ -75,14 +74,14 @@ pub fn generate(settings: &Settings) -> Vec<Row> {
     if settings.broken {
         break_late(&mut rows);
     }
-    rows.sort_by_key(|(operation, _)| operation.call);
+    rows.sort_by_key(|operation| operation.call);
     rows
 }
 
 /// The rows as tab-separated lines of one key, as `docs/FORMATS.md` describes them.
 pub fn tsv(rows: &[Row]) -> String {
     let mut file = "# a register\n".to_owned();
-    for (operation, zxid) in rows {
+    for operation in rows {
         let name = |symbol: Symbol| match symbol {
             NIL => "-".to_owned(),
             Symbol(number) => number.to_string(),
@@ -98,8 +97,8 @@ pub fn tsv(rows: &[Row]) -> String {
             Some(RegisterOutcome::Done) | None => "-".to_owned(),
         };
         let (client, call) = (operation.client, operation.call);
-        let (ret, zxid) = (operation.ret.unwrap_or(-1), zxid.unwrap_or(-1));
-        file += &format!("{client}\t{call}\t{ret}\t{request}\t{response}\t{zxid}\n");
+        let ret = operation.ret.unwrap_or(-1);
+        file += &format!("{client}\t{call}\t{ret}\t{request}\t{response}\t-1\n");
     }
     file
 }
@@ -132,9 +131,9 @@ struct World<'a> {
     dice: Dice,
     rows: Vec<Row>,
     agenda: BinaryHeap<Reverse<(i64, Step, usize)>>,
-    /// Values by zxid: what the register held after each.
+    /// The value of the register after each write.
     past: Vec<Symbol>,
-    /// The zxid each client has seen.
+    /// The newest index into `past` that each client has seen.
     seen: Vec<usize>,
     written: u32,
     lost: u32,
@@ -170,7 +169,7 @@ impl<'a> World<'a> {
     }
 
     fn start_next(&mut self, index: usize) {
-        let (operation, _) = &self.rows[index];
+        let operation = &self.rows[index];
         let (client, ret) = (
             operation.client,
             operation.ret.expect("the operation has returned"),
@@ -190,19 +189,15 @@ impl<'a> World<'a> {
         let lose = matches!(op, RegisterOp::Write(_))
             && self.lost < self.settings.indeterminate
             && (self.dice.below(left) < 3 * (self.settings.indeterminate - self.lost));
-        let outcome = None;
+        self.rows.push(Operation {
+            client,
+            call,
+            ret: (!lose).then_some(ret),
+            op,
+            outcome: None,
+        });
         if lose {
             self.lost += 1;
-            self.rows.push((
-                Operation {
-                    client,
-                    call,
-                    ret: None,
-                    op,
-                    outcome,
-                },
-                None,
-            ));
             if self.dice.below(2) == 0 {
                 let late = i64::from(self.dice.below(20_000));
                 self.agenda
@@ -212,16 +207,6 @@ impl<'a> World<'a> {
             self.enter(ret + 1);
             return;
         }
-        self.rows.push((
-            Operation {
-                client,
-                call,
-                ret: Some(ret),
-                op,
-                outcome,
-            },
-            None,
-        ));
         self.agenda.push(Reverse((point, Step::Effect, index)));
         self.agenda.push(Reverse((ret, Step::Return, index)));
     }
@@ -253,7 +238,7 @@ impl<'a> World<'a> {
 
     fn effect(&mut self, index: usize) {
         let now = *self.past.last().expect("there is an initial value");
-        let (operation, zxid) = &mut self.rows[index];
+        let operation = &mut self.rows[index];
         let client = operation.client as usize;
         let outcome = match operation.op {
             RegisterOp::Read => {
@@ -265,7 +250,6 @@ impl<'a> World<'a> {
                 };
                 let at = newest.saturating_sub(lag).max(self.seen[client]);
                 self.seen[client] = at;
-                *zxid = Some(at as i64);
                 operation.outcome = Some(RegisterOutcome::Value(self.past[at]));
                 return;
             }
@@ -280,7 +264,6 @@ impl<'a> World<'a> {
         };
         if operation.ret.is_some() {
             operation.outcome = Some(outcome);
-            *zxid = Some(self.past.len() as i64 - 1);
             self.seen[client] = self.past.len() - 1;
         }
     }
@@ -289,12 +272,12 @@ impl<'a> World<'a> {
 /// Makes a read in the last tenth return a value that was definitely overwritten before its call.
 fn break_late(rows: &mut [Row]) {
     let from = rows.len() * 9 / 10;
-    let Some(victim) = (from..rows.len()).find(|at| rows[*at].0.op == RegisterOp::Read) else {
+    let Some(victim) = (from..rows.len()).find(|at| rows[*at].op == RegisterOp::Read) else {
         return;
     };
     let (call, ret) = (
-        rows[victim].0.call,
-        rows[victim].0.ret.expect("reads always complete"),
+        rows[victim].call,
+        rows[victim].ret.expect("reads always complete"),
     );
     let value_of = |op: &RegisterOp| match op {
         RegisterOp::Read => None,
@@ -302,16 +285,16 @@ fn break_late(rows: &mut [Row]) {
     };
     // A write may be visible if it was in flight within the last two maximum latencies, or never
     // returned.
-    let visible = |row: &&Row| row.0.call <= ret && row.0.ret.is_none_or(|ret| ret >= call - 2200);
+    let visible = |row: &&Row| row.call <= ret && row.ret.is_none_or(|ret| ret >= call - 2200);
     let seen: Vec<Symbol> = rows
         .iter()
         .filter(visible)
-        .filter_map(|row| value_of(&row.0.op))
+        .filter_map(|row| value_of(&row.op))
         .collect();
     let older = rows
         .iter()
-        .filter_map(|row| value_of(&row.0.op))
+        .filter_map(|row| value_of(&row.op))
         .find(|value| !seen.contains(value));
     let stale = older.unwrap_or(Symbol(u32::MAX));
-    rows[victim].0.outcome = Some(RegisterOutcome::Value(stale));
+    rows[victim].outcome = Some(RegisterOutcome::Value(stale));
 }

@@ -141,8 +141,22 @@ fn model_that_does_not_support_the_operations_is_an_error() {
     assert_eq!(error.field, ":f");
     let error = check(b"# x\n", &settings(ModelName::Queue)).unwrap_err();
     assert_eq!(error.field, "--model");
-    let error = check(queue.as_bytes(), &settings(ModelName::ZooKeeper)).unwrap_err();
-    assert_eq!(error.field, "--model");
+}
+
+#[test]
+fn zxids_are_rejected_unless_they_are_explicitly_ignored() {
+    let text = "# x\n0\t1\t2\tw\tk\ta\t-\t-\t5\n";
+    let (line, field, reason) = parse_error(text);
+    assert_eq!((line, field.as_str()), (2, "field zxid"));
+    assert!(reason.contains("--ignore-zxid"), "{reason}");
+    for (ignore_zxid, model) in [(true, None), (false, Some(ModelName::Register))] {
+        let settings = Settings {
+            ignore_zxid,
+            model,
+            ..Settings::default()
+        };
+        assert_eq!(check(text.as_bytes(), &settings).unwrap().code(), 0);
+    }
 }
 
 #[test]
@@ -159,62 +173,26 @@ fn independent_keys_are_checked_separately() {
     assert_eq!(verdict(text), "valid");
 }
 
-/// Generates a history as a tab-separated file.
-fn generated(settings: &generate::Settings) -> Vec<u8> {
-    generate::tsv(&generate(settings)).into_bytes()
-}
-
 #[test]
 fn generated_histories_get_the_expected_verdicts() {
-    let base = generate::Settings {
-        operations: 400,
-        ..generate::Settings::default()
-    };
-    let register = Settings {
-        ignore_zxid: true,
-        ..Settings::default()
-    };
-    let verdict_of = |bytes: &[u8], settings: &Settings| {
-        let report = check(bytes, settings).expect("a generated history is well-formed");
-        report.verdict.word()
-    };
     for seed in 0..8 {
         for values in [Values::Few, Values::Distinct] {
             for indeterminate in [0, 10] {
-                let settings = generate::Settings {
-                    seed,
-                    values,
-                    indeterminate,
-                    clients: 6,
-                    ..base
-                };
-                let whole = generated(&settings);
-                assert_eq!(verdict_of(&whole, &register), "valid", "{settings:?}");
-                assert_eq!(
-                    verdict_of(&whole, &Settings::default()),
-                    "valid",
-                    "{settings:?}"
-                );
-                let broken = generated(&generate::Settings {
-                    broken: true,
-                    ..settings
-                });
-                assert_eq!(verdict_of(&broken, &register), "invalid", "{settings:?}");
-                assert_eq!(
-                    verdict_of(&broken, &Settings::default()),
-                    "invalid",
-                    "{settings:?}"
-                );
-                let stale = generated(&generate::Settings {
-                    stale: true,
-                    ..settings
-                });
-                assert_eq!(
-                    verdict_of(&stale, &Settings::default()),
-                    "valid",
-                    "{settings:?}"
-                );
-                assert_eq!(verdict_of(&stale, &register), "invalid", "{settings:?}");
+                for (broken, stale) in [(false, false), (true, false), (false, true)] {
+                    let settings = generate::Settings {
+                        clients: 6,
+                        operations: 400,
+                        seed,
+                        values,
+                        indeterminate,
+                        broken,
+                        stale,
+                        ..generate::Settings::default()
+                    };
+                    let file = generate::tsv(&generate(&settings));
+                    let expected = if broken || stale { "invalid" } else { "valid" };
+                    assert_eq!(verdict(&file), expected, "{settings:?}");
+                }
             }
         }
     }

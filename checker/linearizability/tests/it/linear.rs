@@ -261,8 +261,7 @@ fn zones_and_searches_agree_on_busy_registers() {
             indeterminate: dice.random_range(0..4),
             ..base
         };
-        let rows = generate(&settings);
-        let mut history: Vec<_> = rows.into_iter().map(|(operation, _)| operation).collect();
+        let mut history = generate(&settings);
         if seed % 2 == 1 {
             mutate::<Register>(&mut history, &mut dice);
         }

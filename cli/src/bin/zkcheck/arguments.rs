@@ -18,7 +18,7 @@ Examples:
   zkcheck --log data1 --log data2 --log data3 history.jsonl
                                             use the transaction logs of the ZooKeeper servers
   zkcheck --open history.jsonl              allow for writes by unrecorded clients
-  zkcheck --ignore-zxid history.jsonl       check the responses alone, ignoring zxids
+  zkcheck --ignore-zxid registers.tsv       check registers for linearizability, ignoring zxids
   zkcheck --explain history.jsonl           explain a violation with a reduced history
   zkcheck --reduce small.jsonl history.jsonl
                                             write the reduced history

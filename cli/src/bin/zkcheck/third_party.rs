@@ -27,10 +27,10 @@ pub struct ThirdPartyArguments {
     /// #{1 2}, or `nil` for empty. For a lock, give the holder.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub start: Option<String>,
-    /// Check as if no zxid had been recorded.
+    /// Check a tab-separated history for linearizability although it has zxids.
     #[arg(long)]
     pub ignore_zxid: bool,
-    /// Stop a search without zxids after this many configurations.
+    /// Stop the search in a third-party history after this many configurations.
     #[arg(long, value_name = "COUNT")]
     pub configurations: Option<u64>,
 }

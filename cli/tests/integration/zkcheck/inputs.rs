@@ -237,7 +237,6 @@ fn json_has_the_documented_keys() {
     let swap = "1\t40\t50\tc\tx\ta\tb\t1\t-1\n";
     let stale = REGISTERS.replace("\ta\t-1", "\tb\t-1");
     let wrong_tsv = file("wrong.tsv", &stale);
-    let wrong_zxid = file("zxid.tsv", stale.replace("\t-1\n", "\t7\n"));
     let own = file("json.jsonl", OWN);
     let without_zxids = r#"{"type":"header","version":1}
 {"type":"invoke","process":1,"time":1,"session":"0x1","xid":1,"f":"create","path":"/a"}
@@ -256,7 +255,6 @@ fn json_has_the_documented_keys() {
         ("", &empty, &["| unreadable | "]),
         ("", &other, &["| valid, third-party | "]),
         ("", &wrong_tsv, &[theirs]),
-        ("", &wrong_zxid, &[theirs]),
         ("--explain", &wrong_tsv, &["| invalid, third-party, with"]),
         (
             "--configurations 0",

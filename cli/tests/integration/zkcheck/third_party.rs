@@ -39,9 +39,9 @@ fn small(checked: &Checked) -> String {
     String::from_utf8(reduced(checked).file.clone()).unwrap()
 }
 
-/// Returns the property, the failing operation without line and interval, and the preceding states
+/// Returns the failing operation without line and interval, and the preceding states
 /// of an invalid history.
-fn evidence(checked: &Checked) -> (String, String, Vec<String>) {
+fn evidence(checked: &Checked) -> (String, Vec<String>) {
     let Verdict::Invalid(found) = &checked.report.verdict else {
         panic!("not invalid: {}", checked.report);
     };
@@ -49,7 +49,6 @@ fn evidence(checked: &Checked) -> (String, String, Vec<String>) {
     let client = who.split(' ').nth(1).unwrap();
     let more = (found.states_left > 0).then(|| "more".to_string());
     (
-        found.property.name().to_string(),
         sorted(&format!("{client}{what}")),
         (found.states.iter().map(|state| sorted(state)))
             .chain(more)
@@ -218,9 +217,9 @@ fn holds(text: &str) -> usize {
     assert!(reduced(&checked).minimal, "{text}");
     let small = small(&checked);
     let again = explained(&small);
-    let (property, words, states) = evidence(&checked);
-    let (property_again, words_again, states_again) = evidence(&again);
-    assert_eq!((property, words), (property_again, words_again), "{small}");
+    let (words, states) = evidence(&checked);
+    let (words_again, states_again) = evidence(&again);
+    assert_eq!(words, words_again, "{small}");
     // A truncated list of states cannot be compared.
     let all_listed = !states.iter().any(|state| state.contains("more"));
     assert!(
@@ -263,7 +262,7 @@ fn reduced_texts_fail_by_the_same_get() {
     hold(|| Object::Texts(BTreeMap::new()), 40, 8);
 }
 
-/// Generates a register history with zxids.
+/// Generates a register history.
 fn generated(seed: u64, values: Values, broken: bool) -> String {
     let settings = generate::Settings {
         operations: 300,
@@ -277,39 +276,18 @@ fn generated(seed: u64, values: Values, broken: bool) -> String {
     generate::tsv(&generate(&settings))
 }
 
-/// Replaces every zxid with -1.
-fn without_zxids(text: &str) -> String {
-    let line = |line: &str| match line.rsplit_once('\t') {
-        Some((rest, _)) if !line.starts_with('#') => format!("{rest}\t-1\n"),
-        _ => format!("{line}\n"),
-    };
-    text.lines().map(line).collect()
-}
-
 #[test]
 fn reduced_registers_fail_by_the_same_operation() {
     let mut left = Vec::new();
     for seed in 0..6 {
         for values in [Values::Few, Values::Distinct] {
             for broken in [true, false] {
-                left.push(holds(&without_zxids(&generated(seed, values, broken))));
+                left.push(holds(&generated(seed, values, broken)));
             }
         }
     }
     left.sort_unstable();
     assert!(left[left.len() / 2] <= 6, "{left:?}");
-}
-
-#[test]
-fn reduced_registers_with_zxids_violate_the_same_property() {
-    let mut left = Vec::new();
-    for seed in 0..6 {
-        for values in [Values::Few, Values::Distinct] {
-            left.push(holds(&generated(seed, values, true)));
-        }
-    }
-    left.sort_unstable();
-    assert!(left[left.len() / 2] <= 4, "{left:?}");
 }
 
 #[test]
@@ -340,7 +318,7 @@ fn a_lock_that_was_released_is_not_blamed() {
 
 #[test]
 fn incomplete_reduction_names_the_exhausted_budget() {
-    let text = without_zxids(&generated(1, Values::Few, true));
+    let text = generated(1, Values::Few, true);
     let short = |checks, steps| Budget { checks, steps };
     for (budget, word) in [
         (short(2, u64::MAX), "the check budget ran out"),
