@@ -1,75 +1,70 @@
-//! Reads X.509 certificate fields: host names, extended key usage and the CA flag.
+//! Reads X.509 certificate fields: the subject, host names, extended key usage and the CA flag.
 //!
-//! webpki has already parsed every certificate, so the input is well-formed.
+//! A malformed extension is an error, never the same as an absent one, because an absent extension
+//! often grants more.
 
-use crate::subject::{Element, elements};
 use rustls::pki_types::CertificateDer;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use x509_cert::certificate::{CertificateInner, Raw, Version};
+use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
+use x509_cert::der::{self, Decode};
+use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, SubjectAltName};
 
-// Object identifiers.
-const COMMON_NAME: &[u8] = &[85, 4, 3];
-const ALTERNATIVE_NAMES: &[u8] = &[85, 29, 17];
-const BASIC_CONSTRAINTS: &[u8] = &[85, 29, 19];
-const EXTENDED_KEY_USAGE: &[u8] = &[85, 29, 37];
+// Encoded object identifiers, as webpki takes them.
 pub(crate) const SERVER_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 1];
 pub(crate) const CLIENT_AUTH: &[u8] = &[43, 6, 1, 5, 5, 7, 3, 2];
 
-const VERSION: u8 = 0xa0;
-const EXTENSIONS: u8 = 0xa3;
-const DNS_NAME: u8 = 0x82;
-const IP_ADDRESS: u8 = 0x87;
+pub(crate) struct Certificate(CertificateInner<Raw>);
 
-/// The fields of the signed part (`tbsCertificate`).
-fn fields<'a>(certificate: &'a CertificateDer<'_>) -> Vec<Element<'a>> {
-    let whole = elements(certificate).next();
-    let signed = whole.and_then(|whole| elements(whole.content).next());
-    signed.map_or(Vec::new(), |signed| elements(signed.content).collect())
-}
-
-/// The elements of an extension's value; `None` without the extension.
-fn extension<'a>(certificate: &'a CertificateDer<'_>, id: &[u8]) -> Option<Vec<Element<'a>>> {
-    let fields = fields(certificate);
-    let extensions = fields.iter().find(|field| field.tag == EXTENSIONS)?;
-    let all = elements(extensions.content).next()?;
-    let mut all = elements(all.content).map(|extension| elements(extension.content));
-    // An optional `critical` flag may come between the id and the value.
-    let value = all.find_map(|mut parts| {
-        parts
-            .next()
-            .filter(|part| part.content == id)
-            .and(parts.last())
-    })?;
-    let value = elements(value.content).next()?;
-    Some(elements(value.content).collect())
-}
-
-/// The subject alternative names or, if there are none, the common name, as in ZooKeeper.
-pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> Vec<String> {
-    let text = |name: &Element<'_>| String::from_utf8_lossy(name.content).into_owned();
-    let alternatives = extension(certificate, ALTERNATIVE_NAMES).unwrap_or_default();
-    if !alternatives.is_empty() {
-        let host = |name: &Element<'_>| match name.tag {
-            DNS_NAME => Some(text(name)),
-            IP_ADDRESS => address(name.content).map(|ip| ip.to_string()),
-            _ => None,
-        };
-        return alternatives.iter().filter_map(host).collect();
+impl Certificate {
+    pub(crate) fn parse(encoded: &CertificateDer<'_>) -> der::Result<Certificate> {
+        CertificateInner::from_der(encoded).map(Certificate)
     }
-    let fields = fields(certificate);
-    // Version, serial number, algorithm, issuer and validity precede the subject.
-    let parts = fields
-        .get(5)
-        .into_iter()
-        .flat_map(|subject| elements(subject.content));
-    let attributes = parts.flat_map(|part| elements(part.content));
-    let names = attributes.filter_map(|attribute| {
-        let mut attribute = elements(attribute.content);
-        attribute
-            .next()
-            .filter(|kind| kind.content == COMMON_NAME)
-            .and(attribute.next())
-    });
-    names.last().iter().map(text).collect()
+
+    /// The subject, as ACLs of the scheme `x509` name it.
+    pub(crate) fn subject(&self) -> der::Result<String> {
+        crate::subject::format(self.0.tbs_certificate().subject())
+    }
+
+    /// The subject alternative names or, if there are none, the common name, as in ZooKeeper.
+    pub(crate) fn hosts(&self) -> der::Result<Vec<String>> {
+        let fields = self.0.tbs_certificate();
+        if let Some((_, SubjectAltName(names))) = fields.get_extension()?
+            && !names.is_empty()
+        {
+            let host = |name: &GeneralName| match name {
+                GeneralName::DnsName(name) => Some(name.to_string()),
+                GeneralName::IpAddress(ip) => address(ip.as_bytes()).map(|ip| ip.to_string()),
+                _ => None,
+            };
+            return Ok(names.iter().filter_map(host).collect());
+        }
+        let names = fields
+            .subject()
+            .iter()
+            .filter(|attribute| attribute.oid == COMMON_NAME);
+        let last = names
+            .last()
+            .map(|name| String::from_utf8_lossy(name.value.value()).into());
+        Ok(last.into_iter().collect())
+    }
+
+    /// Whether the extended key usage allows `usage`. Without the extension, every usage is allowed.
+    pub(crate) fn allows(&self, usage: &[u8]) -> der::Result<bool> {
+        let allowed = self
+            .0
+            .tbs_certificate()
+            .get_extension::<ExtendedKeyUsage>()?;
+        Ok(allowed.is_none_or(|(_, allowed)| allowed.0.iter().any(|id| id.as_bytes() == usage)))
+    }
+
+    /// Whether this is a CA certificate. Version 1 certificates have no such flag and count as CAs.
+    pub(crate) fn is_ca(&self) -> der::Result<bool> {
+        let fields = self.0.tbs_certificate();
+        let constraints = fields.get_extension::<BasicConstraints>()?;
+        Ok(fields.version() == Version::V1 || constraints.is_some_and(|(_, found)| found.ca))
+    }
 }
 
 fn address(bytes: &[u8]) -> Option<IpAddr> {
@@ -95,25 +90,45 @@ pub(crate) fn is_host(name: &str, host: &str) -> bool {
     }
 }
 
-/// Whether the extended key usage allows `usage`. Without the extension, every usage is allowed.
-pub(crate) fn allows(certificate: &CertificateDer<'_>, usage: &[u8]) -> bool {
-    let allowed = extension(certificate, EXTENDED_KEY_USAGE);
-    allowed.is_none_or(|allowed| allowed.iter().any(|allowed| allowed.content == usage))
-}
-
-/// Whether this is a CA certificate. Version 1 certificates have no such flag and count as CAs.
-pub(crate) fn is_authority(certificate: &CertificateDer<'_>) -> bool {
-    let constraints = extension(certificate, BASIC_CONSTRAINTS).unwrap_or_default();
-    let old = || fields(certificate).iter().all(|field| field.tag != VERSION);
-    constraints
-        .iter()
-        .any(|flag| flag.tag == 1 && flag.content != [0])
-        || old()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustls::pki_types::pem::PemObject;
+
+    /// Loads a self-signed certificate from OpenSSL with the subject `/O=An Org/CN=first/CN=zk1`.
+    fn load(name: &str) -> Certificate {
+        let path = format!(
+            "{}/tests/certificates/{name}.pem",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        Certificate::parse(&CertificateDer::from_pem_file(path).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn fields_are_read_from_all_versions() {
+        for (name, is_ca, allows_clients, hosts) in [
+            ("version-1", true, true, "zk1"),
+            ("authority", true, true, "zk1"),
+            ("server", false, false, "*.example 10.0.0.1 fd00::1"),
+        ] {
+            let certificate = load(name);
+            assert_eq!(certificate.subject().unwrap(), "CN=zk1,CN=first,O=An Org");
+            assert_eq!(certificate.is_ca(), Ok(is_ca), "{name}");
+            assert_eq!(certificate.allows(SERVER_AUTH), Ok(true), "{name}");
+            assert_eq!(
+                certificate.allows(CLIENT_AUTH),
+                Ok(allows_clients),
+                "{name}"
+            );
+            assert_eq!(certificate.hosts().unwrap().join(" "), hosts);
+        }
+    }
+
+    #[test]
+    fn malformed_extensions_grant_nothing() {
+        let certificate = load("malformed-extensions");
+        assert!(certificate.hosts().is_err() && certificate.allows(SERVER_AUTH).is_err());
+    }
 
     #[test]
     fn names_are_compared_as_in_zookeeper() {

@@ -3,8 +3,9 @@
 //! ACLs of the scheme `x509` contain this text, so it must match what Java's
 //! `X500Principal.getName()` returns: RFC 2253, with Java's choices where the RFC leaves any.
 
-use rustls::pki_types::CertificateDer;
-use webpki::EndEntityCert;
+use x509_cert::attr::AttributeTypeAndValue;
+use x509_cert::der::{self, Encode, Tag, Tagged};
+use x509_cert::name::Name;
 
 /// The attribute types that have a name. Others are written as numbers.
 const TYPES: [(&str, &str); 9] = [
@@ -19,47 +20,41 @@ const TYPES: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The tags of UTF8String, PrintableString, TeletexString, IA5String, GeneralString,
-/// UniversalString and BMPString. Java reads them all as UTF-8.
-const TEXTS: [u8; 7] = [0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1c, 0x1e];
+/// The string types. Java reads them all as UTF-8.
+const TEXTS: [Tag; 6] = [
+    Tag::Utf8String,
+    Tag::PrintableString,
+    Tag::TeletexString,
+    Tag::Ia5String,
+    Tag::GeneralString,
+    Tag::BmpString,
+];
 
-/// `None` if the certificate is malformed.
-pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
-    text(EndEntityCert::try_from(certificate).ok()?.subject())
-}
-
-/// Formats a DER-encoded name. RFC 2253 lists its components in reverse order.
-fn text(mut name: &[u8]) -> Option<String> {
+/// Formats a name. RFC 2253 lists its components in reverse order.
+pub(crate) fn format(name: &Name) -> der::Result<String> {
     let mut parts = Vec::new();
-    while !name.is_empty() {
-        let mut set = element(&mut name)?.content;
-        let mut attributes = Vec::new();
-        while !set.is_empty() {
-            attributes.push(attribute(element(&mut set)?.content)?);
-        }
-        parts.push(attributes.join("+"));
+    for part in name.iter_rdn() {
+        let attributes: der::Result<Vec<String>> = part.iter().map(attribute).collect();
+        parts.push(attributes?.join("+"));
     }
     parts.reverse();
-    Some(parts.join(","))
+    Ok(parts.join(","))
 }
 
-fn attribute(mut der: &[u8]) -> Option<String> {
-    let number = numbers(element(&mut der)?.content)?;
-    let value = element(&mut der)?;
+fn attribute(AttributeTypeAndValue { oid, value }: &AttributeTypeAndValue) -> der::Result<String> {
+    let number = oid.to_string();
     let known = TYPES.iter().find(|(known, _)| *known == number);
-    Some(match known {
-        Some((_, name)) if TEXTS.contains(&value.tag) => {
-            format!(
-                "{name}={}",
-                escaped(&String::from_utf8_lossy(value.content))
-            )
-        }
-        _ => {
-            let hex = value.whole.iter().map(|byte| format!("{byte:02x}"));
-            let name = known.map_or(&*number, |(_, name)| name);
-            format!("{name}=#{}", hex.collect::<String>())
-        }
-    })
+    let name = known.map_or(&*number, |(_, name)| name);
+    if known.is_some() && TEXTS.contains(&value.tag()) {
+        let text = escaped(&String::from_utf8_lossy(value.value()));
+        return Ok(format!("{name}={text}"));
+    }
+    let hex: String = value
+        .to_der()?
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    Ok(format!("{name}=#{hex}"))
 }
 
 fn escaped(value: &str) -> String {
@@ -81,63 +76,10 @@ fn escaped(value: &str) -> String {
     out
 }
 
-/// Formats an object identifier in dotted notation.
-fn numbers(der: &[u8]) -> Option<String> {
-    let mut numbers = Vec::new();
-    let mut number = 0_u128;
-    for byte in der {
-        number = number.checked_mul(128)? + u128::from(byte & 0x7f);
-        if byte & 0x80 == 0 {
-            numbers.push(std::mem::take(&mut number));
-        }
-    }
-    // The first two arcs are encoded as one number.
-    let first = numbers.first_mut()?;
-    let top = (*first / 40).min(2);
-    *first -= top * 40;
-    let rest = numbers.iter().map(|number| format!(".{number}"));
-    Some(format!("{top}{}", rest.collect::<String>()))
-}
-
-#[derive(Clone, Copy)]
-pub(crate) struct Element<'a> {
-    pub(crate) tag: u8,
-    pub(crate) content: &'a [u8],
-    /// With tag and length.
-    whole: &'a [u8],
-}
-
-/// The elements of DER, up to the first that is malformed.
-pub(crate) fn elements(mut der: &[u8]) -> impl Iterator<Item = Element<'_>> {
-    std::iter::from_fn(move || element(&mut der))
-}
-
-/// Takes the next element from DER.
-fn element<'a>(der: &mut &'a [u8]) -> Option<Element<'a>> {
-    let (tag, length) = (*der.first()?, *der.get(1)?);
-    let (begin, length) = match length {
-        0x80.. => {
-            let begin = 2 + usize::from(length & 0x7f);
-            let digits = der.get(2..begin).filter(|digits| digits.len() <= 4)?;
-            let length = digits
-                .iter()
-                .fold(0, |sum, byte| sum << 8 | usize::from(*byte));
-            (begin, length)
-        }
-        _ => (2, usize::from(length)),
-    };
-    let whole = der.get(..begin.checked_add(length)?)?;
-    *der = &der[whole.len()..];
-    Some(Element {
-        tag,
-        content: &whole[begin..],
-        whole,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use x509_cert::der::Decode;
 
     fn der(tag: u8, content: &[u8]) -> Vec<u8> {
         let length = content.len() as u8;
@@ -184,12 +126,8 @@ mod tests {
             (part(&[(cn, 12, &long)]), &format!("CN={long}")),
             (Vec::new(), ""),
         ] {
-            assert_eq!(text(&name).as_deref(), Some(expected));
-            for end in 1..name.len() {
-                // Truncated input must not cause a panic.
-                text(&name[..end]);
-            }
+            let name = Name::from_der(&der(0x30, &name)).unwrap();
+            assert_eq!(format(&name).unwrap(), expected);
         }
-        assert_eq!(text(&[0x31, 0x84, 255, 255, 255, 255]), None);
     }
 }

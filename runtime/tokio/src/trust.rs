@@ -3,8 +3,7 @@
 //!
 //! The host name is verified later, once the peer has identified itself.
 
-use crate::certificate::{CLIENT_AUTH, SERVER_AUTH, allows, hosts, is_authority, is_host};
-use crate::subject::subject;
+use crate::certificate::{CLIENT_AUTH, Certificate, SERVER_AUTH, is_host};
 use crate::tls::{PeerCertificate, TlsFiles};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -71,10 +70,15 @@ impl Trust {
             all.add(certificate.clone())?;
         }
         let subjects = all.subjects();
-        let authorities = all.roots.into_iter().zip(&listed);
-        let authorities = authorities.filter(|(_, certificate)| is_authority(certificate));
+        let mut authorities = RootCertStore::empty();
+        for (root, certificate) in all.roots.into_iter().zip(&listed) {
+            let is_ca = Certificate::parse(certificate).and_then(|parsed| parsed.is_ca());
+            if is_ca.map_err(malformed)? {
+                authorities.roots.push(root);
+            }
+        }
         Ok(Trust {
-            authorities: authorities.map(|(authority, _)| authority).collect(),
+            authorities,
             subjects,
             listed,
             algorithms,
@@ -84,13 +88,16 @@ impl Trust {
         })
     }
 
-    /// Extracts the identity from the certificate chain that the peer presented.
+    /// Extracts the identity from the certificate chain that the peer presented. A certificate that
+    /// cannot be parsed has no subject and names no host.
     pub(crate) fn identity(&self, chain: Option<&[CertificateDer<'static>]>) -> Option<Identity> {
         let certificate = chain?.first()?;
         let any_host = !self.names || self.listed.contains(certificate);
+        let parsed = Certificate::parse(certificate).ok();
+        let hosts = parsed.as_ref().and_then(|parsed| parsed.hosts().ok());
         Some(Identity {
-            subject: subject(certificate),
-            hosts: (!any_host).then(|| hosts(certificate)),
+            subject: parsed.and_then(|parsed| parsed.subject().ok()),
+            hosts: (!any_host).then(|| hosts.unwrap_or_default()),
         })
     }
 
@@ -121,7 +128,10 @@ impl Trust {
                     None,
                 );
                 verified.map_err(rejected)?;
-            } else if !allows(certificate, usage) {
+                continue;
+            }
+            let allows = Certificate::parse(certificate).and_then(|parsed| parsed.allows(usage));
+            if !allows.map_err(malformed)? {
                 return Err(CertificateError::InvalidPurpose.into());
             }
         }
@@ -209,6 +219,10 @@ impl ServerCertVerifier for Trust {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
+}
+
+fn malformed(error: x509_cert::der::Error) -> Error {
+    CertificateError::Other(OtherError(Arc::new(error))).into()
 }
 
 fn rejected(error: webpki::Error) -> Error {
