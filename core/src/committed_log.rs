@@ -154,7 +154,17 @@ pub enum Command {
         last: bool,
     },
     /// The metadata of the snapshot in [`Update::Load`], or why it cannot be loaded.
-    Loaded(Result<Loaded, String>),
+    Loaded(Result<Loaded, LoadFailure>),
+}
+
+/// Why the service cannot load a snapshot.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum LoadFailure {
+    #[error("the snapshot's last zxid is not the expected one")]
+    WrongZxid,
+    /// The service's description of the defect. Replication does not know the format of the body.
+    #[error("{0}")]
+    Malformed(String),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

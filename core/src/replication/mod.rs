@@ -13,11 +13,11 @@ use crate::base::{
     DiskDone, Event, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output, ServerId, Zxid,
     earlier,
 };
-use crate::committed_log::{Command, Lineage, Loaded, SnapshotReader, Update};
+use crate::committed_log::{Command, Lineage, LoadFailure, Loaded, SnapshotReader, Update};
 use crate::members::Members;
 use crate::replication::log::{
-    EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent,
-    StoreOut,
+    EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreError,
+    StoreEvent, StoreOut,
 };
 use crate::replication::zab::message::Message;
 use crate::replication::zab::{Boot, StatusCache, Zab, ZabConfig, ZabInput, ZabOutput};
@@ -25,6 +25,16 @@ use bytes::{Bytes, BytesMut};
 use snapshot_schedule::SnapshotSchedule;
 use std::mem::{swap, take};
 use std::net::IpAddr;
+
+/// Why replication cannot continue. The server must stop.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicationError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// Zab halted, or rejected the recovered state, with this message for the operator.
+    #[error("{0}")]
+    Halted(String),
+}
 
 /// A snapshot that the leader is sending.
 #[derive(Debug)]
@@ -222,7 +232,7 @@ impl Replication {
     ///
     /// # Errors
     /// Why this server has to stop.
-    pub fn next(&mut self, now: Now, out: &mut Outbox) -> Result<Option<Update>, String> {
+    pub fn next(&mut self, now: Now, out: &mut Outbox) -> Result<Option<Update>, ReplicationError> {
         while let Some(output) = self.next_output(now, out)? {
             match output {
                 ZabOutput::Service(update) => {
@@ -241,7 +251,7 @@ impl Replication {
                 ZabOutput::Store(command) => self.write(command),
                 ZabOutput::Send { link, message } => self.send(link, &message, out),
                 ZabOutput::Out(output) => out.push(output),
-                ZabOutput::Halt { reason } => return Err(reason),
+                ZabOutput::Halt { reason } => return Err(ReplicationError::Halted(reason)),
             }
         }
         Ok(self.own_snapshot())
@@ -249,7 +259,7 @@ impl Replication {
 
     /// Returns Zab's next output. Once its pending outputs are drained, the store's events are
     /// passed to it.
-    fn next_output(&mut self, now: Now, out: &mut Outbox) -> Result<Option<ZabOutput>, String> {
+    fn next_output(&mut self, now: Now, out: &mut Outbox) -> Result<Option<ZabOutput>, StoreError> {
         loop {
             out.extend(self.store_out.disk.drain(..).map(Output::Disk));
             if self.queue.is_empty() {
@@ -325,7 +335,7 @@ impl Replication {
     }
 
     /// Handles the result of loading a snapshot, either the local one or the leader's.
-    fn loaded(&mut self, now: Now, result: Result<Loaded, String>) {
+    fn loaded(&mut self, now: Now, result: Result<Loaded, LoadFailure>) {
         match (self.recovered.take(), result) {
             (Some(found), Ok(loaded)) => {
                 self.outputs.push(Update::Restore.into());
@@ -417,7 +427,7 @@ impl Replication {
         }
     }
 
-    fn stored(&mut self, now: Now, event: StoreEvent, out: &mut Outbox) -> Result<(), String> {
+    fn stored(&mut self, now: Now, event: StoreEvent, out: &mut Outbox) -> Result<(), StoreError> {
         match event {
             StoreEvent::Recovered(found) => match found.snapshot.clone() {
                 Some((zxid, snapshot)) => {

@@ -16,12 +16,21 @@ use crate::base::limits::STOP_MS_MAX;
 use crate::base::{Event, Mono, Now, Problem, earlier};
 use crate::committed_log::Update;
 use crate::members::{Members, Roles};
-use crate::replication::Replication;
 use crate::replication::zab::Zab;
-use crate::service::Service;
+use crate::replication::{Replication, ReplicationError};
 use crate::service::clients::ClientConnections;
 use crate::service::database::Database;
 use crate::service::proposer::Proposer;
+use crate::service::{CommitError, Service};
+
+/// Why a server must stop.
+#[derive(Debug, thiserror::Error)]
+enum FatalError {
+    #[error(transparent)]
+    Replication(#[from] ReplicationError),
+    #[error(transparent)]
+    Commit(#[from] CommitError),
+}
 
 /// A state machine that the `server` crate can run: a [`Server`], or a no-op machine that measures
 /// the overhead of everything else.
@@ -138,7 +147,7 @@ impl Server {
     ///
     /// # Errors
     /// Why this server has to stop.
-    fn run_until_idle(&mut self, now: Now, out: &mut Outbox) -> Result<(), String> {
+    fn run_until_idle(&mut self, now: Now, out: &mut Outbox) -> Result<(), FatalError> {
         loop {
             for command in self.service.commands.drain(..) {
                 self.replication.command(now, command);
@@ -162,7 +171,8 @@ impl Server {
         }
         let stops = |by: Mono| by <= now.mono || !self.service.is_busy();
         let stopped = self.stop_by.is_some_and(stops);
-        if let Err(reason) = done {
+        if let Err(error) = done {
+            let reason = error.to_string();
             self.halted = true;
             let event = Event::Halted {
                 reason: reason.clone(),

@@ -42,12 +42,12 @@ pub mod tree;
 pub mod watch;
 
 use crate::base::limits::Limits;
-use crate::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, earlier};
-use crate::committed_log::{Command, Entry, Loaded, SnapshotReader, Update};
+use crate::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, Zxid, earlier};
+use crate::committed_log::{Command, Entry, LoadFailure, Loaded, SnapshotReader, Update};
 use crate::service::auth::Accounts;
 use bytes::Bytes;
 use clients::ClientConnections;
-use database::{Database, DatabaseLoader, SnapshotId};
+use database::{Database, DatabaseError, DatabaseLoader, SnapshotId};
 use expiry::Expiry;
 use forwarding::{ForwardedRequest, LeaderReply};
 use proposer::{Proposer, Term};
@@ -55,6 +55,14 @@ use reconfig::MemberConfig;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::net::SocketAddr;
+
+/// A committed transaction cannot be applied. The server must stop.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot apply transaction {zxid}: {error}")]
+pub struct CommitError {
+    pub zxid: Zxid,
+    pub error: DatabaseError,
+}
 
 /// `minSessionTimeout` and `maxSessionTimeout`, in ms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -280,7 +288,12 @@ impl Service {
 
     /// # Errors
     /// A fatal error; the server must stop.
-    pub fn update(&mut self, now: Now, update: Update, out: &mut Outbox) -> Result<(), String> {
+    pub fn update(
+        &mut self,
+        now: Now,
+        update: Update,
+        out: &mut Outbox,
+    ) -> Result<(), CommitError> {
         match update {
             Update::Committed(entry) => self.apply(now, &entry, out)?,
             Update::Load { zxid, snapshot } => {
@@ -292,8 +305,8 @@ impl Service {
                         let digest = self.loaded.insert(database).digest();
                         Ok(Loaded { digest, lineage })
                     }
-                    Ok(_) => Err("the snapshot's last zxid is not the expected one".to_string()),
-                    Err(error) => Err(error.to_string()),
+                    Ok(_) => Err(LoadFailure::WrongZxid),
+                    Err(error) => Err(LoadFailure::Malformed(error.to_string())),
                 };
                 self.commands.push(Command::Loaded(loaded));
             }
@@ -394,7 +407,7 @@ impl Service {
         Ok(())
     }
 
-    fn apply(&mut self, now: Now, entry: &Entry, out: &mut Outbox) -> Result<(), String> {
+    fn apply(&mut self, now: Now, entry: &Entry, out: &mut Outbox) -> Result<(), CommitError> {
         let zxid = entry.zxid;
         let proposed = match &mut self.leader {
             Leader::This(proposer) => proposer.committed(),
@@ -405,7 +418,7 @@ impl Service {
             Some((header, txn)) => self.database.apply_txn(zxid, header, txn),
             None => self.database.apply(zxid, &entry.payload),
         };
-        let applied = applied.map_err(|e| format!("cannot apply transaction {zxid}: {e}"))?;
+        let applied = applied.map_err(|error| CommitError { zxid, error })?;
         let digest = self.database.digest();
         out.push(Output::Event(Event::Applied { zxid, digest }));
         let (clients, leader, mut context) = self.parts(now, out);

@@ -10,7 +10,7 @@
 use super::jobs::{JobId, JobResult, JobStep, Jobs, replace_file};
 use super::names::{self, EPOCH_A, EPOCH_B, NUMBER_END};
 use super::record::{u32_at, u64_at};
-use super::{EpochRecord, LogEvent, StoreOut};
+use super::{EpochRecord, LogEvent, StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId};
 use crate::base::limits::LOG_RETRY_MS;
@@ -170,7 +170,7 @@ impl EpochSaver {
         now: Mono,
         jobs: &mut Jobs,
         out: &mut StoreOut,
-    ) -> Option<Result<(), String>> {
+    ) -> Option<Result<(), StoreError>> {
         if self.job != Some(job) {
             return None;
         }
@@ -190,7 +190,7 @@ impl EpochSaver {
                 self.full = true;
                 self.retry_at = Some(now.plus_ms(LOG_RETRY_MS));
             }
-            Err(failure) => return Some(Err(failure.reason("epochs"))),
+            Err(failure) => return Some(Err(failure.fatal("epochs"))),
         }
         Some(Ok(()))
     }

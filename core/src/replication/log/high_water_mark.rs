@@ -5,10 +5,10 @@
 //! apart, that are written alternately. A position is valid only while the chain of segments still
 //! contains it, so a log truncation need not update the mark.
 
-use super::StoreOut;
 use super::jobs::{JobId, JobResult, Jobs};
 use super::names::{MARK, NUMBER_END};
 use super::record::{LogPosition, u32_at, u64_at};
+use super::{StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::Zxid;
 use crate::base::limits::LOG_MARK_MS;
@@ -158,7 +158,7 @@ impl HighWaterMarkWriter {
         job: JobId,
         result: &JobResult,
         now: Mono,
-    ) -> Option<Result<(), String>> {
+    ) -> Option<Result<(), StoreError>> {
         let (_, mark) = self.job.take_if(|(id, _)| *id == job)?;
         match result {
             Ok(_) => self.written = mark,
@@ -166,7 +166,7 @@ impl HighWaterMarkWriter {
                 // The slot may be half written, so the next attempt must use the same one.
                 self.due = Some(now.plus_ms(LOG_MARK_MS));
             }
-            Err(failure) => return Some(Err(failure.reason("mark"))),
+            Err(failure) => return Some(Err(failure.fatal("mark"))),
         }
         Some(Ok(()))
     }

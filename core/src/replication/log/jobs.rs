@@ -6,7 +6,7 @@
 //! later steps do not run. A step marked `best_effort`, such as deleting obsolete files, never
 //! fails the job.
 
-use super::StoreOut;
+use super::{StoreError, StoreOut};
 use crate::base::disk::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
 use std::collections::VecDeque;
 
@@ -56,8 +56,9 @@ impl Failure {
         self.verb == "sync-dir" && !self.no_space()
     }
 
-    pub fn reason(&self, whose: &str) -> String {
-        format!("{whose}: {}: {}", self.verb, self.error)
+    /// Converts this failure of a job of `module` into the error that stops the store.
+    pub fn fatal(&self, module: &'static str) -> StoreError {
+        StoreError::Disk(module, self.verb, self.error)
     }
 }
 

@@ -52,7 +52,7 @@ pub use inspect::{FileContent, read_file};
 pub use record::span as record_bytes;
 pub use store::Store;
 
-use crate::base::disk::DiskRequest;
+use crate::base::disk::{DiskError, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
 use crate::committed_log::Entry;
@@ -193,7 +193,7 @@ pub enum StoreEvent {
     },
     /// A write or sync failed (row D5): the server must stop and be restarted.
     Failed {
-        reason: String,
+        reason: StoreError,
     },
     /// See [`crate::base::Event::Probe`].
     Probe(&'static str),
@@ -203,6 +203,33 @@ impl From<LogEvent> for StoreEvent {
     fn from(event: LogEvent) -> StoreEvent {
         StoreEvent::Log(event)
     }
+}
+
+/// Why the store has stopped.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum StoreError {
+    /// A disk operation failed: the module that submitted it, the operation, and the error.
+    #[error("{0}: {1}: {2}")]
+    Disk(&'static str, &'static str, DiskError),
+    #[error("recovery: the directory was not listed")]
+    NotListed,
+    #[error(
+        "cannot read {0}: permission denied. The user that runs the server must own it; nothing was changed"
+    )]
+    Denied(String),
+    #[error(
+        "the data directory has format 1, which lacks replica and ensemble ids; nothing was changed. \
+         To convert it, stop all servers, the leader last. Run `gamekeeper export ZOO.CFG --to DIR` on \
+         that leader. Then, on every server, move the directory `gamekeeper` out of dataDir and \
+         dataLogDir, and run `gamekeeper import ZOO.CFG --from DIR`"
+    )]
+    Format1,
+    #[error(
+        "the data directory has format {0}, and this version reads format {current}; nothing was \
+         changed. Start the version that wrote it",
+        current = epochs::FORMAT
+    )]
+    UnknownFormat(u32),
 }
 
 /// The outputs of the store.

@@ -15,7 +15,7 @@ use super::recovery_plan::{ChosenSnapshot, DiskContents, RecoveryPlan};
 use super::repair::{self, Listing, Repair};
 use super::segment::{self, HEADER_BYTES, SegmentHeader};
 use super::snapshot_files;
-use super::{Recovered, StoreConfig, StoreEvent, StoreOut};
+use super::{Recovered, StoreConfig, StoreError, StoreEvent, StoreOut};
 use crate::base::disk::{DiskError, DiskLane, DiskOp, DiskValue};
 use crate::base::ids::Zxid;
 use crate::base::limits::LOG_RETRY_MS;
@@ -126,7 +126,7 @@ impl Recovery {
         now: Mono,
         jobs: &mut Jobs,
         out: &mut StoreOut,
-    ) -> Result<Option<Box<RecoveredStore>>, String> {
+    ) -> Result<Option<Box<RecoveredStore>>, StoreError> {
         let current_job = match &self.work {
             RecoveryWork::Listing(id)
             | RecoveryWork::Reading(id, ..)
@@ -140,9 +140,9 @@ impl Recovery {
             RecoveryWork::Listing(_) => match result {
                 Ok(DiskValue::Listing(files)) => self.listed(files),
                 Ok(DiskValue::Done | DiskValue::Bytes(_)) => {
-                    return Err("recovery: the directory was not listed".into());
+                    return Err(StoreError::NotListed);
                 }
-                Err(failure) => return Err(failure.reason("recovery")),
+                Err(failure) => return Err(failure.fatal("recovery")),
             },
             RecoveryWork::Reading(_, target, mut reader) => {
                 if let Err(Failure {
@@ -150,11 +150,7 @@ impl Recovery {
                     ..
                 }) = result
                 {
-                    let file = reader.file();
-                    return Err(format!(
-                        "cannot read {file}: permission denied. The user that runs the server must \
-                         own it; nothing was changed"
-                    ));
+                    return Err(StoreError::Denied(reader.file().to_owned()));
                 }
                 reader.completed(result.map_err(|failure| failure.error));
                 if let Some(op) = reader.op() {
@@ -172,7 +168,7 @@ impl Recovery {
                     self.work = RecoveryWork::Full(now.plus_ms(LOG_RETRY_MS));
                     return Ok(None);
                 }
-                Err(failure) => return Err(failure.reason("recovery")),
+                Err(failure) => return Err(failure.fatal("recovery")),
             },
             RecoveryWork::Idle | RecoveryWork::Full(..) => unreachable!("no job is in flight"),
         }
@@ -181,21 +177,12 @@ impl Recovery {
     }
 
     /// Rejects a directory in another format before anything is written to it.
-    fn check_format(&self) -> Result<(), String> {
+    fn check_format(&self) -> Result<(), StoreError> {
         match self.format {
             None | Some(FORMAT) => Ok(()),
             Some(1) if self.config.reads_format_1 => Ok(()),
-            Some(1) => Err(
-                "the data directory has format 1, which lacks replica and ensemble ids; nothing was changed. \
-                 To convert it, stop all servers, the leader last. Run `gamekeeper export ZOO.CFG --to DIR` on \
-                 that leader. Then, on every server, move the directory `gamekeeper` out of dataDir and \
-                 dataLogDir, and run `gamekeeper import ZOO.CFG --from DIR`"
-                    .into(),
-            ),
-            Some(format) => Err(format!(
-                "the data directory has format {format}, and this version reads format {FORMAT}; nothing was \
-                 changed. Start the version that wrote it"
-            )),
+            Some(1) => Err(StoreError::Format1),
+            Some(format) => Err(StoreError::UnknownFormat(format)),
         }
     }
 

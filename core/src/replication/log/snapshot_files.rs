@@ -13,7 +13,7 @@
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
 use super::record::{u32_at, u64_at};
-use super::{LogEvent, StoreEvent, StoreOut};
+use super::{LogEvent, StoreError, StoreEvent, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::Zxid;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -346,7 +346,7 @@ impl Snapshots {
         result: &JobResult,
         jobs: &mut Jobs,
         out: &mut StoreOut,
-    ) -> Option<Result<SnapshotProgress, String>> {
+    ) -> Option<Result<SnapshotProgress, StoreError>> {
         let (local, writer) = if self.local.as_mut().is_some_and(|w| w.finished(job, result)) {
             (true, self.local.as_mut()?)
         } else if self
@@ -360,7 +360,7 @@ impl Snapshots {
         };
         if let Some(failure) = writer.failure {
             if failure.directory_unsynced() {
-                return Some(Err(failure.reason("snapshot")));
+                return Some(Err(failure.fatal("snapshot")));
             }
             return Some(Ok(self.abandon(local, jobs, out)));
         }

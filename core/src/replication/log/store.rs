@@ -12,7 +12,7 @@ use super::jobs::{Jobs, delete_files};
 use super::recovery::{RecoveredStore, Recovery};
 use super::snapshot_files::{SnapshotProgress, Snapshots};
 use super::writer::LogWriter;
-use super::{LogCommand, LogEvent, StoreCommand, StoreConfig, StoreEvent, StoreOut};
+use super::{LogCommand, LogEvent, StoreCommand, StoreConfig, StoreError, StoreEvent, StoreOut};
 use crate::base::disk::{DiskDone, DiskLane};
 use crate::base::ids::Zxid;
 use crate::base::time::{Mono, earlier};
@@ -276,7 +276,7 @@ impl RunningStore {
         now: Mono,
         jobs: &mut Jobs,
         out: &mut StoreOut,
-    ) -> Result<(), String> {
+    ) -> Result<(), StoreError> {
         if let Some(outcome) = self.log.finished(job, result, now, jobs, out) {
             if outcome?.is_some() {
                 self.snapshots.installed(jobs, out);
@@ -296,7 +296,7 @@ impl RunningStore {
         }
         // An operation of a dropped snapshot, or a deletion.
         match result {
-            Err(failure) if failure.directory_unsynced() => Err(failure.reason("snapshot")),
+            Err(failure) if failure.directory_unsynced() => Err(failure.fatal("snapshot")),
             Ok(_) | Err(_) => Ok(()),
         }
     }

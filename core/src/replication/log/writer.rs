@@ -15,7 +15,7 @@ use super::jobs::{JobId, JobResult, JobStep, Jobs, delete_files, replace_file};
 use super::names;
 use super::record::{self, LogPosition};
 use super::segment::{HEADER_BYTES, SegmentHeader};
-use super::{Entry, LogCommand, LogEvent, StoreConfig, StoreOut};
+use super::{Entry, LogCommand, LogEvent, StoreConfig, StoreError, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::Zxid;
 use crate::base::limits::LOG_RETRY_MS;
@@ -317,7 +317,7 @@ impl LogWriter {
         now: Mono,
         jobs: &mut Jobs,
         out: &mut StoreOut,
-    ) -> Option<Result<Option<Zxid>, String>> {
+    ) -> Option<Result<Option<Zxid>, StoreError>> {
         let current_job = match &self.work {
             LogWork::Batch { job, .. }
             | LogWork::Opening { job, .. }
@@ -352,7 +352,7 @@ impl LogWriter {
             (
                 LogWork::Batch { .. } | LogWork::Opening { .. } | LogWork::Clearing { .. },
                 Err(failure),
-            ) => Err(failure.reason("log")),
+            ) => Err(failure.fatal("log")),
             (LogWork::Idle | LogWork::Full { .. }, _) => unreachable!("no job is in flight"),
         })
     }

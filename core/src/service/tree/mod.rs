@@ -237,12 +237,12 @@ impl DataTree {
         out
     }
 
-    /// Adds a node without linking it to its parent.
-    fn insert(&mut self, node: Node) -> Result<u32, &'static str> {
-        let n = self.nodes.insert(node).ok_or("the node exists")?;
+    /// Adds a node without linking it to its parent. Returns `None` if the node exists.
+    fn insert(&mut self, node: Node) -> Option<u32> {
+        let n = self.nodes.insert(node)?;
         self.snapshots.before_write(n, None);
         self.count_in(n);
-        Ok(n)
+        Some(n)
     }
 
     fn count_in(&mut self, n: u32) {
@@ -411,7 +411,7 @@ impl TxnApplier<'_> {
         let node = Node::new(path, create.data.as_deref(), Arc::clone(&acl), stat);
         let (stat, usage) = (node.stat(), Usage::of(&node));
         let inserted = self.tree.insert(node);
-        let n = inserted.map_err(|what| self.error(what, path))?;
+        let n = inserted.ok_or_else(|| self.error("the node exists", path))?;
         self.tree.nodes.link(above, n);
         self.tree.count_change(path, None, Some(usage));
         self.event(EventType::NodeCreated, Arc::clone(path), acl);

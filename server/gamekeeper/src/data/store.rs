@@ -155,7 +155,7 @@ impl OpenStore {
             }
             for event in self.out.events.drain(..) {
                 match event {
-                    StoreEvent::Failed { reason } => return Err(reason),
+                    StoreEvent::Failed { reason } => return Err(reason.to_string()),
                     StoreEvent::Log(LogEvent::Full(true)) => return Err("the disk is full".into()),
                     event => events.push(event),
                 }
