@@ -41,6 +41,16 @@ ci/steps/repository.sh
 step "tests"
 cargo test --workspace --locked
 
+step "tests that need root"
+as_root=(--workspace --locked --test integration -- --ignored run_as_root)
+if [ "$(id -u)" = 0 ]; then
+    cargo test "${as_root[@]}"
+elif sudo -n true 2>/dev/null; then
+    cargo test --config 'target."cfg(unix)".runner = "sudo -n"' "${as_root[@]}"
+else
+    echo "check.sh: SKIPPED, because this user is not root and has no passwordless sudo" >&2
+fi
+
 step "smoke sweep"
 sim=$(ci/steps/build.sh)/sim
 "$sim" sweep --seeds "${SWEEP:-0..40}" --jobs 2

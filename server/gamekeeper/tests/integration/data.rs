@@ -157,14 +157,13 @@ fn export_to_a_world_writable_directory_stays_private() {
 }
 
 #[tokio::test]
+#[ignore = "needs root; ci/check.sh runs it"]
 async fn commands_run_as_root_preserve_data_ownership() {
     let site = Site::new("");
     let [data, backup] = ["data", "backup"].map(|at| format!("{}/{at}", site.dir()));
     fs::create_dir(&data).expect("makes a directory");
     let nobody = 65_534;
-    if chown(&data, Some(nobody), Some(nobody)).is_err() {
-        return; // These tests are not run by root.
-    }
+    chown(&data, Some(nobody), Some(nobody)).expect("this test must run as root");
     let misowned = || find(&[&data, "!", "-uid", &nobody.to_string()]);
     assert_eq!(site.start().signal("-TERM"), Some(0));
     assert_eq!(misowned(), "");
