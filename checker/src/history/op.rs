@@ -273,9 +273,13 @@ pub(crate) mod server_deletion {
                 (false, Some(ms)) if (ttl_ms_min..=ServerDeletion::TTL_MS_MAX).contains(&ms) => {
                     Ok(Some(ServerDeletion::Ttl(ms)))
                 }
-                (false, Some(_)) => {
-                    Err(("ttl_ms", format!("at most {}", ServerDeletion::TTL_MS_MAX)))
-                }
+                (false, Some(_)) => Err((
+                    "ttl_ms",
+                    format!(
+                        "must be between {ttl_ms_min} and {}",
+                        ServerDeletion::TTL_MS_MAX
+                    ),
+                )),
             }
         }
     }
