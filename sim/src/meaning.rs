@@ -43,6 +43,7 @@ const INVARIANTS: [(&str, &str, &str); 37] = [
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
     ("BoundedDisk", "the files on a disk stay within their bounds", "old logs or snapshots that are not deleted"),
+    ("certificate", "an independent verifier confirms the order of writes that the checker found", "a bug in the checker or in the verifier"),
     ("recorder", "the recorded history is one that clients can observe", "a bug in the recorder, not in the servers"),
 ];
 

@@ -5,16 +5,20 @@
 //! without any of these is valid if it tested something, and vacuous otherwise.
 
 use super::run_state::RunState;
+use gamekeeper_checker::certify::certify;
 use gamekeeper_checker::explain::{Budget, explain};
 use gamekeeper_checker::history::{
     self, Answer, Body, History, Op, Record, ServerDeletion, TxnKind,
 };
-use gamekeeper_checker::{Options, Verdict as CheckerVerdict, check, describe};
+use gamekeeper_checker::{Options, Verdict as CheckerVerdict, check, check_with_certificate, describe};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_runner::Explanation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+
+/// The checker's certificate is verified in the runs whose seed is a multiple of this number.
+const CERTIFIED_SEED_INTERVAL: u64 = 4;
 
 /// What the cluster failed to do after the faults ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,7 +48,14 @@ pub fn verdict_of(
     if let Some(records) = outlasting(history) {
         return Verdict::invalid("Expiry", records);
     }
-    match check(history, &Options::default()) {
+    let (verdict, certificate) = check_with_certificate(history, &Options::default(), &mut 0);
+    if outcome.seed.is_multiple_of(CERTIFIED_SEED_INTERVAL)
+        && let Some(Err(rejection)) = certificate.map(|order| certify(history, &order))
+    {
+        let what = "the checker found the history valid, but the verifier rejected its certificate";
+        return Verdict::invalid("certificate", vec![what.into(), rejection.to_string()]);
+    }
+    match verdict {
         CheckerVerdict::Valid(_) => {}
         CheckerVerdict::Invalid(violation) => return violated(history, &violation),
         CheckerVerdict::Unknown(why) => return Verdict::Unknown { why },
