@@ -65,7 +65,7 @@ fn answers(history: &History) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
-    let mut cluster = Cluster::new();
+    let mut cluster = Cluster::new(3);
     let servers = cluster.clients();
     let dir = tempfile::tempdir().expect("a directory");
     let file = |name: &str| dir.path().join(name);
@@ -131,7 +131,7 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn missing_chroot_is_named() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new(3);
     let dir = tempfile::tempdir().expect("a directory");
     let mut arguments = recording(
         &cluster.clients(),
@@ -148,7 +148,7 @@ async fn missing_chroot_is_named() {
 /// Nodes that only their owner may read can be read with `--auth-file`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn protected_nodes_are_read_with_credentials() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new(3);
     let dir = tempfile::tempdir().expect("a directory");
     let config = ClientConfig {
         servers: cluster.clients(),
@@ -191,7 +191,7 @@ async fn protected_nodes_are_read_with_credentials() {
 /// The client registers its watches again on the next server.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn persistent_watches_survive_a_move_to_another_server() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new(3);
     let config = ClientConfig {
         servers: cluster.clients(),
         timeout_ms: 3000,

@@ -1,6 +1,8 @@
 //! All integration tests of the crate, in one binary so that it is linked only once.
 
 mod arguments;
+#[allow(dead_code, reason = "the tests of the workloads use the rest")]
+#[path = "../../../sim/workload/tests/integration/cluster.rs"]
 mod cluster;
 mod decoder;
 mod live;

@@ -14,7 +14,7 @@ struct Shell {
 
 impl Shell {
     fn new() -> Shell {
-        let cluster = Cluster::new();
+        let cluster = Cluster::new(3);
         let servers = cluster
             .clients()
             .iter()

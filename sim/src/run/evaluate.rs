@@ -10,7 +10,9 @@ use gamekeeper_checker::explain::{Budget, explain};
 use gamekeeper_checker::history::{
     self, Answer, Body, History, Op, Record, ServerDeletion, TxnKind,
 };
-use gamekeeper_checker::{Options, Verdict as CheckerVerdict, check, check_with_certificate, describe};
+use gamekeeper_checker::{
+    Options, Verdict as CheckerVerdict, check, check_with_certificate, describe,
+};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_runner::Explanation;

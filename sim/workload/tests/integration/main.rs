@@ -1,5 +1,6 @@
 //! All integration tests of the crate, in one binary so that it is linked only once.
 
-mod fake_server;
+mod cluster;
+mod faulty_proxy;
 mod live_cluster;
 mod traffic;

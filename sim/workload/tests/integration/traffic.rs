@@ -1,10 +1,9 @@
-//! Every kind of workload against a server that breaks connections and forgets sessions: the
-//! clients continue, and the history is consistent.
+//! Every kind of workload against a real server, through a proxy that breaks connections and ends
+//! sessions: the clients continue, and the history is consistent.
 
-use crate::fake_server::ConnectionFaults;
-use gamekeeper_checker::history::{
-    self, Body, Header, History, Op, Record, SessionEvent, SyncPromise,
-};
+use crate::cluster::{Cluster, SYNC_LIMIT, TICK_MS, TIMEOUTS};
+use crate::faulty_proxy::{self, ConnectionFaults};
+use gamekeeper_checker::history::{self, Body, Header, History, Op, Record, SessionEvent};
 use gamekeeper_checker::{Options, Verdict, check};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tokio::TokioRuntime;
@@ -13,6 +12,7 @@ use gamekeeper_workload::{
     run_client,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 const RELIABLE: ConnectionFaults = ConnectionFaults {
     frames_max: 0,
@@ -23,30 +23,41 @@ const UNRELIABLE: ConnectionFaults = ConnectionFaults {
     forget_every: 2,
 };
 
+/// Assigns server ids from 1.
+pub fn numbered(addrs: Vec<SocketAddr>) -> Vec<Server> {
+    let servers = (1..).zip(addrs).map(|(id, addr)| Server { id, addr });
+    servers.collect()
+}
+
+/// Returns a recorder whose header has the settings of [`Cluster`].
+pub fn recorder(rt: &TokioRuntime) -> Recorder {
+    let header = Header {
+        tick_ms: TICK_MS,
+        sync_limit: SYNC_LIMIT,
+        timeout_ms_min: TIMEOUTS.min_ms.into(),
+        timeout_ms_max: TIMEOUTS.max_ms.into(),
+        ..Header::default()
+    };
+    let clock = rt.clone();
+    Recorder::new(header, move || clock.now().mono.0)
+}
+
 struct Fixture {
+    cluster: Cluster,
     rt: TokioRuntime,
+    /// The addresses of the proxy.
     servers: Vec<Server>,
-    /// A server that no workload uses and that never breaks a connection.
-    reliable: Vec<Server>,
     recorder: Recorder,
 }
 
 impl Fixture {
     async fn new(faults: ConnectionFaults) -> Fixture {
-        let rt = TokioRuntime::new();
-        let addrs = crate::fake_server::start(4, faults).await;
-        let servers = (1..).zip(addrs).map(|(id, addr)| Server { id, addr });
-        let mut servers: Vec<Server> = servers.collect();
-        let clock = rt.clone();
-        // With this setting the checker tolerates unimplemented operations.
-        let header = Header {
-            sync: SyncPromise::Leader,
-            ..Header::default()
-        };
+        let (rt, cluster) = (TokioRuntime::new(), Cluster::new(1));
+        cluster.leader().await;
         Fixture {
-            reliable: servers.split_off(3),
-            servers,
-            recorder: Recorder::new(header, move || clock.now().mono.0),
+            servers: numbered(faulty_proxy::start(3, cluster.clients()[0], faults).await),
+            cluster,
+            recorder: recorder(&rt),
             rt,
         }
     }
@@ -142,11 +153,7 @@ async fn history_is_valid_if_only_connections_break() {
         forget_every: 0,
         ..UNRELIABLE
     };
-    // Without ACLs, which the fake server does not implement.
-    let kinds = WorkloadKind::RECORDED
-        .into_iter()
-        .filter(|kind| *kind != WorkloadKind::Acls);
-    for fixture in kinds.map(|kind| tokio::spawn(run_and_check(kind, breaking))) {
+    for fixture in WorkloadKind::RECORDED.map(|kind| tokio::spawn(run_and_check(kind, breaking))) {
         fixture.await.expect("a fixture");
     }
 }
@@ -154,14 +161,8 @@ async fn history_is_valid_if_only_connections_break() {
 async fn run_and_check(kind: WorkloadKind, faults: ConnectionFaults) {
     let fixture = Fixture::new(faults).await;
     let stats = fixture.run(&spec(kind)).await;
-    let done = final_reads(
-        &fixture.rt,
-        &fixture.reliable,
-        &fixture.recorder,
-        6000,
-        9000,
-    )
-    .await;
+    let direct = numbered(fixture.cluster.clients());
+    let done = final_reads(&fixture.rt, &direct, &fixture.recorder, 6000, 9000).await;
     assert!(done.missed.is_empty());
     let history = fixture.recorder.take();
     let verdict = check(&history, &Options::default());

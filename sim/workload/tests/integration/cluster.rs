@@ -1,6 +1,7 @@
-//! A real cluster of three servers on tokio, with TCP and real files.
+//! A real cluster on tokio, with TCP and real files. The tests of `cli` also use it.
 
-use gamekeeper_core::base::ServerId;
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{Event, Now, ServerId};
 use gamekeeper_core::members::Members;
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
@@ -9,15 +10,27 @@ use gamekeeper_tokio::TokioRuntime;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub const TICK_MS: u64 = 200;
 pub const SYNC_LIMIT: u64 = 25;
+pub const TIMEOUTS: TimeoutBounds = TimeoutBounds {
+    min_ms: 400,
+    max_ms: 8000,
+};
 
-struct NoMonitor;
+/// The current role of each running server.
+type Roles = watch::Sender<BTreeMap<ServerId, Role>>;
 
-impl Monitor for NoMonitor {
-    fn event(&mut self, _: gamekeeper_core::base::Now, _: &gamekeeper_core::base::Event) {}
+struct RoleMonitor(ServerId, Roles);
+
+impl Monitor for RoleMonitor {
+    fn event(&mut self, _now: Now, event: &Event) {
+        if let Event::Role(role) = event {
+            self.1.send_modify(|roles| _ = roles.insert(self.0, *role));
+        }
+    }
 }
 
 pub struct Cluster {
@@ -25,23 +38,27 @@ pub struct Cluster {
     dir: tempfile::TempDir,
     clients: BTreeMap<ServerId, SocketAddr>,
     peers: BTreeMap<ServerId, SocketAddr>,
+    roles: Roles,
     running: BTreeMap<ServerId, JoinHandle<()>>,
     processes: u64,
 }
 
 impl Cluster {
-    pub fn new() -> Cluster {
+    /// Starts `size` voters with ids from 1.
+    pub fn new(size: u16) -> Cluster {
         // All ports stay bound until all are known, so that none is chosen twice.
-        let held: Vec<TcpListener> = (0..6)
+        let held: Vec<TcpListener> = (0..2 * size)
             .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"))
             .collect();
         let ports: Vec<SocketAddr> = held.iter().map(|l| l.local_addr().unwrap()).collect();
-        let ids = (1..=3).map(ServerId);
+        let (clients, peers) = ports.split_at(size.into());
+        let ids = (1..=size).map(ServerId);
         let mut cluster = Cluster {
             rt: TokioRuntime::new(),
             dir: tempfile::tempdir().expect("a directory"),
-            clients: ids.clone().zip(ports[..3].iter().copied()).collect(),
-            peers: ids.clone().zip(ports[3..].iter().copied()).collect(),
+            clients: ids.clone().zip(clients.iter().copied()).collect(),
+            peers: ids.clone().zip(peers.iter().copied()).collect(),
+            roles: Roles::default(),
             running: BTreeMap::new(),
             processes: 0,
         };
@@ -63,9 +80,9 @@ impl Cluster {
         let lines: Vec<String> = lines.collect();
         let members = Members::parse(lines.iter().map(String::as_str)).expect("valid lines");
         let peer = Server::new(config(me, members, self.processes << 20));
-        let rt = self.rt.clone();
+        let (rt, monitor) = (self.rt.clone(), RoleMonitor(me, self.roles.clone()));
         let task = tokio::spawn(async move {
-            let halted = serve(rt, host_config, peer, NoMonitor, pending())
+            let halted = serve(rt, host_config, peer, monitor, pending())
                 .await
                 .expect("the server starts");
             panic!("server {me} halted: {:?}", halted.reason);
@@ -78,6 +95,20 @@ impl Cluster {
         let task = self.running.remove(&id).expect("the server is running");
         task.abort();
         let _ = task.await;
+        self.roles.send_modify(|roles| _ = roles.remove(&id));
+    }
+
+    /// Waits for a leader.
+    pub async fn leader(&self) -> ServerId {
+        let mut roles = self.roles.subscribe();
+        loop {
+            for (id, role) in roles.borrow_and_update().iter() {
+                if let Role::Leading { .. } = role {
+                    return *id;
+                }
+            }
+            roles.changed().await.expect("the cluster holds the sender");
+        }
     }
 
     pub fn clients(&self) -> Vec<SocketAddr> {
@@ -91,10 +122,9 @@ fn config(me: ServerId, members: Members, seed: u64) -> ServerConfig {
     config.zab.init_limit = 50;
     config.zab.sync_limit = SYNC_LIMIT;
     config.store.segment_bytes = 64 << 10;
-    config.service.timeouts = TimeoutBounds {
-        min_ms: 400,
-        max_ms: 8000,
-    };
+    config.service.timeouts = TIMEOUTS;
+    // Without the servers' log, the checker cannot explain the removal of containers and TTL nodes.
+    config.service.expiry_check_ms = 3_600_000;
     config.snapshot_txns = 200;
     config.zab.snapshot_chunk_bytes = 16 << 10;
     config
