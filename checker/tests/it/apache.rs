@@ -1,6 +1,8 @@
 //! Features of histories recorded with Apache ZooKeeper: dozens of sessions that expire together,
 //! recordings that begin with existing nodes, notifications without a zxid, and `sync = leader`.
 
+use crate::handwritten::create_with;
+use crate::op;
 use gamekeeper_checker::history::{
     Acl, Answer, Body, ErrorCode, EventType, Header, History, Op, Record, SessionEvent, Start,
     StartNode, Stat, SyncPromise, Value, World,
@@ -51,34 +53,18 @@ impl Book {
     }
 
     fn create(&mut self, client: u32, path: &str, ephemeral: bool, zxid: i64) {
-        let op = Op::Create {
-            path: path.into(),
-            data: Some(Value::from("")),
-            acl: Acl::open(),
-            ephemeral,
-            server_deletion: None,
-            sequential: false,
-            stat: false,
-        };
+        let op = create_with(path, ephemeral, false);
         self.ask(client, op, zxid, Ok(Answer::Path(path.into())));
     }
 
     fn names(&mut self, client: u32, path: &str, names: &[String], zxid: i64) {
-        let op = Op::Children {
-            path: path.into(),
-            watch: false,
-            stat: false,
-        };
+        let op = op::children(path);
         let names = names.iter().map(|name| name.as_str().into()).collect();
         self.ask(client, op, zxid, Ok(Answer::Names(names)));
     }
 
     fn set(&mut self, client: u32, path: &str, stat: Stat) {
-        let op = Op::Set {
-            path: path.into(),
-            data: Some(Value::from("")),
-            version: -1,
-        };
+        let op = op::set(path, "", -1);
         self.ask(client, op, stat.mzxid, Ok(Answer::Stat(stat)));
     }
 
@@ -159,15 +145,7 @@ fn close_is_ordered_after_preceding_lost_creates() {
     book.open(2);
     book.create(2, "/q", !EPHEMERAL, 1);
     book.create(1, "/q/e0", EPHEMERAL, 2);
-    let create = |path: &str| Op::Create {
-        path: path.into(),
-        data: Some(Value::from("")),
-        acl: Acl::open(),
-        ephemeral: true,
-        server_deletion: None,
-        sequential: false,
-        stat: false,
-    };
+    let create = |path: &str| create_with(path, true, false);
     for (op, xid) in [create("/q/e1"), create("/q/e2"), Op::Close]
         .into_iter()
         .zip(100..)
@@ -190,11 +168,7 @@ fn close_is_ordered_after_preceding_lost_creates() {
         num_children: 1,
         ..Stat::default()
     };
-    let op = Op::Children {
-        path: "/q".into(),
-        watch: false,
-        stat: true,
-    };
+    let op = op::children2("/q");
     let names = vec!["last".into()];
     book.ask(2, op, 6, Ok(Answer::NamesStat { names, stat }));
     let options = Options {
@@ -263,10 +237,7 @@ fn exists_requires_read_permission_only_on_gamekeeper() {
             ..start(vec![Acl::new(31, "digest", "ann:x")])
         });
         book.open(1);
-        let op = Op::Exists {
-            path: "/run".into(),
-            watch: false,
-        };
+        let op = op::exists("/run");
         book.ask(1, op, 7, answer);
         book
     };
@@ -290,19 +261,8 @@ fn node_deleted_and_recreated_by_one_multi_exists_afterwards() {
         ..start(Vec::new())
     });
     book.open(1);
-    let create = Op::Create {
-        path: "/run".into(),
-        data: Some(Value::from("")),
-        acl: Acl::open(),
-        ephemeral: false,
-        server_deletion: None,
-        sequential: false,
-        stat: false,
-    };
-    let delete = Op::Delete {
-        path: "/run".into(),
-        version: -1,
-    };
+    let create = op::create("/run", "");
+    let delete = op::delete("/run", -1);
     let ops = vec![delete, create];
     let results = vec![Ok(Answer::Done), Ok(Answer::Path("/run".into()))];
     book.ask(1, Op::Multi { ops }, 8, Ok(Answer::Multi(results)));
@@ -334,10 +294,7 @@ fn a_watch_may_still_fire_once_its_session_is_closed() {
         });
         book.open(1);
         book.open(2);
-        let op = Op::Exists {
-            path: "/new".into(),
-            watch: true,
-        };
+        let op = op::exists_watching("/new");
         book.ask(1, op, 7, Err(ErrorCode::NO_NODE));
         book.ask(1, Op::Close, 8, Ok(Answer::Done));
         book.create(2, "/new", !EPHEMERAL, 9);
@@ -360,10 +317,7 @@ fn notifications_without_a_zxid_are_matched_in_order() {
     let book = |event, places: usize| {
         let mut book = Book::new(start(Vec::new()));
         book.open(1);
-        let op = Op::Get {
-            path: "/run".into(),
-            watch: true,
-        };
+        let op = op::get_watching("/run");
         let Start::Nodes { nodes, .. } = &book.history.header.start else {
             unreachable!("started with nodes")
         };
@@ -440,11 +394,7 @@ fn check_against_a_just_replaced_acl_is_a_known_bug() {
         (book, stat)
     };
     let write = |book: &mut Book, answer| {
-        let op = Op::Set {
-            path: "/run".into(),
-            data: Some(Value::from("")),
-            version: -1,
-        };
+        let op = op::set("/run", "", -1);
         book.ask(1, op, 10, answer);
     };
     let world_admin = || vec![Acl::new(16, "world", "anyone")];
@@ -469,10 +419,7 @@ fn counting_a_child_deleted_with_its_session_is_a_known_bug() {
     book.open(2);
     book.create(1, "/run/e", EPHEMERAL, 8);
     book.ask(1, Op::Close, 9, Ok(Answer::Done));
-    let delete = Op::Delete {
-        path: "/run".into(),
-        version: -1,
-    };
+    let delete = op::delete("/run", -1);
     book.ask(2, delete, 10, Err(ErrorCode::NOT_EMPTY));
     known(&mut book, Property::LinearizableWrites);
 }

@@ -1,5 +1,6 @@
 //! The certificate of every valid verdict is accepted, and a wrong certificate is rejected.
 
+use crate::op;
 use crate::{mutate, reference_service};
 use gamekeeper_checker::certificate::{Effect, Step};
 use gamekeeper_checker::certify::{Rejection, certify};
@@ -156,11 +157,7 @@ fn alone(bodies: impl IntoIterator<Item = Body>) -> History {
 #[test]
 fn child_list_contains_every_child_exactly_once() {
     let told = |names: &[&str]| {
-        let list = Op::Children {
-            path: "/zookeeper".into(),
-            watch: false,
-            stat: false,
-        };
+        let list = op::children("/zookeeper");
         let names = names.iter().map(|&name| name.into()).collect();
         let told = Body::Return {
             xid: 1,
@@ -242,10 +239,7 @@ fn verifier_alone_rejects_mutated_histories() {
 
 #[test]
 fn read_sent_before_a_sync_may_be_stale() {
-    let get = |number| Op::Exists {
-        path: format!("/{number}").into(),
-        watch: false,
-    };
+    let get = |number| op::exists(format!("/{number}"));
     let answer = |xid, zxid, result| Body::Return { xid, zxid, result };
     let sync = Op::Sync { path: "/".into() };
     let gone = Err(ErrorCode::NO_NODE);

@@ -28,16 +28,6 @@ fn of(sync: SyncPromise) -> Header {
     Header { sync, ..start() }
 }
 
-fn sync(session: i64, time: (u64, u64)) -> Line {
-    Request {
-        session,
-        time,
-        zxid: 4,
-        op: Op::Sync { path: "/a".into() },
-        result: Ok(Answer::Done),
-    }
-}
-
 const SECOND_EPOCH: i64 = 1 << 32 | 1;
 
 /// Session 1 writes at `zxid`; session 2, sent `later` ms after, does not see it after a sync.
@@ -45,8 +35,8 @@ fn missed(zxid: i64, later: u64) -> Vec<Line> {
     let asked = 10 + later;
     vec![
         connected(2, 0, 4000),
-        set(1, (1, 10), "/a", "1", after_set(1, zxid, 1, "1")),
-        sync(2, (asked, asked + 1)),
+        set(1, (1, 10), "/a", "1", stat(1, zxid, 1, "1")),
+        synced(2, (asked, asked + 1)),
         get(2, (asked + 2, asked + 3), "/a", "0", A0, 4),
     ]
 }
@@ -122,7 +112,7 @@ fn p8_is_not_checked_without_a_sync_guarantee() {
 #[test]
 fn p8_a_later_sync_is_not_excused_by_an_earlier_one() {
     let mut lines = missed(SECOND_EPOCH, 1);
-    lines.push(sync(2, (40_000, 40_001)));
+    lines.push(synced(2, (40_000, 40_001)));
     lines.push(get(2, (40_002, 40_003), "/a", "0", A0, 4));
     breaks(&of(SyncPromise::Leader), &lines, Property::SyncThenRead);
 }
@@ -152,7 +142,7 @@ fn w1_times_within_the_clock_error_are_unordered() {
 
 #[test]
 fn r3_read_may_precede_its_write_within_the_clock_error() {
-    let one = after_set(1, 5, 1, "1");
+    let one = stat(1, 5, 1, "1");
     let apart = |ms: u64| {
         [
             get(2, (0, 10), "/a", "1", one, 5),

@@ -2,9 +2,10 @@
 //! records, and is minimal.
 
 use crate::handwritten::*;
+use crate::op;
 use crate::reference_service;
 use gamekeeper_checker::explain::{Budget, Explanation, Reduction, explain, reduce};
-use gamekeeper_checker::history::{self, Answer, Body, ErrorCode, Header, History, Op};
+use gamekeeper_checker::history::{self, Answer, Body, ErrorCode, Header, History};
 use gamekeeper_checker::{Options, Property, Verdict, Violation, check};
 use reference_service::{Shape, valid_history};
 
@@ -234,18 +235,14 @@ fn explanation_includes_the_expected_response() {
 /// flight.
 #[test]
 fn explanation_shows_recent_writes_including_rejected_and_in_flight_ones() {
-    let lost = |data| Lost {
-        session: 2,
-        time: (50, 90),
-        op: set_op("/x", data, -1),
-    };
-    let rejected = Request {
-        session: 1,
-        time: (40, 41),
-        zxid: 9,
-        op: set_op("/y", "rejected", 7),
-        result: Err(ErrorCode::BAD_VERSION),
-    };
+    let lost = |data| indeterminate(2, (50, 90), op::set("/x", data, -1));
+    let rejected = request(
+        1,
+        (40, 41),
+        op::set("/y", "rejected", 7),
+        9,
+        Err(ErrorCode::BAD_VERSION),
+    );
     let mut lines: Vec<Line> = (5..9)
         .map(|zxid| create(1, (zxid, zxid + 1), &format!("/n{zxid}"), zxid as i64))
         .collect();
@@ -273,10 +270,7 @@ fn explanation_shows_recent_writes_including_rejected_and_in_flight_ones() {
 fn back_in_time(path: &str) -> History {
     let mut history = History::new(Header::default());
     for (xid, time, zxid) in [(1, 10, 9), (2, 1_000_000_000, 8)] {
-        let op = Op::Get {
-            path: path.into(),
-            watch: false,
-        };
+        let op = op::get(path);
         let invoke = Body::Invoke {
             session: 0x11,
             xid,

@@ -1,6 +1,7 @@
 //! Tests of the JSON Lines format: histories survive a round trip, and invalid input is rejected
 //! with a one-line error that gives the location.
 
+use crate::op;
 use gamekeeper_checker::history::*;
 use std::sync::Arc;
 
@@ -48,10 +49,7 @@ fn sample() -> History {
         path: path.clone(),
         version: 3,
     };
-    let delete = Op::Delete {
-        path: path.clone(),
-        version: -1,
-    };
+    let delete = op::delete(path.clone(), -1);
     let made_by_itself = |server_deletion| Op::Create {
         path: "/c".into(),
         data: None,
@@ -113,13 +111,7 @@ fn sample() -> History {
         Body::Lost { xid: 3 },
         invoke(4, Op::Multi { ops }),
         ok(4, Answer::Multi(results)),
-        invoke(
-            5,
-            Op::Get {
-                path: path.clone(),
-                watch: true,
-            },
-        ),
+        invoke(5, op::get_watching(path.clone())),
         ok(
             5,
             Answer::Data {
@@ -127,14 +119,7 @@ fn sample() -> History {
                 stat,
             },
         ),
-        invoke(
-            6,
-            Op::Children {
-                path: path.clone(),
-                watch: false,
-                stat: true,
-            },
-        ),
+        invoke(6, op::children2(path.clone())),
         ok(
             6,
             Answer::NamesStat {
@@ -142,22 +127,9 @@ fn sample() -> History {
                 stat,
             },
         ),
-        invoke(
-            7,
-            Op::Children {
-                path: path.clone(),
-                watch: false,
-                stat: false,
-            },
-        ),
+        invoke(7, op::children(path.clone())),
         ok(7, Answer::Names(vec![])),
-        invoke(
-            8,
-            Op::Exists {
-                path: path.clone(),
-                watch: true,
-            },
-        ),
+        invoke(8, op::exists_watching(path.clone())),
         ok(8, Answer::Stat(stat)),
         invoke(9, Op::GetAcl { path: path.clone() }),
         ok(
@@ -182,21 +154,9 @@ fn sample() -> History {
         },
         invoke(11, Op::Sync { path: path.clone() }),
         ok(11, Answer::Done),
-        invoke(
-            13,
-            Op::AddWatch {
-                path: path.clone(),
-                mode: WatchMode::Recursive,
-            },
-        ),
+        invoke(13, op::add_watch(path.clone(), WatchMode::Recursive)),
         ok(13, Answer::Done),
-        invoke(
-            14,
-            Op::RemoveWatches {
-                path: path.clone(),
-                watches: WatchKind::Any,
-            },
-        ),
+        invoke(14, op::remove_watches(path.clone(), WatchKind::Any)),
         Body::Return {
             xid: 14,
             zxid: 79,

@@ -1,7 +1,8 @@
 //! Open worlds: only what no unrecorded client can explain is a violation.
 
+use crate::op;
 use crate::{recorded_client, reference_service};
-use gamekeeper_checker::history::{Answer, Body, ErrorCode, History, Op, Stat, Value, World};
+use gamekeeper_checker::history::{Answer, Body, ErrorCode, History, Op, Stat, World};
 use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 use recorded_client::{RecordedClient, beside, seen, session, stat};
 use reference_service::{Shape, valid_history};
@@ -102,11 +103,7 @@ fn p17_later_parts_of_a_multi_show_in_the_next_stat() {
         let Body::Invoke { op: create, .. } = made else {
             panic!("{made:?}")
         };
-        let set = Op::Set {
-            path: "/p/a".into(),
-            data: Some(Value::from("y")),
-            version: -1,
-        };
+        let set = op::set("/p/a", "y", -1);
         let ops = vec![set, create];
         let results = vec![Ok(Answer::Stat(stat)), Ok(Answer::Path("/p/a/b".into()))];
         talk.ask(Op::Multi { ops }, 25, Ok(Answer::Multi(results)))

@@ -1,15 +1,13 @@
 //! Open worlds: which wrong notifications are found although there are unrecorded clients.
 
+use crate::op;
 use crate::recorded_client;
 use gamekeeper_checker::Property;
-use gamekeeper_checker::history::{Answer, Body, EventType, Op, SessionEvent, Stat, Value};
+use gamekeeper_checker::history::{Answer, Body, EventType, SessionEvent, Stat, Value};
 use recorded_client::{RecordedClient, stat};
 
 fn watching(talk: RecordedClient, zxid: i64, stat: Stat) -> RecordedClient {
-    let op = Op::Get {
-        path: "/p/a".into(),
-        watch: true,
-    };
+    let op = op::get_watching("/p/a");
     let data = Some(Value::from("x"));
     talk.ask(op, zxid, Ok(Answer::Data { data, stat }))
 }

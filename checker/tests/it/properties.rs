@@ -1,10 +1,24 @@
 //! For each property a minimal history that violates it. Without any one of its necessary lines it
-//! is valid.
+//! is valid, or violates the property given here.
 
-use crate::handwritten;
+use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, Property, Verdict, check};
+use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 use handwritten::*;
+
+/// Asserts that without line `index`, the history violates `property`, for each pair in `left`.
+fn assert_left(lines: &[Line], left: &[(usize, Property)]) {
+    for &(index, property) in left {
+        let mut rest = lines.to_vec();
+        rest.remove(index);
+        let verdict = check_verified(&history(start(), &rest), &Options::default());
+        assert_eq!(
+            verdict.property(),
+            Some(property),
+            "without line {index}: {verdict}"
+        );
+    }
+}
 
 #[test]
 fn p1_a_write_after_another_returned_is_ordered_after_it() {
@@ -18,8 +32,8 @@ fn p2_only_one_conditional_write_succeeds_per_version() {
         session,
         time,
         zxid,
-        op: set_op("/a", data, 0),
-        result: Ok(Answer::Stat(after_set(1, zxid, version, data))),
+        op: op::set("/a", data, 0),
+        result: Ok(Answer::Stat(stat(1, zxid, version, data))),
     };
     let lines = [
         conditional(1, (0, 10), "x", 5, 1),
@@ -31,8 +45,8 @@ fn p2_only_one_conditional_write_succeeds_per_version() {
 #[test]
 fn p3_transactions_of_a_session_take_effect_as_sent() {
     let lines = [
-        set(1, (0, 10), "/a", "1", after_set(1, 6, 1, "1")),
-        set(1, (1, 11), "/x", "1", after_set(2, 5, 1, "1")),
+        set(1, (0, 10), "/a", "1", stat(1, 6, 1, "1")),
+        set(1, (1, 11), "/x", "1", stat(2, 5, 1, "1")),
     ];
     assert_violates(Property::SessionFifo, &lines, &[0, 1]);
 }
@@ -57,8 +71,8 @@ fn p4_a_session_reads_its_writes() {
 
 #[test]
 fn p5_a_session_never_goes_back() {
-    let one = after_set(1, 5, 1, "1");
-    let two = after_set(1, 6, 2, "2");
+    let one = stat(1, 5, 1, "1");
+    let two = stat(1, 6, 2, "2");
     let lines = [
         set(9, (0, 1), "/a", "1", one),
         set(9, (2, 3), "/a", "2", two),
@@ -74,34 +88,28 @@ fn p5_a_session_never_goes_back() {
 #[test]
 fn p6_all_paths_are_read_in_one_order() {
     let lines = [
-        set(1, (0, 30), "/x", "1", after_set(2, 5, 1, "1")),
-        set(3, (11, 19), "/y", "1", after_set(3, 6, 1, "1")),
-        get(2, (20, 21), "/y", "1", after_set(3, 6, 1, "1"), 6),
-        get(
-            2,
-            (22, 23),
-            "/x",
-            "0",
-            Stat {
-                czxid: 2,
-                mzxid: 2,
-                pzxid: 2,
-                ..A0
-            },
-            6,
-        ),
+        set(1, (0, 30), "/x", "1", stat(2, 5, 1, "1")),
+        set(3, (11, 19), "/y", "1", stat(3, 6, 1, "1")),
+        get(2, (20, 21), "/y", "1", stat(3, 6, 1, "1"), 6),
+        get(2, (22, 23), "/x", "0", stat(2, 2, 0, "0"), 6),
     ];
     assert_violates(Property::OneOrder, &lines, &[0, 3]);
+    let same_zxid = [
+        set(1, (0, 30), "/a", "1", stat(1, 5, 1, "1")),
+        get(2, (10, 20), "/a", "0", A0, 5),
+    ];
+    assert_violates(Property::OneOrder, &same_zxid, &[0, 1]);
 }
 
 #[test]
 fn p7_write_is_not_read_before_it_is_sent() {
-    let one = after_set(1, 5, 1, "1");
+    let one = stat(1, 5, 1, "1");
     let lines = [
         get(2, (0, 5), "/a", "1", one, 5),
         set(1, (10, 15), "/a", "1", one),
     ];
     assert_violates(Property::NoFutureReads, &lines, &[0]);
+    assert_left(&lines, &[(1, Property::NoFutureReads)]);
 }
 
 #[test]
@@ -115,16 +123,9 @@ fn p7_unwritten_data_is_never_read() {
 
 #[test]
 fn p8_a_read_after_sync_is_fresh() {
-    let sync = Request {
-        session: 2,
-        time: (11, 12),
-        zxid: 4,
-        op: Op::Sync { path: "/a".into() },
-        result: Ok(Answer::Done),
-    };
     let lines = [
-        set(1, (0, 10), "/a", "1", after_set(1, 5, 1, "1")),
-        sync,
+        set(1, (0, 10), "/a", "1", stat(1, 5, 1, "1")),
+        synced(2, (11, 12)),
         get(2, (13, 14), "/a", "0", A0, 4),
     ];
     assert_violates(Property::SyncThenRead, &lines, &[0, 1, 2]);
@@ -133,16 +134,9 @@ fn p8_a_read_after_sync_is_fresh() {
 #[test]
 fn p8_deposed_leader_may_serve_sync_under_the_leader_guarantee() {
     let later = 1 << 32 | 1;
-    let sync = Request {
-        session: 2,
-        time: (11, 12),
-        zxid: 4,
-        op: Op::Sync { path: "/a".into() },
-        result: Ok(Answer::Done),
-    };
     let lines = [
-        set(1, (0, 10), "/a", "1", after_set(1, later, 1, "1")),
-        sync,
+        set(1, (0, 10), "/a", "1", stat(1, later, 1, "1")),
+        synced(2, (11, 12)),
         get(2, (13, 14), "/a", "0", A0, 4),
     ];
     let of_leader = Header {
@@ -167,7 +161,7 @@ fn p9_acknowledged_write_is_durable() {
 
 #[test]
 fn p10_the_notification_comes_before_newer_data() {
-    let one = after_set(1, 5, 1, "1");
+    let one = stat(1, 5, 1, "1");
     let lines = [
         get_watching(1, (0, 1), "/a", "0", A0, 4, true),
         set(2, (2, 3), "/a", "1", one),
@@ -175,6 +169,13 @@ fn p10_the_notification_comes_before_newer_data() {
         notify(1, 6, EventType::NodeDataChanged, "/a", -1),
     ];
     assert_violates(Property::WatchBeforeData, &lines, &[2]);
+    assert_left(
+        &lines,
+        &[
+            (0, Property::WatchNotSpurious),
+            (1, Property::NoFutureReads),
+        ],
+    );
     let mut silent = lines.to_vec();
     silent.pop();
     assert_violates(Property::WatchBeforeData, &silent, &[0, 2]);
@@ -184,32 +185,27 @@ fn p10_the_notification_comes_before_newer_data() {
 fn p11_one_registration_gives_one_notification() {
     let lines = [
         get_watching(1, (0, 1), "/a", "0", A0, 4, true),
-        set(2, (2, 3), "/a", "1", after_set(1, 5, 1, "1")),
-        set(2, (4, 5), "/a", "2", after_set(1, 6, 2, "2")),
+        set(2, (2, 3), "/a", "1", stat(1, 5, 1, "1")),
+        set(2, (4, 5), "/a", "2", stat(1, 6, 2, "2")),
         notify(1, 6, EventType::NodeDataChanged, "/a", 5),
         notify(1, 7, EventType::NodeDataChanged, "/a", 6),
     ];
     assert_violates(Property::WatchOneShot, &lines, &[4]);
+    // The second change alone cannot be notified, because the first change consumed the watch.
+    let spurious = Property::WatchNotSpurious;
+    assert_left(&lines, &[(0, spurious), (3, spurious)]);
 }
 
 #[test]
 fn p12_every_notification_has_a_cause() {
-    let op = Op::Exists {
-        path: "/m".into(),
-        watch: true,
-    };
-    let watching = Request {
-        session: 1,
-        time: (0, 1),
-        zxid: 4,
-        op,
-        result: Err(ErrorCode::NO_NODE),
-    };
+    let op = op::exists_watching("/m");
+    let watching = request(1, (0, 1), op, 4, Err(ErrorCode::NO_NODE));
     let lines = [
         watching.clone(),
         notify(1, 3, EventType::NodeCreated, "/m", 5),
     ];
     assert_violates(Property::WatchNotSpurious, &lines, &[1]);
+    assert_left(&lines, &[(0, Property::WatchNotSpurious)]);
     let caused = [
         watching,
         create(2, (1, 2), "/m", 5),
@@ -235,13 +231,14 @@ fn p13_ephemerals_end_with_their_session() {
         exists(2, (50, 51), "/e", 8, Ok(left)),
     ];
     assert_violates(Property::EphemeralsEnd, &lines, &[1, 2]);
+    assert_left(&lines, &[(0, Property::StatArithmetic)]);
 }
 
 #[test]
 fn p13_closed_session_cannot_write() {
     let lines = [
         closed(1, (0, 10), 5),
-        set(1, (1, 12), "/a", "1", after_set(1, 6, 1, "1")),
+        set(1, (1, 12), "/a", "1", stat(1, 6, 1, "1")),
     ];
     assert_violates(Property::EphemeralsEnd, &lines, &[0, 1]);
 }
@@ -254,17 +251,13 @@ fn p14_ephemerals_exist_until_their_session_can_expire() {
         ephemeral(1, (1, 2), 5),
         gone((60, 61)),
     ];
-    assert_violates(Property::NoEarlyExpiry, &lines, &[2]);
+    assert_violates(Property::NoEarlyExpiry, &lines, &[0, 1, 2]);
     assert_valid(&[lines[0].clone(), lines[1].clone(), gone((120, 121))]);
 }
 
 #[test]
 fn p14_expiry_is_not_reported_early() {
-    let told = |time| Note {
-        session: 1,
-        time,
-        body: Body::Session(SessionEvent::Expired { session: 1 }),
-    };
+    let told = |time| session_event(1, time, SessionEvent::Expired { session: 1 });
     let lines = [connected(1, 0, 100), ephemeral(1, (1, 2), 5), told(99)];
     assert_violates(Property::NoEarlyExpiry, &lines, &[0, 2]);
     assert_valid(&[lines[0].clone(), lines[1].clone(), told(120)]);
@@ -282,11 +275,7 @@ fn p14_follower_may_respond_without_renewing_the_session() {
         time,
         body: Body::Ping { sent: sent * MS },
     };
-    let told = Note {
-        session: 1,
-        time: 45_000,
-        body: Body::Session(SessionEvent::Expired { session: 1 }),
-    };
+    let told = session_event(1, 45_000, SessionEvent::Expired { session: 1 });
     let scenario = |last| {
         [
             connected(1, 0, 40_000),
@@ -302,23 +291,21 @@ fn p14_follower_may_respond_without_renewing_the_session() {
 
 #[test]
 fn p14_an_expired_session_is_never_served_again() {
-    let told = Note {
-        session: 1,
-        time: 500,
-        body: Body::Session(SessionEvent::Expired { session: 1 }),
-    };
+    let told = session_event(1, 500, SessionEvent::Expired { session: 1 });
     let lines = [connected(1, 0, 100), told, connected(1, 600, 100)];
     assert_violates(Property::NoEarlyExpiry, &lines, &[1, 2]);
 }
 
 #[test]
 fn p15_sequence_numbers_count_creates() {
-    let made = |session, zxid, name: &str| Request {
-        session,
-        time: (0, 10),
-        zxid,
-        op: create_with("/q/n-", false, true),
-        result: Ok(Answer::Path(name.into())),
+    let made = |session, zxid, name: &str| {
+        request(
+            session,
+            (0, 10),
+            create_with("/q/n-", false, true),
+            zxid,
+            Ok(Answer::Path(name.into())),
+        )
     };
     let lines = [made(1, 8, "/q/n-0000000003"), made(2, 9, "/q/n-0000000003")];
     assert_violates(Property::SequentialNames, &lines, &[0, 1]);
@@ -327,14 +314,15 @@ fn p15_sequence_numbers_count_creates() {
 
 #[test]
 fn p16_no_read_sees_part_of_a_multi() {
-    let x = after_set(2, 5, 1, "1");
-    let y = after_set(3, 5, 1, "1");
+    let x = stat(2, 5, 1, "1");
+    let y = stat(3, 5, 1, "1");
     let lines = [
         both(vec![Ok(Answer::Stat(x)), Ok(Answer::Stat(y))], (0, 10)),
         get(2, (20, 21), "/x", "1", x, 5),
         get(2, (22, 23), "/y", "0", stat(3, 3, 0, "0"), 5),
     ];
     assert_violates(Property::MultiAtomic, &lines, &[2]);
+    assert_left(&lines, &[(1, Property::MultiAtomic)]);
 }
 
 #[test]
@@ -346,10 +334,11 @@ fn p16_failed_multi_reports_an_error_for_every_part() {
 #[test]
 fn p17_a_stat_follows_from_the_transactions() {
     let lines = [
-        set(1, (0, 10), "/a", "1", after_set(1, 5, 1, "1")),
-        get(2, (11, 12), "/a", "1", after_set(1, 5, 0, "1"), 5),
+        set(1, (0, 10), "/a", "1", stat(1, 5, 1, "1")),
+        get(2, (11, 12), "/a", "1", stat(1, 5, 0, "1"), 5),
     ];
     assert_violates(Property::StatArithmetic, &lines, &[1]);
+    assert_left(&lines, &[(0, Property::NoFutureReads)]);
 }
 
 #[test]
@@ -359,6 +348,7 @@ fn p18_two_replicas_at_one_zxid_agree() {
         exists(2, (0, 1), "/a", 4, Err(ErrorCode::NO_NODE)),
     ];
     assert_violates(Property::ReplicasAgree, &lines, &[1]);
+    assert_left(&lines, &[(0, Property::OneOrder)]);
 }
 
 #[test]
@@ -375,56 +365,34 @@ fn p19_a_zxid_belongs_to_one_transaction() {
 #[test]
 fn p20_reads_require_permission() {
     let lines = [get(1, (0, 1), "/secret", "s", stat(4, 4, 0, "s"), 4)];
-    let known = Note {
-        session: 1,
-        time: 0,
-        body: Body::Session(SessionEvent::Auth {
+    let known = session_event(
+        1,
+        0,
+        SessionEvent::Auth {
             identity: Identity::new("digest", "owner:hash"),
-        }),
-    };
-    let addressed = |session| {
-        let address = Some("10.0.0.1".into());
-        let event = SessionEvent::Connected {
-            session,
-            timeout_ms: 4000,
-            reattached: false,
-            address,
-        };
-        Note {
-            session,
-            time: 0,
-            body: Body::Session(event),
-        }
-    };
+        },
+    );
+    let addressed = |session| connected_from(session, 0, 4000, Some("10.0.0.1"));
     assert_violates(
         Property::AccessControl,
         &[addressed(1), lines[0].clone()],
         &[1],
     );
     assert_valid(&[addressed(1), known, lines[0].clone()]);
-    let denied = Request {
-        session: 1,
-        time: (0, 1),
-        zxid: 4,
-        op: Op::Get {
-            path: "/a".into(),
-            watch: false,
-        },
-        result: Err(ErrorCode::NO_AUTH),
-    };
+    let denied = request(1, (0, 1), op::get("/a"), 4, Err(ErrorCode::NO_AUTH));
     assert_violates(Property::AccessControl, &[denied], &[0]);
 }
 
 #[test]
 fn each_part_of_a_multi_is_checked_against_the_known_identities() {
     // The client is authenticating: the check may be allowed, the set is certainly not.
-    let auth = Note {
-        session: 1,
-        time: 0,
-        body: Body::Session(SessionEvent::Auth {
+    let auth = session_event(
+        1,
+        0,
+        SessionEvent::Auth {
             identity: Identity::new("digest", "reader:hash"),
-        }),
-    };
+        },
+    );
     let mut header = start();
     let Start::Nodes { nodes, .. } = &mut header.start else {
         panic!("the start state names nodes");
@@ -439,7 +407,7 @@ fn each_part_of_a_multi_is_checked_against_the_known_identities() {
         time: (1, 2),
         zxid: 5,
         op: Op::Multi {
-            ops: vec![read_part, set_op("/a", "1", -1)],
+            ops: vec![read_part, op::set("/a", "1", -1)],
         },
         result: Ok(Answer::Multi(vec![
             Err(ErrorCode::OK),
@@ -452,30 +420,22 @@ fn each_part_of_a_multi_is_checked_against_the_known_identities() {
 
 #[test]
 fn a_lost_write_may_have_happened_or_not() {
-    let one = after_set(1, 5, 1, "1");
-    let lost = Lost {
-        session: 1,
-        time: (0, 10),
-        op: set_op("/a", "1", -1),
-    };
+    let one = stat(1, 5, 1, "1");
+    let lost = indeterminate(1, (0, 10), op::set("/a", "1", -1));
     assert_valid(&[lost.clone(), get(2, (20, 21), "/a", "1", one, 5)]);
     assert_valid(&[lost.clone(), get(2, (20, 21), "/a", "0", A0, 4)]);
-    let hidden = set(2, (20, 21), "/a", "2", after_set(1, 6, 2, "2"));
+    let hidden = set(2, (20, 21), "/a", "2", stat(1, 6, 2, "2"));
     assert_valid(&[lost.clone(), hidden.clone()]);
     assert_violates(Property::StatArithmetic, &[hidden], &[]);
-    let twice = [lost, set(2, (20, 21), "/a", "2", after_set(1, 7, 3, "2"))];
+    let twice = [lost, set(2, (20, 21), "/a", "2", stat(1, 7, 3, "2"))];
     assert_violates(Property::StatArithmetic, &twice, &[]);
 }
 
 #[test]
 fn a_lost_write_is_fenced_by_its_sessions_next_transaction() {
-    let lost = Lost {
-        session: 1,
-        time: (0, 10),
-        op: set_op("/a", "1", -1),
-    };
+    let lost = indeterminate(1, (0, 10), op::set("/a", "1", -1));
     let next = create(1, (11, 12), "/m", 5);
-    let late = get(2, (20, 21), "/a", "1", after_set(1, 6, 1, "1"), 6);
+    let late = get(2, (20, 21), "/a", "1", stat(1, 6, 1, "1"), 6);
     assert_violates(Property::StatArithmetic, &[lost, next, late], &[1]);
 }
 

@@ -3,50 +3,24 @@
 //! They were found by the enumerator (`agree.rs`), by mutating runs of the simulator
 //! (`mutators.rs`), or by recording real servers.
 
-use crate::handwritten;
+use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{
-    Options, Property, Verdict, check, check_verified, check_with_certificate,
-};
+use gamekeeper_checker::{Options, Property, check_verified, check_with_certificate};
 use handwritten::*;
 
 fn assert_violates(property: Property, lines: &[Line]) {
-    let history = history(start(), lines);
-    for check in [check, check_verified] {
-        let verdict = check(&history, &Options::default());
-        assert_eq!(verdict.property(), Some(property), "{verdict}");
-    }
-}
-
-fn both_find_valid(lines: &[Line]) {
-    let verdict = check_verified(&history(start(), lines), &Options::default());
-    assert_eq!(verdict.word(), "valid", "{verdict}");
-    assert_valid(lines);
+    handwritten::assert_violates(property, lines, &[]);
 }
 
 fn answered(op: Op, zxid: i64, result: Result<Answer, ErrorCode>) -> Line {
-    answered_at((20, 21), op, zxid, result)
-}
-
-fn answered_at(time: (u64, u64), op: Op, zxid: i64, result: Result<Answer, ErrorCode>) -> Line {
-    let session = 1;
-    Request {
-        session,
-        time,
-        zxid,
-        op,
-        result,
-    }
+    request(1, (20, 21), op, zxid, result)
 }
 
 /// Wrongly valid: the checker ignored errors that a read cannot have.
 #[test]
 fn reads_and_syncs_cannot_fail_with_write_errors() {
     let path: Path = "/a".into();
-    let get = Op::Get {
-        path: path.clone(),
-        watch: false,
-    };
+    let get = op::get(path.clone());
     let rejected = |op, code| [answered(op, 4, Err(code))];
     let kind = Property::LinearizableWrites;
     assert_violates(kind, &rejected(get, ErrorCode::BAD_VERSION));
@@ -63,22 +37,11 @@ fn close_cannot_fail_with_a_tree_error() {
 /// Wrongly valid: an indeterminate write got a zxid from before the history.
 #[test]
 fn a_lost_delete_does_not_explain_the_state_before_it() {
-    let lost = Lost {
-        session: 2,
-        time: (0, 10),
-        op: Op::Delete {
-            path: "/a".into(),
-            version: -1,
-        },
-    };
-    let get = Op::Get {
-        path: "/a".into(),
-        watch: false,
-    };
+    let lost = indeterminate(2, (0, 10), op::delete("/a", -1));
+    let get = op::get("/a");
     let gone = |zxid| answered(get.clone(), zxid, Err(ErrorCode::NO_NODE));
     assert_violates(Property::OneOrder, &[lost.clone(), gone(4)]);
-    let verdict = check_verified(&history(start(), &[lost, gone(5)]), &Options::default());
-    assert_eq!(verdict.word(), "valid", "{verdict}");
+    assert_valid(&[lost, gone(5)]);
 }
 
 /// Wrongly valid: the node once had an ACL that hides it, so the checker assumed that the
@@ -91,66 +54,26 @@ fn delivered_notification_is_not_treated_as_suppressed() {
         version: -1,
     };
     let shown = |aversion, stat: Stat| Ok(Answer::Stat(Stat { aversion, ..stat }));
+    let changed = Stat {
+        aversion: 2,
+        ..stat(1, 7, 1, "1")
+    };
     let closing = acl(vec![Acl::new(31, "digest", "owner:hash")]);
     let lines = [
-        Note {
-            session: 3,
-            time: 0,
-            body: Body::Session(SessionEvent::Connected {
-                session: 3,
-                timeout_ms: 0,
-                reattached: false,
-                address: Some("10.0.0.1".into()),
-            }),
-        },
-        Note {
-            session: 3,
-            time: 0,
-            body: Body::Session(SessionEvent::Auth {
+        connected_from(3, 0, 0, Some("10.0.0.1")),
+        session_event(
+            3,
+            0,
+            SessionEvent::Auth {
                 identity: Identity::new("digest", "owner:hash"),
-            }),
-        },
-        Note {
-            session: 3,
-            time: 1,
-            body: Body::Session(SessionEvent::AuthDone { ok: true }),
-        },
-        Request {
-            session: 3,
-            time: (2, 3),
-            zxid: 5,
-            op: closing,
-            result: shown(1, A0),
-        },
-        Request {
-            session: 3,
-            time: (4, 5),
-            zxid: 6,
-            op: acl(Acl::open().to_vec()),
-            result: shown(2, A0),
-        },
+            },
+        ),
+        session_event(3, 1, SessionEvent::AuthDone { ok: true }),
+        request(3, (2, 3), closing, 5, shown(1, A0)),
+        request(3, (4, 5), acl(Acl::open().to_vec()), 6, shown(2, A0)),
         get_watching(1, (6, 7), "/a", "0", Stat { aversion: 2, ..A0 }, 6, true),
-        set(
-            2,
-            (8, 9),
-            "/a",
-            "1",
-            Stat {
-                aversion: 2,
-                ..after_set(1, 7, 1, "1")
-            },
-        ),
-        get(
-            1,
-            (10, 11),
-            "/a",
-            "1",
-            Stat {
-                aversion: 2,
-                ..after_set(1, 7, 1, "1")
-            },
-            7,
-        ),
+        set(2, (8, 9), "/a", "1", changed),
+        get(1, (10, 11), "/a", "1", changed, 7),
         notify(1, 12, EventType::NodeDataChanged, "/a", 7),
     ];
     assert_violates(Property::WatchBeforeData, &lines);
@@ -159,11 +82,7 @@ fn delivered_notification_is_not_treated_as_suppressed() {
 /// Wrongly valid: an indeterminate create got the first zxid of a new epoch.
 #[test]
 fn nothing_happens_at_the_start_of_an_epoch() {
-    let lost = Lost {
-        session: 2,
-        time: (0, 10),
-        op: create_with("/a/k", false, false),
-    };
+    let lost = indeterminate(2, (0, 10), create_with("/a/k", false, false));
     let parent = Stat {
         num_children: 1,
         cversion: 1,
@@ -178,20 +97,16 @@ fn nothing_happens_at_the_start_of_an_epoch() {
 /// So its second part seemed to explain the version, not the indeterminate request before it.
 #[test]
 fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
-    let shown = |version| Ok(Answer::Stat(after_set(1, 6, version, "1")));
+    let shown = |version| Ok(Answer::Stat(stat(1, 6, version, "1")));
     let lines = [
         get(1, (0, 1), "/a", "0", A0, 4),
-        Lost {
-            session: 2,
-            time: (2, 3),
-            op: set_op("/a", "9", -1),
-        },
+        indeterminate(2, (2, 3), op::set("/a", "9", -1)),
         Request {
             session: 1,
             time: (4, 5),
             zxid: 6,
             op: Op::Multi {
-                ops: vec![set_op("/a", "1", -1), set_op("/a", "1", -1)],
+                ops: vec![op::set("/a", "1", -1), op::set("/a", "1", -1)],
             },
             result: Ok(Answer::Multi(vec![shown(2), shown(3)])),
         },
@@ -203,25 +118,17 @@ fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
 /// an indeterminate one can have caused it. So another notification seemed to be late.
 #[test]
 fn lost_write_may_explain_an_earlier_notification() {
-    let watching = |path: &str, time| Request {
-        session: 1,
-        time,
-        zxid: 4,
-        op: Op::Exists {
-            path: path.into(),
-            watch: true,
-        },
-        result: Err(ErrorCode::NO_NODE),
+    let watching = |path: &str, time| {
+        request(
+            1,
+            time,
+            op::exists_watching(path),
+            4,
+            Err(ErrorCode::NO_NODE),
+        )
     };
-    let lost = |op, time| Lost {
-        session: 2,
-        time,
-        op,
-    };
-    let gone = Op::Delete {
-        path: "/a/x".into(),
-        version: -1,
-    };
+    let lost = |op, time| indeterminate(2, time, op);
+    let gone = op::delete("/a/x", -1);
     let lines = [
         watching("/a/x", (0, 1)),
         watching("/a/k", (0, 1)),
@@ -239,27 +146,18 @@ fn lost_write_may_explain_an_earlier_notification() {
 /// delete was sent after the read.
 #[test]
 fn lost_write_is_ordered_after_earlier_requests_of_its_session() {
-    let delete = |session, time| Lost {
-        session,
-        time,
-        op: Op::Delete {
-            path: "/a".into(),
-            version: -1,
-        },
-    };
+    let delete = |session, time| indeterminate(session, time, op::delete("/a", -1));
     let lines = [
         exists(1, (10, 30), "/a", 6, Err(ErrorCode::NO_NODE)),
         delete(1, (11, 40)),
         delete(2, (12, 40)),
     ];
-    let verdict = check_verified(&history(start(), &lines), &Options::default());
-    assert_eq!(verdict.word(), "valid", "{verdict}");
+    assert_valid(&lines);
     assert_violates(Property::OneOrder, &lines[..2]);
     // The same holds if the deletes are abandoned before the read completes.
     let mut lines = lines;
     lines[0] = exists(1, (10, 50), "/a", 6, Err(ErrorCode::NO_NODE));
-    let verdict = check_verified(&history(start(), &lines), &Options::default());
-    assert_eq!(verdict.word(), "valid", "{verdict}");
+    assert_valid(&lines);
     assert_violates(Property::OneOrder, &lines[..2]);
 }
 
@@ -267,20 +165,13 @@ fn lost_write_is_ordered_after_earlier_requests_of_its_session() {
 /// response.
 #[test]
 fn lost_writes_cannot_explain_an_impossible_response() {
-    let lost = |session, op| Lost {
-        session,
-        time: (0, 10),
-        op,
-    };
-    let delete = |version| Op::Delete {
-        path: "/a".into(),
-        version,
-    };
+    let lost = |session, op| indeterminate(session, (0, 10), op);
+    let delete = |version| op::delete("/a", version);
     let lines = [
         lost(2, delete(-1)),
         lost(2, delete(1)),
         lost(3, create_with("/a", true, false)),
-        lost(3, set_op("/a", "1", 1)),
+        lost(3, op::set("/a", "1", 1)),
         lost(3, create_with("/a", true, false)),
         exists(1, (20, 21), "/a", 1 << 32 | 2, Err(ErrorCode::BAD_VERSION)),
     ];
@@ -290,18 +181,14 @@ fn lost_writes_cannot_explain_an_impossible_response() {
 /// Wrongly unknown: the search stopped at a depth of six, although there were few candidates.
 #[test]
 fn lost_writes_without_a_delete_cannot_explain_a_missing_node() {
-    let lost = |session, op| Lost {
-        session,
-        time: (0, 10),
-        op,
-    };
+    let lost = |session, op| indeterminate(session, (0, 10), op);
     let twice = Op::Multi {
         ops: vec![
             create_with("/a", true, false),
             create_with("/a", false, false),
         ],
     };
-    let set = |version| set_op("/a", "1", version);
+    let set = |version| op::set("/a", "1", version);
     let lines = [
         lost(3, create_with("/a", false, false)),
         lost(3, twice),
@@ -309,13 +196,7 @@ fn lost_writes_without_a_delete_cannot_explain_a_missing_node() {
         lost(1, create_with("/a", false, false)),
         lost(2, set(-1)),
         lost(2, set(0)),
-        Request {
-            session: 3,
-            time: (20, 21),
-            zxid: 11,
-            op: set(-1),
-            result: Err(ErrorCode::NO_NODE),
-        },
+        request(3, (20, 21), set(-1), 11, Err(ErrorCode::NO_NODE)),
     ];
     let verdict = check_verified(&history(start(), &lines), &Options::default());
     assert_eq!(verdict.word(), "invalid", "{verdict}");
@@ -328,16 +209,9 @@ fn version_restarts_when_a_multi_recreates_a_node() {
     let op = |parts: &[Op]| Op::Multi {
         ops: parts.to_vec(),
     };
-    let lost = |session, op| Lost {
-        session,
-        time: (3, 10),
-        op,
-    };
-    let (make, set) = (create_with("/q/n", false, false), set_op("/q/n", "", -1));
-    let delete = Op::Delete {
-        path: "/q/n".into(),
-        version: -1,
-    };
+    let lost = |session, op| indeterminate(session, (3, 10), op);
+    let (make, set) = (create_with("/q/n", false, false), op::set("/q/n", "", -1));
+    let delete = op::delete("/q/n", -1);
     let made = Ok(Answer::Path("/q/n".into()));
     let was_set = |version| Ok(Answer::Stat(stat(5, 5, version, "")));
     let twice = Request {
@@ -381,31 +255,17 @@ fn version_restarts_when_a_multi_recreates_a_node() {
 /// child.
 #[test]
 fn lost_multi_cannot_delete_a_node_while_it_has_a_child() {
-    let delete = |path: &str, version| Op::Delete {
-        path: path.into(),
-        version,
-    };
     let recreate = vec![
-        delete("/x", -1),
+        op::delete("/x", -1),
         create_with("/x", false, false),
-        set_op("/x", "1", -1),
+        op::set("/x", "1", -1),
     ];
-    let answered = |time, zxid, op| Request {
-        session: 1,
-        time,
-        zxid,
-        op,
-        result: Ok(Answer::Done),
-    };
+    let answered = |time, zxid, op| request(1, time, op, zxid, Ok(Answer::Done));
     let lines = [
-        Lost {
-            session: 3,
-            time: (0, 30),
-            op: Op::Multi { ops: recreate },
-        },
+        indeterminate(3, (0, 30), Op::Multi { ops: recreate }),
         create(1, (1, 2), "/x/k", 5),
-        answered((3, 4), 7, delete("/x/k", -1)),
-        answered((20, 21), 8, delete("/x", 1)),
+        answered((3, 4), 7, op::delete("/x/k", -1)),
+        answered((20, 21), 8, op::delete("/x", 1)),
     ];
     assert_violates(Property::ConditionalWrites, &lines);
 }
@@ -414,55 +274,26 @@ fn lost_multi_cannot_delete_a_node_while_it_has_a_child() {
 /// is notified that `/a` was deleted and created, by indeterminate requests; much later a completed
 /// request deletes `/a`.
 fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
-    let asked = |op| Request {
-        session: 9,
-        time: (1, 2),
-        zxid: 4,
-        op,
-        result: Ok(Answer::Done),
-    };
+    let asked = |op| request(9, (1, 2), op, 4, Ok(Answer::Done));
     let lost = |session, time, op| Lost { session, time, op };
     let path: Path = "/".into();
     let mode = WatchMode::Recursive;
     let watches = WatchKind::Any;
-    let delete = Op::Delete {
-        path: "/a".into(),
-        version: -1,
-    };
-    let deleted = Request {
-        session: 6,
-        time: (60, 61),
-        zxid: 60,
-        op: delete.clone(),
-        result: Ok(Answer::Done),
-    };
+    let delete = op::delete("/a", -1);
+    let deleted = request(6, (60, 61), delete.clone(), 60, Ok(Answer::Done));
     let mut scenario = vec![
-        asked(Op::AddWatch {
-            path: path.clone(),
-            mode,
-        }),
-        lost(
-            9,
-            (3, 4),
-            Op::RemoveWatches {
-                path: path.clone(),
-                watches,
-            },
-        ),
+        asked(op::add_watch(path.clone(), mode)),
+        lost(9, (3, 4), op::remove_watches(path.clone(), watches)),
         lost(2, (5, 9), delete),
         lost(3, (5, 9), create_with("/a", false, false)),
-        lost(4, (5, 9), set_op("/x", "never", -1)),
+        lost(4, (5, 9), op::set("/x", "never", -1)),
         notify(9, 7, EventType::NodeDeleted, "/a", -1),
         notify(9, 8, EventType::NodeCreated, "/a", -1),
         deleted,
-        set(5, (90, 91), "/y", "2", after_set(3, 90, 2, "2")),
+        set(5, (90, 91), "/y", "2", stat(3, 90, 2, "2")),
     ];
     scenario.extend(lines);
-    let history = history(start(), &scenario);
-    for check in [check, check_verified] {
-        let verdict = check(&history, &Options::default());
-        assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
-    }
+    assert_valid(&scenario);
 }
 
 /// Wrongly P7: with too many cursors the last one was kept, so the next notification could only
@@ -470,21 +301,13 @@ fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
 #[test]
 fn cursor_overflow_keeps_earlier_matches_possible() {
     let event = EventType::NodeDataChanged;
-    let x = |at: u64, version: i32| {
-        set(
-            1,
-            (at, at),
-            "/x",
-            "1",
-            after_set(2, at as i64, version, "1"),
-        )
-    };
+    let x = |at: u64, version: i32| set(1, (at, at), "/x", "1", stat(2, at as i64, version, "1"));
     let mut lines: Vec<Line> = (10..22)
         .zip(1..)
         .map(|(at, version)| x(at, version))
         .collect();
     lines.extend((10..22).map(|at| notify(9, at + 1, event, "/x", -1)));
-    lines.push(set(5, (30, 31), "/y", "1", after_set(3, 30, 1, "1")));
+    lines.push(set(5, (30, 31), "/y", "1", stat(3, 30, 1, "1")));
     lines.push(notify(9, 31, event, "/y", -1));
     lines.extend((70..82).zip(13..).map(|(at, version)| x(at, version)));
     assert_valid_with_uncertain_watch(lines);
@@ -493,59 +316,42 @@ fn cursor_overflow_keeps_earlier_matches_possible() {
 /// Wrongly P7: an uncertain watch was assumed to have fired for all completed writes.
 #[test]
 fn uncertain_watch_may_not_have_fired() {
-    let was = after_set(2, 10, 1, "1");
-    let again = Lost {
-        session: 9,
-        time: (14, 20),
-        op: Op::AddWatch {
-            path: "/".into(),
-            mode: WatchMode::Recursive,
-        },
-    };
+    let was = stat(2, 10, 1, "1");
+    let again = indeterminate(9, (14, 20), op::add_watch("/", WatchMode::Recursive));
     assert_valid_with_uncertain_watch(vec![
         set(1, (10, 11), "/x", "1", was),
         get(9, (12, 13), "/x", "1", was, 10),
         again,
-        set(5, (30, 31), "/y", "1", after_set(3, 30, 1, "1")),
+        set(5, (30, 31), "/y", "1", stat(3, 30, 1, "1")),
         notify(9, 31, EventType::NodeDataChanged, "/y", -1),
     ]);
 }
 
 fn add_watch(path: &str, mode: WatchMode, time: (u64, u64), zxid: i64) -> Line {
     let path = path.into();
-    answered_at(time, Op::AddWatch { path, mode }, zxid, Ok(Answer::Done))
+    request(1, time, Op::AddWatch { path, mode }, zxid, Ok(Answer::Done))
 }
 
 /// Wrongly invalid: for a persistent watch that may have been removed, only the last cursor was
 /// kept. So the next notification seemed to be a repetition.
 #[test]
 fn notification_of_a_lost_write_need_not_advance_the_cursor() {
-    let lost = |op| Lost {
-        session: 2,
-        time: (2, 99),
-        op,
-    };
-    let delete = Op::Delete {
-        path: "/k".into(),
-        version: -1,
-    };
-    let remove = Op::RemoveWatches {
-        path: "/".into(),
-        watches: WatchKind::Data,
-    };
+    let lost = |op| indeterminate(2, (2, 99), op);
+    let delete = op::delete("/k", -1);
+    let remove = op::remove_watches("/", WatchKind::Data);
     let set_a = |version: i32, zxid| {
         let time = (zxid as u64, zxid as u64 + 1);
-        set(3, time, "/a", "1", after_set(1, zxid, version, "1"))
+        set(3, time, "/a", "1", stat(1, zxid, version, "1"))
     };
     let mut lines = vec![
         add_watch("/", WatchMode::Recursive, (0, 1), 4),
-        answered_at((1, 2), remove, 4, Ok(Answer::Done)),
+        request(1, (1, 2), remove, 4, Ok(Answer::Done)),
         lost(create_with("/k", false, false)),
         lost(delete),
-        lost(set_op("/a", "2", -1)),
+        lost(op::set("/a", "2", -1)),
     ];
     lines.extend((1..15).map(|version| set_a(version, 6 + i64::from(version))));
-    lines.push(set(3, (21, 22), "/x", "1", after_set(2, 21, 1, "1")));
+    lines.push(set(3, (21, 22), "/x", "1", stat(2, 21, 1, "1")));
     lines.push(create(3, (22, 23), "/k", 22));
     lines.extend((15..30).map(|version| set_a(version, 8 + i64::from(version))));
     // The lost create and delete came first.
@@ -554,7 +360,7 @@ fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     lines.push(told(EventType::NodeDeleted, "/k"));
     lines.extend((1..15).map(|_| told(EventType::NodeDataChanged, "/a")));
     lines.push(told(EventType::NodeDataChanged, "/x"));
-    both_find_valid(&lines);
+    assert_valid(&lines);
 }
 
 /// Wrongly invalid: the notification of a watch with an uncertain time of registration was matched
@@ -562,13 +368,13 @@ fn notification_of_a_lost_write_need_not_advance_the_cursor() {
 #[test]
 fn watch_with_an_unknown_zxid_may_match_a_later_change() {
     let lines = [
-        set(3, (0, 1), "/a", "1", after_set(1, 5, 1, "1")),
+        set(3, (0, 1), "/a", "1", stat(1, 5, 1, "1")),
         add_watch("/a", WatchMode::Persistent, (2, 3), 0),
         get_watching(1, (4, 5), "/y", "0", stat(3, 3, 0, "0"), 5, true),
-        set(3, (6, 7), "/y", "1", after_set(3, 6, 1, "1")),
-        set(3, (8, 9), "/a", "2", after_set(1, 7, 2, "2")),
+        set(3, (6, 7), "/y", "1", stat(3, 6, 1, "1")),
+        set(3, (8, 9), "/a", "2", stat(1, 7, 2, "2")),
         notify(1, 10, EventType::NodeDataChanged, "/y", -1),
         notify(1, 11, EventType::NodeDataChanged, "/a", -1),
     ];
-    both_find_valid(&lines);
+    assert_valid(&lines);
 }

@@ -2,28 +2,26 @@
 //! code.
 
 use crate::handwritten::*;
+use crate::op;
 use gamekeeper_checker::history::*;
 use gamekeeper_checker::{Options, Property, Verdict, check};
 use std::collections::BTreeSet;
 
 /// Returns one request of every kind that is valid in the start state.
 fn requests() -> Vec<Op> {
-    let path = || "/a".into();
-    let (watch, version, acl) = (false, 0, Acl::open());
+    let path = || Path::from("/a");
+    let (version, acl) = (0, Acl::open());
     let writes = vec![
         create_with("/m", false, false),
         create_with("/m", true, false),
         create_with("/q/n-", false, true),
-        set_op("/a", "1", -1),
-        set_op("/a", "1", 0),
-        Op::Delete {
-            path: path(),
-            version,
-        },
+        op::set("/a", "1", -1),
+        op::set("/a", "1", 0),
+        op::delete(path(), version),
     ];
     // Rejected as a whole, and in its first part.
     let multi = |op: &Op| Op::Multi {
-        ops: vec![op.clone(), set_op("/x", "1", -1)],
+        ops: vec![op.clone(), op::set("/x", "1", -1)],
     };
     let others = vec![
         Op::SetAcl {
@@ -32,29 +30,13 @@ fn requests() -> Vec<Op> {
             version,
         },
         Op::Close,
-        Op::Get {
-            path: path(),
-            watch,
-        },
-        Op::Exists {
-            path: path(),
-            watch,
-        },
-        Op::Children {
-            path: path(),
-            watch,
-            stat: false,
-        },
+        op::get("/a"),
+        op::exists("/a"),
+        op::children("/a"),
         Op::GetAcl { path: path() },
         Op::Sync { path: path() },
-        Op::AddWatch {
-            path: path(),
-            mode: WatchMode::Recursive,
-        },
-        Op::RemoveWatches {
-            path: path(),
-            watches: WatchKind::Any,
-        },
+        op::add_watch(path(), WatchMode::Recursive),
+        op::remove_watches(path(), WatchKind::Any),
     ];
     let multis: Vec<Op> = writes.iter().map(multi).collect();
     [writes, multis, others].concat()
@@ -65,35 +47,22 @@ fn connecting(session: i64, time: u64) -> Line {
         session,
         last_zxid_seen: 4,
     };
-    Note {
-        session: 1,
-        time,
-        body: Body::Session(event),
-    }
+    session_event(1, time, event)
 }
 
 fn add_watch(time: (u64, u64)) -> Line {
-    let op = Op::AddWatch {
-        path: "/a".into(),
-        mode: WatchMode::Persistent,
-    };
-    Request {
-        session: 1,
-        time,
-        zxid: 4,
-        op,
-        result: Ok(Answer::Done),
-    }
+    let op = op::add_watch("/a", WatchMode::Persistent);
+    request(1, time, op, 4, Ok(Answer::Done))
 }
 
 fn completed(time: (u64, u64), op: &Op, result: Result<Answer, ErrorCode>) -> Line {
-    Request {
-        session: 1,
+    request(
+        1,
         time,
-        zxid: if op.is_transaction() { 5 } else { 4 },
-        op: op.clone(),
+        op.clone(),
+        if op.is_transaction() { 5 } else { 4 },
         result,
-    }
+    )
 }
 
 /// Builds a history in which a request is rejected at 3 ms, soon after the client has connected and
@@ -188,7 +157,7 @@ fn assert_wrong(property: Property, lines: &[Line]) {
 
 #[test]
 fn a_session_has_moved_only_if_it_was_attached_again() {
-    let op = set_op("/a", "1", -1);
+    let op = op::set("/a", "1", -1);
     let moved = |time| completed((time, time + 1), &op, Err(ErrorCode::SESSION_MOVED));
     let (begin, again) = (connected(1, 0, 4000), connecting(1, 5));
     assert_wrong(Property::LinearizableWrites, &[begin.clone(), moved(3)]);
@@ -201,11 +170,11 @@ fn a_session_has_moved_only_if_it_was_attached_again() {
 fn quota_exceeded_requires_a_quota() {
     let exceeded = completed(
         (2, 3),
-        &set_op("/a", "1", -1),
+        &op::set("/a", "1", -1),
         Err(ErrorCode::QUOTA_EXCEEDED),
     );
     let limits = |path: &str| {
-        let op = set_op(&format!("/zookeeper/quota{path}/zookeeper_limits"), "", -1);
+        let op = op::set(format!("/zookeeper/quota{path}/zookeeper_limits"), "", -1);
         completed((0, 1), &op, Err(ErrorCode::NO_NODE))
     };
     assert_valid(&[limits("/a"), exceeded.clone()]);
@@ -231,10 +200,7 @@ fn a_session_has_expired_only_after_its_timeout_or_its_close() {
 
 #[test]
 fn bad_arguments_requires_an_invalid_path() {
-    let delete = |path: &str| Op::Delete {
-        path: path.into(),
-        version: -1,
-    };
+    let delete = |path: &str| op::delete(path, -1);
     let answer = |op: &Op| [completed((0, 1), op, Err(ErrorCode::BAD_ARGUMENTS))];
     for path in ["", "m", "/a/", "/a//m", "/./m", "/a/..", "/\u{7f}", "/😀"] {
         assert_valid(&answer(&create_with(path, false, false)));
@@ -262,11 +228,7 @@ fn invalid_acl_requires_a_possibly_invalid_acl() {
         SessionEvent::Auth { identity },
         SessionEvent::AuthDone { ok: true },
     ];
-    let known = known.map(|event| Note {
-        session: 1,
-        time: 1,
-        body: Body::Session(event),
-    });
+    let known = known.map(|event| session_event(1, 1, event));
     let lines = |acl: &[Acl]| [&[connected(1, 0, 4000)], &known[..], &[answer(acl)]].concat();
     let creator = [Acl::new(31, "auth", "")];
     for acl in [
@@ -290,11 +252,7 @@ fn digest_authentication_always_succeeds() {
             SessionEvent::Auth { identity },
             SessionEvent::AuthDone { ok },
         ];
-        events.map(|event| Note {
-            session: 1,
-            time: 1,
-            body: Body::Session(event),
-        })
+        events.map(|event| session_event(1, 1, event))
     };
     assert_violates(Property::AccessControl, &lines("digest", false), &[0]);
     assert_valid(&lines("digest", true));
@@ -303,10 +261,7 @@ fn digest_authentication_always_succeeds() {
 
 #[test]
 fn a_registered_watch_is_found() {
-    let op = |watches| Op::RemoveWatches {
-        path: "/a".into(),
-        watches,
-    };
+    let op = |watches| op::remove_watches("/a", watches);
     let none = |time, watches| completed(time, &op(watches), Err(ErrorCode::NO_WATCHER));
     let once = |time| get_watching(1, time, "/a", "0", A0, 4, true);
     for (line, found, other) in [
@@ -332,7 +287,7 @@ fn a_registered_watch_is_found() {
 fn the_first_part_that_fails_is_named() {
     let ops = |version| Op::Multi {
         ops: vec![
-            set_op("/a", "1", version),
+            op::set("/a", "1", version),
             create_with("/a//m", false, false),
         ],
     };

@@ -1,6 +1,6 @@
 //! Containers and TTL nodes that the servers remove; only their log shows it.
 
-use crate::handwritten;
+use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
 use gamekeeper_checker::{Options, check_verified};
 use handwritten::*;
@@ -18,13 +18,13 @@ fn create(server_deletion: Option<ServerDeletion>) -> Op {
 }
 
 fn made(server_deletion: Option<ServerDeletion>) -> Line {
-    Request {
-        session: 1,
-        time: (0, 10),
-        zxid: 5,
-        op: create(server_deletion),
-        result: Ok(Answer::Path("/c".into())),
-    }
+    request(
+        1,
+        (0, 10),
+        create(server_deletion),
+        5,
+        Ok(Answer::Path("/c".into())),
+    )
 }
 
 /// Builds a history in which a node is created at zxid 5 and missing at zxid 8.
@@ -53,22 +53,9 @@ fn node_whose_deletion_is_logged_may_be_missing() {
 /// Wrongly invalid: the TTL of the first node was applied to the second.
 #[test]
 fn node_from_an_indeterminate_create_has_its_own_ttl() {
-    let delete = Op::Delete {
-        path: "/c".into(),
-        version: -1,
-    };
-    let deleted = Request {
-        session: 1,
-        time: (11, 12),
-        zxid: 6,
-        op: delete,
-        result: Ok(Answer::Done),
-    };
-    let again = Lost {
-        session: 1,
-        time: (13, 20),
-        op: create(Some(ServerDeletion::Ttl(100))),
-    };
+    let delete = op::delete("/c", -1);
+    let deleted = request(1, (11, 12), delete, 6, Ok(Answer::Done));
+    let again = indeterminate(1, (13, 20), create(Some(ServerDeletion::Ttl(100))));
     let missed = exists(2, (400, 500), "/c", 9, Err(ErrorCode::NO_NODE));
     let seen = exists(2, (30, 40), "/c", 7, Ok(stat(7, 7, 0, "")));
     let lines = [
@@ -115,11 +102,11 @@ fn violations_are_found_despite_nodes_of_unknown_kind() {
     }
     let gone = exists(1, (1, 2), "/a", 6, Err(ErrorCode::NO_NODE));
     let verdict = |line: Line| {
-        let lines = [set(2, (0, 1), "/x", "1", after_set(2, 5, 1, "1")), line];
+        let lines = [set(2, (0, 1), "/x", "1", stat(2, 5, 1, "1")), line];
         check_verified(&history(header.clone(), &lines), &Options::default())
     };
     assert_eq!(verdict(gone).word(), "valid");
-    let changed = get(1, (3, 4), "/x", "2", after_set(2, 5, 1, "2"), 5);
+    let changed = get(1, (3, 4), "/x", "2", stat(2, 5, 1, "2"), 5);
     assert_eq!(verdict(changed).word(), "invalid");
 }
 

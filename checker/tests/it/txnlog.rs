@@ -1,8 +1,8 @@
 //! Transaction logs of ZooKeeper servers: reading them, putting them into one order, and using them
 //! for indeterminate writes.
 
-use crate::handwritten;
 use crate::log_file::file;
+use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
 use gamekeeper_checker::txnlog::{LogError, Server, add_log, orders, parting, read_log};
 use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
@@ -193,15 +193,9 @@ fn servers_that_never_rejoined_add_no_order() {
 /// An unseen child was created and deleted twice, and the parent's counters show it. This is
 /// unknown if the search may not try anything.
 fn lost_children() -> Vec<Line> {
-    let lost = |session: i64, op: Op| Lost {
-        session,
-        time: (session as u64, session as u64 + 10),
-        op,
-    };
-    let delete = || Op::Delete {
-        path: "/q/e".into(),
-        version: -1,
-    };
+    let lost =
+        |session: i64, op: Op| indeterminate(session, (session as u64, session as u64 + 10), op);
+    let delete = || op::delete("/q/e", -1);
     let seen = Stat {
         cversion: 11,
         num_children: 1,
@@ -303,16 +297,14 @@ fn one_order_that_explains_all_is_enough() {
 /// a client reads "x" from `/x`, written at zxid 12 with version `version`. Session 8 sends one at
 /// the end, xid 12.
 fn lost_writes(data: [&str; 2], version: i32) -> Vec<Line> {
-    let lost = |session: i64, time: u64, data: &str| Lost {
-        session,
-        time: (time, time + 10),
-        op: set_op("/x", data, -1),
+    let lost = |session: i64, time: u64, data: &str| {
+        indeterminate(session, (time, time + 10), op::set("/x", data, -1))
     };
     let other = |time: u64, zxid: i64, version: i32| {
-        let stat = after_set(3, zxid, version, "o");
+        let stat = stat(3, zxid, version, "o");
         set(7, (time, time + 1), "/y", "o", stat)
     };
-    let found = after_set(2, 12, version, "x");
+    let found = stat(2, 12, version, "x");
     let mut lines = lost_children();
     lines.extend([
         lost(6, 6000, data[0]),

@@ -3,7 +3,7 @@
 //! Each history is a reduced run of the simulator or of a real ensemble on which the checker was
 //! once undecided or wrong.
 
-use crate::handwritten;
+use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
 use gamekeeper_checker::{Options, check_verified};
 use handwritten::*;
@@ -34,11 +34,7 @@ fn listed(zxid: i64, names: &[&str]) -> Line {
         session: 9,
         time: (5010, 5011),
         zxid,
-        op: Op::Children {
-            path: "/q".into(),
-            watch: false,
-            stat: false,
-        },
+        op: op::children("/q"),
         result: Ok(Answer::Names(
             names.iter().map(|&name| name.into()).collect(),
         )),
@@ -137,7 +133,7 @@ fn aversion_and_final_acl_reveal_lost_acl_changes() {
             })
             .map(|op| lost(1, op))
             .into();
-        lines.push(set(2, (4000, 4001), "/y", "1", after_set(3, 20, 1, "1")));
+        lines.push(set(2, (4000, 4001), "/y", "1", stat(3, 20, 1, "1")));
         lines.push(Request {
             session: 9,
             time: (5000, 5001),
@@ -165,9 +161,9 @@ fn candidate_yields_its_zxid_to_two_consecutive_writes() {
     let lines = [
         lost(1, create_with("/q/e", false, false)),
         lost(1, create_with("/q/f", false, false)),
-        lost(2, set_op("/x", "lost", -1)),
-        set(1, (100, 101), "/y", "1", after_set(3, 7, 1, "1")),
-        set(3, (200, 201), "/x", "2", after_set(2, 20, 2, "2")),
+        lost(2, op::set("/x", "lost", -1)),
+        set(1, (100, 101), "/y", "1", stat(3, 7, 1, "1")),
+        set(3, (200, 201), "/x", "2", stat(2, 20, 2, "2")),
         listed(20, &["e", "f"]),
     ];
     assert_eq!(verdict(&lines), "valid");
@@ -185,16 +181,13 @@ fn made(session: i64, time: u64, path: &str, zxid: i64) -> Line {
 }
 
 fn deleted(session: i64, time: u64, path: &str, zxid: i64) -> Line {
-    Request {
+    request(
         session,
-        time: (time, time + 1),
+        (time, time + 1),
+        op::delete(path, -1),
         zxid,
-        op: Op::Delete {
-            path: path.into(),
-            version: -1,
-        },
-        result: Ok(Answer::Done),
-    }
+        Ok(Answer::Done),
+    )
 }
 
 /// Two reads of the parent, between which five children were created and six deleted: the
@@ -214,7 +207,7 @@ fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
         lines.push(made(1, 700 + zxid as u64, path, zxid));
     }
     // The indeterminate creates were sent later than the session may have ended.
-    lines.push(set(3, (1050, 1051), "/y", "1", after_set(3, 311, 1, "1")));
+    lines.push(set(3, (1050, 1051), "/y", "1", stat(3, 311, 1, "1")));
     for (session, path) in [
         (1, "/q/d"),
         (1, "/q/e"),
@@ -243,22 +236,19 @@ fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
 fn rejected_delete_implies_the_end_of_the_owning_session() {
     let mut lines = vec![
         made(1, 100, "/q/e", 6),
-        set(4, (4000, 4001), "/x", "1", after_set(2, 10, 1, "1")),
+        set(4, (4000, 4001), "/x", "1", stat(2, 10, 1, "1")),
     ];
     for session in 20..30 {
         let (time, op) = ((4100, 4200), create_with("/q/e", true, false));
         lines.push(Lost { session, time, op });
     }
-    lines.push(Request {
-        session: 5,
-        time: (5000, 5001),
-        zxid: 30,
-        op: Op::Delete {
-            path: "/q/e".into(),
-            version: -1,
-        },
-        result: Err(ErrorCode::NO_NODE),
-    });
+    lines.push(request(
+        5,
+        (5000, 5001),
+        op::delete("/q/e", -1),
+        30,
+        Err(ErrorCode::NO_NODE),
+    ));
     let options = Options {
         tries_max: 10,
         ..Options::default()
@@ -275,13 +265,13 @@ fn rejected_delete_implies_the_end_of_the_owning_session() {
 #[test]
 fn pipelined_sets_are_placed_where_all_of_them_fit() {
     let sets = |paths: &[&str]| -> Vec<Op> {
-        let each = paths.iter().map(|path| set_op(path, "lost", -1));
+        let each = paths.iter().map(|&path| op::set(path, "lost", -1));
         each.collect()
     };
     let mut lines = vec![
         made(1, 100, "/q/own", 6),
         made(2, 102, "/q/e", 7),
-        set(1, (104, 105), "/x", "1", after_set(2, 10, 1, "1")),
+        set(1, (104, 105), "/x", "1", stat(2, 10, 1, "1")),
     ];
     for session in [5, 6] {
         let (time, ops) = ((90, 91), sets(&["/x", "/y"]));
@@ -292,16 +282,9 @@ fn pipelined_sets_are_placed_where_all_of_them_fit() {
         let (session, time) = (1, (200, 300));
         lines.push(Lost { session, time, op });
     }
-    lines.push(Lost {
-        session: 3,
-        time: (200, 300),
-        op: Op::Delete {
-            path: "/q/e".into(),
-            version: -1,
-        },
-    });
-    lines.push(set(4, (4000, 4001), "/y", "2", after_set(3, 30, 4, "2")));
-    lines.push(set(4, (4002, 4003), "/x", "2", after_set(2, 31, 8, "2")));
+    lines.push(indeterminate(3, (200, 300), op::delete("/q/e", -1)));
+    lines.push(set(4, (4000, 4001), "/y", "2", stat(3, 30, 4, "2")));
+    lines.push(set(4, (4002, 4003), "/x", "2", stat(2, 31, 8, "2")));
     lines.push(parent(31, 5, 1, 18));
     let options = Options {
         tries_max: 1_000,
@@ -317,7 +300,7 @@ fn pipelined_sets_are_placed_where_all_of_them_fit() {
 fn pipelined_sets_fill_the_gaps_between_other_writes() {
     let mut lines = Vec::new();
     for turn in 0..16 {
-        let op = set_op(["/x", "/y"][turn % 2], &format!("lost {turn}"), -1);
+        let op = op::set(["/x", "/y"][turn % 2], &format!("lost {turn}"), -1);
         let (session, time) = (1, (200, 300));
         lines.push(Lost { session, time, op });
     }
@@ -325,8 +308,8 @@ fn pipelined_sets_fill_the_gaps_between_other_writes() {
         let path = format!("/q/other-{turn}");
         lines.push(made(2, 210 + 4 * turn, &path, 8 + 3 * turn as i64));
     }
-    lines.push(set(4, (4000, 4001), "/x", "2", after_set(2, 60, 9, "2")));
-    lines.push(set(4, (4002, 4003), "/y", "2", after_set(3, 61, 9, "2")));
+    lines.push(set(4, (4000, 4001), "/x", "2", stat(2, 60, 9, "2")));
+    lines.push(set(4, (4002, 4003), "/y", "2", stat(3, 61, 9, "2")));
     let options = Options {
         tries_max: 40,
         ..Options::default()

@@ -15,8 +15,8 @@ mod log_file;
 
 // The checker's own tests use the rest of these.
 #[allow(dead_code)]
-#[path = "../../../checker/tests/it/dice/mod.rs"]
-mod dice;
-#[allow(dead_code)]
 #[path = "../../../checker/tests/it/handwritten/mod.rs"]
 mod handwritten;
+#[allow(dead_code)]
+#[path = "../../../checker/tests/it/op.rs"]
+mod op;

@@ -6,6 +6,10 @@
 
 #![allow(dead_code)] // Not every test uses all of it.
 
+#[path = "../../../tests/it/dice/mod.rs"]
+pub mod dice;
+
+use dice::Dice;
 use gamekeeper_linearizability::Operation;
 use gamekeeper_linearizability::models::{NIL, RegisterOp, RegisterOutcome, Symbol};
 use std::cmp::Reverse;
@@ -103,23 +107,6 @@ pub fn tsv(rows: &[Row]) -> String {
     file
 }
 
-/// splitmix64.
-struct Dice(u64);
-
-impl Dice {
-    fn roll(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ mixed >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ mixed >> 31
-    }
-
-    fn below(&mut self, bound: u32) -> u32 {
-        (self.roll() % u64::from(bound)) as u32
-    }
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Effect,
@@ -154,10 +141,14 @@ impl<'a> World<'a> {
             crowd: 0,
         };
         for _ in 0..settings.clients {
-            let begin = i64::from(world.dice.below(100));
+            let begin = i64::from(world.below(100));
             world.enter(begin);
         }
         world
+    }
+
+    fn below(&mut self, bound: u32) -> u32 {
+        self.dice.below(bound as usize) as u32
     }
 
     /// Adds a new client.
@@ -182,13 +173,13 @@ impl<'a> World<'a> {
             return;
         }
         let op = self.generate_op();
-        let ret = call + 100 + i64::from(self.dice.below(1000));
-        let point = call + i64::from(self.dice.below((ret - call) as u32 + 1));
+        let ret = call + 100 + i64::from(self.below(1000));
+        let point = call + i64::from(self.below((ret - call) as u32 + 1));
         let index = self.rows.len();
         let left = self.settings.operations - index as u32;
         let lose = matches!(op, RegisterOp::Write(_))
             && self.lost < self.settings.indeterminate
-            && (self.dice.below(left) < 3 * (self.settings.indeterminate - self.lost));
+            && (self.below(left) < 3 * (self.settings.indeterminate - self.lost));
         self.rows.push(Operation {
             client,
             call,
@@ -198,8 +189,8 @@ impl<'a> World<'a> {
         });
         if lose {
             self.lost += 1;
-            if self.dice.below(2) == 0 {
-                let late = i64::from(self.dice.below(20_000));
+            if self.below(2) == 0 {
+                let late = i64::from(self.below(20_000));
                 self.agenda
                     .push(Reverse((point + late, Step::Effect, index)));
             }
@@ -212,7 +203,7 @@ impl<'a> World<'a> {
     }
 
     fn generate_op(&mut self) -> RegisterOp {
-        let percent = self.dice.below(100);
+        let percent = self.below(100);
         if percent < 50 {
             return RegisterOp::Read;
         }
@@ -220,7 +211,7 @@ impl<'a> World<'a> {
             return RegisterOp::Write(self.value());
         }
         let from = match self.settings.values {
-            Values::Few => Symbol(1 + self.dice.below(FEW)),
+            Values::Few => Symbol(1 + self.below(FEW)),
             Values::Distinct => *self.past.last().expect("there is an initial value"),
         };
         RegisterOp::Cas(from, self.value())
@@ -228,7 +219,7 @@ impl<'a> World<'a> {
 
     fn value(&mut self) -> Symbol {
         match self.settings.values {
-            Values::Few => Symbol(1 + self.dice.below(FEW)),
+            Values::Few => Symbol(1 + self.below(FEW)),
             Values::Distinct => {
                 self.written += 1;
                 Symbol(self.written)
@@ -244,7 +235,7 @@ impl<'a> World<'a> {
             RegisterOp::Read => {
                 let newest = self.past.len() - 1;
                 let lag = if self.settings.stale {
-                    self.dice.below(6) as usize
+                    self.dice.below(6)
                 } else {
                     0
                 };

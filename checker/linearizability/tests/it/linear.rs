@@ -24,6 +24,16 @@ const SEEDS: &str = "LINEAR_SEEDS";
 /// Maximum number n of operations per random history. The enumerator tries up to n! orders.
 const OPERATIONS_MAX: usize = 6;
 
+fn completed<O, R>(client: u32, (call, ret): (i64, i64), op: O, outcome: R) -> Operation<O, R> {
+    Operation {
+        client,
+        call,
+        ret: Some(ret),
+        op,
+        outcome: Some(outcome),
+    }
+}
+
 /// Decides linearizability directly from the definition, by trying every order.
 fn naive<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>]) -> bool {
     let mut placed = vec![false; history.len()];
@@ -164,24 +174,24 @@ fn agree<M: Model<Key = ()>>(
             mutate::<M>(&mut history, &mut dice);
         }
         let truth = naive(model, &history);
-        match check(model, &history) {
-            Verdict::Valid(order) => {
-                assert!(truth, "seed {seed}: called valid: {history:?}");
-                replay(model, &history, &order.operations);
-                valid += 1;
-            }
-            Verdict::Invalid(violation) => {
-                assert!(
-                    !truth,
-                    "seed {seed}: called invalid ({violation:?}): {history:?}"
-                );
-                assert!(history[violation.operation].ret.is_some());
-                invalid += 1;
-            }
-            verdict => panic!("seed {seed}: {verdict:?} of {history:?}"),
-        }
+        assert_verdict(model, &history, truth, seed);
+        *(if truth { &mut valid } else { &mut invalid }) += 1;
     }
     assert_trial(valid, invalid);
+}
+
+/// Asserts that the checker finds the history valid exactly if `truth` is set.
+fn assert_verdict<M: Model<Key = ()>>(
+    model: &M,
+    history: &[OperationOf<M>],
+    truth: bool,
+    seed: u64,
+) {
+    match check(model, history) {
+        Verdict::Valid(order) if truth => replay(model, history, &order.operations),
+        Verdict::Invalid(found) if !truth => assert!(history[found.operation].ret.is_some()),
+        verdict => panic!("seed {seed}: {verdict:?} of {history:?}"),
+    }
 }
 
 /// Asserts that one order satisfies the enumerator's rules.
@@ -350,6 +360,14 @@ fn sets_agree_with_the_enumerator() {
     agree(&Set::default(), ask, respond);
 }
 
+fn queue_response(state: &VecDeque<Symbol>, op: &QueueOp) -> QueueOutcome {
+    match (op, state.front()) {
+        (QueueOp::Enqueue(_), _) => QueueOutcome::Done,
+        (QueueOp::Dequeue, Some(first)) => QueueOutcome::Element(*first),
+        (QueueOp::Dequeue, None) => QueueOutcome::Empty,
+    }
+}
+
 #[test]
 fn queues_agree_with_the_enumerator() {
     let ask = |dice: &mut SmallRng| {
@@ -359,12 +377,7 @@ fn queues_agree_with_the_enumerator() {
             QueueOp::Enqueue(symbol(dice))
         }
     };
-    let respond = |state: &VecDeque<Symbol>, op: &QueueOp| match (op, state.front()) {
-        (QueueOp::Enqueue(_), _) => QueueOutcome::Done,
-        (QueueOp::Dequeue, Some(first)) => QueueOutcome::Element(*first),
-        (QueueOp::Dequeue, None) => QueueOutcome::Empty,
-    };
-    agree(&Queue::default(), ask, respond);
+    agree(&Queue::default(), ask, queue_response);
 }
 
 /// Checks histories of distinct values, which sorting decides. Half of them have mutated outcomes
@@ -394,21 +407,8 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
             let (model, classified) = (M::default(), true);
             check(&Searched { model, classified }, &history).word() == "valid"
         };
-        match check(&M::default(), &history) {
-            Verdict::Valid(order) => {
-                assert!(truth, "seed {seed}: called valid: {history:?}");
-                replay(&M::default(), &history, &order.operations);
-                valid += 1;
-            }
-            Verdict::Invalid(found) => {
-                assert!(
-                    !truth,
-                    "seed {seed}: called invalid ({found:?}): {history:?}"
-                );
-                invalid += 1;
-            }
-            verdict => panic!("seed {seed}: {verdict:?} of {history:?}"),
-        }
+        assert_verdict(&M::default(), &history, truth, seed);
+        *(if truth { &mut valid } else { &mut invalid }) += 1;
     }
     assert_trial(valid, invalid);
 }
@@ -424,11 +424,6 @@ fn sorting_agrees_with_the_search_on_queues() {
             QueueOp::Enqueue(Symbol(next.get()))
         }
     };
-    let respond = |state: &VecDeque<Symbol>, op: &QueueOp| match (op, state.front()) {
-        (QueueOp::Enqueue(_), _) => QueueOutcome::Done,
-        (QueueOp::Dequeue, Some(first)) => QueueOutcome::Element(*first),
-        (QueueOp::Dequeue, None) => QueueOutcome::Empty,
-    };
     let other = |dice: &mut SmallRng, op: &QueueOp, history: &[OperationOf<Queue>]| match (
         op,
         &history[dice.random_range(0..history.len())].op,
@@ -437,7 +432,7 @@ fn sorting_agrees_with_the_search_on_queues() {
         (QueueOp::Dequeue, QueueOp::Enqueue(element)) => QueueOutcome::Element(*element),
         (QueueOp::Dequeue, QueueOp::Dequeue) => QueueOutcome::Empty,
     };
-    sorting_agrees::<Queue>(ask, respond, other);
+    sorting_agrees::<Queue>(ask, queue_response, other);
 }
 
 #[test]
@@ -477,13 +472,12 @@ fn busy_queues_of_distinct_values_are_decided_without_a_search() {
     for number in 0..5_000 {
         let (client, round) = (number % CONCURRENCY, i64::from(number / CONCURRENCY) * 100);
         let element = Symbol(number);
-        history.push(Operation {
+        history.push(completed(
             client,
-            call: round,
-            ret: Some(round + 10),
-            op: QueueOp::Enqueue(element),
-            outcome: Some(QueueOutcome::Done),
-        });
+            (round, round + 10),
+            QueueOp::Enqueue(element),
+            QueueOutcome::Done,
+        ));
         history.push(Operation {
             client,
             call: round + 20 + 2 * i64::from(CONCURRENCY - client),
@@ -501,13 +495,7 @@ fn busy_queues_of_distinct_values_are_decided_without_a_search() {
         (QueueOp::Dequeue, QueueOutcome::Element(first)),
     ];
     for (call, (op, outcome)) in (1_000_000..).step_by(2).zip(late) {
-        history.push(Operation {
-            client: 0,
-            call,
-            ret: Some(call + 1),
-            op,
-            outcome: Some(outcome),
-        });
+        history.push(completed(0, (call, call + 1), op, outcome));
     }
     assert_eq!(check(&Queue::default(), &history).word(), "invalid");
 }
@@ -527,20 +515,13 @@ fn locks_agree_with_the_enumerator() {
 
 #[test]
 fn intervals_are_closed() {
-    let write = Operation {
-        client: 0,
-        call: 0,
-        ret: Some(5),
-        op: RegisterOp::Write(Symbol(1)),
-        outcome: Some(RegisterOutcome::Done),
-    };
-    let read = |call| Operation {
-        client: 1,
-        call,
-        ret: Some(9),
-        op: RegisterOp::Read,
-        outcome: Some(RegisterOutcome::Value(NIL)),
-    };
+    let write = completed(
+        0,
+        (0, 5),
+        RegisterOp::Write(Symbol(1)),
+        RegisterOutcome::Done,
+    );
+    let read = |call| completed(1, (call, 9), RegisterOp::Read, RegisterOutcome::Value(NIL));
     let model = Register::default();
     assert_eq!(check(&model, &[write.clone(), read(5)]).word(), "valid");
     assert_eq!(check(&model, &[write, read(6)]).word(), "invalid");
@@ -563,13 +544,12 @@ fn exhausted_budget_gives_an_unknown_verdict() {
         ..Budget::default()
     };
     let mut history = history;
-    history.push(Operation {
-        client: 99,
-        call: 11,
-        ret: Some(12),
-        op: QueueOp::Dequeue,
-        outcome: Some(QueueOutcome::Element(Symbol(1000))),
-    });
+    history.push(completed(
+        99,
+        (11, 12),
+        QueueOp::Dequeue,
+        QueueOutcome::Element(Symbol(1000)),
+    ));
     let verdict = check_within(&Queue::default(), &history, &budget).0;
     assert_eq!(verdict, Verdict::Unknown("5000 configurations".into()));
 }
@@ -637,11 +617,10 @@ fn equal_writes_in_flight_are_not_tried_in_every_combination() {
         for round in 0..rounds {
             let (client, from) = (WRITERS, 10 + 10 * i64::from(round));
             let hide = RegisterOp::Write(Symbol(2));
-            history.push(operation(client, from, Some(from + 1), hide, written));
-            history.push(operation(
+            history.push(completed(client, (from, from + 1), hide, written));
+            history.push(completed(
                 client,
-                from + 3,
-                Some(from + 4),
+                (from + 3, from + 4),
                 RegisterOp::Read,
                 read,
             ));
@@ -669,15 +648,14 @@ fn search_cost_is_independent_of_file_order() {
         }
         // The failed compare-and-set needs one of these writes, or an earlier indeterminate one.
         let hide = RegisterOp::Write(Symbol(2));
-        history.push(operation(
+        history.push(completed(
             0,
-            from + 10,
-            Some(from + 11),
+            (from + 10, from + 11),
             hide,
             RegisterOutcome::Done,
         ));
         let cas = RegisterOp::Cas(Symbol(2), Symbol(5));
-        history.push(operation(0, from + 20, Some(from + 21), cas, cas_failed));
+        history.push(completed(0, (from + 20, from + 21), cas, cas_failed));
     }
     let visited = |history: &[_]| match check(&Register::default(), history) {
         Verdict::Valid(order) => order.visited,
@@ -722,13 +700,7 @@ impl Model for Quota {
 
 #[test]
 fn no_op_update_is_not_hidden_where_it_would_change_the_state() {
-    let operation = |client, call, ret, op| Operation {
-        client,
-        call,
-        ret: Some(ret),
-        op,
-        outcome: Some(()),
-    };
+    let operation = |client, call, ret, op| completed(client, (call, ret), op, ());
     let history = [
         operation(1, 0, 50, None),
         operation(2, 0, 51, None),

@@ -5,8 +5,7 @@ mod jepsen;
 mod linear;
 mod simulated;
 
-#[allow(dead_code)] // Only `seeds` is used.
-#[path = "../../../tests/it/dice/mod.rs"]
-mod dice;
 #[path = "../generate/mod.rs"]
 mod generate;
+
+use generate::dice;

@@ -8,6 +8,7 @@
 //! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test it simulated    # more of them
 //! ```
 
+use crate::dice;
 use gamekeeper_linearizability::models::{
     Register, RegisterOp, RegisterOutcome, Symbol, Text, TextOp, TextOutcome,
 };
@@ -22,16 +23,6 @@ const OPERATIONS: usize = 1000;
 
 /// Seeds for each object in an ordinary run.
 const SEEDS: Range<u64> = 0..12;
-
-fn seeds() -> Range<u64> {
-    let Ok(asked) = std::env::var("SIMULATED") else {
-        return SEEDS;
-    };
-    let ends = asked
-        .split_once("..")
-        .and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    ends.expect("SIMULATED is a range, such as 0..5000")
-}
 
 /// The parameters of a simulated workload.
 struct Workload {
@@ -113,7 +104,7 @@ fn symbol(workload: &Workload, dice: &mut SmallRng) -> Symbol {
 
 #[test]
 fn registers_are_valid() {
-    for seed in seeds() {
+    for seed in dice::seeds("SIMULATED", SEEDS) {
         let mut dice = SmallRng::seed_from_u64(seed);
         let workload = Workload::generated(&mut dice);
         let ask = |state: &Symbol, dice: &mut SmallRng| match dice.random_range(0..100) {
@@ -144,7 +135,7 @@ fn registers_are_valid() {
 
 #[test]
 fn texts_are_valid() {
-    for seed in seeds() {
+    for seed in dice::seeds("SIMULATED", SEEDS) {
         let mut dice = SmallRng::seed_from_u64(seed);
         let workload = Workload::generated(&mut dice);
         let word = |dice: &mut SmallRng| symbol(&workload, dice).0.to_string().into();

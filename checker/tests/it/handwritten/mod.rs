@@ -1,7 +1,8 @@
 //! Builds histories from a few handwritten lines: requests with their responses, and other events.
 
+use crate::op;
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, Property, Verdict, check};
+use gamekeeper_checker::{Options, Property, Verdict, check_verified};
 
 pub const MS: u64 = 1_000_000;
 
@@ -28,6 +29,30 @@ pub enum Line {
 }
 
 pub use Line::{Lost, Note, Request};
+
+pub fn request(session: i64, time: (u64, u64), op: Op, zxid: i64, result: SubAnswer) -> Line {
+    Request {
+        session,
+        time,
+        zxid,
+        op,
+        result,
+    }
+}
+
+/// A request that gets no response.
+pub fn indeterminate(session: i64, time: (u64, u64), op: Op) -> Line {
+    Lost { session, time, op }
+}
+
+pub fn session_event(session: i64, time: u64, event: SessionEvent) -> Line {
+    let body = Body::Session(event);
+    Note {
+        session,
+        time,
+        body,
+    }
+}
 
 pub fn start() -> Header {
     let node = |path: &str, data: &str, zxid: i64, creates: i32| StartNode {
@@ -117,12 +142,12 @@ pub fn history(header: Header, lines: &[Line]) -> History {
 /// Asserts that `lines` violate `property`, and that removing any one line listed in `needed` makes
 /// them valid.
 pub fn assert_violates_in(header: Header, property: Property, lines: &[Line], needed: &[usize]) {
-    let verdict = check(&history(header.clone(), lines), &Options::default());
+    let verdict = check_verified(&history(header.clone(), lines), &Options::default());
     assert_eq!(verdict.property(), Some(property), "{verdict}");
     for &index in needed {
         let mut rest = lines.to_vec();
         rest.remove(index);
-        let verdict = check(&history(header.clone(), &rest), &Options::default());
+        let verdict = check_verified(&history(header.clone(), &rest), &Options::default());
         assert!(
             matches!(verdict, Verdict::Valid(_)),
             "without line {index}: {verdict}"
@@ -135,7 +160,7 @@ pub fn assert_violates(property: Property, lines: &[Line], needed: &[usize]) {
 }
 
 pub fn assert_valid(lines: &[Line]) {
-    let verdict = check(&history(start(), lines), &Options::default());
+    let verdict = check_verified(&history(start(), lines), &Options::default());
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
 }
 
@@ -152,31 +177,23 @@ pub fn create_with(path: &str, ephemeral: bool, sequential: bool) -> Op {
 }
 
 pub fn create(session: i64, time: (u64, u64), path: &str, zxid: i64) -> Line {
-    Request {
+    request(
         session,
         time,
+        create_with(path, false, false),
         zxid,
-        op: create_with(path, false, false),
-        result: Ok(Answer::Path(path.into())),
-    }
-}
-
-pub fn set_op(path: &str, data: &str, version: i32) -> Op {
-    Op::Set {
-        path: path.into(),
-        data: Some(data.into()),
-        version,
-    }
+        Ok(Answer::Path(path.into())),
+    )
 }
 
 pub fn set(session: i64, time: (u64, u64), path: &str, data: &str, stat: Stat) -> Line {
-    Request {
+    request(
         session,
         time,
-        zxid: stat.mzxid,
-        op: set_op(path, data, -1),
-        result: Ok(Answer::Stat(stat)),
-    }
+        op::set(path, data, -1),
+        stat.mzxid,
+        Ok(Answer::Stat(stat)),
+    )
 }
 
 pub fn get(session: i64, time: (u64, u64), path: &str, data: &str, stat: Stat, zxid: i64) -> Line {
@@ -196,16 +213,16 @@ pub fn get_watching(
         path: path.into(),
         watch,
     };
-    Request {
+    request(
         session,
         time,
-        zxid,
         op,
-        result: Ok(Answer::Data {
+        zxid,
+        Ok(Answer::Data {
             data: Some(data.into()),
             stat,
         }),
-    }
+    )
 }
 
 pub fn exists(
@@ -215,17 +232,8 @@ pub fn exists(
     zxid: i64,
     result: Result<Stat, ErrorCode>,
 ) -> Line {
-    let op = Op::Exists {
-        path: path.into(),
-        watch: false,
-    };
-    Request {
-        session,
-        time,
-        zxid,
-        op,
-        result: result.map(Answer::Stat),
-    }
+    let op = op::exists(path);
+    request(session, time, op, zxid, result.map(Answer::Stat))
 }
 
 pub fn notify(session: i64, time: u64, event: EventType, path: &str, zxid: i64) -> Line {
@@ -241,17 +249,23 @@ pub fn notify(session: i64, time: u64, event: EventType, path: &str, zxid: i64) 
 }
 
 pub fn connected(session: i64, time: u64, timeout_ms: u64) -> Line {
+    connected_from(session, time, timeout_ms, None)
+}
+
+pub fn connected_from(session: i64, time: u64, timeout_ms: u64, address: Option<&str>) -> Line {
     let event = SessionEvent::Connected {
         session,
         timeout_ms,
         reattached: false,
-        address: None,
+        address: address.map(Into::into),
     };
-    Note {
-        session,
-        time,
-        body: Body::Session(event),
-    }
+    session_event(session, time, event)
+}
+
+/// A sync that is served in the start state.
+pub fn synced(session: i64, time: (u64, u64)) -> Line {
+    let op = Op::Sync { path: "/a".into() };
+    request(session, time, op, 4, Ok(Answer::Done))
 }
 
 pub const A0: Stat = Stat {
@@ -275,38 +289,16 @@ pub const ZERO: Stat = Stat {
     pzxid: 0,
 };
 
-pub fn after_set(created: i64, zxid: i64, version: i32, data: &str) -> Stat {
-    stat(created, zxid, version, data)
-}
-
 pub fn ephemeral(session: i64, time: (u64, u64), zxid: i64) -> Line {
     let op = create_with("/e", true, false);
-    Request {
-        session,
-        time,
-        zxid,
-        op,
-        result: Ok(Answer::Path("/e".into())),
-    }
+    request(session, time, op, zxid, Ok(Answer::Path("/e".into())))
 }
 
 pub fn closed(session: i64, time: (u64, u64), zxid: i64) -> Line {
-    Request {
-        session,
-        time,
-        zxid,
-        op: Op::Close,
-        result: Ok(Answer::Done),
-    }
+    request(session, time, Op::Close, zxid, Ok(Answer::Done))
 }
 
 pub fn both(results: Vec<SubAnswer>, time: (u64, u64)) -> Line {
-    let ops = vec![set_op("/x", "1", 0), set_op("/y", "1", 0)];
-    Request {
-        session: 1,
-        time,
-        zxid: 5,
-        op: Op::Multi { ops },
-        result: Ok(Answer::Multi(results)),
-    }
+    let ops = vec![op::set("/x", "1", 0), op::set("/y", "1", 0)];
+    request(1, time, Op::Multi { ops }, 5, Ok(Answer::Multi(results)))
 }

@@ -11,13 +11,13 @@ fn can_be_held_up(run: &Run<'_>, from: &Invocation<'_>) -> bool {
     from.session != 0 && !run.asked.iter().filter(after).any(Invocation::is_sync)
 }
 
+fn writes_by_zxid<'a, 'h>(run: &'a Run<'h>) -> impl Iterator<Item = &'a Invocation<'h>> {
+    run.writes.values().map(|&number| &run.asked[number])
+}
+
 /// P1: a write with a smaller zxid is sent only after another write completed.
 pub fn sent_too_late(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let writes: Vec<&Invocation<'_>> = run
-        .writes
-        .values()
-        .map(|&number| &run.asked[number])
-        .collect();
+    let writes: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let mut places = Vec::new();
     for pair in writes.windows(2) {
         let (early, late) = (pair[0], pair[1]);
@@ -156,7 +156,7 @@ pub fn stale_after_sync(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
             let Some(newest) = read.newest().filter(|_| synced && read.is_read()) else {
                 continue;
             };
-            let writes = run.writes.values().map(|&number| &run.asked[number]);
+            let writes = writes_by_zxid(run);
             let floor = writes
                 .filter(|write| write.ret < sync.call)
                 .map(|write| write.zxid)
@@ -177,22 +177,14 @@ pub fn stale_after_sync(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
 
 /// P19: a write has the first zxid of an epoch.
 pub fn start_of_epoch(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Invocation<'_>> = run
-        .writes
-        .values()
-        .map(|&number| &run.asked[number])
-        .collect();
+    let places: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let write = dice.pick(&places)?;
     Some(run.answering(write, write.zxid & !0xffff_ffff, write.result?))
 }
 
 /// P19: two concurrent rejected writes have the same zxid.
 pub fn one_number_twice(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let writes: Vec<&Invocation<'_>> = run
-        .writes
-        .values()
-        .map(|&number| &run.asked[number])
-        .collect();
+    let writes: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let mut places = Vec::new();
     for pair in writes.windows(2) {
         let (first, second) = (pair[0], pair[1]);

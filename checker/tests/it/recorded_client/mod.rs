@@ -1,7 +1,8 @@
 //! Builds the history of the only recorded client, one request per line.
 
+use crate::op;
 use gamekeeper_checker::history::{
-    Acl, Answer, Body, ErrorCode, Header, History, Op, Record, SessionEvent, Stat, Value, World,
+    Answer, Body, ErrorCode, Header, History, Op, Record, SessionEvent, Stat, Value, World,
 };
 use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 
@@ -33,50 +34,28 @@ impl RecordedClient {
     }
 
     pub fn get(self, zxid: i64, data: &str, stat: Stat) -> RecordedClient {
-        let op = Op::Get {
-            path: "/p/a".into(),
-            watch: false,
-        };
+        let op = op::get("/p/a");
         let data = Some(Value::from(data));
         self.ask(op, zxid, Ok(Answer::Data { data, stat }))
     }
 
     pub fn gone(self, zxid: i64) -> RecordedClient {
-        let op = Op::Exists {
-            path: "/p/a".into(),
-            watch: false,
-        };
+        let op = op::exists("/p/a");
         self.ask(op, zxid, Err(ErrorCode::NO_NODE))
     }
 
     pub fn set(self, version: i32, data: &str, zxid: i64, stat: Stat) -> RecordedClient {
-        let op = Op::Set {
-            path: "/p/a".into(),
-            data: Some(Value::from(data)),
-            version,
-        };
+        let op = op::set("/p/a", data, version);
         self.ask(op, zxid, Ok(Answer::Stat(stat)))
     }
 
     pub fn create(self, path: &str, zxid: i64) -> RecordedClient {
-        let op = Op::Create {
-            path: path.into(),
-            data: Some(Value::from("x")),
-            acl: Acl::open(),
-            ephemeral: false,
-            server_deletion: None,
-            sequential: false,
-            stat: false,
-        };
+        let op = op::create(path, "x");
         self.ask(op, zxid, Ok(Answer::Path(path.into())))
     }
 
     pub fn names(self, zxid: i64, names: &[&str]) -> RecordedClient {
-        let op = Op::Children {
-            path: "/p".into(),
-            watch: false,
-            stat: false,
-        };
+        let op = op::children("/p");
         let names = names.iter().map(|&name| name.into()).collect();
         self.ask(op, zxid, Ok(Answer::Names(names)))
     }

@@ -33,7 +33,7 @@ fn command_reads_server_data_directories() {
         Lost {
             session: 1,
             time: (1, 2),
-            op: set_op("/x", "lost", -1),
+            op: crate::op::set("/x", "lost", -1),
         },
         create(2, (10, 11), "/y/new", 6),
     ];

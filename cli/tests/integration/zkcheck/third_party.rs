@@ -4,12 +4,11 @@
 #[path = "../../../../checker/linearizability/tests/generate/mod.rs"]
 mod generate;
 
-use crate::dice;
-use dice::Dice;
 use gamekeeper_checker::explain::{Budget, Reduced};
 use gamekeeper_cli::third_party::{self as operations, Checked};
 use gamekeeper_linearizability::Verdict;
 use gamekeeper_linearizability::formats::{Settings, check};
+use generate::dice::Dice;
 use generate::{Values, generate};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
