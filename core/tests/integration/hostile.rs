@@ -1,13 +1,13 @@
 //! Legal but large or unusual requests. They must neither crash a server nor get a wrong response.
 
-use crate::testbed::Cluster;
+use crate::server::ONE;
+use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
 use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, IDENTITIES_MAX, Limits};
 use gamekeeper_core::base::{ConnId, ServerId};
 use gamekeeper_core::proto::{
-    Acl, AuthPacket, CheckRequest, ConnectRequest, CreateOp, CreateRequest, ErrorCode, Id, MultiOp,
-    OpCode, ReadOp, ReadRequest, Request, SetDataRequest, SetWatches, WatchRequest, WriteRequest,
-    perms,
+    Acl, AuthPacket, CheckRequest, CreateOp, CreateRequest, ErrorCode, Id, MultiOp, OpCode, ReadOp,
+    ReadRequest, Request, SetDataRequest, SetWatches, WatchRequest, WriteRequest, perms,
 };
 use gamekeeper_core::service::auth::{self, Identities};
 
@@ -19,6 +19,10 @@ fn create(path: &str, acl: Vec<Acl>) -> CreateRequest {
         acl: Some(acl),
         flags: 0,
     }
+}
+
+fn create_node(path: &str) -> Request {
+    WriteRequest::Create(create(path, Acl::open())).into()
 }
 
 fn exists(path: &str, watch: bool) -> Request {
@@ -45,14 +49,9 @@ fn other_clients_are_served(c: &mut Cluster) {
     for server in (1..=3).map(ServerId) {
         let (conn, _, _) = c.connect(server);
         let path = format!("/by-{server}");
-        let (header, _) = c.ask(
-            server,
-            conn,
-            1,
-            &Request::Write(WriteRequest::Create(create(&path, Acl::open()))),
-        );
+        let (header, _) = c.ask(server, conn, 1, &create_node(&path));
         assert_eq!(header.err, 0);
-        assert_eq!(c.ask(server, conn, 2, &exists(&path, false)).0.err, 0);
+        assert_eq!(c.error_of(server, conn, 2, &exists(&path, false)), 0);
     }
 }
 
@@ -97,7 +96,7 @@ fn a_transaction_too_large_for_the_log_is_rejected() {
         assert_eq!(header.err, 0, "the failure is in the body");
         let code = ErrorCode::MarshallingError.to_wire().to_be_bytes();
         assert!(body.windows(4).any(|bytes| bytes == code));
-        assert_eq!(c.ask(server, conn, 2, &exists("/x0", false)).0.err, -101);
+        assert_eq!(c.error_of(server, conn, 2, &exists("/x0", false)), -101);
         other_clients_are_served(&mut c);
     }
 }
@@ -125,18 +124,18 @@ fn the_cost_of_an_acl_is_linear_in_its_length() {
 #[test]
 fn a_multi_with_too_many_acl_comparisons_is_rejected() {
     let mut c = ensemble();
-    let (conn, _, _) = c.connect(ServerId(1));
+    let (conn, _, _) = c.connect(ONE);
     let acl = (0..190).map(|i| Acl::new(perms::ALL, Id::new("digest", format!("u{i}:x"))));
     let request = Request::Write(WriteRequest::Create(create("/closed", acl.collect())));
-    assert_eq!(c.ask(ServerId(1), conn, 1, &request).0.err, 0);
+    assert_eq!(c.error_of(ONE, conn, 1, &request), 0);
     let check = MultiOp::Check(CheckRequest {
         path: "/closed".into(),
         version: 0,
     });
     // A check of that node is denied, and a multi stops at its first failure. The expensive multi
     // therefore checks a node that is readable through the last entry of its ACL.
-    let (conn, _, _) = c.connect(ServerId(1));
-    add_identity(&mut c, ServerId(1), conn, "me:p".into());
+    let (conn, _, _) = c.connect(ONE);
+    add_identity(&mut c, ONE, conn, "me:p".into());
     c.run_until_idle();
     c.reply(conn);
     let mut acl: Vec<Acl> = (0..190)
@@ -147,7 +146,7 @@ fn a_multi_with_too_many_acl_comparisons_is_rejected() {
         Id::new("digest", auth::digest_id(b"me:p")),
     ));
     let request = Request::Write(WriteRequest::Create(create("/mine", acl)));
-    assert_eq!(c.ask(ServerId(1), conn, 1, &request).0.err, 0);
+    assert_eq!(c.error_of(ONE, conn, 1, &request), 0);
     let mine = MultiOp::Check(CheckRequest {
         path: "/mine".into(),
         version: 0,
@@ -157,7 +156,7 @@ fn a_multi_with_too_many_acl_comparisons_is_rejected() {
     for (xid, ops, rejected) in [(2, few, false), (3, many, true), (4, vec![check], false)] {
         let request = Request::Write(WriteRequest::Multi(ops));
         assert!(request.frame(xid).len() <= FRAME_BYTES_MAX);
-        let (_, body) = c.ask(ServerId(1), conn, xid, &request);
+        let (_, body) = c.ask(ONE, conn, xid, &request);
         assert_eq!(
             body.windows(4).any(|bytes| bytes == code),
             rejected,
@@ -169,17 +168,11 @@ fn a_multi_with_too_many_acl_comparisons_is_rejected() {
 #[test]
 fn the_zxid_of_an_error_includes_earlier_writes() {
     let mut c = ensemble();
-    let (conn, _, _) = c.connect(ServerId(1));
+    let (conn, _, _) = c.connect(ONE);
     for xid in 1..=5 {
-        let request = create(&format!("/n{xid}"), Acl::open());
-        c.send(
-            ServerId(1),
-            conn,
-            xid,
-            &Request::Write(WriteRequest::Create(request)),
-        );
+        c.send(ONE, conn, xid, &create_node(&format!("/n{xid}")));
     }
-    c.send_raw(ServerId(1), conn, 6, 1, b"no create");
+    c.send_raw(ONE, conn, 6, 1, b"no create");
     c.run_until_idle();
     let newest = (1..=5)
         .map(|_| c.reply(conn).expect("created").0.zxid)
@@ -193,11 +186,11 @@ fn the_zxid_of_an_error_includes_earlier_writes() {
 fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
     let mut c = ensemble();
     for op in [0, 13, 9999] {
-        let (conn, _, _) = c.connect(ServerId(1));
-        c.send(ServerId(1), conn, 1, &exists("/", false));
-        c.send_raw(ServerId(1), conn, 2, op, b"");
-        let write = Request::Write(WriteRequest::Create(create("/never", Acl::open())));
-        c.send(ServerId(1), conn, 3, &write);
+        let (conn, _, _) = c.connect(ONE);
+        c.send(ONE, conn, 1, &exists("/", false));
+        c.send_raw(ONE, conn, 2, op, b"");
+        let write = create_node("/never");
+        c.send(ONE, conn, 3, &write);
         c.run_until_idle();
         assert_eq!(c.reply(conn).expect("a response").0.xid, 1);
         let (header, _) = c.reply(conn).expect("a response");
@@ -205,8 +198,8 @@ fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
         assert_eq!((header.xid, header.zxid, header.err), expected);
         assert!(c.reply(conn).is_none(), "closed");
     }
-    let (conn, _, _) = c.connect(ServerId(1));
-    let (header, _) = c.ask(ServerId(1), conn, 1, &exists("/never", false));
+    let (conn, _, _) = c.connect(ONE);
+    let (header, _) = c.ask(ONE, conn, 1, &exists("/never", false));
     assert_eq!(header.err, ErrorCode::NoNode.to_wire());
 }
 
@@ -215,8 +208,8 @@ fn an_unauthenticated_client_may_only_authenticate() {
     let mut c = Cluster::configured(1, |config| {
         config.service.accounts.required_schemes = vec!["digest".to_string()];
     });
-    let (server, rejected) = (ServerId(1), ErrorCode::SessionClosedRequireSaslAuth);
-    let write = || Request::Write(WriteRequest::Create(create("/a", Acl::open())));
+    let (server, rejected) = (ONE, ErrorCode::SessionClosedRequireSaslAuth);
+    let write = || create_node("/a");
     for request in [
         write(),
         exists("/", false),
@@ -235,15 +228,15 @@ fn an_unauthenticated_client_may_only_authenticate() {
     add_identity(&mut c, server, conn, "u:p".to_string());
     c.run_until_idle();
     assert_eq!(c.reply(conn).expect("a response").0.err, 0);
-    assert_eq!(c.ask(server, conn, 1, &write()).0.err, 0);
+    assert_eq!(c.error_of(server, conn, 1, &write()), 0);
 }
 
 #[test]
 fn an_unsupported_operation_leaves_the_connection_open() {
     let mut c = ensemble();
-    let (conn, _, _) = c.connect(ServerId(1));
-    c.send_raw(ServerId(1), conn, 1, OpCode::Sasl.to_wire(), b"");
-    c.send(ServerId(1), conn, 2, &exists("/", false));
+    let (conn, _, _) = c.connect(ONE);
+    c.send_raw(ONE, conn, 1, OpCode::Sasl.to_wire(), b"");
+    c.send(ONE, conn, 2, &exists("/", false));
     c.run_until_idle();
     let (header, _) = c.reply(conn).expect("a response");
     assert_eq!(
@@ -256,14 +249,9 @@ fn an_unsupported_operation_leaves_the_connection_open() {
 #[test]
 fn a_read_after_close_session_gets_no_response() {
     let mut c = ensemble();
-    let (conn, _, _) = c.connect(ServerId(1));
-    c.send(
-        ServerId(1),
-        conn,
-        1,
-        &Request::Write(WriteRequest::CloseSession),
-    );
-    c.send(ServerId(1), conn, 2, &exists("/", false));
+    let (conn, _, _) = c.connect(ONE);
+    c.send(ONE, conn, 1, &Request::Write(WriteRequest::CloseSession));
+    c.send(ONE, conn, 2, &exists("/", false));
     c.run_until_idle();
     assert_eq!(c.reply(conn).expect("a response").0.xid, 1);
     assert!(c.reply(conn).is_none(), "closed");
@@ -272,8 +260,8 @@ fn a_read_after_close_session_gets_no_response() {
 #[test]
 fn exists_of_a_path_with_a_zero_byte_is_rejected_and_leaves_no_watch() {
     let mut c = Cluster::new(1);
-    let (conn, _, _) = c.connect(ServerId(1));
-    let (header, _) = c.ask(ServerId(1), conn, 1, &exists("/a\0b", true));
+    let (conn, _, _) = c.connect(ONE);
+    let (header, _) = c.ask(ONE, conn, 1, &exists("/a\0b", true));
     assert_eq!(header.err, ErrorCode::BadArguments.to_wire());
 }
 
@@ -294,16 +282,13 @@ fn invalid_utf8_that_grows_when_replaced_is_still_forwarded() {
 #[test]
 fn the_child_names_in_a_multi_read_response_are_limited() {
     let mut c = ensemble();
-    let (conn, _, _) = c.connect(ServerId(1));
-    let child = Request::Write(WriteRequest::Create(create(
-        &format!("/{}", "n".repeat(1000)),
-        Acl::open(),
-    )));
-    assert_eq!(c.ask(ServerId(1), conn, 1, &child).0.err, 0);
+    let (conn, _, _) = c.connect(ONE);
+    let child = create_node(&format!("/{}", "n".repeat(1000)));
+    assert_eq!(c.error_of(ONE, conn, 1, &child), 0);
     for (xid, reads, code) in [(2, 1000, 0), (3, 30_000, -5)] {
         let read = ReadOp::GetChildren { path: "/".into() };
         let request = Request::Read(ReadRequest::MultiRead(vec![read; reads]));
-        let (header, _) = c.ask(ServerId(1), conn, xid, &request);
+        let (header, _) = c.ask(ONE, conn, xid, &request);
         assert_eq!(header.err, code, "{reads} reads");
     }
 }
@@ -311,12 +296,9 @@ fn the_child_names_in_a_multi_read_response_are_limited() {
 #[test]
 fn large_responses_to_one_client_take_several_steps() {
     let mut c = ensemble();
-    let server = ServerId(1);
+    let server = ONE;
     let (conn, _, _) = c.connect(server);
-    let child = Request::Write(WriteRequest::Create(create(
-        &format!("/{}", "n".repeat(1000)),
-        Acl::open(),
-    )));
+    let child = create_node(&format!("/{}", "n".repeat(1000)));
     c.send(server, conn, 0, &child);
     let read = ReadOp::GetChildren { path: "/".into() };
     for xid in 1..=10 {
@@ -328,7 +310,7 @@ fn large_responses_to_one_client_take_several_steps() {
         );
     }
     // The reads must not see this write.
-    let later = Request::Write(WriteRequest::Create(create("/later", Acl::open())));
+    let later = create_node("/later");
     c.send(server, conn, 11, &later);
     c.responses_per_step_max = 0;
     c.run_until_idle();
@@ -351,7 +333,7 @@ fn large_responses_to_one_client_take_several_steps() {
 fn values_read(limits: Limits, steps: &str) -> Vec<Result<u8, i32>> {
     let mut c = Cluster::with_limits(1, limits);
     c.run(5_000);
-    let (server, path) = (ServerId(1), || "/".into());
+    let (server, path) = (ONE, || "/".into());
     let (conn, _, _) = c.connect(server);
     for (xid, step) in (1..).zip(steps.bytes()) {
         let read = ReadRequest::GetData(WatchRequest {
@@ -419,7 +401,7 @@ fn identities_count_as_bytes_of_each_write() {
     let bytes_max = Limits::default().conn_bytes;
     for xid in 0..=(bytes_max / 60_000) as i32 {
         assert!(!is_paused(&c), "{xid} writes");
-        let request = Request::Write(WriteRequest::Create(create("/one", Acl::open())));
+        let request = create_node("/one");
         c.send(follower, conn, xid, &request);
         c.run_until_idle();
     }
@@ -455,7 +437,7 @@ fn a_flood_of_writes_barely_delays_other_clients() {
             others.push((server, c.connect(server).0));
         }
         let before = c.server(leader).database().last_zxid().counter();
-        let write = |path: String| Request::Write(WriteRequest::Create(create(&path, Acl::open())));
+        let write = |path: String| create_node(&path);
         for xid in 0..FLOOD {
             let conn = flood[xid as usize % flood.len()];
             c.send(flooded, conn, xid, &write(format!("/flood-{xid}")));
@@ -498,16 +480,11 @@ fn writes_queued_at_the_leader_are_dropped_when_the_client_reconnects() {
     let (conn, session, password) = c.connect(follower);
     others.iter().for_each(|id| c.pause(*id));
     for name in ["/proposed", "/waiting"] {
-        let request = Request::Write(WriteRequest::Create(create(name, Acl::open())));
+        let request = create_node(name);
         c.send(follower, conn, 1, &request);
         c.run_until_idle();
     }
-    let again = ConnectRequest {
-        timeout_ms: 30_000,
-        session,
-        password: Some(password),
-        ..ConnectRequest::default()
-    };
+    let again = reattach(session, password);
     c.handshake(follower, &again);
     others.iter().for_each(|id| c.resume(*id));
     c.run_until_idle();
@@ -532,7 +509,7 @@ fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
         };
         let nodes = (0..PART).map(|i| MultiOp::Create(node(i)));
         let request = Request::Write(WriteRequest::Multi(nodes.collect()));
-        assert_eq!(c.ask(leader, conn, 1, &request).0.err, 0);
+        assert_eq!(c.error_of(leader, conn, 1, &request), 0);
     }
     let left = |c: &Cluster, at| {
         let tree = c.server(at).database().tree();
@@ -541,7 +518,7 @@ fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
     let (other, _, _) = c.connect(leader);
     c.send(leader, conn, 2, &Request::Write(WriteRequest::CloseSession));
     assert!(c.run_until(|c| left(c, leader) < most));
-    let write = Request::Write(WriteRequest::Create(create("/other", Acl::open())));
+    let write = create_node("/other");
     c.send(leader, other, 1, &write);
     assert!(c.run_until(|c| c.inbox[&other].len() == 1));
     assert!(
@@ -559,12 +536,7 @@ fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
     }
     let next = c.leader().expect("a new leader");
     assert!(left(&c, next) > 0);
-    let again = ConnectRequest {
-        session,
-        password: Some(password),
-        timeout_ms: 30_000,
-        ..ConnectRequest::default()
-    };
+    let again = reattach(session, password);
     assert!(c.handshake(next, &again).is_none());
     c.run(1000);
     assert_eq!(left(&c, next), 0);
@@ -582,7 +554,7 @@ fn guarded_node(c: &mut Cluster) -> (ServerId, ConnId) {
         id: Id::new("auth", ""),
     };
     let create = Request::Write(WriteRequest::Create(create("/mine", vec![own])));
-    assert_eq!(c.ask(server, owner, 1, &create).0.err, 0);
+    assert_eq!(c.error_of(server, owner, 1, &create), 0);
     (server, c.connect(server).0)
 }
 
@@ -591,8 +563,8 @@ fn quotas_require_write_permission_on_the_limited_node() {
     let mut c = ensemble();
     let (server, stranger) = guarded_node(&mut c);
     let mut create = |xid, path: &str| {
-        let request = Request::Write(WriteRequest::Create(create(path, Acl::open())));
-        c.ask(server, stranger, xid, &request).0.err
+        let request = create_node(path);
+        c.error_of(server, stranger, xid, &request)
     };
     assert_eq!(create(1, "/zookeeper/quota/mine"), 0);
     let rejected = ErrorCode::NoAuth.to_wire();

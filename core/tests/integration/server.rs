@@ -1,6 +1,6 @@
 //! End-to-end tests of complete servers, driven through client frames.
 
-use crate::testbed::{Cluster, config};
+use crate::testbed::{Cluster, config, reattach};
 use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::limits::{Limits, STOP_MS_MAX};
 use gamekeeper_core::base::{
@@ -29,6 +29,10 @@ pub fn create(path: &str, flags: i32) -> CreateRequest {
     }
 }
 
+pub fn create_node(path: &str, flags: i32) -> Request {
+    WriteRequest::Create(create(path, flags)).into()
+}
+
 pub fn get(path: &str, watch: bool) -> Request {
     Request::Read(ReadRequest::GetData(WatchRequest {
         path: path.into(),
@@ -52,12 +56,7 @@ fn a_single_server_starts_and_serves() {
     let mut c = Cluster::new(1);
     assert_eq!(c.leader(), Some(ONE));
     let (conn, _, _) = c.connect(ONE);
-    let (header, body) = c.ask(
-        ONE,
-        conn,
-        1,
-        &Request::Write(WriteRequest::Create(create("/a", 0))),
-    );
+    let (header, body) = c.ask(ONE, conn, 1, &create_node("/a", 0));
     assert_eq!((header.xid, header.err), (1, 0));
     assert_eq!(
         Response::decode(OpCode::Create, &body),
@@ -69,12 +68,7 @@ fn a_single_server_starts_and_serves() {
         panic!("not data");
     };
     assert_eq!(data.as_deref(), Some(&b"v"[..]));
-    let (header, _) = c.ask(
-        ONE,
-        conn,
-        3,
-        &Request::Write(WriteRequest::Create(create("/a", 0))),
-    );
+    let (header, _) = c.ask(ONE, conn, 3, &create_node("/a", 0));
     assert_eq!(header.err, -110, "a failed write has its own zxid");
     assert_eq!(header.zxid & 0xffff_ffff, 3);
 }
@@ -89,7 +83,7 @@ fn snapshots_become_less_frequent_as_they_grow_but_within_a_bound() {
             let mut node = create(&format!("/{i}"), 0);
             node.data = Some(vec![0; data].into());
             let request = Request::Write(WriteRequest::Create(node));
-            assert_eq!(c.ask(ONE, conn, i, &request).0.err, 0);
+            assert_eq!(c.error_of(ONE, conn, i, &request), 0);
         }
         let taken = |(_, event): &&(ServerId, Event)| matches!(event, Event::SnapshotTaken { .. });
         c.events.iter().filter(taken).count()
@@ -105,19 +99,12 @@ fn snapshots_become_less_frequent_as_they_grow_but_within_a_bound() {
 
 #[test]
 fn three_servers_elect_commit_through_any_of_them_and_agree() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     for id in 1..=3 {
         let id = ServerId(id);
         let (conn, _, _) = c.connect(id);
         let path = format!("/from-{id}");
-        let (header, _) = c.ask(
-            id,
-            conn,
-            1,
-            &Request::Write(WriteRequest::Create(create(&path, 0))),
-        );
+        let (header, _) = c.ask(id, conn, 1, &create_node(&path, 0));
         assert_eq!(header.err, 0, "through {id}, leader {leader}");
         let (header, body) = c.ask(id, conn, 2, &Request::Sync { path: "/".into() });
         assert_eq!(header.err, 0);
@@ -129,50 +116,22 @@ fn three_servers_elect_commit_through_any_of_them_and_agree() {
 
 #[test]
 fn a_crashed_leader_is_replaced_and_nothing_is_lost() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     let (conn, session, password) = c.connect(leader);
-    assert_eq!(
-        c.ask(
-            leader,
-            conn,
-            1,
-            &Request::Write(WriteRequest::Create(create("/kept", 0)))
-        )
-        .0
-        .err,
-        0
-    );
-    assert_eq!(
-        c.ask(
-            leader,
-            conn,
-            2,
-            &Request::Write(WriteRequest::Create(create("/mine", 1)))
-        )
-        .0
-        .err,
-        0
-    );
+    assert_eq!(c.error_of(leader, conn, 1, &create_node("/kept", 0)), 0);
+    assert_eq!(c.error_of(leader, conn, 2, &create_node("/mine", 1)), 0);
     c.crash(leader);
     c.run(20_000);
     let next = c.leader().expect("another leader");
     assert_ne!(next, leader);
-    let request = ConnectRequest {
-        timeout_ms: 30_000,
-        session,
-        password: Some(password),
-        read_only: Some(false),
-        ..ConnectRequest::default()
-    };
+    let request = reattach(session, password);
     let (conn, again, _) = c.handshake(next, &request).expect("the session survives");
     assert_eq!(again, session);
-    assert_eq!(c.ask(next, conn, 3, &get("/kept", false)).0.err, 0);
-    assert_eq!(c.ask(next, conn, 4, &get("/mine", false)).0.err, 0);
+    assert_eq!(c.error_of(next, conn, 3, &get("/kept", false)), 0);
+    assert_eq!(c.error_of(next, conn, 4, &get("/mine", false)), 0);
     c.boot(leader);
     c.run(20_000);
-    assert_eq!(c.ask(next, conn, 5, &set("/kept", "w")).0.err, 0);
+    assert_eq!(c.error_of(next, conn, 5, &set("/kept", "w")), 0);
     assert!(c.agrees(), "the old leader has caught up");
 }
 
@@ -180,16 +139,14 @@ fn a_crashed_leader_is_replaced_and_nothing_is_lost() {
 #[test]
 fn clients_of_other_servers_do_not_notice_a_failover() {
     for comes_back in [false, true] {
-        let mut c = Cluster::new(3);
-        c.run(2000);
-        let leader = c.leader().expect("a leader");
+        let (mut c, leader) = Cluster::with_leader(3);
         let follower = (1..=3).map(ServerId).find(|id| *id != leader).unwrap();
         let (conn, _, _) = c.connect(follower);
         let (leaving, _, _) = c.connect(follower);
-        let sequential = Request::Write(WriteRequest::Create(create("/s-", 2)));
+        let sequential = create_node("/s-", 2);
         c.ask(follower, conn, 1, &sequential);
         // This create consumes the next sequence number.
-        let own = Request::Write(WriteRequest::Create(create("/own", 1)));
+        let own = create_node("/own", 1);
         c.ask(follower, leaving, 1, &own);
         c.pause(leader);
         for xid in 2..=9 {
@@ -257,12 +214,7 @@ fn exactly_one_server_audits_the_deletion_of_an_ephemeral_node() {
         ] {
             c.events.clear();
             let (conn, session, _) = c.connect(server);
-            c.ask(
-                server,
-                conn,
-                1,
-                &Request::Write(WriteRequest::Create(create(path, 1))),
-            );
+            c.ask(server, conn, 1, &create_node(path, 1));
             match path {
                 "/closed" => {
                     drop(c.ask(server, conn, 2, &Request::Write(WriteRequest::CloseSession)))
@@ -287,12 +239,7 @@ fn a_leader_sends_no_more_than_the_limit_before_it_is_acknowledged() {
     let leader = c.leader().unwrap();
     let followers: Vec<_> = (1..=3).map(ServerId).filter(|id| *id != leader).collect();
     let (conn, _, _) = c.connect(leader);
-    c.ask(
-        leader,
-        conn,
-        1,
-        &Request::Write(WriteRequest::Create(create("/a", 0))),
-    );
+    c.ask(leader, conn, 1, &create_node("/a", 0));
     followers.iter().for_each(|id| c.pause(*id));
     let data = "x".repeat(1_000_000);
     let limit = Limits::default().window_bytes;
@@ -319,12 +266,7 @@ fn a_notification_precedes_the_data_that_fired_it() {
     let mut c = Cluster::new(1);
     let (a, _, _) = c.connect(ONE);
     let (b, _, _) = c.connect(ONE);
-    c.ask(
-        ONE,
-        a,
-        1,
-        &Request::Write(WriteRequest::Create(create("/w", 0))),
-    );
+    c.ask(ONE, a, 1, &create_node("/w", 0));
     c.ask(ONE, a, 2, &get("/w", true));
     c.ask(ONE, b, 1, &set("/w", "2"));
     c.send(ONE, a, 3, &get("/w", false));
@@ -420,12 +362,7 @@ fn a_stopping_server_drains_its_requests_and_is_replaced_immediately() {
         let (idle, _, _) = c.connect(stopped);
         for xid in 1..=20 {
             let path = format!("/{xid}");
-            c.send(
-                stopped,
-                conn,
-                xid,
-                &Request::Write(WriteRequest::Create(create(&path, 0))),
-            );
+            c.send(stopped, conn, xid, &create_node(&path, 0));
         }
         c.stop(stopped);
         c.run_until_idle();
@@ -439,26 +376,19 @@ fn a_stopping_server_drains_its_requests_and_is_replaced_immediately() {
         c.run(10);
         let next = c.leader().expect("a successor");
         let (conn, _, _) = c.connect(next);
-        assert_eq!(c.ask(next, conn, 1, &get("/20", false)).0.err, 0);
+        assert_eq!(c.error_of(next, conn, 1, &get("/20", false)), 0);
         assert!(c.agrees());
     }
 }
 
 #[test]
 fn a_server_without_a_quorum_can_be_stopped() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     let (conn, _, _) = c.connect(leader);
     for other in (1..=3).map(ServerId).filter(|id| *id != leader) {
         c.mute(other);
     }
-    c.send(
-        leader,
-        conn,
-        1,
-        &Request::Write(WriteRequest::Create(create("/never", 0))),
-    );
+    c.send(leader, conn, 1, &create_node("/never", 0));
     c.stop(leader);
     c.run(STOP_MS_MAX - 1);
     assert_eq!(c.halted, []);
@@ -477,12 +407,7 @@ fn a_failed_multi_changes_nothing() {
     let ops = vec![MultiOp::Create(create("/s-", 2)), MultiOp::Delete(missing)];
     // A sequential create right after it must get the number that the multi did not use.
     c.send(ONE, conn, 1, &Request::Write(WriteRequest::Multi(ops)));
-    c.send(
-        ONE,
-        conn,
-        2,
-        &Request::Write(WriteRequest::Create(create("/s-", 2))),
-    );
+    c.send(ONE, conn, 2, &create_node("/s-", 2));
     c.run_until_idle();
     let (header, _) = c.reply(conn).unwrap();
     assert_eq!(
@@ -510,14 +435,12 @@ fn container_and_ttl_nodes_are_deleted_by_the_leader() {
             op,
             ..create(path, flags)
         };
-        c.ask(
+        c.error_of(
             leader,
             conn,
             1,
             &Request::Write(WriteRequest::Create(request)),
         )
-        .0
-        .err
     };
     let ttl = |ttl_ms| CreateOp::CreateTtl { ttl_ms };
     assert_eq!(make(&mut c, CreateOp::CreateContainer, "/used", 4), 0);
@@ -538,14 +461,12 @@ fn container_and_ttl_nodes_are_deleted_by_the_leader() {
         version: -1,
     };
     assert_eq!(
-        c.ask(
+        c.error_of(
             leader,
             conn,
             2,
             &Request::Write(WriteRequest::Delete(child))
-        )
-        .0
-        .err,
+        ),
         0
     );
     c.run(300_000);
@@ -559,12 +480,7 @@ fn reads_without_a_watch_flag() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
     for (path, flags) in [("/a", 0), ("/a/b", 1), ("/a/bc", 1), ("/a/d", 0)] {
-        c.ask(
-            ONE,
-            conn,
-            1,
-            &Request::Write(WriteRequest::Create(create(path, flags))),
-        );
+        c.ask(ONE, conn, 1, &create_node(path, flags));
     }
     let mut ask = |request: Request| {
         let (header, body) = c.ask(ONE, conn, 2, &request);
@@ -575,7 +491,7 @@ fn reads_without_a_watch_flag() {
     let number = Request::Read(ReadRequest::GetAllChildrenNumber { path: path() });
     let number_found = Response::GetAllChildrenNumber { number: 3 };
     assert_eq!(ask(number.clone()), Ok(number_found));
-    assert!(ask(Request::Write(WriteRequest::Create(create("/a/d/e", 0)))).is_ok());
+    assert!(ask(create_node("/a/d/e", 0)).is_ok());
     let number_found = Response::GetAllChildrenNumber { number: 4 };
     assert_eq!(ask(number), Ok(number_found));
     let paths = vec!["/a/b".into(), "/a/bc".into()];
@@ -641,12 +557,7 @@ fn a_hard_limit_holds_for_pipelined_requests() {
         format!("{quota}/zookeeper_stats"),
     );
     for path in ["/app", quota, &limits, &stats] {
-        let (header, _) = c.ask(
-            ONE,
-            conn,
-            1,
-            &Request::Write(WriteRequest::Create(create(path, 0))),
-        );
+        let (header, _) = c.ask(ONE, conn, 1, &create_node(path, 0));
         assert_eq!(header.err, 0, "{path}");
     }
     let (header, _) = c.ask(
@@ -657,12 +568,7 @@ fn a_hard_limit_holds_for_pipelined_requests() {
     );
     assert_eq!(header.err, 0);
     for i in 0..5 {
-        c.send(
-            ONE,
-            conn,
-            i,
-            &Request::Write(WriteRequest::Create(create(&format!("/app/{i}"), 0))),
-        );
+        c.send(ONE, conn, i, &create_node(&format!("/app/{i}"), 0));
     }
     c.run_until_idle();
     let errors = [(); 5].map(|()| c.reply(conn).expect("a reply").0.err);

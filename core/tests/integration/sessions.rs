@@ -1,7 +1,7 @@
 //! How clients open, keep and lose their sessions, including while there is no leader.
 
-use crate::server::{ONE, create, get, set};
-use crate::testbed::Cluster;
+use crate::server::{ONE, create, create_node, get, set};
+use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
 use gamekeeper_core::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, SessionId};
 use gamekeeper_core::committed_log::Update;
@@ -15,9 +15,7 @@ use gamekeeper_core::service::Service;
 
 #[test]
 fn only_a_leader_with_a_quorum_reports_a_session_as_expired() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     let session = SessionId(0x0700_0000_0000_0001);
     let request = ConnectRequest {
         timeout_ms: 30_000,
@@ -52,9 +50,7 @@ fn again(session: SessionId, password: &[u8]) -> ConnectRequest {
 
 #[test]
 fn taking_over_a_session_requires_its_password() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     let followers: Vec<_> = (1..=3).map(ServerId).filter(|id| *id != leader).collect();
     let [here, behind] = followers[..] else {
         panic!("two followers")
@@ -69,7 +65,7 @@ fn taking_over_a_session_requires_its_password() {
         (leader, &[]),
     ]) {
         assert_eq!(c.handshake(server, &again(session, wrong)), None);
-        let write = Request::Write(WriteRequest::Create(create(&format!("/{xid}"), 0)));
+        let write = create_node(&format!("/{xid}"), 0);
         let (header, _) = c.ask(here, conn, xid, &write);
         assert_eq!((header.xid, header.err), (xid, 0), "still open");
     }
@@ -87,25 +83,13 @@ fn taking_over_a_session_requires_its_password() {
 /// The older connection stays open until the leader has confirmed the new one.
 #[test]
 fn requests_on_an_older_connection_are_rejected_after_a_reattach() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     let follower = (1..=3).map(ServerId).find(|id| *id != leader).unwrap();
     let (older, session, password) = c.connect(follower);
     c.pause(leader);
-    c.send(
-        follower,
-        older,
-        1,
-        &Request::Write(WriteRequest::Create(create("/before", 0))),
-    );
+    c.send(follower, older, 1, &create_node("/before", 0));
     assert_eq!(c.handshake(follower, &again(session, &password)), None);
-    c.send(
-        follower,
-        older,
-        2,
-        &Request::Write(WriteRequest::Create(create("/after", 0))),
-    );
+    c.send(follower, older, 2, &create_node("/after", 0));
     c.run_until_idle();
     c.resume(leader);
     c.run_until_idle();
@@ -117,25 +101,13 @@ fn requests_on_an_older_connection_are_rejected_after_a_reattach() {
 
 #[test]
 fn an_abandoned_session_expires_with_its_ephemeral_nodes() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     let follower = (1..=3).map(ServerId).find(|id| *id != leader).unwrap();
     let (conn, _, _) = c.connect(follower);
-    assert_eq!(
-        c.ask(
-            follower,
-            conn,
-            1,
-            &Request::Write(WriteRequest::Create(create("/e", 1)))
-        )
-        .0
-        .err,
-        0
-    );
+    assert_eq!(c.error_of(follower, conn, 1, &create_node("/e", 1)), 0);
     c.run(40_000);
     let (conn, _, _) = c.connect(leader);
-    assert_eq!(c.ask(leader, conn, 1, &get("/e", false)).0.err, -101);
+    assert_eq!(c.error_of(leader, conn, 1, &get("/e", false)), -101);
     assert!(c.agrees());
 }
 
@@ -145,7 +117,7 @@ fn a_client_of_the_leader_that_only_reads_keeps_its_session() {
     let (conn, _, _) = c.connect(ONE);
     for xid in 1..10 {
         c.run(20_000);
-        assert_eq!(c.ask(ONE, conn, xid, &get("/", false)).0.err, 0);
+        assert_eq!(c.error_of(ONE, conn, xid, &get("/", false)), 0);
     }
 }
 
@@ -178,19 +150,9 @@ fn a_paused_leader_expires_no_session_that_pinged() {
 fn a_closing_session_gets_no_further_transaction() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
-    c.send(
-        ONE,
-        conn,
-        1,
-        &Request::Write(WriteRequest::Create(create("/e", 1))),
-    );
+    c.send(ONE, conn, 1, &create_node("/e", 1));
     c.send(ONE, conn, 2, &Request::Write(WriteRequest::CloseSession));
-    c.send(
-        ONE,
-        conn,
-        3,
-        &Request::Write(WriteRequest::Create(create("/late", 1))),
-    );
+    c.send(ONE, conn, 3, &create_node("/late", 1));
     c.run_until_idle();
     assert_eq!(c.reply(conn).unwrap().0.xid, 1);
     assert_eq!(c.reply(conn).unwrap().0.xid, 2);
@@ -198,7 +160,7 @@ fn a_closing_session_gets_no_further_transaction() {
     let (conn, session, _) = c.connect(ONE);
     assert_ne!(session, SessionId::NONE);
     for path in ["/e", "/late"] {
-        assert_eq!(c.ask(ONE, conn, 1, &get(path, false)).0.err, -101, "{path}");
+        assert_eq!(c.error_of(ONE, conn, 1, &get(path, false)), -101, "{path}");
     }
 }
 
@@ -207,12 +169,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     let mut c = Cluster::new(3);
     c.run(2000);
     let (conn, session, password) = c.connect(ONE);
-    let (header, _) = c.ask(
-        ONE,
-        conn,
-        1,
-        &Request::Write(WriteRequest::Create(create("/a", 0))),
-    );
+    let (header, _) = c.ask(ONE, conn, 1, &create_node("/a", 0));
     assert_eq!(header.err, 0);
     c.crash(ServerId(2));
     c.crash(ServerId(3));
@@ -231,7 +188,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
         .expect("a read-only session");
     c.run(20_000);
     assert_eq!(
-        c.ask(ONE, reader, 1, &get("/a", false)).0.err,
+        c.error_of(ONE, reader, 1, &get("/a", false)),
         0,
         "the reader stays connected when the wait for a leader times out"
     );
@@ -261,9 +218,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     // Only the new session is local to this server, so only it can be closed.
     for (conn, expected) in conns.into_iter().zip([ErrorCode::NotReadOnly.to_wire(), 0]) {
         assert_eq!(
-            c.ask(ONE, conn, 3, &Request::Write(WriteRequest::CloseSession))
-                .0
-                .err,
+            c.error_of(ONE, conn, 3, &Request::Write(WriteRequest::CloseSession)),
             expected
         );
     }
@@ -287,12 +242,7 @@ fn a_new_leader_uses_the_most_recently_negotiated_timeout() {
     };
     let leader = c.leader().expect("a leader");
     let (_, session, password) = c.handshake(leader, &short).expect("a session");
-    let longer = ConnectRequest {
-        session,
-        password: Some(password),
-        timeout_ms: 30_000,
-        ..ConnectRequest::default()
-    };
+    let longer = reattach(session, password);
     assert!(c.handshake(leader, &longer).is_some());
     c.crash(leader);
     c.run(20_000);
@@ -397,9 +347,7 @@ fn a_hard_quota_applies_to_the_writes_pipelined_behind_it() {
 
 #[test]
 fn a_stopping_leader_expires_no_session() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
-    let leader = c.leader().expect("a leader");
+    let (mut c, leader) = Cluster::with_leader(3);
     let others: Vec<ServerId> = (1..=3).map(ServerId).filter(|id| *id != leader).collect();
     let short = ConnectRequest {
         timeout_ms: 2000,

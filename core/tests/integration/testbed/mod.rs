@@ -111,6 +111,14 @@ impl Cluster {
         Cluster::with_limits(n, Limits::default())
     }
 
+    /// Like [`Cluster::new`], but runs until the election is over. Also returns the leader.
+    pub fn with_leader(n: u8) -> (Cluster, ServerId) {
+        let mut cluster = Cluster::new(n);
+        cluster.run(2000);
+        let leader = cluster.leader().expect("a leader");
+        (cluster, leader)
+    }
+
     pub fn with_limits(n: u8, limits: Limits) -> Cluster {
         Cluster::configured(n, |config| config.zab.limits = limits)
     }
@@ -459,6 +467,11 @@ impl Cluster {
         self.reply(conn).expect("a response")
     }
 
+    /// Sends a request and returns the error code of its reply.
+    pub fn error_of(&mut self, to: ServerId, conn: ConnId, xid: i32, request: &Request) -> i32 {
+        self.ask(to, conn, xid, request).0.err
+    }
+
     /// Takes the next frame sent to a client. Returns `None` if there is none, or for the empty
     /// frame that marks a closed connection.
     pub fn reply(&mut self, conn: ConnId) -> Option<(ReplyHeader, Bytes)> {
@@ -479,6 +492,17 @@ impl Cluster {
             .map(|p| (p.database().last_zxid(), p.database().digest()))
             .collect();
         states.windows(2).all(|pair| pair[0] == pair[1])
+    }
+}
+
+/// The handshake that continues a session on a new connection.
+pub fn reattach(session: SessionId, password: Bytes) -> ConnectRequest {
+    ConnectRequest {
+        timeout_ms: 30_000,
+        session,
+        password: Some(password),
+        read_only: Some(false),
+        ..ConnectRequest::default()
     }
 }
 
