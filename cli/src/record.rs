@@ -14,8 +14,7 @@ use bytes::Bytes;
 use gamekeeper_checker::history::{Header, Start, StartNode, Value, World};
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
 use gamekeeper_protocol::{
-    Acl, CreateOp, CreateRequest, ErrorCode, ReadRequest, Request, Response, SetAclRequest,
-    WatchRequest, WriteRequest,
+    Acl, CreateOp, CreateRequest, ErrorCode, Request, Response, SetAclRequest, WriteRequest,
 };
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tokio::TokioRuntime;
@@ -291,10 +290,7 @@ async fn try_create_root(
 
 /// Reads a node's stat. Also returns the zxid of the read.
 async fn read_node(client: &Client, path: &str) -> Result<(i64, StartNode), ClientError> {
-    let exists = Request::Read(ReadRequest::Exists(WatchRequest {
-        path: path.into(),
-        watch: false,
-    }));
+    let exists = Request::exists(path, false);
     let (zxid, response) = client.submit(exists).await?;
     let Response::Exists { stat } = response else {
         return Err(ClientError::Closed);

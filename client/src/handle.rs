@@ -13,9 +13,8 @@ use crate::shared::{Events, Shared};
 use crate::tap::Tap;
 use bytes::Bytes;
 use gamekeeper_protocol::{
-    Acl, CreateMode, CreateOp, CreateRequest, DeleteRequest, ErrorCode, MultiOp, MultiResult,
-    ReadRequest, Request, Response, SetAclRequest, SetDataRequest, Stat, WatchRequest,
-    WriteRequest,
+    Acl, CreateMode, CreateOp, CreateRequest, ErrorCode, MultiOp, MultiResult, ReadRequest,
+    Request, Response, Stat, WriteRequest,
 };
 use gamekeeper_runtime::Runtime;
 use std::net::SocketAddr;
@@ -201,10 +200,6 @@ impl Client {
 /// ZooKeeper's operations. All fail like [`Client::submit`].
 impl Client {
     /// Creates a node and returns its path, including any sequence number.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn create(
         &self,
         path: &str,
@@ -220,10 +215,6 @@ impl Client {
     }
 
     /// Creates a node and returns its path, including any sequence number, and its stat.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn create2(
         &self,
         path: &str,
@@ -239,23 +230,13 @@ impl Client {
     }
 
     /// Deletes a node if it has this version (-1: any).
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn delete(&self, path: &str, version: i32) -> Result<(), ClientError> {
-        let path = path.into();
-        let request = WriteRequest::Delete(DeleteRequest { path, version });
-        self.ask(request).await.map(drop)
+        self.ask(Request::delete(path, version)).await.map(drop)
     }
 
     /// Returns a node's stat, or `None` if the node does not exist.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ClientError> {
-        match self.ask(ReadRequest::Exists(watched(path, watch))).await {
+        match self.ask(Request::exists(path, watch)).await {
             Ok(Response::Exists { stat }) => Ok(Some(stat)),
             Ok(other) => mismatch(other),
             Err(ClientError::Server(ErrorCode::NoNode)) => Ok(None),
@@ -264,33 +245,21 @@ impl Client {
     }
 
     /// Returns a node's data (which may be null) and stat.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn get(&self, path: &str, watch: bool) -> Result<(Option<Bytes>, Stat), ClientError> {
-        match self.ask(ReadRequest::GetData(watched(path, watch))).await? {
+        match self.ask(Request::get_data(path, watch)).await? {
             Response::GetData { data, stat } => Ok((data, stat)),
             other => mismatch(other),
         }
     }
 
     /// Replaces a node's data if it has this version (-1: any).
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn set(
         &self,
         path: &str,
         data: impl Into<Bytes>,
         version: i32,
     ) -> Result<Stat, ClientError> {
-        let request = WriteRequest::SetData(SetDataRequest {
-            path: path.into(),
-            data: Some(data.into()),
-            version,
-        });
+        let request = Request::set_data(path, data.into(), version);
         match self.ask(request).await? {
             Response::SetData { stat } => Ok(stat),
             other => mismatch(other),
@@ -298,31 +267,20 @@ impl Client {
     }
 
     /// Returns the names of a node's children, in no particular order.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn children(&self, path: &str, watch: bool) -> Result<Vec<String>, ClientError> {
-        match self
-            .ask(ReadRequest::GetChildren(watched(path, watch)))
-            .await?
-        {
+        match self.ask(Request::get_children(path, watch)).await? {
             Response::GetChildren { children } => Ok(children),
             other => mismatch(other),
         }
     }
 
     /// Returns the names of a node's children, in no particular order, and its stat.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn children2(
         &self,
         path: &str,
         watch: bool,
     ) -> Result<(Vec<String>, Stat), ClientError> {
-        let request = ReadRequest::GetChildren2(watched(path, watch));
+        let request = Request::get_children2(path, watch);
         match self.ask(request).await? {
             Response::GetChildren2 { children, stat } => Ok((children, stat)),
             other => mismatch(other),
@@ -331,10 +289,6 @@ impl Client {
 
     /// Waits until the server has applied everything committed before the call. The path is
     /// ignored.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn sync(&self, path: &str) -> Result<(), ClientError> {
         let path = path.into();
         self.ask(Request::Sync { path }).await.map(drop)
@@ -342,10 +296,6 @@ impl Client {
 
     /// Executes several writes atomically. As in the protocol, a failed multi is an `Ok` whose
     /// results are errors.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn multi(&self, ops: Vec<MultiOp>) -> Result<Vec<MultiResult>, ClientError> {
         match self.ask(WriteRequest::Multi(ops)).await? {
             Response::Multi(results) => Ok(results),
@@ -354,10 +304,6 @@ impl Client {
     }
 
     /// Returns a node's ACL and stat.
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn get_acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
         let path = path.into();
         match self.ask(ReadRequest::GetAcl { path }).await? {
@@ -367,21 +313,13 @@ impl Client {
     }
 
     /// Replaces a node's ACL if the ACL has this version (-1: any).
-    ///
-    /// # Errors
-    ///
-    /// See [`ClientError`].
     pub async fn set_acl(
         &self,
         path: &str,
         acl: Vec<Acl>,
         version: i32,
     ) -> Result<Stat, ClientError> {
-        let request = WriteRequest::SetAcl(SetAclRequest {
-            path: path.into(),
-            acl: Some(acl),
-            version,
-        });
+        let request = Request::set_acl(path, acl, version);
         match self.ask(request).await? {
             Response::SetAcl { stat } => Ok(stat),
             other => mismatch(other),
@@ -397,9 +335,4 @@ fn create(op: CreateOp, path: &str, data: Bytes, mode: CreateMode, acl: Vec<Acl>
         acl: Some(acl),
         flags: mode.flags(),
     }))
-}
-
-fn watched(path: &str, watch: bool) -> WatchRequest {
-    let path = path.into();
-    WatchRequest { path, watch }
 }

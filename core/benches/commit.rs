@@ -12,7 +12,7 @@ mod testbed;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use gamekeeper_core::base::{ConnId, ServerId};
 use gamekeeper_core::proto::{
-    Acl, CreateOp, CreateRequest, DeleteRequest, MultiOp, Request, SetDataRequest, WriteRequest,
+    Acl, CreateOp, CreateRequest, MultiOp, Request, SetDataRequest, WriteRequest,
 };
 use testbed::Cluster;
 
@@ -115,11 +115,7 @@ fn create_delete(number: usize, _: usize) -> Request {
     );
     match (number - 1) / CLIENTS % 2 {
         0 => WriteRequest::Create(create(path)).into(),
-        _ => WriteRequest::Delete(DeleteRequest {
-            path: path.into(),
-            version: -1,
-        })
-        .into(),
+        _ => Request::delete(&path, -1),
     }
 }
 

@@ -452,6 +452,49 @@ pub enum WriteRequest {
     Reconfig(ReconfigRequest),
 }
 
+/// Constructors for the common requests. A `version` of -1 matches any version.
+impl Request {
+    pub fn exists(path: &str, watch: bool) -> Request {
+        let path = path.into();
+        ReadRequest::Exists(WatchRequest { path, watch }).into()
+    }
+
+    pub fn get_data(path: &str, watch: bool) -> Request {
+        let path = path.into();
+        ReadRequest::GetData(WatchRequest { path, watch }).into()
+    }
+
+    pub fn get_children(path: &str, watch: bool) -> Request {
+        let path = path.into();
+        ReadRequest::GetChildren(WatchRequest { path, watch }).into()
+    }
+
+    pub fn get_children2(path: &str, watch: bool) -> Request {
+        let path = path.into();
+        ReadRequest::GetChildren2(WatchRequest { path, watch }).into()
+    }
+
+    pub fn delete(path: &str, version: i32) -> Request {
+        let path = path.into();
+        WriteRequest::Delete(DeleteRequest { path, version }).into()
+    }
+
+    pub fn set_data(path: &str, data: Bytes, version: i32) -> Request {
+        let (path, data) = (path.into(), Some(data));
+        WriteRequest::SetData(SetDataRequest {
+            path,
+            data,
+            version,
+        })
+        .into()
+    }
+
+    pub fn set_acl(path: &str, acl: Vec<Acl>, version: i32) -> Request {
+        let (path, acl) = (path.into(), Some(acl));
+        WriteRequest::SetAcl(SetAclRequest { path, acl, version }).into()
+    }
+}
+
 impl Request {
     /// Decodes a request. Trailing bytes are ignored.
     pub fn decode(op: i32, body: &[u8]) -> Result<Request, DecodeError> {

@@ -7,12 +7,12 @@ use gamekeeper_cli::proxy::decoder::{Decoded, Decoder, LeftOutReason, Password};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::{Record, Writer};
 use gamekeeper_core::proto::{
-    self, AuthPacket, ConnectRequest, ConnectResponse, ErrorCode as Code, ReadRequest, ReplyHeader,
-    Request, RequestHeader, Response, SetWatches, WatchRequest, WatcherEvent, WriteRequest, xid,
+    self, AuthPacket, ConnectRequest, ConnectResponse, ErrorCode as Code, ReplyHeader, Request,
+    RequestHeader, Response, SetWatches, WatcherEvent, WriteRequest, xid,
 };
 use proptest::prelude::*;
 
-fn framed(body: &[u8]) -> Vec<u8> {
+pub fn framed(body: &[u8]) -> Vec<u8> {
     let mut frame = (body.len() as i32).to_be_bytes().to_vec();
     frame.extend_from_slice(body);
     frame
@@ -40,10 +40,7 @@ fn welcome(session: i64, timeout_ms: i32, read_only: bool) -> Vec<u8> {
 }
 
 fn get(path: &str) -> Request {
-    Request::Read(ReadRequest::GetData(WatchRequest {
-        path: path.into(),
-        watch: true,
-    }))
+    Request::get_data(path, true)
 }
 
 fn bare_reply(number: i32, code: Code) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! Tests the proxy between scripted clients and servers: bytes and closes are forwarded, and each
 //! session is one process in the history.
 
+use crate::decoder::framed;
 use gamekeeper_checker::history::{self, Body, Header, History, SessionEvent, World};
 use gamekeeper_cli::arguments::{ProxyArguments, Service, ServiceArguments};
 use gamekeeper_cli::history_file::HistoryFile;
@@ -10,8 +11,8 @@ use gamekeeper_cli::proxy::{Proxy, ProxySummary};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::{Record, Writer};
 use gamekeeper_core::proto::{
-    AuthPacket, ConnectRequest, ConnectResponse, DeleteRequest, ErrorCode, EventType, ReplyHeader,
-    Request, RequestHeader, WatcherEvent, WriteRequest, xid,
+    AuthPacket, ConnectRequest, ConnectResponse, ErrorCode, EventType, ReplyHeader, Request,
+    RequestHeader, WatcherEvent, xid,
 };
 use gamekeeper_tokio::TokioRuntime;
 use std::fs::File;
@@ -93,12 +94,6 @@ async fn ends(stream: &mut TcpStream) {
     assert_eq!(rest, [] as [u8; 0]);
 }
 
-fn framed(body: &[u8]) -> Vec<u8> {
-    let mut frame = (body.len() as i32).to_be_bytes().to_vec();
-    frame.extend_from_slice(body);
-    frame
-}
-
 fn hello(session: i64) -> Vec<u8> {
     hello_with(session, 0)
 }
@@ -126,22 +121,11 @@ fn welcome(session: i64) -> Vec<u8> {
 
 /// The connect response for an expired session.
 fn gone() -> Vec<u8> {
-    let answer = ConnectResponse {
-        protocol_version: 0,
-        timeout_ms: 0,
-        session: SessionId(0),
-        password: vec![0; 16].into(),
-        read_only: None,
-    };
-    framed(&answer.to_bytes())
+    framed(&ConnectResponse::expired(false).to_bytes())
 }
 
 fn delete(number: i32) -> Vec<u8> {
-    let request = Request::Write(WriteRequest::Delete(DeleteRequest {
-        path: "/a".into(),
-        version: -1,
-    }));
-    framed(&request.frame(number))
+    framed(&Request::delete("/a", -1).frame(number))
 }
 
 /// A request without a body.

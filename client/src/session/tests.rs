@@ -7,8 +7,8 @@
 use super::*;
 use gamekeeper_protocol::jute::Record;
 use gamekeeper_protocol::{
-    AddWatchMode, ConnectRequest, ConnectResponse, DeleteRequest, EventType, ReadRequest,
-    ReplyHeader, RequestHeader, Stat, WatchRequest, WatcherEvent, WriteRequest, xid,
+    AddWatchMode, ConnectRequest, ConnectResponse, EventType, ReadRequest, ReplyHeader,
+    RequestHeader, Stat, WatcherEvent, xid,
 };
 
 const SESSION: SessionId = SessionId(0x0100_0000_0000_0007);
@@ -175,14 +175,8 @@ fn sent(frame: &Bytes, what: &Sent) -> String {
     }
 }
 
-fn watch(path: &str) -> WatchRequest {
-    let path = path.into();
-    WatchRequest { path, watch: true }
-}
-
 fn delete(path: &str) -> Request {
-    let (path, version) = (path.into(), -1);
-    Request::Write(WriteRequest::Delete(DeleteRequest { path, version }))
+    Request::delete(path, -1)
 }
 
 fn data() -> Response {
@@ -332,9 +326,7 @@ fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     );
     let long = "x".repeat(1000);
     for i in 0..200 {
-        client.submit(Request::Read(ReadRequest::GetData(watch(&format!(
-            "/{i:03}{long}"
-        )))));
+        client.submit(Request::get_data(&format!("/{i:03}{long}"), true));
         client.reply(i + 1, 40 + i as u64, data());
     }
     client.step(Input::Disconnected);
@@ -370,9 +362,9 @@ fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
 #[test]
 fn fired_watches_are_not_registered_again_but_persistent_ones_are() {
     let mut client = TestSession::attached();
-    client.submit(Request::Read(ReadRequest::GetData(watch("/a"))));
-    client.submit(Request::Read(ReadRequest::Exists(watch("/b"))));
-    client.submit(Request::Read(ReadRequest::GetChildren(watch("/c"))));
+    client.submit(Request::get_data("/a", true));
+    client.submit(Request::exists("/b", true));
+    client.submit(Request::get_children("/c", true));
     client.reply(1, 5, data());
     client.bare_reply(2, 5, ErrorCode::NoNode);
     client.bare_reply(3, 5, ErrorCode::NoNode);
@@ -502,7 +494,7 @@ fn an_out_of_order_response_closes_the_connection() {
 #[test]
 fn an_undecodable_response_makes_its_request_lost() {
     let mut client = TestSession::attached();
-    client.submit(Request::Read(ReadRequest::GetData(watch("/a"))));
+    client.submit(Request::get_data("/a", true));
     client.submit(delete("/b"));
     client.outputs();
     client.reply(1, 5, Response::Empty);

@@ -138,13 +138,9 @@ impl WatchBook {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_protocol::WatchRequest;
 
     fn exists(path: &str) -> Request {
-        Request::Read(ReadRequest::Exists(WatchRequest {
-            path: path.into(),
-            watch: true,
-        }))
+        Request::exists(path, true)
     }
 
     #[test]

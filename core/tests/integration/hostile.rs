@@ -7,7 +7,7 @@ use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, IDENTITIES_MAX, Limits};
 use gamekeeper_core::base::{ConnId, ServerId};
 use gamekeeper_core::proto::{
     Acl, AuthPacket, CheckRequest, CreateOp, CreateRequest, ErrorCode, Id, MultiOp, OpCode, ReadOp,
-    ReadRequest, Request, SetDataRequest, SetWatches, WatchRequest, WriteRequest, perms,
+    ReadRequest, Request, SetWatches, WriteRequest, perms,
 };
 use gamekeeper_core::service::auth::{self, Identities};
 
@@ -23,11 +23,6 @@ fn create(path: &str, acl: Vec<Acl>) -> CreateRequest {
 
 fn create_node(path: &str) -> Request {
     WriteRequest::Create(create(path, Acl::open())).into()
-}
-
-fn exists(path: &str, watch: bool) -> Request {
-    let path = path.into();
-    Request::Read(ReadRequest::Exists(WatchRequest { path, watch }))
 }
 
 fn add_identity(c: &mut Cluster, to: ServerId, conn: ConnId, credential: String) {
@@ -51,7 +46,10 @@ fn other_clients_are_served(c: &mut Cluster) {
         let path = format!("/by-{server}");
         let (header, _) = c.ask(server, conn, 1, &create_node(&path));
         assert_eq!(header.err, 0);
-        assert_eq!(c.error_of(server, conn, 2, &exists(&path, false)), 0);
+        assert_eq!(
+            c.error_of(server, conn, 2, &Request::exists(&path, false)),
+            0
+        );
     }
 }
 
@@ -96,7 +94,10 @@ fn a_transaction_too_large_for_the_log_is_rejected() {
         assert_eq!(header.err, 0, "the failure is in the body");
         let code = ErrorCode::MarshallingError.to_wire().to_be_bytes();
         assert!(body.windows(4).any(|bytes| bytes == code));
-        assert_eq!(c.error_of(server, conn, 2, &exists("/x0", false)), -101);
+        assert_eq!(
+            c.error_of(server, conn, 2, &Request::exists("/x0", false)),
+            -101
+        );
         other_clients_are_served(&mut c);
     }
 }
@@ -187,7 +188,7 @@ fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
     let mut c = ensemble();
     for op in [0, 13, 9999] {
         let (conn, _, _) = c.connect(ONE);
-        c.send(ONE, conn, 1, &exists("/", false));
+        c.send(ONE, conn, 1, &Request::exists("/", false));
         c.send_raw(ONE, conn, 2, op, b"");
         let write = create_node("/never");
         c.send(ONE, conn, 3, &write);
@@ -199,7 +200,7 @@ fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
         assert!(c.reply(conn).is_none(), "closed");
     }
     let (conn, _, _) = c.connect(ONE);
-    let (header, _) = c.ask(ONE, conn, 1, &exists("/never", false));
+    let (header, _) = c.ask(ONE, conn, 1, &Request::exists("/never", false));
     assert_eq!(header.err, ErrorCode::NoNode.to_wire());
 }
 
@@ -212,7 +213,7 @@ fn an_unauthenticated_client_may_only_authenticate() {
     let write = || create_node("/a");
     for request in [
         write(),
-        exists("/", false),
+        Request::exists("/", false),
         Request::Ping,
         Request::Write(WriteRequest::CloseSession),
     ] {
@@ -236,7 +237,7 @@ fn an_unsupported_operation_leaves_the_connection_open() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ONE);
     c.send_raw(ONE, conn, 1, OpCode::Sasl.to_wire(), b"");
-    c.send(ONE, conn, 2, &exists("/", false));
+    c.send(ONE, conn, 2, &Request::exists("/", false));
     c.run_until_idle();
     let (header, _) = c.reply(conn).expect("a response");
     assert_eq!(
@@ -251,7 +252,7 @@ fn a_read_after_close_session_gets_no_response() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ONE);
     c.send(ONE, conn, 1, &Request::Write(WriteRequest::CloseSession));
-    c.send(ONE, conn, 2, &exists("/", false));
+    c.send(ONE, conn, 2, &Request::exists("/", false));
     c.run_until_idle();
     assert_eq!(c.reply(conn).expect("a response").0.xid, 1);
     assert!(c.reply(conn).is_none(), "closed");
@@ -261,7 +262,7 @@ fn a_read_after_close_session_gets_no_response() {
 fn exists_of_a_path_with_a_zero_byte_is_rejected_and_leaves_no_watch() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
-    let (header, _) = c.ask(ONE, conn, 1, &exists("/a\0b", true));
+    let (header, _) = c.ask(ONE, conn, 1, &Request::exists("/a\0b", true));
     assert_eq!(header.err, ErrorCode::BadArguments.to_wire());
 }
 
@@ -333,21 +334,12 @@ fn large_responses_to_one_client_take_several_steps() {
 fn values_read(limits: Limits, steps: &str) -> Vec<Result<u8, i32>> {
     let mut c = Cluster::with_limits(1, limits);
     c.run(5_000);
-    let (server, path) = (ONE, || "/".into());
+    let server = ONE;
     let (conn, _, _) = c.connect(server);
     for (xid, step) in (1..).zip(steps.bytes()) {
-        let read = ReadRequest::GetData(WatchRequest {
-            path: path(),
-            watch: true,
-        });
-        let write = WriteRequest::SetData(SetDataRequest {
-            path: path(),
-            data: Some(vec![step; 10_000].into()),
-            version: -1,
-        });
         let request = match step {
-            b'r' => Request::Read(read),
-            _ => Request::Write(write),
+            b'r' => Request::get_data("/", true),
+            _ => Request::set_data("/", vec![step; 10_000].into(), -1),
         };
         c.send(server, conn, xid, &request);
     }

@@ -10,8 +10,8 @@ use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
     Acl, AddWatchMode, ConnectRequest, CreateOp, CreateRequest, DeleteRequest, ErrorCode, MultiOp,
-    MultiResult, OpCode, Password, ReadOp, ReadRequest, Request, Response, SetDataRequest,
-    WatchRequest, WatcherType, WriteRequest,
+    MultiResult, OpCode, Password, ReadOp, ReadRequest, Request, Response, WatcherType,
+    WriteRequest,
 };
 use gamekeeper_core::service::StepContext;
 use gamekeeper_core::service::clients::ClientConnections;
@@ -34,19 +34,11 @@ pub fn create_node(path: &str, flags: i32) -> Request {
 }
 
 pub fn get(path: &str, watch: bool) -> Request {
-    Request::Read(ReadRequest::GetData(WatchRequest {
-        path: path.into(),
-        watch,
-    }))
+    Request::get_data(path, watch)
 }
 
 pub fn set(path: &str, data: &str) -> Request {
-    let data = Some(data.as_bytes().to_vec().into());
-    Request::Write(WriteRequest::SetData(SetDataRequest {
-        path: path.into(),
-        data,
-        version: -1,
-    }))
+    Request::set_data(path, data.to_owned().into(), -1)
 }
 
 pub const ONE: ServerId = ServerId(1);
@@ -456,19 +448,8 @@ fn container_and_ttl_nodes_are_deleted_by_the_leader() {
     assert!(!exists(&c, "/short") && exists(&c, "/long"));
     assert!(exists(&c, "/used") && exists(&c, "/unused"));
     let (conn, _, _) = c.connect(leader);
-    let child = DeleteRequest {
-        path: "/used/child".into(),
-        version: -1,
-    };
-    assert_eq!(
-        c.error_of(
-            leader,
-            conn,
-            2,
-            &Request::Write(WriteRequest::Delete(child))
-        ),
-        0
-    );
+    let delete = Request::delete("/used/child", -1);
+    assert_eq!(c.error_of(leader, conn, 2, &delete), 0);
     c.run(300_000);
     assert!(!exists(&c, "/used") && !exists(&c, "/long"));
     assert!(exists(&c, "/unused"), "it never had a child");

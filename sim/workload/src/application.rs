@@ -235,11 +235,10 @@ impl WatchModel {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::requests;
 
     #[test]
     fn duplicated_reordered_and_dropped_requests_are_detected() {
-        let [a, b] = ["/a", "/b"].map(|path| requests::get(path, false));
+        let [a, b] = ["/a", "/b"].map(|path| Request::get_data(path, false));
         let application = Application::default();
         application.asks(a.clone());
         application.asks(b.clone());
@@ -256,8 +255,8 @@ mod tests {
         let mut model = WatchModel::default();
         for path in ["/a", "/b"] {
             let missing = Err(ErrorCode::NoNode);
-            model.answered(&requests::exists(path, true), &missing);
-            model.answered(&requests::get("/c", true), &missing);
+            model.answered(&Request::exists(path, true), &missing);
+            model.answered(&Request::get_data("/c", true), &missing);
         }
         model.notified(EventType::NodeCreated, &"/b".into());
         let asks = |model: &mut WatchModel, exist: &[&str]| {

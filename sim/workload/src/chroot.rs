@@ -166,8 +166,8 @@ mod tests {
         let root = Chroot::new("/");
         assert_eq!(root.path(), "/");
         assert_eq!(
-            root.outward(requests::get("/a", true)),
-            requests::get("/a", true)
+            root.outward(Request::get_data("/a", true)),
+            Request::get_data("/a", true)
         );
         let path: Arc<str> = "/a".into();
         let response = Response::Create { path };

@@ -11,7 +11,7 @@ use crate::recorder::Recorder;
 use crate::requests;
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
-use gamekeeper_protocol::Response;
+use gamekeeper_protocol::{Request, Response};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::collections::VecDeque;
 
@@ -106,8 +106,8 @@ async fn read_all(client: &Client, root: &str) -> Result<u64, ClientError> {
         let mut lists = Vec::with_capacity(window.len());
         let mut rest = Vec::with_capacity(2 * window.len());
         for path in &window {
-            rest.push(client.send(requests::get(path, false)).await?);
-            lists.push(client.send(requests::children2(path, false)).await?);
+            rest.push(client.send(Request::get_data(path, false)).await?);
+            lists.push(client.send(Request::get_children2(path, false)).await?);
             rest.push(client.send(requests::get_acl(path)).await?);
         }
         for (path, list) in window.iter().zip(lists) {

@@ -1,10 +1,10 @@
-//! Short constructors for requests, and accessors for responses.
+//! Constructors for requests that `Request` does not have, and accessors for responses.
 
 use bytes::Bytes;
 use gamekeeper_protocol::{
     Acl, AddWatchMode, CheckRequest, CreateMode, CreateOp, CreateRequest, DeleteRequest, Id,
-    MultiOp, ReadOp, ReadRequest, Request, Response, SetAclRequest, SetDataRequest, Stat,
-    WatchRequest, WatcherType, WriteRequest,
+    MultiOp, ReadOp, ReadRequest, Request, Response, SetDataRequest, Stat, WatcherType,
+    WriteRequest,
 };
 use std::sync::Arc;
 
@@ -49,35 +49,17 @@ pub(crate) fn create(path: &str, data: Bytes, mode: Mode) -> Request {
 }
 
 pub(crate) fn create_with(path: &str, data: Bytes, mode: Mode, acl: Vec<Acl>) -> Request {
-    Request::Write(WriteRequest::Create(creation(
-        CreateOp::Create,
-        path,
-        data,
-        mode,
-        acl,
-    )))
+    WriteRequest::Create(creation(CreateOp::Create, path, data, mode, acl)).into()
 }
 
 pub(crate) fn create2(path: &str, data: Bytes, mode: Mode) -> Request {
-    Request::Write(WriteRequest::Create(creation(
-        CreateOp::Create2,
-        path,
-        data,
-        mode,
-        Acl::open(),
-    )))
+    WriteRequest::Create(creation(CreateOp::Create2, path, data, mode, Acl::open())).into()
 }
 
 /// Creates a container, which the leader deletes once its last child is gone.
 pub(crate) fn create_container(path: &str, data: Bytes) -> Request {
     let (op, mode) = (CreateOp::CreateContainer, Mode::Persistent);
-    Request::Write(WriteRequest::Create(creation(
-        op,
-        path,
-        data,
-        mode,
-        Acl::open(),
-    )))
+    WriteRequest::Create(creation(op, path, data, mode, Acl::open())).into()
 }
 
 /// Creates a TTL node, which the leader deletes when it has no children and has not been set for
@@ -104,32 +86,6 @@ pub(crate) fn add_watch(path: &str, mode: AddWatchMode) -> Request {
 pub(crate) fn remove_watches(path: &str, kind: WatcherType) -> Request {
     let path = path.into();
     Request::Read(ReadRequest::RemoveWatches { path, kind })
-}
-
-pub(crate) fn delete(path: &str, version: i32) -> Request {
-    let path = path.into();
-    Request::Write(WriteRequest::Delete(DeleteRequest { path, version }))
-}
-
-fn watched(path: &str, watch: bool) -> WatchRequest {
-    let path = path.into();
-    WatchRequest { path, watch }
-}
-
-pub(crate) fn exists(path: &str, watch: bool) -> Request {
-    Request::Read(ReadRequest::Exists(watched(path, watch)))
-}
-
-pub(crate) fn get(path: &str, watch: bool) -> Request {
-    Request::Read(ReadRequest::GetData(watched(path, watch)))
-}
-
-pub(crate) fn children(path: &str, watch: bool) -> Request {
-    Request::Read(ReadRequest::GetChildren(watched(path, watch)))
-}
-
-pub(crate) fn children2(path: &str, watch: bool) -> Request {
-    Request::Read(ReadRequest::GetChildren2(watched(path, watch)))
 }
 
 /// Data and children of all these nodes, at the same zxid.
@@ -166,32 +122,12 @@ pub(crate) fn set_watch(request: &mut Request) {
     }
 }
 
-fn replacement(path: &str, data: Bytes, version: i32) -> SetDataRequest {
-    SetDataRequest {
-        path: path.into(),
-        data: Some(data),
-        version,
-    }
-}
-
-pub(crate) fn set(path: &str, data: Bytes, version: i32) -> Request {
-    Request::Write(WriteRequest::SetData(replacement(path, data, version)))
-}
-
 pub(crate) fn sync(path: &str) -> Request {
     Request::Sync { path: path.into() }
 }
 
 pub(crate) fn get_acl(path: &str) -> Request {
     Request::Read(ReadRequest::GetAcl { path: path.into() })
-}
-
-pub(crate) fn set_acl(path: &str, acl: Vec<Acl>, version: i32) -> Request {
-    Request::Write(WriteRequest::SetAcl(SetAclRequest {
-        path: path.into(),
-        acl: Some(acl),
-        version,
-    }))
 }
 
 pub(crate) fn acl(perms: i32, scheme: &str, id: &str) -> Acl {
@@ -212,7 +148,12 @@ pub(crate) fn op_delete(path: &str, version: i32) -> MultiOp {
 }
 
 pub(crate) fn op_set(path: &str, data: Bytes, version: i32) -> MultiOp {
-    MultiOp::SetData(replacement(path, data, version))
+    let (path, data) = (path.into(), Some(data));
+    MultiOp::SetData(SetDataRequest {
+        path,
+        data,
+        version,
+    })
 }
 
 pub(crate) fn op_check(path: &str, version: i32) -> MultiOp {

@@ -5,6 +5,7 @@
 
 use crate::actor::Actor;
 use crate::requests;
+use gamekeeper_protocol::Request;
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 
@@ -17,11 +18,11 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         actor.think().await;
         let mut burst = Vec::new();
         if actor.chance(50) {
-            burst.push(requests::set(&path, actor.value(), requests::ANY));
+            burst.push(Request::set_data(&path, actor.value(), requests::ANY));
         }
         let reads = actor.rng.random_range(0..actor.spec.pipeline);
-        burst.extend((0..reads).map(|_| requests::get(&path, false)));
-        burst.push(requests::set(&path, actor.value(), requests::ANY));
+        burst.extend((0..reads).map(|_| Request::get_data(&path, false)));
+        burst.push(Request::set_data(&path, actor.value(), requests::ANY));
         actor.submit_all(burst).await;
     }
 }

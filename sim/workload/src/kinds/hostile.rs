@@ -487,7 +487,7 @@ fn many<R: Runtime>(actor: &mut Actor<R>, max: usize) -> usize {
 }
 
 fn failing_write() -> Request {
-    requests::delete(MISSING, requests::ANY)
+    Request::delete(MISSING, requests::ANY)
 }
 
 fn failing_multi(creates: usize, data: &Bytes) -> Request {
@@ -552,11 +552,11 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode])
             )
         }
         10..20 => (
-            requests::set(&path, Bytes::new(), requests::ANY),
+            Request::set_data(&path, Bytes::new(), requests::ANY),
             &[NoNode, BadArguments],
         ),
-        20..25 => (requests::set("/", Bytes::new(), WRONG), &[BadVersion]),
-        25..30 => (requests::delete("/", requests::ANY), &[BadArguments]),
+        20..25 => (Request::set_data("/", Bytes::new(), WRONG), &[BadVersion]),
+        25..30 => (Request::delete("/", requests::ANY), &[BadArguments]),
         30..40 => (failing_multi(many(actor, 500), &Bytes::new()), &[Ok]),
         40..50 => {
             let mut list = || -> Vec<Arc<str>> {
@@ -602,11 +602,11 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode])
             (requests::add_watch(existing, mode), &[Ok, QuotaExceeded])
         }
         70..75 => (
-            requests::exists(existing, watch),
+            Request::exists(existing, watch),
             &[Ok, NoNode, NoAuth, QuotaExceeded],
         ),
         75..80 => (
-            requests::children2(existing, watch),
+            Request::get_children2(existing, watch),
             &[Ok, NoNode, NoAuth, QuotaExceeded],
         ),
         80..85 => (requests::get_acl(existing), &[Ok, NoNode, NoAuth]),

@@ -8,7 +8,7 @@
 use crate::actor::Actor;
 use crate::requests::{self, Mode};
 use gamekeeper_client::ClientError;
-use gamekeeper_protocol::Response;
+use gamekeeper_protocol::{Request, Response};
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 
@@ -44,7 +44,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
 /// Removes an entry of the queue; true if it is certainly gone.
 async fn dequeue<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool {
     let path = format!("{LOCK}/{place}");
-    let outcome = actor.submit(requests::delete(&path, requests::ANY)).await;
+    let outcome = actor.submit(Request::delete(&path, requests::ANY)).await;
     matches!(outcome, Some(Ok(_) | Err(ClientError::Server(_))))
 }
 
@@ -87,7 +87,7 @@ async fn enqueue<R: Runtime>(actor: &mut Actor<R>, label: &str) -> Option<String
 /// Names in the queue, the oldest first.
 async fn queue<R: Runtime>(actor: &mut Actor<R>) -> Option<Vec<String>> {
     let Some(Ok((_, Response::GetChildren { mut children }))) =
-        actor.submit(requests::children(LOCK, false)).await
+        actor.submit(Request::get_children(LOCK, false)).await
     else {
         return None;
     };
@@ -112,7 +112,7 @@ async fn wait_until_first<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool
             Some(n) => {
                 // getData and not exists: exists would leave a watch if the node is gone already.
                 let before = format!("{LOCK}/{}", names[n - 1]);
-                if let Some(Ok(_)) = actor.submit(requests::get(&before, true)).await {
+                if let Some(Ok(_)) = actor.submit(Request::get_data(&before, true)).await {
                     actor.event(WAIT_MS).await;
                 }
             }
@@ -125,13 +125,13 @@ async fn wait_until_first<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool
 async fn use_protected<R: Runtime>(actor: &mut Actor<R>) {
     for _ in 0..actor.rng.random_range(1..=3) {
         let Some(Ok((_, Response::GetData { stat, .. }))) =
-            actor.submit(requests::get(PROTECTED, false)).await
+            actor.submit(Request::get_data(PROTECTED, false)).await
         else {
             return;
         };
         let value = actor.value();
         actor
-            .submit(requests::set(PROTECTED, value, stat.version))
+            .submit(Request::set_data(PROTECTED, value, stat.version))
             .await;
         actor.think().await;
     }

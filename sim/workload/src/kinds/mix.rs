@@ -86,10 +86,10 @@ fn place<R: Runtime>(actor: &mut Actor<R>) -> String {
 fn generate<R: Runtime>(actor: &mut Actor<R>, memory: &mut Memory) -> Request {
     let path = place(actor);
     match actor.rng.random_range(0..100) {
-        0..20 => requests::get(&path, false),
+        0..20 => Request::get_data(&path, false),
         20..40 => {
             let version = memory.version(actor, &path);
-            requests::set(&path, actor.value(), version)
+            Request::set_data(&path, actor.value(), version)
         }
         40..48 => requests::create(&path, actor.value(), Mode::Persistent),
         48 => requests::create_container(&path, actor.value()),
@@ -101,19 +101,19 @@ fn generate<R: Runtime>(actor: &mut Actor<R>, memory: &mut Memory) -> Request {
         53..56 => requests::create(&path, actor.value(), Mode::Ephemeral),
         56..64 => {
             let version = memory.version(actor, &path);
-            requests::delete(&path, version)
+            Request::delete(&path, version)
         }
-        64..72 => requests::exists(&path, false),
-        72..77 => requests::children(&path, false),
-        77..82 => requests::children2(ROOT, false),
+        64..72 => Request::exists(&path, false),
+        72..77 => Request::get_children(&path, false),
+        77..82 => Request::get_children2(ROOT, false),
         82..86 => requests::sync(&path),
         86 => {
             let nodes = actor.rng.random_range(5..60);
             let bytes = nodes * actor.spec.value_bytes_max.max(30);
             let limits = format!("byteHardLimit={bytes},countHardLimit={nodes}");
-            requests::set(QUOTA[1], limits.into(), requests::ANY)
+            Request::set_data(QUOTA[1], limits.into(), requests::ANY)
         }
-        87 => requests::get(QUOTA[2], false),
+        87 => Request::get_data(QUOTA[2], false),
         88 => requests::multi_read(&[&path, ROOT]),
         89..94 => sequential(actor, memory),
         _ => small_multi(actor, memory, &path),
@@ -124,7 +124,7 @@ fn generate<R: Runtime>(actor: &mut Actor<R>, memory: &mut Memory) -> Request {
 fn sequential<R: Runtime>(actor: &mut Actor<R>, memory: &mut Memory) -> Request {
     if memory.names.len() >= NAMES_MAX || (!memory.names.is_empty() && actor.chance(40)) {
         let pick = actor.rng.random_range(0..memory.names.len());
-        return requests::delete(&memory.names.swap_remove(pick), requests::ANY);
+        return Request::delete(&memory.names.swap_remove(pick), requests::ANY);
     }
     let path = format!("{ROOT}/s-");
     requests::create(&path, actor.value(), Mode::PersistentSequential)

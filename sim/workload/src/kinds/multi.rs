@@ -94,6 +94,6 @@ fn generate<R: Runtime>(
             ])]
         }
         75..80 => vec![requests::multi(Vec::new())],
-        _ => vec![requests::get(&x, false), requests::get(&y, false)],
+        _ => vec![Request::get_data(&x, false), Request::get_data(&y, false)],
     }
 }

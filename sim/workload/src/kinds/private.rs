@@ -127,7 +127,7 @@ fn is_as(expected: &Expected, answer: &Result<Response, ErrorCode>) -> bool {
 async fn look<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
     actor.submit(requests::sync(root)).await?.ok()?;
     let sessions = actor.stats.sessions;
-    let names = match actor.submit(requests::children(root, false)).await? {
+    let names = match actor.submit(Request::get_children(root, false)).await? {
         Ok((_, Response::GetChildren { children })) => children,
         _ => return None,
     };
@@ -138,7 +138,7 @@ async fn look<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
     };
     for name in names {
         let path = requests::join(root, &name);
-        let stat = match actor.submit(requests::exists(&path, false)).await? {
+        let stat = match actor.submit(Request::exists(&path, false)).await? {
             Ok((_, Response::Exists { stat })) => stat,
             _ => return None,
         };
@@ -170,7 +170,7 @@ fn generate<R: Runtime>(
             );
             nodes.limits = Some(most);
             let text = format!("countHardLimit={},byteHardLimit={}", most.0, most.1);
-            let request = requests::set(limits, text.into(), requests::ANY);
+            let request = Request::set_data(limits, text.into(), requests::ANY);
             (request, Expected::Anything)
         }
         (10..20, _) => {
@@ -188,7 +188,7 @@ fn generate<R: Runtime>(
         (30..40, _) => {
             let (count, bytes) = nodes.usage();
             let text = format!("count={count},bytes={bytes}");
-            (requests::get(usage, false), Expected::Data(text))
+            (Request::get_data(usage, false), Expected::Data(text))
         }
         (chance, None) => {
             let (mode, ephemeral) = match chance % 3 {
@@ -200,12 +200,12 @@ fn generate<R: Runtime>(
         }
         (40..70, Some(_)) => {
             nodes.children.remove(&path);
-            let request = requests::delete(&path, requests::ANY);
+            let request = Request::delete(&path, requests::ANY);
             (request, Expected::Anything)
         }
         (_, Some((_, ephemeral))) => {
             let ephemeral = *ephemeral;
-            let request = requests::set(&path, data, requests::ANY);
+            let request = Request::set_data(&path, data, requests::ANY);
             (request, nodes.write(path, bytes, ephemeral))
         }
     }

@@ -9,7 +9,7 @@ use crate::actor::Actor;
 use crate::requests;
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_protocol::ids::Zxid;
-use gamekeeper_protocol::{ErrorCode, Response};
+use gamekeeper_protocol::{ErrorCode, Request, Response};
 use gamekeeper_runtime::Runtime;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
@@ -33,7 +33,7 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
     let (mut last_zxid, mut last_pzxid) = (Zxid::ZERO, Zxid::ZERO);
     while actor.should_continue() && !client.state().is_over() {
         actor.think().await;
-        match client.submit(requests::exists("/", false)).await {
+        match client.submit(Request::exists("/", false)).await {
             Ok((zxid, Response::Exists { stat })) => {
                 if zxid < last_zxid || stat.pzxid < last_pzxid || stat.pzxid > zxid {
                     return Err(format!(
@@ -48,7 +48,7 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
             Err(_) => continue,
         }
         match client
-            .submit(requests::delete("/absent", requests::ANY))
+            .submit(Request::delete("/absent", requests::ANY))
             .await
         {
             Err(ClientError::Server(ErrorCode::NoNode | ErrorCode::NotReadOnly)) => {}

@@ -2,12 +2,12 @@
 //! alone.
 
 use crate::actor::Actor;
-use crate::requests;
+use gamekeeper_protocol::Request;
 use gamekeeper_runtime::Runtime;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
         actor.think().await;
-        actor.submit(requests::exists("/register", false)).await;
+        actor.submit(Request::exists("/register", false)).await;
     }
 }

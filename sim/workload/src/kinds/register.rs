@@ -5,7 +5,7 @@
 
 use crate::actor::Actor;
 use crate::requests::{self, Mode};
-use gamekeeper_protocol::Response;
+use gamekeeper_protocol::{Request, Response};
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 
@@ -20,15 +20,15 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
         actor.think().await;
         let requests = match actor.rng.random_range(0..100) {
-            0..25 => vec![requests::get(PATH, false)],
-            25..70 => vec![requests::set(PATH, actor.value(), version)],
-            70..80 => vec![requests::set(PATH, actor.value(), requests::ANY)],
-            80..90 => vec![requests::sync(PATH), requests::get(PATH, false)],
+            0..25 => vec![Request::get_data(PATH, false)],
+            25..70 => vec![Request::set_data(PATH, actor.value(), version)],
+            70..80 => vec![Request::set_data(PATH, actor.value(), requests::ANY)],
+            80..90 => vec![requests::sync(PATH), Request::get_data(PATH, false)],
             // Two writes with the same version: only one may succeed.
             _ => vec![
-                requests::set(PATH, actor.value(), version),
-                requests::set(PATH, actor.value(), version),
-                requests::get(PATH, false),
+                Request::set_data(PATH, actor.value(), version),
+                Request::set_data(PATH, actor.value(), version),
+                Request::get_data(PATH, false),
             ],
         };
         for outcome in actor.submit_all(requests).await {
@@ -40,7 +40,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
                 // Another client wrote first, or the response was lost: read before the next write.
                 Err(_) => {
                     if let Some(Ok((_, Response::GetData { stat, .. }))) =
-                        actor.submit(requests::get(PATH, false)).await
+                        actor.submit(Request::get_data(PATH, false)).await
                     {
                         version = stat.version;
                     }

@@ -21,8 +21,8 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
         actor.think().await;
         let (mut requests, paths) = ephemerals(actor);
-        requests.push(requests::children2(ROOT, false));
-        requests.extend(remembered.iter().map(|path| requests::exists(path, false)));
+        requests.push(Request::get_children2(ROOT, false));
+        requests.extend(remembered.iter().map(|path| Request::exists(path, false)));
         let outcomes = actor.submit_all(requests).await;
         remembered.extend(paths);
         let surplus = remembered.len().saturating_sub(REMEMBERED_MAX);

@@ -35,10 +35,10 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
     let key = format!("{ROOT}/k{}", actor.key());
     let child = format!("{key}/c{}", actor.rng.random_range(0..2));
     match actor.rng.random_range(0..100) {
-        0..12 => requests::get(&key, true),
-        12..24 => requests::exists(&key, true),
-        24..34 => requests::children(&key, true),
-        34..37 => requests::children2(ROOT, true),
+        0..12 => Request::get_data(&key, true),
+        12..24 => Request::exists(&key, true),
+        24..34 => Request::get_children(&key, true),
+        34..37 => Request::get_children2(ROOT, true),
         37 => requests::add_watch(&key, AddWatchMode::Persistent),
         38 => {
             let above = [&*key, ROOT, "/"][actor.rng.random_range(0..3)];
@@ -49,14 +49,14 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
             let kind = kinds[actor.rng.random_range(0..kinds.len())];
             requests::remove_watches(&key, kind)
         }
-        40..45 => requests::exists(&child, true),
-        45..50 => requests::get(&key, false),
-        50..65 => requests::set(&key, actor.value(), requests::ANY),
+        40..45 => Request::exists(&child, true),
+        45..50 => Request::get_data(&key, false),
+        50..65 => Request::set_data(&key, actor.value(), requests::ANY),
         65..75 => requests::create(&key, actor.value(), Mode::Persistent),
         75..80 => requests::create(&child, actor.value(), Mode::Persistent),
         80..84 => requests::create(&child, actor.value(), Mode::Ephemeral),
-        84..92 => requests::delete(&child, requests::ANY),
-        92..98 => requests::delete(&key, requests::ANY),
+        84..92 => Request::delete(&child, requests::ANY),
+        92..98 => Request::delete(&key, requests::ANY),
         // Created and deleted in one transaction: two events with the same zxid.
         _ => requests::multi(vec![
             requests::op_create(&key, actor.value(), Mode::Persistent),
@@ -73,9 +73,9 @@ async fn rearm<R: Runtime>(actor: &mut Actor<R>) {
         };
         let path = watched.event.path;
         let request = match watched.event.kind {
-            EventType::NodeDeleted => requests::exists(&path, true),
-            EventType::NodeCreated | EventType::NodeDataChanged => requests::get(&path, true),
-            EventType::NodeChildrenChanged => requests::children2(&path, true),
+            EventType::NodeDeleted => Request::exists(&path, true),
+            EventType::NodeCreated | EventType::NodeDataChanged => Request::get_data(&path, true),
+            EventType::NodeChildrenChanged => Request::get_children2(&path, true),
         };
         actor.submit(request).await;
     }
