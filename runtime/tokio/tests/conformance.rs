@@ -6,27 +6,17 @@ use gamekeeper_runtime::{Disk, Runtime};
 use gamekeeper_tokio::TokioRuntime;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
 /// A directory for one test, removed when dropped.
-struct TempDir(PathBuf);
+struct TempDir(tempfile::TempDir);
 
 impl TempDir {
-    fn new(name: &str) -> TempDir {
-        let unique = format!("gamekeeper-{name}-{}", std::process::id());
-        let path = std::env::temp_dir().join(unique);
-        fs::create_dir_all(&path).expect("makes a directory");
-        TempDir(path)
+    fn new() -> TempDir {
+        TempDir(tempfile::tempdir().expect("makes a directory"))
     }
 
     fn dir(&self) -> String {
-        self.0.join("disk").display().to_string()
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        self.0.path().join("disk").display().to_string()
     }
 }
 
@@ -53,13 +43,13 @@ async fn connections_conform_on_several_threads() {
 
 #[tokio::test]
 async fn the_disk_conforms() {
-    let dir = TempDir::new("conformance");
+    let dir = TempDir::new();
     disk::all(&TokioRuntime::new(), &dir.dir()).await;
 }
 
 #[tokio::test]
 async fn a_log_directory_contains_the_log() {
-    let dir = TempDir::new("two-disks");
+    let dir = TempDir::new();
     let runtime = TokioRuntime::new();
     let log_dir = format!("{}-log", dir.dir());
     let mut disk = runtime.disk(&dir.dir(), Some(&log_dir)).expect("opens");
@@ -96,7 +86,7 @@ async fn a_log_directory_contains_the_log() {
 
 #[tokio::test]
 async fn a_directory_can_be_used_by_one_server_only() {
-    let dir = TempDir::new("lock");
+    let dir = TempDir::new();
     let runtime = TokioRuntime::new();
     let first = runtime.disk(&dir.dir(), None).expect("opens");
     let second = runtime.disk(&dir.dir(), None).expect_err("is in use");

@@ -19,26 +19,17 @@ const STALE_RESPONSE: &str =
     r#"{"type":"fail","process":1,"time":40,"xid":2,"zxid":8,"error":"NoNode"}"#;
 
 /// A temporary directory that is removed when dropped.
-struct TempDir(PathBuf);
+struct TempDir(tempfile::TempDir);
 
 impl TempDir {
-    fn new(name: &str) -> TempDir {
-        let directory = std::env::temp_dir().join(format!("zkcheck-{}-{name}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
-        TempDir(directory)
+    fn new() -> TempDir {
+        TempDir(tempfile::tempdir().unwrap())
     }
 
     fn file(&self, name: &str, bytes: impl AsRef<[u8]>) -> PathBuf {
-        let file = self.0.join(name);
+        let file = self.0.path().join(name);
         fs::write(&file, bytes).unwrap();
         file
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        // The directory is temporary, so a failure to remove it is harmless.
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
@@ -209,17 +200,21 @@ fn huge_lines_are_rejected_with_bounded_memory() {
 
 #[test]
 fn open_errors_name_the_file() {
-    let directory = TempDir::new("names");
-    let missing = directory.0.join("missing.jsonl");
+    let directory = TempDir::new();
+    let missing = directory.0.path().join("missing.jsonl");
     assert_rejected("a missing file", &run(&[], &[&missing]), "missing.jsonl");
-    assert_rejected("a directory", &run(&[], &[&directory.0]), "is a directory");
-    let odd = directory.0.join("odd\u{1b}[31m\nname");
+    assert_rejected(
+        "a directory",
+        &run(&[], &[directory.0.path()]),
+        "is a directory",
+    );
+    let odd = directory.0.path().join("odd\u{1b}[31m\nname");
     assert_rejected("an odd name", &run(&[], &[&odd]), "name");
 }
 
 #[test]
 fn the_worst_of_several_files_is_the_exit_code() {
-    let directory = TempDir::new("several");
+    let directory = TempDir::new();
     let good = directory.file("good.jsonl", valid());
     let bad = directory.file("bad.jsonl", invalid());
     let broken = directory.file("broken.jsonl", "nothing");
@@ -246,7 +241,7 @@ fn standard_input_is_checked_like_a_file() {
 
 #[test]
 fn usage_errors_are_one_line_with_a_hint() {
-    let directory = TempDir::new("usage");
+    let directory = TempDir::new();
     let good = directory.file("good.jsonl", valid());
     assert_rejected("an unknown flag", &run(&["--jsno"], &[&good]), "--json");
     assert_rejected("nothing to do", &run(&[], &[]), "zkcheck FILE");
@@ -258,16 +253,16 @@ fn usage_errors_are_one_line_with_a_hint() {
     let two = run(&["--reduce", "out"], &[&good, &good]);
     assert_rejected("one output for two", &two, "--reduce");
     let bad = directory.file("bad.jsonl", invalid());
-    let nowhere = directory.0.join("no").join("such").join("directory");
+    let nowhere = directory.0.path().join("no").join("such").join("directory");
     let output = run(&["--reduce", nowhere.to_str().unwrap()], &[&bad]);
     assert_rejected("an unwritable output", &output, "directory");
 }
 
 #[test]
 fn violation_is_explained_and_reduced() {
-    let directory = TempDir::new("explain");
+    let directory = TempDir::new();
     let bad = directory.file("bad.jsonl", invalid());
-    let small = directory.0.join("small.jsonl");
+    let small = directory.0.path().join("small.jsonl");
     let arguments = ["--reduce", small.to_str().unwrap()];
     let output = run(&arguments, &[&bad]);
     assert_eq!(output.status.code(), Some(1));
@@ -290,12 +285,12 @@ fn violation_is_explained_and_reduced() {
 
 #[test]
 fn third_party_violation_is_explained_and_reduced() {
-    let directory = TempDir::new("third-party");
+    let directory = TempDir::new();
     let formats = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/FORMATS.md");
     let formats = fs::read_to_string(formats).unwrap();
     for (kind, ending) in [("tsv", "tsv"), ("edn", "edn"), ("log", "tsv")] {
         let bad = directory.file(kind, block(&formats, &format!("{kind} invalid")));
-        let small = directory.0.join(format!("small.{ending}"));
+        let small = directory.0.path().join(format!("small.{ending}"));
         let arguments = ["--reduce", small.to_str().unwrap()];
         let output = run(&arguments, &[&bad]);
         assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
@@ -318,7 +313,7 @@ fn third_party_violation_is_explained_and_reduced() {
 
 #[test]
 fn closed_standard_output_does_not_panic() {
-    let directory = TempDir::new("pipe");
+    let directory = TempDir::new();
     let bad = directory.file("bad.jsonl", invalid());
     let mut child = zkcheck()
         .arg(&bad)
@@ -358,12 +353,14 @@ fn block<'a>(document: &'a str, kind: &str) -> &'a str {
 fn guide_matches_the_actual_output() {
     let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/CHECKER.md");
     let guide = fs::read_to_string(guide).unwrap();
-    let directory = TempDir::new("guide");
+    let directory = TempDir::new();
     directory.file("lost.jsonl", block(&guide, "jsonl"));
     directory.file("stale.tsv", block(&guide, "tsv"));
     let printed = |file: &str| {
         let mut run = zkcheck();
-        let run = run.args(["--explain", file]).current_dir(&directory.0);
+        let run = run
+            .args(["--explain", file])
+            .current_dir(directory.0.path());
         text(&run.output().unwrap().stdout)
     };
     let (_, after) = guide.split_once("```tsv").unwrap();

@@ -44,7 +44,7 @@ fn files(site: &Site) -> BTreeMap<String, Vec<u8>> {
 #[tokio::test]
 async fn only_copy_of_corrupt_files_is_left_untouched() {
     let site = Site::new("");
-    let cfg = format!("{}/zoo.cfg", site.dir());
+    let cfg = site.cfg();
     let mut server = site.start();
     let client = connect(&server).await;
     for n in 0..50 {
@@ -78,7 +78,7 @@ async fn only_copy_of_corrupt_files_is_left_untouched() {
     assert!(code == Some(2) && text.contains("--accept-loss"), "{text}");
     assert_eq!(run(&export).0, Some(0));
     let new = Site::new("");
-    let import = format!("{}/zoo.cfg", new.dir());
+    let import = new.cfg();
     assert_eq!(run(&["import", &import, "--from", &to]).0, Some(0));
     let server = new.start();
     let client = connect(&server).await;
@@ -124,7 +124,7 @@ fn other_users_cannot_read_data_logs_and_exports() {
     }
     fs::write(format!("{data}/snap.old.tmp"), "").expect("writes");
     let _server = site.start();
-    let cfg = format!("{}/zoo.cfg", site.dir());
+    let cfg = site.cfg();
     assert_eq!(run(&["export", &cfg, "--to", &backup]).0, Some(0));
     let log = format!("{log}/gamekeeper");
     let open = find(&[&data, &log, &audit, &backup, "-perm", "/077"]);
@@ -135,7 +135,7 @@ fn other_users_cannot_read_data_logs_and_exports() {
 fn export_to_a_world_writable_directory_stays_private() {
     let site = Site::new("");
     let _server = site.start();
-    let cfg = format!("{}/zoo.cfg", site.dir());
+    let cfg = site.cfg();
     let shared = format!("{}/shared", site.dir());
     fs::create_dir(&shared).expect("makes a directory");
     let export = || run(&["export", &cfg, "--to", &shared]);
@@ -167,7 +167,7 @@ async fn commands_run_as_root_preserve_data_ownership() {
     let misowned = || find(&[&data, "!", "-uid", &nobody.to_string()]);
     assert_eq!(site.start().signal("-TERM"), Some(0));
     assert_eq!(misowned(), "");
-    let cfg = format!("{}/zoo.cfg", site.dir());
+    let cfg = site.cfg();
     assert_eq!(run(&["export", &cfg, "--to", &backup]).0, Some(0));
     import(&site, &backup);
     assert_eq!(misowned(), "");
@@ -182,7 +182,7 @@ async fn a_member_of_an_ensemble_does_not_start_alone() {
     for server in &mut servers {
         server.signal("-TERM");
     }
-    let cfg = format!("{}/zoo.cfg", sites[0].0.dir());
+    let cfg = sites[0].0.cfg();
     let text = fs::read_to_string(&cfg).expect("reads");
     let alone: Vec<&str> = text.lines().filter(|l| !l.starts_with("server.")).collect();
     fs::write(&cfg, alone.join("\n")).expect("writes");
@@ -207,7 +207,7 @@ async fn run_with_backup(sites: &[(Site, SocketAddr)]) -> String {
         let client = connect(&servers[0]).await;
         create(&client, part).await;
         if part == "/before" {
-            let cfg = format!("{}/zoo.cfg", sites[0].0.dir());
+            let cfg = sites[0].0.cfg();
             assert_eq!(run(&["export", &cfg, "--to", &backup]).0, Some(0));
         }
         for n in 0..20 {

@@ -2,7 +2,7 @@
 
 use crate::free_addr::free_addr;
 use crate::operator::get;
-use crate::program::{gamekeeper, temp_dir};
+use crate::program::{four_letter_command, gamekeeper, temp_dir};
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::members::CONFIG;
 use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode, ReconfigRequest, Request, WriteRequest};
@@ -10,8 +10,7 @@ use gamekeeper_tokio::TokioRuntime;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -228,14 +227,8 @@ impl Host {
         wait_until(text, || self.read("log").contains(text));
     }
 
-    /// The reply to a four-letter command, which is empty if the port is closed.
     pub fn ask(&self, word: &str) -> String {
-        let mut reply = String::new();
-        if let Ok(mut stream) = TcpStream::connect(self.clients) {
-            let _ = stream.write_all(word.as_bytes());
-            let _ = stream.read_to_string(&mut reply);
-        }
-        reply
+        four_letter_command(self.clients, word)
     }
 
     pub fn leads(&self) -> bool {

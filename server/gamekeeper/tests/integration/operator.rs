@@ -383,7 +383,7 @@ async fn a_snapshot_is_for_the_super_user_and_can_be_imported() {
     let snapshot = format!("{apache}/snapshot.1");
     fs::write(&snapshot, bytes).expect("writes");
     fs::write(format!("{apache}/log.1"), "").expect("writes");
-    let cfg = format!("{}/zoo.cfg", copy.dir());
+    let cfg = copy.cfg();
     let import = |more: &[&str]| {
         let arguments = [&["import", &cfg], more].concat();
         gamekeeper(&arguments).output().expect("runs")
@@ -438,7 +438,7 @@ fn clients_leave_file_descriptors_for_the_log_and_for_health_checks() {
     let http = free_addr();
     let lines = format!("admin.serverPort={}\nmaxClientCnxns=0", http.port());
     let site = Site::new(&lines);
-    let cfg = format!("{}/zoo.cfg", site.dir());
+    let cfg = site.cfg();
     let few = "ulimit -n 200; exec \"$0\" \"$1\"";
     let server = site.run(Command::new("sh").args(["-c", few, PROGRAM, &cfg]));
     server.wait();

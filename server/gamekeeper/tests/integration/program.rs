@@ -25,6 +25,16 @@ pub fn temp_dir() -> TempDir {
     dir.expect("makes a directory")
 }
 
+/// The response to a four-letter command, which is empty if the port is closed.
+pub fn four_letter_command(server: SocketAddr, word: &str) -> String {
+    let mut response = String::new();
+    if let Ok(mut stream) = TcpStream::connect(server) {
+        let _ = stream.write_all(word.as_bytes());
+        let _ = stream.read_to_string(&mut response);
+    }
+    response
+}
+
 /// A directory with a `zoo.cfg`, and free addresses.
 pub struct Site {
     dir: TempDir,
@@ -47,6 +57,10 @@ impl Site {
         self.dir.path().display().to_string()
     }
 
+    pub fn cfg(&self) -> String {
+        format!("{}/zoo.cfg", self.dir())
+    }
+
     pub fn start(&self) -> Server<'_> {
         let server = self.spawn();
         server.wait();
@@ -55,8 +69,7 @@ impl Site {
 
     /// Starts a server that may have to wait for others.
     pub fn spawn(&self) -> Server<'_> {
-        let cfg = format!("{}/zoo.cfg", self.dir());
-        self.run(&mut gamekeeper(&[&cfg]))
+        self.run(&mut gamekeeper(&[&self.cfg()]))
     }
 
     pub fn run(&self, command: &mut Command) -> Server<'_> {
@@ -68,8 +81,7 @@ impl Site {
 
     /// Runs a server that must fail to start.
     fn fail(&self) -> Output {
-        let cfg = format!("{}/zoo.cfg", self.dir());
-        gamekeeper(&[&cfg]).output().expect("runs")
+        gamekeeper(&[&self.cfg()]).output().expect("runs")
     }
 }
 
@@ -86,14 +98,8 @@ impl Server<'_> {
         }
     }
 
-    /// The response to a four-letter command, which is empty if the port is closed.
     pub fn ask(&self, word: &str) -> String {
-        let mut response = String::new();
-        if let Ok(mut stream) = TcpStream::connect(self.site.clients) {
-            let _ = stream.write_all(word.as_bytes());
-            let _ = stream.read_to_string(&mut response);
-        }
-        response
+        four_letter_command(self.site.clients, word)
     }
 
     /// Reads the log up to a line with this text.
@@ -181,7 +187,7 @@ fn systemd_does_not_wait_for_the_other_servers() {
     for site in [alone, first] {
         let path = format!("{}/notify", site.dir());
         let systemd = UnixDatagram::bind(&path).expect("a new socket");
-        let cfg = format!("{}/zoo.cfg", site.dir());
+        let cfg = site.cfg();
         let _server = site.run(gamekeeper(&[&cfg]).env("NOTIFY_SOCKET", path));
         let mut message = [0; 100];
         let length = systemd.recv(&mut message).expect("a message");
@@ -232,7 +238,7 @@ fn a_configuration_can_be_checked_without_a_start() {
         ("tickTim=1\nssl.crl=true", 2, "did you mean tickTime?"),
     ] {
         let site = Site::new(lines);
-        let cfg = format!("{}/zoo.cfg", site.dir());
+        let cfg = site.cfg();
         let output = gamekeeper(&["check", &cfg]).output().expect("runs");
         let text = String::from_utf8(output.stdout).expect("text");
         assert_eq!(output.status.code(), Some(code), "{text}");
@@ -268,7 +274,7 @@ fn closed_log_pipe_does_not_stop_the_server() {
 #[test]
 fn removing_data_log_dir_from_the_configuration_fails_the_start() {
     let site = Site::new("");
-    let cfg = format!("{}/zoo.cfg", site.dir());
+    let cfg = site.cfg();
     let without = fs::read_to_string(&cfg).expect("written above");
     let dir = site.dir();
     fs::write(&cfg, format!("{without}dataLogDir={dir}/log\n")).expect("writes");

@@ -14,11 +14,8 @@ use gamekeeper_runtime::Runtime;
 use gamekeeper_server::{Flow, Halted, HostConfig, Monitor, ServeError, serve};
 use gamekeeper_tokio::{TokioRead, TokioRuntime, TokioWrite};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::future::pending;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -291,24 +288,16 @@ impl Monitor for Watch {
 }
 
 /// A directory for a test, removed when dropped.
-pub struct TempDir(PathBuf);
+pub struct TempDir(tempfile::TempDir);
 
 impl TempDir {
     pub fn new() -> TempDir {
-        static PLACES: AtomicU32 = AtomicU32::new(0);
-        let n = PLACES.fetch_add(1, Ordering::Relaxed);
-        let name = format!("gamekeeper-server-{}-{n}", std::process::id());
-        TempDir(std::env::temp_dir().join(name))
+        TempDir(tempfile::tempdir().expect("makes a directory"))
     }
 
+    /// A path that does not exist yet.
     pub fn dir(&self) -> String {
-        self.0.display().to_string()
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
+        self.0.path().join("data").display().to_string()
     }
 }
 
