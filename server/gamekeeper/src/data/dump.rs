@@ -9,10 +9,10 @@ use gamekeeper_core::replication::log::{FileContent, read_file};
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::StoredStat;
 use gamekeeper_core::txn::{self, Txn, TxnHeader};
-use serde_json::Value;
+use serde::Serialize;
+use std::fs;
 use std::io::{self, Write};
 use std::path::Path;
-use std::{fmt, fs};
 
 /// Writes one line for each transaction, or for each session and node.
 pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
@@ -58,143 +58,198 @@ pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
     Ok(())
 }
 
-/// Formats a JSON object with its keys in this order. The values must already be JSON.
-fn object(fields: &[(&str, &dyn fmt::Display)]) -> String {
-    let fields = fields
-        .iter()
-        .map(|(key, value)| format!("\"{key}\":{value}"));
-    format!("{{{}}}", fields.collect::<Vec<String>>().join(","))
+/// One line of the output. Zxids and session ids are hexadecimal strings.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Line<'a> {
+    Session {
+        session: String,
+        timeout_ms: u32,
+    },
+    Node {
+        path: &'a str,
+        data: Option<String>,
+        acl: Vec<String>,
+        czxid: String,
+        mzxid: String,
+        pzxid: String,
+        ctime: i64,
+        mtime: i64,
+        version: i32,
+        children_created: i32,
+        aversion: i32,
+        owner: String,
+    },
+    Txn {
+        zxid: String,
+        time: i64,
+        session: String,
+        cxid: i32,
+        txn: Body<'a>,
+    },
 }
 
-fn list(items: impl Iterator<Item = String>) -> String {
-    format!("[{}]", items.collect::<Vec<String>>().join(","))
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "camelCase")]
+enum Body<'a> {
+    CreateSession {
+        timeout_ms: i32,
+    },
+    CloseSession {
+        deletes: Vec<&'a str>,
+    },
+    Error {
+        code: i32,
+    },
+    Create {
+        path: &'a str,
+        data: Option<String>,
+        acl: Vec<String>,
+        ephemeral: bool,
+        parent_children_created: i32,
+    },
+    Delete {
+        path: &'a str,
+    },
+    DeleteContainer {
+        path: &'a str,
+    },
+    SetData {
+        path: &'a str,
+        data: Option<String>,
+        version: i32,
+    },
+    #[serde(rename = "setACL")]
+    SetAcl {
+        path: &'a str,
+        acl: Vec<String>,
+        aversion: i32,
+    },
+    Check {
+        path: &'a str,
+        version: i32,
+    },
+    Multi {
+        parts: Vec<Body<'a>>,
+    },
+    Configuration {
+        ensemble: String,
+        members: Vec<Member>,
+        outgoing: Option<Vec<Member>>,
+    },
 }
 
-fn quoted(text: impl fmt::Display) -> String {
-    Value::from(text.to_string()).to_string()
+#[derive(Serialize)]
+struct Member {
+    id: u16,
+    observer: bool,
+    incarnation: Option<String>,
+    line: Option<String>,
+}
+
+fn json(line: &Line<'_>) -> String {
+    serde_json::to_string(line).expect("a line has no map with non-string keys")
 }
 
 fn session_line((session, timeout_ms): (SessionId, u32)) -> String {
-    object(&[("session", &quoted(session)), ("timeout_ms", &timeout_ms)])
-}
-
-fn node_line(path: &str, data: Option<&[u8]>, acl: &[Acl], stat: &StoredStat) -> String {
-    object(&[
-        ("path", &quoted(path)),
-        ("data", &text(data)),
-        ("acl", &acl_line(acl)),
-        ("czxid", &quoted(stat.czxid)),
-        ("mzxid", &quoted(stat.mzxid)),
-        ("pzxid", &quoted(stat.pzxid)),
-        ("ctime", &{ stat.ctime }),
-        ("mtime", &{ stat.mtime }),
-        ("version", &stat.version),
-        ("children_created", &stat.cversion),
-        ("aversion", &stat.aversion),
-        ("owner", &quoted(SessionId(stat.ephemeral_owner))),
-    ])
-}
-
-fn txn_line(header: &TxnHeader, txn: &Txn) -> String {
-    object(&[
-        ("zxid", &quoted(header.zxid)),
-        ("time", &header.time_ms),
-        ("session", &quoted(header.session)),
-        ("cxid", &header.cxid),
-        ("txn", &txn_object(txn)),
-    ])
-}
-
-fn txn_object(txn: &Txn) -> String {
-    let kind = |name| Value::from(name);
-    match txn {
-        Txn::CreateSession { timeout_ms, .. } => {
-            object(&[("type", &kind("createSession")), ("timeout_ms", timeout_ms)])
-        }
-        Txn::CloseSession { paths } => object(&[
-            ("type", &kind("closeSession")),
-            ("deletes", &list(paths.iter().flatten().map(quoted))),
-        ]),
-        Txn::Error { code } => object(&[("type", &kind("error")), ("code", code)]),
-        Txn::Create(create) => object(&[
-            ("type", &kind("create")),
-            ("path", &quoted(&create.path)),
-            ("data", &text(create.data.as_deref())),
-            ("acl", &acl_line(&create.acl)),
-            ("ephemeral", &create.ephemeral),
-            ("parent_children_created", &create.parent_cversion),
-        ]),
-        Txn::Delete { path } => object(&[("type", &kind("delete")), ("path", &quoted(path))]),
-        Txn::DeleteContainer { path } => {
-            object(&[("type", &kind("deleteContainer")), ("path", &quoted(path))])
-        }
-        Txn::SetData {
-            path,
-            data,
-            version,
-        } => object(&[
-            ("type", &kind("setData")),
-            ("path", &quoted(path)),
-            ("data", &text(data.as_deref())),
-            ("version", version),
-        ]),
-        Txn::SetAcl { path, acl, version } => object(&[
-            ("type", &kind("setACL")),
-            ("path", &quoted(path)),
-            ("acl", &acl_line(acl)),
-            ("aversion", version),
-        ]),
-        Txn::Check { path, version } => object(&[
-            ("type", &kind("check")),
-            ("path", &quoted(path)),
-            ("version", version),
-        ]),
-        Txn::Multi(parts) => object(&[
-            ("type", &kind("multi")),
-            ("parts", &list(parts.iter().map(txn_object))),
-        ]),
-        Txn::Configuration(configuration) => object(&[
-            ("type", &kind("configuration")),
-            ("ensemble", &quoted(configuration.ensemble)),
-            ("members", &seats_list(&configuration.members)),
-            (
-                "outgoing",
-                &configuration
-                    .outgoing
-                    .as_ref()
-                    .map_or("null".into(), seats_list),
-            ),
-        ]),
-    }
-}
-
-fn seats_list(seats: &Seats) -> String {
-    list(seats.iter().map(|(id, seat)| {
-        object(&[
-            ("id", &id.0),
-            ("observer", &seat.observes),
-            (
-                "incarnation",
-                &seat.incarnation.map_or("null".into(), quoted),
-            ),
-            ("line", &seat.line.as_ref().map_or("null".into(), quoted)),
-        ])
-    }))
-}
-
-/// Converts node data to a JSON string, with `\xNN` escapes if it is not UTF-8.
-fn text(data: Option<&[u8]>) -> Value {
-    data.map_or(Value::Null, |data| match std::str::from_utf8(data) {
-        Ok(text) => text.into(),
-        Err(_) => data.escape_ascii().to_string().into(),
+    let session = session.to_string();
+    json(&Line::Session {
+        session,
+        timeout_ms,
     })
 }
 
-fn acl_line(acl: &[Acl]) -> String {
-    list(acl.iter().map(|acl| {
-        let (scheme, id, perms) = (&acl.id.scheme, &acl.id.id, letters(acl.perms));
-        quoted(format!("{scheme}:{id}:{perms}"))
-    }))
+fn node_line(path: &str, data: Option<&[u8]>, acl: &[Acl], stat: &StoredStat) -> String {
+    json(&Line::Node {
+        path,
+        data: data.map(text),
+        acl: entries(acl),
+        czxid: { stat.czxid }.to_string(),
+        mzxid: { stat.mzxid }.to_string(),
+        pzxid: { stat.pzxid }.to_string(),
+        ctime: stat.ctime,
+        mtime: stat.mtime,
+        version: stat.version,
+        children_created: stat.cversion,
+        aversion: stat.aversion,
+        owner: SessionId(stat.ephemeral_owner).to_string(),
+    })
+}
+
+fn txn_line(header: &TxnHeader, txn: &Txn) -> String {
+    json(&Line::Txn {
+        zxid: header.zxid.to_string(),
+        time: header.time_ms,
+        session: header.session.to_string(),
+        cxid: header.cxid,
+        txn: body(txn),
+    })
+}
+
+fn body(txn: &Txn) -> Body<'_> {
+    match *txn {
+        Txn::CreateSession { timeout_ms, .. } => Body::CreateSession { timeout_ms },
+        Txn::CloseSession { ref paths } => Body::CloseSession {
+            deletes: paths.iter().flatten().map(|path| &**path).collect(),
+        },
+        Txn::Error { code } => Body::Error { code },
+        Txn::Create(ref create) => Body::Create {
+            path: &create.path,
+            data: create.data.as_deref().map(text),
+            acl: entries(&create.acl),
+            ephemeral: create.ephemeral,
+            parent_children_created: create.parent_cversion,
+        },
+        Txn::Delete { ref path } => Body::Delete { path },
+        Txn::DeleteContainer { ref path } => Body::DeleteContainer { path },
+        Txn::SetData {
+            ref path,
+            ref data,
+            version,
+        } => Body::SetData {
+            path,
+            data: data.as_deref().map(text),
+            version,
+        },
+        Txn::SetAcl {
+            ref path,
+            ref acl,
+            version,
+        } => Body::SetAcl {
+            path,
+            acl: entries(acl),
+            aversion: version,
+        },
+        Txn::Check { ref path, version } => Body::Check { path, version },
+        Txn::Multi(ref parts) => Body::Multi {
+            parts: parts.iter().map(body).collect(),
+        },
+        Txn::Configuration(ref configuration) => Body::Configuration {
+            ensemble: configuration.ensemble.to_string(),
+            members: members(&configuration.members),
+            outgoing: configuration.outgoing.as_ref().map(members),
+        },
+    }
+}
+
+fn members(seats: &Seats) -> Vec<Member> {
+    let members = seats.iter().map(|(id, seat)| Member {
+        id: id.0,
+        observer: seat.observes,
+        incarnation: seat.incarnation.as_ref().map(ToString::to_string),
+        line: seat.line.as_ref().map(ToString::to_string),
+    });
+    members.collect()
+}
+
+/// Converts node data to a string, with `\xNN` escapes if it is not UTF-8.
+fn text(data: &[u8]) -> String {
+    std::str::from_utf8(data).map_or_else(|_| data.escape_ascii().to_string(), str::to_owned)
+}
+
+fn entries(acl: &[Acl]) -> Vec<String> {
+    let entry = |acl: &Acl| format!("{}:{}:{}", acl.id.scheme, acl.id.id, letters(acl.perms));
+    acl.iter().map(entry).collect()
 }
 
 /// Formats permissions as `zkCli.sh` does.
@@ -202,4 +257,19 @@ fn letters(perms: i32) -> String {
     let all = [(4, 'c'), (8, 'd'), (1, 'r'), (2, 'w'), (16, 'a')];
     let held = all.iter().filter(|(bit, _)| perms & bit != 0);
     held.map(|(_, letter)| letter).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_keep_their_names_and_order() {
+        let (path, acl, version) = ("/a".into(), Acl::open(), 2);
+        let multi = Txn::Multi(vec![Txn::SetAcl { path, acl, version }]);
+        assert_eq!(
+            serde_json::to_string(&body(&multi)).unwrap(),
+            r#"{"type":"multi","parts":[{"type":"setACL","path":"/a","acl":["world:anyone:cdrwa"],"aversion":2}]}"#
+        );
+    }
 }
