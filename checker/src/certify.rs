@@ -19,8 +19,8 @@
 
 use crate::certificate::{Effect, Step};
 use crate::history::{
-    Answer, Body, ErrorCode, History, Op, Record, ServerDeletion, SessionEvent, Start, Stat,
-    SubAnswer, SyncPromise, Value,
+    Body, ErrorCode, History, Op, Record, Reply, ServerDeletion, SessionEvent, Start, Stat,
+    SubReply, SyncPromise, Value,
 };
 use rustc_hash::FxHashMap;
 use std::collections::BTreeSet;
@@ -116,19 +116,19 @@ struct Invocation<'h> {
     call: u64,
     op: &'h Op,
     /// The time, zxid and result of the reply.
-    answer: Option<(u64, i64, &'h SubAnswer)>,
+    reply: Option<(u64, i64, &'h SubReply)>,
     /// When the session sent the last sync that completed before this request; 0 if there is none.
     synced: u64,
 }
 
 impl Invocation<'_> {
     fn zxid(&self) -> i64 {
-        self.answer.map_or(0, |(_, zxid, _)| zxid)
+        self.reply.map_or(0, |(_, zxid, _)| zxid)
     }
 
     /// True if the response depends on the tree.
     fn depends_on_tree(&self) -> bool {
-        let Some((_, zxid, result)) = self.answer else {
+        let Some((_, zxid, result)) = self.reply else {
             return false;
         };
         let decided = result.as_ref().err().is_none_or(is_decided_by_tree);
@@ -180,14 +180,14 @@ fn requests(history: &History) -> Vec<Invocation<'_>> {
                     },
                     call: record.time,
                     op,
-                    answer: None,
+                    reply: None,
                     synced: 0,
                 });
             }
             Body::Return { xid, zxid, result } => {
                 let Some(number) = close(*xid) else { continue };
                 let asked = &mut asked[number];
-                asked.answer = Some((record.time, *zxid, result));
+                asked.reply = Some((record.time, *zxid, result));
                 let sync = syncs.entry(asked.session).or_default();
                 if sync.0 < number {
                     asked.synced = sync.1;
@@ -310,7 +310,7 @@ impl Check {
             demand(follows, "W2", record, why)?;
             session.written = number + 1;
         }
-        if let Some((ret, named, _)) = asked.answer {
+        if let Some((ret, named, _)) = asked.reply {
             demand(
                 named == zxid,
                 "form",
@@ -333,7 +333,7 @@ impl Check {
             )?;
         }
         self.begun = self.begun.max(asked.call);
-        let Some((.., result)) = asked.answer else {
+        let Some((.., result)) = asked.reply else {
             // An indeterminate write may have failed without effect.
             let _ = self.tree.attempt(asked.op, asked.session, zxid);
             return Ok(());
@@ -341,13 +341,13 @@ impl Check {
         if close && result.is_ok() {
             session.ended = true;
         }
-        let gives = self.tree.answers(asked.op, (asked.session, zxid), result);
+        let gives = self.tree.replies(asked.op, (asked.session, zxid), result);
         demand(gives, "W3", record, "the model responds differently")
     }
 
     fn read(&mut self, asked: &Invocation<'_>, number: usize) -> Result<(), Rejection> {
         let record = asked.invoke;
-        let (ret, zxid, result) = asked.answer.unwrap_or((0, 0, &Ok(Answer::Done)));
+        let (ret, zxid, result) = asked.reply.unwrap_or((0, 0, &Ok(Reply::Done)));
         let why = "the read completed before a write that it saw was invoked";
         let begun = ret.saturating_add(self.error) >= self.begun;
         demand(begun, "R3", record, why)?;
@@ -361,7 +361,7 @@ impl Check {
             self.synced = self.synced.max((asked.synced, record));
         }
         self.tree.undo.clear();
-        let gives = self.tree.answers(asked.op, (asked.session, zxid), result);
+        let gives = self.tree.replies(asked.op, (asked.session, zxid), result);
         demand(gives, "R1", record, "the model responds differently")
     }
 }
@@ -601,14 +601,14 @@ impl Tree {
 
     /// Applies a completed request. Returns false if the model responds differently. ACLs are not
     /// checked.
-    fn answers(&mut self, op: &Op, by: (i64, i64), result: &SubAnswer) -> bool {
+    fn replies(&mut self, op: &Op, by: (i64, i64), result: &SubReply) -> bool {
         match (op, result) {
             (_, Err(ErrorCode::NO_AUTH)) => true,
             (Op::Delete { .. }, Err(ErrorCode::NOT_EMPTY)) if self.miscounts => true,
-            (Op::Multi { ops }, Ok(Answer::Multi(results))) => self.multi(ops, by, results),
+            (Op::Multi { ops }, Ok(Reply::Multi(results))) => self.multi(ops, by, results),
             (Op::Multi { .. }, Err(code)) => self.attempt(op, by.0, by.1) == Err(*code),
             (op, result) => match (self.execute(op, by), result) {
-                (Ok(path), Ok(answer)) => self.shows(&path, answer),
+                (Ok(path), Ok(reply)) => self.shows(&path, reply),
                 // A part of a failed multi, before the one that failed.
                 (Ok(_), Err(reported)) => *reported == ErrorCode::OK,
                 (Err(code), reported) => *reported == Err(code),
@@ -616,14 +616,14 @@ impl Tree {
         }
     }
 
-    fn multi(&mut self, ops: &[Op], by: (i64, i64), results: &[SubAnswer]) -> bool {
-        let is_done = |result: &SubAnswer| matches!(result, Ok(_) | Err(ErrorCode::OK));
+    fn multi(&mut self, ops: &[Op], by: (i64, i64), results: &[SubReply]) -> bool {
+        let is_done = |result: &SubReply| matches!(result, Ok(_) | Err(ErrorCode::OK));
         let Some(failed) = results.iter().position(|result| !is_done(result)) else {
             let mut parts = ops.iter().zip(results);
             return ops.len() == results.len()
-                && parts.all(|(op, result)| result.is_ok() && self.answers(op, by, result));
+                && parts.all(|(op, result)| result.is_ok() && self.replies(op, by, result));
         };
-        let fits = |(part, result): (usize, &SubAnswer)| match part.cmp(&failed) {
+        let fits = |(part, result): (usize, &SubReply)| match part.cmp(&failed) {
             std::cmp::Ordering::Less => *result == Err(ErrorCode::OK),
             std::cmp::Ordering::Equal => true,
             std::cmp::Ordering::Greater => *result == Err(ErrorCode::RUNTIME_INCONSISTENCY),
@@ -633,29 +633,29 @@ impl Tree {
             && results.iter().enumerate().all(fits)
             && parts.all(|(op, result)| match result {
                 Err(code) if *code != ErrorCode::OK && !is_decided_by_tree(code) => true,
-                result => self.answers(op, by, result),
+                result => self.replies(op, by, result),
             });
         self.undo_write();
         gives
     }
 
     /// True if the response agrees with the current node.
-    fn shows(&mut self, path: &str, answer: &Answer) -> bool {
-        match answer {
-            Answer::Done => true,
-            Answer::Path(made) => **made == *path,
-            Answer::Created { path: made, stat } => **made == *path && self.has_stat(path, stat),
-            Answer::Stat(stat) | Answer::Acl { stat, .. } => self.has_stat(path, stat),
-            Answer::Data { data, stat } => {
+    fn shows(&mut self, path: &str, reply: &Reply) -> bool {
+        match reply {
+            Reply::Done => true,
+            Reply::Path(made) => **made == *path,
+            Reply::Created { path: made, stat } => **made == *path && self.has_stat(path, stat),
+            Reply::Stat(stat) | Reply::Acl { stat, .. } => self.has_stat(path, stat),
+            Reply::Data { data, stat } => {
                 let same = |node: &Node| node.data == *data;
                 let same = is_written_by_servers(path) || self.nodes.get(path).is_some_and(same);
                 same && self.has_stat(path, stat)
             }
-            Answer::Names(names) => self.has_names(path, names),
-            Answer::NamesStat { names, stat } => {
+            Reply::Names(names) => self.has_names(path, names),
+            Reply::NamesStat { names, stat } => {
                 self.has_names(path, names) && self.has_stat(path, stat)
             }
-            Answer::Multi(_) => false,
+            Reply::Multi(_) => false,
         }
     }
 

@@ -17,7 +17,7 @@
 //! | P18 | one zxid has one state of a node |
 //! | P19 | every recorded write has its own zxid, which is not the first of an epoch |
 
-use crate::history::{Answer, ErrorCode, Op, Path, Stat, SubAnswer, Value};
+use crate::history::{ErrorCode, Op, Path, Reply, Stat, SubReply, Value};
 use crate::replay::prepared_history::{PreparedHistory, Request, RequestIndex, Role};
 use crate::verdict::{Property, Violation};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -90,37 +90,37 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
         noted.map_err(|wrong| world.violation(number, wrong))?;
     }
     for &(number, request) in &placed {
-        let looked = world.check_answer(number, request);
+        let looked = world.check_reply(number, request);
         looked.map_err(|wrong| world.violation(number, wrong))?;
     }
     Ok(())
 }
 
 /// An operation and its response.
-type Part<'h> = (&'h Op, &'h SubAnswer);
+type Part<'h> = (&'h Op, &'h SubReply);
 
 fn parts<'h>(request: &Request<'h>) -> Vec<Part<'h>> {
-    match (request.op, request.answer) {
-        (Op::Multi { ops }, Some(Ok(Answer::Multi(results)))) => {
+    match (request.op, request.reply) {
+        (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) => {
             let done = results.iter().all(Result::is_ok);
             ops.iter().zip(results).filter(|_| done).collect()
         }
-        (op, Some(answer)) => vec![(op, answer)],
+        (op, Some(reply)) => vec![(op, reply)],
         (_, None) => Vec::new(),
     }
 }
 
 fn subject<'h>((op, result): Part<'h>) -> Option<&'h str> {
     match result {
-        Ok(Answer::Path(path) | Answer::Created { path, .. }) => Some(path),
+        Ok(Reply::Path(path) | Reply::Created { path, .. }) => Some(path),
         Ok(_) | Err(_) => op.path().map(|path| &**path),
     }
 }
 
 /// The mzxid in the response to a write.
-fn written_at(result: &SubAnswer) -> Option<i64> {
+fn written_at(result: &SubReply) -> Option<i64> {
     match result {
-        Ok(Answer::Created { stat, .. } | Answer::Stat(stat)) => Some(stat.mzxid),
+        Ok(Reply::Created { stat, .. } | Reply::Stat(stat)) => Some(stat.mzxid),
         Ok(_) | Err(_) => None,
     }
 }
@@ -131,8 +131,8 @@ fn parent(path: &str) -> Option<&str> {
 }
 
 /// True if all parts succeeded, or one failed, those before it have 0 and those after it -2.
-fn is_whole(results: &[SubAnswer], parts: usize) -> bool {
-    let ok = |result: &SubAnswer| matches!(result, Err(ErrorCode::OK));
+fn is_whole(results: &[SubReply], parts: usize) -> bool {
+    let ok = |result: &SubReply| matches!(result, Err(ErrorCode::OK));
     let failed = results
         .iter()
         .position(|result| !ok(result))
@@ -168,7 +168,7 @@ impl<'h> Partial<'_, 'h> {
             );
             return Err((Property::ZxidSanity, None, reason));
         }
-        if let (Op::Multi { ops }, Some(Ok(Answer::Multi(results)))) = (request.op, request.answer)
+        if let (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) = (request.op, request.reply)
             && !is_whole(results, ops.len())
         {
             let reason = "a multi was partially applied".to_string();
@@ -182,7 +182,7 @@ impl<'h> Partial<'_, 'h> {
                 format!("session {session:#x} was closed at {close:#x} and wrote at {zxid:#x}");
             return Err((Property::EphemeralsEnd, Some(by), reason));
         }
-        if close_op && session != 0 && matches!(request.answer, Some(Ok(_))) {
+        if close_op && session != 0 && matches!(request.reply, Some(Ok(_))) {
             self.closed.insert(session, (zxid, number));
         }
         let mut wrote = FxHashSet::default();
@@ -196,7 +196,7 @@ impl<'h> Partial<'_, 'h> {
                 Op::Set { version, .. } => {
                     wrote.insert(path);
                     self.sets.entry(path).or_default().push(zxid);
-                    if let (Ok(Answer::Stat(stat)), true) = (part.1, *version != -1)
+                    if let (Ok(Reply::Stat(stat)), true) = (part.1, *version != -1)
                         && stat.version != version.wrapping_add(1)
                         && (*version, stat.version) != (-2, 0)
                     {
@@ -219,7 +219,7 @@ impl<'h> Partial<'_, 'h> {
                 return Err((Property::StatArithmetic, None, reason));
             }
             let set_later = |op: &Op| matches!(op, Op::Set { path: set, .. } if **set == *path);
-            if let (Op::Create { data, .. }, Ok(Answer::Path(_))) = part
+            if let (Op::Create { data, .. }, Ok(Reply::Path(_))) = part
                 && !parts.iter().any(|(op, _)| set_later(op))
             {
                 self.bytes.insert((path, zxid), (data.as_ref(), number));
@@ -235,12 +235,12 @@ impl<'h> Partial<'_, 'h> {
     }
 
     /// Checks the response to a request, in the order of zxids.
-    fn check_answer(&mut self, number: RequestIndex, request: &Request<'h>) -> Result<(), Finding> {
+    fn check_reply(&mut self, number: RequestIndex, request: &Request<'h>) -> Result<(), Finding> {
         let zxid = request.zxid;
         if let (
             Op::Children { path, .. },
-            Some(Ok(Answer::Names(names) | Answer::NamesStat { names, .. })),
-        ) = (request.op, request.answer)
+            Some(Ok(Reply::Names(names) | Reply::NamesStat { names, .. })),
+        ) = (request.op, request.reply)
         {
             let names = names.iter().map(|name: &Path| &**name).collect();
             self.listed.insert(path, (zxid, number, names));
@@ -406,17 +406,17 @@ fn nodes_shown_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
         let reported = match part {
             (Op::Delete { .. }, Ok(_)) => reported(None, None),
             (Op::Create { .. }, Err(_)) => None,
-            (Op::Create { .. }, Ok(Answer::Path(_))) => {
+            (Op::Create { .. }, Ok(Reply::Path(_))) => {
                 made.push(path);
                 None
             }
             (_, Err(ErrorCode::NO_NODE)) => reported(None, None),
-            (Op::Create { data, .. }, Ok(Answer::Created { stat, .. }))
-            | (Op::Set { data, .. }, Ok(Answer::Stat(stat))) => there(stat, Some(data.as_ref())),
-            (_, Ok(Answer::Data { data, stat })) => there(stat, Some(data.as_ref())),
+            (Op::Create { data, .. }, Ok(Reply::Created { stat, .. }))
+            | (Op::Set { data, .. }, Ok(Reply::Stat(stat))) => there(stat, Some(data.as_ref())),
+            (_, Ok(Reply::Data { data, stat })) => there(stat, Some(data.as_ref())),
             (
                 _,
-                Ok(Answer::Stat(stat) | Answer::Acl { stat, .. } | Answer::NamesStat { stat, .. }),
+                Ok(Reply::Stat(stat) | Reply::Acl { stat, .. } | Reply::NamesStat { stat, .. }),
             ) => there(stat, None),
             (_, _) => None,
         };

@@ -131,7 +131,7 @@ pub struct Summary {
     pub transactions: usize,
     pub reads: usize,
     /// Writes without a reply.
-    pub unanswered: usize,
+    pub indeterminate: usize,
     /// Writes without a reply, and session ends, that took effect.
     pub resolved: usize,
     pub notifications: usize,
@@ -182,7 +182,7 @@ impl Verdict {
 impl std::fmt::Display for Summary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (writes, reads, sessions) = (self.transactions, self.reads, self.sessions);
-        match (self.world, self.unanswered, self.resolved) {
+        match (self.world, self.indeterminate, self.resolved) {
             (World::Open, ..) => write!(
                 f,
                 "unrecorded clients may also have written; no contradiction in {writes} transactions, {reads} reads and {} notifications of {sessions} sessions",
@@ -192,9 +192,9 @@ impl std::fmt::Display for Summary {
                 f,
                 "{writes} transactions and {reads} reads of {sessions} sessions in one order"
             ),
-            (World::Closed, unanswered, resolved) => write!(
+            (World::Closed, indeterminate, resolved) => write!(
                 f,
-                "{writes} transactions and {reads} reads of {sessions} sessions in one order; {unanswered} indeterminate writes; {resolved} of them, or of unseen session ends, took effect"
+                "{writes} transactions and {reads} reads of {sessions} sessions in one order; {indeterminate} indeterminate writes; {resolved} of them, or of unseen session ends, took effect"
             ),
         }?;
         for bug in &self.known_bugs {

@@ -10,7 +10,7 @@
 # multiple of zkcheck's.
 #
 # VERSION selects the Porcupine version, SECONDS_MAX sets its timeout (default 600), and GENERATE
-# passes further arguments to the example `generate` (broken, unanswered=20).
+# passes further arguments to the example `generate` (broken, indeterminate=20).
 #
 # Exit code: 0 if the verdicts agree, 1 if they conflict, and 2 if a dependency is missing.
 set -euo pipefail

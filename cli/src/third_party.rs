@@ -179,7 +179,7 @@ fn reduce<M: Model>(
         summary: summary(kept.len(), all, "operations", reducer.checks, spent),
         minimal: spent.is_none(),
         start: None,
-        story: kept
+        effects: kept
             .iter()
             .map(|&index| effect(input, index as usize))
             .collect(),
@@ -215,7 +215,7 @@ fn writer(input: &ModelHistory<Keyed<Register>>, reader: usize) -> Option<usize>
 fn effect<M: Model>(input: &ModelHistory<M>, index: usize) -> Effect {
     let operation = &input.history[index];
     Effect {
-        kind: operation.ret.map_or(Kind::Unanswered, |_| Kind::Ok),
+        kind: operation.ret.map_or(Kind::Indeterminate, |_| Kind::Ok),
         process: operation.client,
         session: 0,
         server: None,
@@ -227,7 +227,7 @@ fn effect<M: Model>(input: &ModelHistory<M>, index: usize) -> Effect {
                 .model
                 .describe_operation(&operation.op, operation.outcome.as_ref()),
         ),
-        answer: String::new(),
+        reply: String::new(),
         records: Vec::new(),
         line: Some(input.lines[index]),
     }

@@ -337,12 +337,12 @@ async fn main() {
         let session = draw.0.random_range(0..SESSIONS);
         let request = draw.next();
         earlier.push(format!("{session}: {request:?}"));
-        let answers = [
+        let responses = [
             servers[0].ask(session, request.clone()).await,
             servers[1].ask(session, request).await,
         ];
-        let mut differs = answers[0] != answers[1];
-        let mut shown = answers.to_vec();
+        let mut differs = responses[0] != responses[1];
+        let mut shown = responses.to_vec();
         if !differs && step % ROUND == 0 {
             let [one, other] = &mut servers;
             shown = vec![one.events().await, other.events().await];

@@ -161,7 +161,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
             }
             Output::Lost { id, .. } => self.complete(id, Err(ClientError::ConnectionLoss)),
             Output::Rejected { id, error } => self.complete(id, Err(error)),
-            Output::AuthAnswered { id, error } => {
+            Output::AuthReply { id, error } => {
                 if let Some(Waiter::Auth(reply)) = id.and_then(|id| self.waiters.remove(&id)) {
                     // The caller may have stopped waiting.
                     let _ = reply.send(error.map_or(Ok(()), |e| Err(ClientError::Server(e))));
@@ -169,7 +169,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
             }
             Output::Event(event) => self.shared.push_event(event),
             Output::State(state) => self.shared.set_state(state),
-            Output::SetWatchesAnswered { .. } | Output::PingAnswered { .. } => {}
+            Output::SetWatchesReply { .. } | Output::PingReply { .. } => {}
         }
     }
 

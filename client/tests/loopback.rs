@@ -36,18 +36,18 @@ async fn connection(mut stream: TcpStream) {
     loop {
         while let Some(frame) = frame_decoder.next_frame().expect("a length") {
             zxid += 1;
-            let answers = if !greeted {
+            let responses = if !greeted {
                 vec![greeting(&frame)]
             } else {
-                match answers(&frame, zxid) {
-                    Some(answers) => answers,
+                match responses(&frame, zxid) {
+                    Some(responses) => responses,
                     None => return,
                 }
             };
             greeted = true;
-            for answer in answers {
-                let length = (answer.len() as u32).to_be_bytes();
-                let whole = [&length[..], &answer].concat();
+            for response in responses {
+                let length = (response.len() as u32).to_be_bytes();
+                let whole = [&length[..], &response].concat();
                 // In two writes, so that the client gets an incomplete frame first.
                 let (first, second) = whole.split_at(3);
                 stream.write_all(first).await.expect("write");
@@ -77,7 +77,7 @@ fn greeting(frame: &[u8]) -> Bytes {
 }
 
 /// The frames to send in response to a request; `None` closes the connection.
-fn answers(frame: &[u8], zxid: u64) -> Option<Vec<Bytes>> {
+fn responses(frame: &[u8], zxid: u64) -> Option<Vec<Bytes>> {
     let (header, body) = RequestHeader::split(frame).expect("a header");
     let stat = Stat::default();
     let response = match Request::decode(header.op, body).expect("a request") {
@@ -116,9 +116,9 @@ impl Tap for OutputLog {
             Output::Reply { .. } => "reply",
             Output::Lost { .. } => "lost",
             Output::Rejected { .. } => "rejected",
-            Output::AuthAnswered { .. } => "auth",
-            Output::SetWatchesAnswered { .. } => "watches",
-            Output::PingAnswered { .. } => "pong",
+            Output::AuthReply { .. } => "auth",
+            Output::SetWatchesReply { .. } => "watches",
+            Output::PingReply { .. } => "pong",
             Output::Event(_) => "event",
             Output::State(_) => "state",
         });

@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 37] = [
+const INVARIANTS: [(&str, &str, &str); 38] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -27,7 +27,7 @@ const INVARIANTS: [(&str, &str, &str); 37] = [
     ("CopyIsolation", "a restored copy with its own zoo.cfg and the original never dial each other, and a server that inherits an address of another deployment does not join it", "addresses from the log that override those of zoo.cfg"),
     ("NoFalseDuplicate", "a server is rejected as a duplicate only if a second process of its deployment has its id", "a server of another deployment that was trusted because it responded at a member's old address"),
     ("ReconfigReply", "every reconfig request gets its own reply, which says whether it took effect", "a request that was resent, or a reply matched to another write"),
-    ("ExplainedDamage", "a server reports corruption only after a fault has corrupted its disk", "a failed fsync that was ignored, or a directory entry that was not synced"),
+    ("ExplainedCorruption", "a server reports corruption only after a fault has corrupted its disk", "a failed fsync that was ignored, or a directory entry that was not synced"),
     ("TreeDigest", "all trees and session tables are equal after the same zxid", "a transaction whose result depends on the server, or an incomplete snapshot"),
     ("MonotonicEpochs", "the epochs on a disk never decrease", "an epoch that was not written"),
     ("Protocol", "no server or client receives a message or response that the protocol does not allow in its current state", "a message sent twice, too early, or to the wrong role; a response sent without validation"),
@@ -50,6 +50,11 @@ const INVARIANTS: [(&str, &str, &str); 37] = [
 /// Returns what the property requires and, if known, the usual cause of a violation. Returns `None`
 /// for an unknown name, such as one from another version.
 pub fn meaning(property: &str) -> Option<Meaning> {
+    let property = match property {
+        // The name in older run directories.
+        "ExplainedDamage" => "ExplainedCorruption",
+        current => current,
+    };
     let code = property.split(' ').next();
     let known = Property::ALL
         .iter()

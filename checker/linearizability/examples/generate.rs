@@ -1,7 +1,7 @@
 //! Prints a random register history as tab-separated lines, for benchmarks:
 //!
 //! ```sh
-//! cargo run --release --example generate -- operations=100000 values=distinct unanswered=20
+//! cargo run --release --example generate -- operations=100000 values=distinct indeterminate=20
 //! ```
 //!
 //! Further settings are `clients=5`, `seed=1`, `cas=10` (percent), `broken` and `stale`.
@@ -21,7 +21,7 @@ fn main() -> ExitCode {
             ("clients", _, Ok(number)) => settings.clients = number.max(1),
             ("operations", _, Ok(number)) => settings.operations = number,
             ("seed", _, Ok(number)) => settings.seed = number.into(),
-            ("unanswered", _, Ok(number)) => settings.indeterminate = number,
+            ("indeterminate", _, Ok(number)) => settings.indeterminate = number,
             ("cas", _, Ok(number)) => settings.cas_percent = number.min(50),
             ("values", "few", _) => settings.values = Values::Few,
             ("values", "distinct", _) => settings.values = Values::Distinct,

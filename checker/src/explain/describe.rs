@@ -5,7 +5,7 @@
 //! to find the record.
 
 use crate::history::{
-    Acl, Answer, Body, ErrorCode, Op, Record, ServerDeletion, SessionEvent, StartNode, Stat,
+    Acl, Body, ErrorCode, Op, Record, Reply, ServerDeletion, SessionEvent, StartNode, Stat,
 };
 
 /// Maximum number of characters shown of a path.
@@ -111,29 +111,29 @@ pub fn op(op: &Op) -> String {
 }
 
 /// Describes the outcome of a request.
-pub fn outcome(result: &Result<Answer, ErrorCode>) -> String {
+pub fn outcome(result: &Result<Reply, ErrorCode>) -> String {
     match result {
-        Ok(answer) => self::answer(answer),
+        Ok(reply) => self::reply(reply),
         Err(code) => code.to_string(),
     }
 }
 
 /// Describes a response: `"x", version 3, mzxid 0x5, …`.
-pub fn answer(answer: &Answer) -> String {
-    match answer {
-        Answer::Done => "done".into(),
-        Answer::Path(path) => format!("created {}", self::path(path)),
-        Answer::Created { path, stat } => {
+pub fn reply(reply: &Reply) -> String {
+    match reply {
+        Reply::Done => "done".into(),
+        Reply::Path(path) => format!("created {}", self::path(path)),
+        Reply::Created { path, stat } => {
             format!("created {}: {}", self::path(path), self::stat(stat))
         }
-        Answer::Stat(stat) => self::stat(stat),
-        Answer::Data { data, stat } => format!("{}, {}", value(data), self::stat(stat)),
-        Answer::Names(names) => self::names(names),
-        Answer::NamesStat { names, stat } => {
+        Reply::Stat(stat) => self::stat(stat),
+        Reply::Data { data, stat } => format!("{}, {}", value(data), self::stat(stat)),
+        Reply::Names(names) => self::names(names),
+        Reply::NamesStat { names, stat } => {
             format!("{}; {}", self::names(names), self::stat(stat))
         }
-        Answer::Acl { acl, stat } => format!("{}; {}", self::acl(acl), self::stat(stat)),
-        Answer::Multi(parts) => format!("[{}]", list(parts, "; ", outcome)),
+        Reply::Acl { acl, stat } => format!("{}; {}", self::acl(acl), self::stat(stat)),
+        Reply::Multi(parts) => format!("[{}]", list(parts, "; ", outcome)),
     }
 }
 

@@ -14,7 +14,8 @@ pub enum Kind {
     /// A request that failed with an error.
     Failed,
     /// A request without a reply.
-    Unanswered,
+    #[serde(rename = "unanswered")]
+    Indeterminate,
     /// A notification.
     Notified,
     /// A session or connection event, or a completed ping.
@@ -40,7 +41,8 @@ pub struct Effect {
     /// `set /a to "x", expecting version 3`
     pub what: String,
     /// `version 4, czxid …`; empty for notifications and events.
-    pub answer: String,
+    #[serde(rename = "answer")]
+    pub reply: String,
     /// Its records, counted from 1.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub records: Vec<usize>,
@@ -63,8 +65,8 @@ fn session_text<S: Serializer>(session: &i64, serializer: S) -> Result<S::Ok, S:
 impl Effect {
     pub(super) fn of(history: &History, unit: &Unit) -> Effect {
         let record = &history.records[unit.first as usize];
-        let answer = unit.second.map(|second| &history.records[second as usize]);
-        let (kind, what, reported) = match (&record.body, answer.map(|answer| &answer.body)) {
+        let reply = unit.second.map(|second| &history.records[second as usize]);
+        let (kind, what, reported) = match (&record.body, reply.map(|reply| &reply.body)) {
             (Body::Invoke { op, .. }, Some(Body::Return { result, .. })) => {
                 let kind = if result.is_ok() {
                     Kind::Ok
@@ -73,9 +75,9 @@ impl Effect {
                 };
                 (kind, describe::op(op), describe::outcome(result))
             }
-            (Body::Invoke { op, .. }, answer) => {
-                let reported = answer.map_or("no response", |_| "abandoned, outcome unknown");
-                (Kind::Unanswered, describe::op(op), reported.into())
+            (Body::Invoke { op, .. }, reply) => {
+                let reported = reply.map_or("no response", |_| "abandoned, outcome unknown");
+                (Kind::Indeterminate, describe::op(op), reported.into())
             }
             (body @ Body::Notify { .. }, _) => {
                 (Kind::Notified, describe::body(body), String::new())
@@ -86,12 +88,12 @@ impl Effect {
             kind,
             process: record.process,
             session: unit.session,
-            server: answer.and_then(|answer| answer.server).or(record.server),
+            server: reply.and_then(|reply| reply.server).or(record.server),
             from: record.time,
-            until: answer.map(|answer| answer.time),
+            until: reply.map(|reply| reply.time),
             zxid: unit.zxid,
             what,
-            answer: reported,
+            reply: reported,
             records: unit.records().map(|record| record as usize + 1).collect(),
             line: None,
         }
@@ -148,9 +150,9 @@ impl Effect {
 
     /// `get /a → "1", version 0`
     pub fn summary(&self) -> String {
-        match self.answer.as_str() {
+        match self.reply.as_str() {
             "" => self.what.clone(),
-            answer => format!("{} → {answer}", self.what),
+            reply => format!("{} → {reply}", self.what),
         }
     }
 }

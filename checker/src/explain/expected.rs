@@ -2,7 +2,7 @@
 
 use super::describe;
 use super::effect::Unit;
-use crate::history::{Answer, Body, ErrorCode, History, Op, StartNode};
+use crate::history::{Body, ErrorCode, History, Op, Reply, StartNode};
 use crate::replay::{Options, end_state_of};
 use crate::verdict::{Property, Violation};
 
@@ -42,7 +42,7 @@ pub fn expected(
     if !is_read || *zxid <= 0 || history.records.len() > RECORDS_MAX {
         return String::new();
     }
-    let right = tree_at(history, options, units, *zxid).and_then(|nodes| answer_of(op, &nodes));
+    let right = tree_at(history, options, units, *zxid).and_then(|nodes| reply_of(op, &nodes));
     let right = right.map_or(String::new(), |right| describe::outcome(&right));
     if right == describe::outcome(result) {
         String::new()
@@ -78,7 +78,7 @@ fn tree_at(
 }
 
 /// Computes the response to a read of `nodes`, which are sorted by path.
-fn answer_of(op: &Op, nodes: &[StartNode]) -> Option<Result<Answer, ErrorCode>> {
+fn reply_of(op: &Op, nodes: &[StartNode]) -> Option<Result<Reply, ErrorCode>> {
     let path = op.path()?;
     let Ok(at) = nodes.binary_search_by(|node| node.path.cmp(path)) else {
         return Some(Err(ErrorCode::NO_NODE));
@@ -91,10 +91,10 @@ fn answer_of(op: &Op, nodes: &[StartNode]) -> Option<Result<Answer, ErrorCode>> 
     };
     let names = || nodes.iter().filter_map(child_of).collect();
     match op {
-        Op::Exists { .. } => Some(Ok(Answer::Stat(stat))),
-        Op::Get { .. } => Some(Ok(Answer::Data { data, stat })),
-        Op::Children { stat: false, .. } => Some(Ok(Answer::Names(names()))),
-        Op::Children { stat: true, .. } => Some(Ok(Answer::NamesStat {
+        Op::Exists { .. } => Some(Ok(Reply::Stat(stat))),
+        Op::Get { .. } => Some(Ok(Reply::Data { data, stat })),
+        Op::Children { stat: false, .. } => Some(Ok(Reply::Names(names()))),
+        Op::Children { stat: true, .. } => Some(Ok(Reply::NamesStat {
             names: names(),
             stat,
         })),

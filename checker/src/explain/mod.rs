@@ -76,7 +76,8 @@ pub struct Reduced {
     pub minimal: bool,
     /// The zxid and nodes of the start state; None for a new ensemble.
     pub start: Option<(i64, Vec<String>)>,
-    pub story: Vec<Effect>,
+    #[serde(rename = "story")]
+    pub effects: Vec<Effect>,
     /// The reduced history, in the format of the original.
     #[serde(skip)]
     pub file: Vec<u8>,
@@ -164,7 +165,7 @@ fn reduced(reduction: &Reduction, all: usize) -> Reduced {
                 Some((*zxid, nodes.iter().map(describe::node).collect()))
             }
         },
-        story: units.iter().map(|unit| Effect::of(history, unit)).collect(),
+        effects: units.iter().map(|unit| Effect::of(history, unit)).collect(),
         file,
     }
 }
@@ -198,8 +199,8 @@ impl fmt::Display for Explanation {
         {
             let title = if index == 0 { "evidence" } else { "" };
             write!(f, "\n  {title:<9} {}: {}", effect.who(), effect.what)?;
-            if !effect.answer.is_empty() {
-                write!(f, "\n            → {}", effect.answer)?;
+            if !effect.reply.is_empty() {
+                write!(f, "\n            → {}", effect.reply)?;
             }
             write!(f, "\n              {} ({})", effect.when(), effect.place())?;
             if !role.is_empty() {
@@ -230,10 +231,10 @@ impl fmt::Display for Explanation {
                 write!(f, "\n      {node}")?;
             }
         }
-        for effect in reduced.story.iter().take(EFFECTS_MAX) {
+        for effect in reduced.effects.iter().take(EFFECTS_MAX) {
             write!(f, "\n    {}", effect.line())?;
         }
-        match reduced.story.len().saturating_sub(EFFECTS_MAX) {
+        match reduced.effects.len().saturating_sub(EFFECTS_MAX) {
             0 => Ok(()),
             more => write!(f, "\n    and {more} more"),
         }

@@ -3,7 +3,7 @@
 use super::op::server_deletion;
 use super::read::Entry;
 use super::{
-    Acl, Answer, Body, ErrorCode, EventType, Identity, Op, Path, Record, SessionEvent, Stat, Txn,
+    Acl, Body, ErrorCode, EventType, Identity, Op, Path, Record, Reply, SessionEvent, Stat, Txn,
     TxnKind, Value, WatchKind, WatchMode,
 };
 use serde::Deserialize;
@@ -45,8 +45,8 @@ pub struct Line<'a> {
     zxid: Option<i64>,
     #[serde(borrow)]
     f: Option<Text<'a>>,
-    #[serde(borrow)]
-    answer: Option<Text<'a>>,
+    #[serde(borrow, rename = "answer")]
+    reply: Option<Text<'a>>,
     #[serde(borrow)]
     error: Option<Text<'a>>,
     #[serde(borrow)]
@@ -138,7 +138,7 @@ impl Line<'_> {
             "ok" => Body::Return {
                 xid: need(self.xid, "xid")?,
                 zxid: need(self.zxid, "zxid")?,
-                result: Ok(self.answer()?),
+                result: Ok(self.reply()?),
             },
             "fail" => Body::Return {
                 xid: need(self.xid, "xid")?,
@@ -257,37 +257,37 @@ impl Line<'_> {
         }
     }
 
-    fn answer(&mut self) -> Result<Answer, Fault> {
+    fn reply(&mut self) -> Result<Reply, Fault> {
         let stat = self.stat;
         let stat = || need(stat, "stat");
-        Ok(match &*need(self.answer.take(), "answer")? {
-            "done" => Answer::Done,
-            "path" => Answer::Path(need(self.path.take(), "path")?),
-            "created" => Answer::Created {
+        Ok(match &*need(self.reply.take(), "answer")? {
+            "done" => Reply::Done,
+            "path" => Reply::Path(need(self.path.take(), "path")?),
+            "created" => Reply::Created {
                 path: need(self.path.take(), "path")?,
                 stat: stat()?,
             },
-            "stat" => Answer::Stat(stat()?),
-            "data" => Answer::Data {
+            "stat" => Reply::Stat(stat()?),
+            "data" => Reply::Data {
                 data: self.value.take(),
                 stat: stat()?,
             },
-            "names" => Answer::Names(need(self.names.take(), "names")?),
-            "names_stat" => Answer::NamesStat {
+            "names" => Reply::Names(need(self.names.take(), "names")?),
+            "names_stat" => Reply::NamesStat {
                 names: need(self.names.take(), "names")?,
                 stat: stat()?,
             },
-            "acl" => Answer::Acl {
+            "acl" => Reply::Acl {
                 acl: self.acl.take().unwrap_or_default(),
                 stat: stat()?,
             },
             "multi" => {
                 let result_of = |mut part: Line<'_>| match &part.error {
                     Some(_) => named(part.error.as_ref(), "error", error_of).map(Err),
-                    None => part.answer().map(Ok),
+                    None => part.reply().map(Ok),
                 };
                 let results = need(self.results.take(), "results")?.into_iter();
-                Answer::Multi(results.map(result_of).collect::<Result<_, _>>()?)
+                Reply::Multi(results.map(result_of).collect::<Result<_, _>>()?)
             }
             other => return Err(unknown("answer", other)),
         })

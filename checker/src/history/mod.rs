@@ -47,7 +47,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 pub use op::{
-    Acl, Answer, ErrorCode, Identity, Op, ServerDeletion, Stat, SubAnswer, WatchKind, WatchMode,
+    Acl, ErrorCode, Identity, Op, Reply, ServerDeletion, Stat, SubReply, WatchKind, WatchMode,
     digest_identity,
 };
 pub use read::{Entry, LINE_BYTES_MAX, ReadError, Reader, read};
@@ -284,7 +284,7 @@ pub enum Body {
         /// The reply header's zxid.
         zxid: i64,
         #[serde(flatten, serialize_with = "write::result")]
-        result: Result<Answer, ErrorCode>,
+        result: Result<Reply, ErrorCode>,
     },
     /// The client abandoned a request. Whether it took effect is unknown.
     Lost { xid: i32 },

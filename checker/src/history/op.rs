@@ -314,7 +314,7 @@ pub(crate) mod server_deletion {
 /// A successful response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Answer {
+pub enum Reply {
     /// create: the created path.
     Path(Path),
     /// exists, setData, setACL.
@@ -323,7 +323,7 @@ pub enum Answer {
     Names(Vec<Path>),
     /// multi, successful or not: a failed multi has an error in each part.
     #[serde(rename = "results", serialize_with = "write::results")]
-    Multi(Vec<SubAnswer>),
+    Multi(Vec<SubReply>),
     /// No payload: delete, close, check, addWatch and removeWatches; also sync, whose returned path
     /// carries no information.
     #[serde(untagged)]
@@ -346,26 +346,26 @@ pub enum Answer {
     Acl { acl: Vec<Acl>, stat: Stat },
 }
 
-impl Answer {
+impl Reply {
     /// Returns the name of this variant in the history format.
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Answer::Path(_) => "path",
-            Answer::Stat(_) => "stat",
-            Answer::Names(_) => "names",
-            Answer::Multi(_) => "multi",
-            Answer::Done => "done",
-            Answer::Created { .. } => "created",
-            Answer::Data { .. } => "data",
-            Answer::NamesStat { .. } => "names_stat",
-            Answer::Acl { .. } => "acl",
+            Reply::Path(_) => "path",
+            Reply::Stat(_) => "stat",
+            Reply::Names(_) => "names",
+            Reply::Multi(_) => "multi",
+            Reply::Done => "done",
+            Reply::Created { .. } => "created",
+            Reply::Data { .. } => "data",
+            Reply::NamesStat { .. } => "names_stat",
+            Reply::Acl { .. } => "acl",
         }
     }
 }
 
 /// The result of one part of a multi: a response or an error code. In a failed multi the code is 0
 /// before the part that failed, that part's own error at it, and -2 after it.
-pub type SubAnswer = Result<Answer, ErrorCode>;
+pub type SubReply = Result<Reply, ErrorCode>;
 
 /// A znode's Stat as a client reads it (`cversion` is the reported one).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Writes records as JSON lines.
 
 use super::{
-    Answer, Body, FORMAT_VERSION, Header, History, Op, Path, Record, SubAnswer, Txn, WatchMode,
+    Body, FORMAT_VERSION, Header, History, Op, Path, Record, Reply, SubReply, Txn, WatchMode,
     is_default,
 };
 use serde::{Serialize, Serializer};
@@ -140,20 +140,21 @@ pub fn ops<S: Serializer>(ops: &[Op], serializer: S) -> Result<S::Ok, S::Error> 
 #[serde(untagged)]
 enum Outcome<'r> {
     Ok {
-        answer: &'static str,
+        #[serde(rename = "answer")]
+        reply: &'static str,
         #[serde(flatten)]
-        fields: &'r Answer,
+        fields: &'r Reply,
     },
     Err {
         error: Cow<'static, str>,
     },
 }
 
-impl<'r> From<&'r SubAnswer> for Outcome<'r> {
-    fn from(result: &'r SubAnswer) -> Self {
+impl<'r> From<&'r SubReply> for Outcome<'r> {
+    fn from(result: &'r SubReply) -> Self {
         match result {
             Ok(fields) => Outcome::Ok {
-                answer: fields.name(),
+                reply: fields.name(),
                 fields,
             },
             Err(code) => Outcome::Err {
@@ -165,11 +166,11 @@ impl<'r> From<&'r SubAnswer> for Outcome<'r> {
     }
 }
 
-pub fn result<S: Serializer>(result: &SubAnswer, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn result<S: Serializer>(result: &SubReply, serializer: S) -> Result<S::Ok, S::Error> {
     Outcome::from(result).serialize(serializer)
 }
 
-pub fn results<S: Serializer>(results: &[SubAnswer], serializer: S) -> Result<S::Ok, S::Error> {
+pub fn results<S: Serializer>(results: &[SubReply], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(results.iter().map(Outcome::from))
 }
 

@@ -57,13 +57,13 @@ enum Address {
 
 impl ClientIdentities {
     /// Combines the identities when a request was sent (`self`) with those when it completed
-    /// (`answered`).
-    pub fn until(self, answered: ClientIdentities) -> ClientIdentities {
+    /// (`completed`).
+    pub fn until(self, completed: ClientIdentities) -> ClientIdentities {
         ClientIdentities {
             surely: self.surely,
-            perhaps: answered.perhaps,
+            perhaps: completed.perhaps,
             address: match self.address {
-                Address::Known => answered.address,
+                Address::Known => completed.address,
                 Address::Unknown => Address::Unknown,
             },
         }

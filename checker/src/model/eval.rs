@@ -4,17 +4,17 @@
 use super::acl::{ADMIN, Access, ClientIdentities, READ};
 use super::paths::{NO_PATH, PathId};
 use super::tree::{Node, SessionIndex, Tree};
-use crate::history::{Acl, Answer, ErrorCode, Op, Path, Stat, Value};
+use crate::history::{Acl, ErrorCode, Op, Path, Reply, Stat, Value};
 
 /// A completed request.
 #[derive(Clone, Copy)]
-pub struct AnsweredRequest<'h> {
+pub struct CompletedRequest<'h> {
     pub op: &'h Op,
     pub path: PathId,
     pub session: SessionIndex,
     /// The identities of the client.
     pub who: ClientIdentities,
-    pub answer: &'h Result<Answer, ErrorCode>,
+    pub reply: &'h Result<Reply, ErrorCode>,
 }
 
 /// How a response differs from the tree.
@@ -110,22 +110,22 @@ impl Tree<'_> {
     ///
     /// # Errors
     /// The first difference. The write may then be applied in part and must be undone.
-    pub fn write(&mut self, request: &AnsweredRequest<'_>) -> Result<(), Diff> {
+    pub fn write(&mut self, request: &CompletedRequest<'_>) -> Result<(), Diff> {
         self.is_rejected_as_not_empty = self.applied != i64::MAX
-            && match request.answer {
-                Ok(Answer::Multi(results)) => results.contains(&Err(ErrorCode::NOT_EMPTY)),
-                answer => *answer == Err(ErrorCode::NOT_EMPTY),
+            && match request.reply {
+                Ok(Reply::Multi(results)) => results.contains(&Err(ErrorCode::NOT_EMPTY)),
+                reply => *reply == Err(ErrorCode::NOT_EMPTY),
             };
         if let Op::Multi { ops } = request.op {
             return self.write_multi(ops, request);
         }
-        if let Err(code) = request.answer
+        if let Err(code) = request.reply
             && !is_decided_by_state(*code)
         {
             // Rejected for a reason outside the tree, without an effect.
             return Ok(());
         }
-        let lenient = !matches!(request.answer, Err(code) if *code == ErrorCode::NO_AUTH);
+        let lenient = !matches!(request.reply, Err(code) if *code == ErrorCode::NO_AUTH);
         let outcome = self.apply(
             request.op,
             request.path,
@@ -133,8 +133,8 @@ impl Tree<'_> {
             request.who,
             lenient,
         );
-        match (outcome, request.answer) {
-            (Ok(path), Ok(answer)) => self.written(request.op, path, answer),
+        match (outcome, request.reply) {
+            (Ok(path), Ok(reply)) => self.written(request.op, path, reply),
             (Err(expected), Err(got)) if expected == *got => Ok(()),
             (outcome, got) => Err(outcome_diff(
                 request,
@@ -146,22 +146,22 @@ impl Tree<'_> {
     }
 
     /// Compares the response to a successful write with the node after it.
-    fn written(&mut self, op: &Op, path: PathId, answer: &Answer) -> Result<(), Diff> {
-        match (op, answer) {
-            (Op::Create { .. }, Answer::Path(made)) => self.same_path(path, made),
-            (Op::Create { .. }, Answer::Created { path: made, stat }) => {
+    fn written(&mut self, op: &Op, path: PathId, reply: &Reply) -> Result<(), Diff> {
+        match (op, reply) {
+            (Op::Create { .. }, Reply::Path(made)) => self.same_path(path, made),
+            (Op::Create { .. }, Reply::Created { path: made, stat }) => {
                 self.same_path(path, made)?;
                 self.same_stat(path, stat)
             }
-            (Op::Set { .. } | Op::SetAcl { .. }, Answer::Stat(stat)) => self.same_stat(path, stat),
-            (Op::Delete { .. } | Op::Check { .. } | Op::Close, Answer::Done) => Ok(()),
+            (Op::Set { .. } | Op::SetAcl { .. }, Reply::Stat(stat)) => self.same_stat(path, stat),
+            (Op::Delete { .. } | Op::Check { .. } | Op::Close, Reply::Done) => Ok(()),
             (_, _) => Err(Diff::Kind),
         }
     }
 
-    fn write_multi(&mut self, ops: &[Op], request: &AnsweredRequest<'_>) -> Result<(), Diff> {
-        let results = match request.answer {
-            Ok(Answer::Multi(results)) => results,
+    fn write_multi(&mut self, ops: &[Op], request: &CompletedRequest<'_>) -> Result<(), Diff> {
+        let results = match request.reply {
+            Ok(Reply::Multi(results)) => results,
             Ok(_) => return Err(Diff::Kind),
             Err(code) if is_decided_by_state(*code) => {
                 return self.rejected_multi(ops, request, *code);
@@ -194,7 +194,7 @@ impl Tree<'_> {
     }
 
     /// Checks the parts that precede one that failed for a reason unrelated to the tree.
-    fn parts_succeed(&mut self, ops: &[Op], request: &AnsweredRequest<'_>) -> Result<(), Diff> {
+    fn parts_succeed(&mut self, ops: &[Op], request: &CompletedRequest<'_>) -> Result<(), Diff> {
         let mark = self.undo.len();
         let outcome = self.multi(ops, request.session, request.who, |_| true, |_, _| {});
         self.undo_to(mark);
@@ -205,8 +205,8 @@ impl Tree<'_> {
     fn granted_multi(
         &mut self,
         ops: &[Op],
-        request: &AnsweredRequest<'_>,
-        results: &[Result<Answer, ErrorCode>],
+        request: &CompletedRequest<'_>,
+        results: &[Result<Reply, ErrorCode>],
     ) -> Result<(), Diff> {
         if results.iter().any(Result::is_err) {
             return Err(Diff::MultiForm);
@@ -218,8 +218,8 @@ impl Tree<'_> {
             request.who,
             |_| true,
             |tree, path| {
-                if let (None, Ok(answer)) = (&first, &results[index]) {
-                    first = tree.written(&ops[index], path, answer).err();
+                if let (None, Ok(reply)) = (&first, &results[index]) {
+                    first = tree.written(&ops[index], path, reply).err();
                 }
                 index += 1;
             },
@@ -235,7 +235,7 @@ impl Tree<'_> {
     fn failed_multi(
         &mut self,
         ops: &[Op],
-        request: &AnsweredRequest<'_>,
+        request: &CompletedRequest<'_>,
         failed: usize,
         code: ErrorCode,
     ) -> Result<(), Diff> {
@@ -259,7 +259,7 @@ impl Tree<'_> {
     fn rejected_multi(
         &mut self,
         ops: &[Op],
-        request: &AnsweredRequest<'_>,
+        request: &CompletedRequest<'_>,
         code: ErrorCode,
     ) -> Result<(), Diff> {
         match self.multi(
@@ -280,7 +280,7 @@ impl Tree<'_> {
     fn part_diff(
         &mut self,
         ops: &[Op],
-        request: &AnsweredRequest<'_>,
+        request: &CompletedRequest<'_>,
         part: usize,
         expected: Option<ErrorCode>,
         got: Option<ErrorCode>,
@@ -291,7 +291,7 @@ impl Tree<'_> {
         };
         let op = ops.get(part).unwrap_or(request.op);
         outcome_diff(
-            &AnsweredRequest {
+            &CompletedRequest {
                 op,
                 path,
                 ..*request
@@ -308,38 +308,38 @@ impl Tree<'_> {
     /// The first difference.
     pub fn read(
         &mut self,
-        request: &AnsweredRequest<'_>,
+        request: &CompletedRequest<'_>,
         exists_needs_read: bool,
     ) -> Result<(), Diff> {
         if request.op.asks_no_node() {
-            return match request.answer {
-                Ok(Answer::Done) => Ok(()),
+            return match request.reply {
+                Ok(Reply::Done) => Ok(()),
                 Ok(_) | Err(_) => Err(Diff::Kind),
             };
         }
         self.next_generation();
         let node = self.node(request.path);
-        match request.answer {
+        match request.reply {
             Err(code) => check_read_error(self, request, node, *code),
             Ok(_) if !node.exists => Err(Diff::Extra(request.path)),
-            Ok(answer) => {
+            Ok(reply) => {
                 self.read_allowed(request, node, exists_needs_read)?;
                 // Servers too old to check ACLs on `exists` also show the hashes to every client.
-                if let Answer::Acl { acl, .. } = answer
+                if let Reply::Acl { acl, .. } = reply
                     && exists_needs_read
                     && acl.iter().any(shows_hash)
                     && self.acls.access(node.acl, ADMIN, request.who) == Access::No
                 {
                     return Err(Diff::Acl(request.path));
                 }
-                self.read_answer(request, answer)
+                self.read_reply(request, reply)
             }
         }
     }
 
     fn read_allowed(
         &self,
-        request: &AnsweredRequest<'_>,
+        request: &CompletedRequest<'_>,
         node: &Node,
         exists_needs_read: bool,
     ) -> Result<(), Diff> {
@@ -357,11 +357,11 @@ impl Tree<'_> {
         }
     }
 
-    fn read_answer(&mut self, request: &AnsweredRequest<'_>, answer: &Answer) -> Result<(), Diff> {
+    fn read_reply(&mut self, request: &CompletedRequest<'_>, reply: &Reply) -> Result<(), Diff> {
         let node = self.node(request.path);
-        match (request.op, answer) {
-            (Op::Exists { .. }, Answer::Stat(stat)) => self.same_stat(request.path, stat),
-            (Op::Get { .. }, Answer::Data { data, stat }) => {
+        match (request.op, reply) {
+            (Op::Exists { .. }, Reply::Stat(stat)) => self.same_stat(request.path, stat),
+            (Op::Get { .. }, Reply::Data { data, stat }) => {
                 let same = same_data(node, data.as_ref());
                 // If the Stat is of this version, the data is what differs.
                 if !same && stat.mzxid == node.mzxid {
@@ -374,12 +374,12 @@ impl Tree<'_> {
                     Err(Diff::Data(request.path))
                 }
             }
-            (Op::Children { .. }, Answer::Names(names)) => self.same_names(request.path, names),
-            (Op::Children { .. }, Answer::NamesStat { names, stat }) => {
+            (Op::Children { .. }, Reply::Names(names)) => self.same_names(request.path, names),
+            (Op::Children { .. }, Reply::NamesStat { names, stat }) => {
                 self.same_names(request.path, names)?;
                 self.same_stat(request.path, stat)
             }
-            (Op::GetAcl { .. }, Answer::Acl { acl, stat }) => {
+            (Op::GetAcl { .. }, Reply::Acl { acl, stat }) => {
                 self.same_stat(request.path, stat)?;
                 let node = self.node(request.path);
                 if node.opaque || self.acls.shows_as(node.acl, acl) {
@@ -446,7 +446,7 @@ fn shows_hash(entry: &Acl) -> bool {
 
 fn check_read_error(
     tree: &Tree<'_>,
-    request: &AnsweredRequest<'_>,
+    request: &CompletedRequest<'_>,
     node: &Node,
     code: ErrorCode,
 ) -> Result<(), Diff> {
@@ -475,7 +475,7 @@ fn check_read_error(
 }
 
 fn outcome_diff(
-    request: &AnsweredRequest<'_>,
+    request: &CompletedRequest<'_>,
     expected: Option<ErrorCode>,
     got: Option<ErrorCode>,
     part: Option<usize>,

@@ -21,7 +21,7 @@ mod tree;
 mod writes;
 
 pub use acl::{Access, AclId, AclTable, ClientIdentities, Credentials, READ};
-pub use eval::{AnsweredRequest, Diff, is_decided_by_state};
+pub use eval::{CompletedRequest, Diff, is_decided_by_state};
 pub use paths::{NO_PATH, PathId, Paths};
 pub use tree::{
     BugKind, BugOccurrence, CONFIG, Event, NO_SESSION, SessionIndex, Tree, is_written_by_servers,

@@ -306,11 +306,11 @@ impl<'c, 'h> Replay<'c, 'h> {
                 if self.tree.ended(request.session).is_some() && !matches!(request.op, Op::Close) {
                     return Err(Mismatch::AfterEnd);
                 }
-                let ask = request.answered();
+                let ask = request.completed();
                 self.tree.write(&ask).map_err(Mismatch::Differs)
             }
             ItemKind::Read(request) => {
-                let ask = self.prepared.requests[request as usize].answered();
+                let ask = self.prepared.requests[request as usize].completed();
                 self.tree
                     .read(&ask, self.prepared.is_gamekeeper())
                     .map_err(Mismatch::Differs)
@@ -414,7 +414,7 @@ impl<'c, 'h> Replay<'c, 'h> {
 
     /// True if the response to a read agrees with the current tree.
     pub fn agrees(&mut self, request: RequestIndex) -> bool {
-        let ask = self.prepared.requests[request as usize].answered();
+        let ask = self.prepared.requests[request as usize].completed();
         self.tree.read(&ask, self.prepared.is_gamekeeper()).is_ok()
     }
 }
@@ -434,7 +434,7 @@ fn items_of(
         match request.role {
             Role::Transaction => items.push((request.zxid, ItemKind::Transaction(index as u32))),
             Role::Read => items.push((request.zxid, ItemKind::Read(index as u32))),
-            Role::Sync | Role::Unanswered | Role::Irrelevant => {}
+            Role::Sync | Role::Indeterminate | Role::Irrelevant => {}
         }
     }
     items.sort();

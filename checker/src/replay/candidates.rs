@@ -90,14 +90,14 @@ pub fn collect<'h>(
                     candidates.list[candidate as usize].high = request.zxid;
                 }
                 last_seen[session] = last_seen[session].max(request.zxid);
-                if matches!(request.op, Op::Close) && matches!(request.answer, Some(Ok(_))) {
+                if matches!(request.op, Op::Close) && matches!(request.reply, Some(Ok(_))) {
                     close[session] = request.zxid;
                 } else {
                     last_write[session] = request.zxid;
                 }
             }
             Role::Read | Role::Sync => last_seen[session] = last_seen[session].max(request.zxid),
-            Role::Unanswered if !matches!(request.op, Op::Close) => {
+            Role::Indeterminate if !matches!(request.op, Op::Close) => {
                 let number = candidates.list.len() as CandidateIndex;
                 each_change(request.op, paths, &mut |change| {
                     candidates.providing.entry(change).or_default().push(number);
@@ -117,15 +117,15 @@ pub fn collect<'h>(
                 candidates.of_session[session].push(number);
                 open[session].push(number);
             }
-            Role::Unanswered | Role::Irrelevant => {}
+            Role::Indeterminate | Role::Irrelevant => {}
         }
     }
     for (session, known) in prepared.sessions.iter().enumerate() {
         let expiry = prepared.earliest_expiry(known);
         // A completed close is already in the order, so only expiry can end the session before it.
         // An indeterminate close may have ended the session at any time after it was sent.
-        let unanswered_close = known.close_sent.filter(|_| close[session] == i64::MAX);
-        let begin = unanswered_close.map_or(expiry, |sent| sent.min(expiry));
+        let indeterminate_close = known.close_sent.filter(|_| close[session] == i64::MAX);
+        let begin = indeterminate_close.map_or(expiry, |sent| sent.min(expiry));
         let number = candidates.list.len() as CandidateIndex;
         candidates.of_session[session].push(number);
         candidates.end_of.push(number);
@@ -189,8 +189,8 @@ fn removable<'h>(prepared: &PreparedHistory<'h>) -> Vec<(&'h Path, u64)> {
         let asked = request.op.parts().iter().map(|op| (op, None));
         let done = each_part(request).into_iter();
         let parts: Vec<(&Op, Option<&Path>)> = match request.role {
-            Role::Unanswered => asked.collect(),
-            _ => done.map(|(op, answer)| (op, made(answer))).collect(),
+            Role::Indeterminate => asked.collect(),
+            _ => done.map(|(op, reply)| (op, made(reply))).collect(),
         };
         for (op, made) in parts {
             if let Op::Create {
@@ -227,11 +227,11 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
         .iter()
         .filter(|request| request.zxid < zxid);
     for request in before.filter(|request| request.role == Role::Transaction) {
-        for (op, answer) in each_part(request) {
+        for (op, reply) in each_part(request) {
             match op {
                 Op::Create {
                     server_deletion, ..
-                } if made(answer).is_some_and(|made| **made == *path) => {
+                } if made(reply).is_some_and(|made| **made == *path) => {
                     ttl_ms = match server_deletion {
                         Some(ServerDeletion::Ttl(ms)) => *ms,
                         Some(ServerDeletion::Container) | None => 0,
@@ -245,7 +245,7 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
     }
     // The node may also be a later one at the same path, from an indeterminate create.
     let lost = prepared.requests.iter();
-    let lost = lost.filter(|request| request.role == Role::Unanswered);
+    let lost = lost.filter(|request| request.role == Role::Indeterminate);
     for op in lost.flat_map(|request| request.op.parts()) {
         if let Op::Create {
             path: asked,

@@ -25,7 +25,7 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
             let renewed = if session.renewed.is_some() {
                 session.renewed_record
             } else {
-                session.answered_record
+                session.reply_record
             };
             let reason = format!(
                 "session {:#x} (timeout {} ms) was reported as expired at least {} ms too early",
@@ -33,7 +33,7 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
                 session.timeout_ns_min / 1_000_000,
                 (earliest - reported) / 1_000_000
             );
-            let indices = [renewed, session.answered_record, record];
+            let indices = [renewed, session.reply_record, record];
             return Err(prepared.violation(Property::NoEarlyExpiry, &indices, reason));
         }
     }

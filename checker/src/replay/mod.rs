@@ -272,7 +272,7 @@ fn summary_of(prepared: &PreparedHistory<'_>) -> Summary {
         requests: prepared.requests.len(),
         transactions: count(Role::Transaction),
         reads: count(Role::Read),
-        unanswered: count(Role::Unanswered),
+        indeterminate: count(Role::Indeterminate),
         resolved: 0,
         notifications: 0,
         sessions: prepared.sessions.len(),

@@ -5,7 +5,7 @@
 //! the path, the kind of change, the data and the version.
 
 use super::prepared_history::{PreparedHistory, Request, Role};
-use crate::history::{Answer, Body, EventType, Op, Path, Stat, Value};
+use crate::history::{Body, EventType, Op, Path, Reply, Stat, Value};
 use crate::model::{CONFIG, PathId, Paths, is_written_by_servers};
 use rustc_hash::FxHashSet;
 use std::collections::BTreeMap;
@@ -94,9 +94,9 @@ fn each_stat<'h>(
     paths: &mut Paths<'h>,
     mut visit: impl FnMut(PathId, &'h Stat, Bytes<'h>),
 ) {
-    for (op, answer) in each_part(request) {
-        if let (Some(path), Some((stat, data))) = (op.path(), stat_of(answer)) {
-            let path = made(answer).unwrap_or(path);
+    for (op, reply) in each_part(request) {
+        if let (Some(path), Some((stat, data))) = (op.path(), stat_of(reply)) {
+            let path = made(reply).unwrap_or(path);
             // The servers change this node themselves.
             if **path == *CONFIG {
                 continue;
@@ -108,26 +108,26 @@ fn each_stat<'h>(
 }
 
 /// The operations that a completed request has carried out, with their responses.
-pub fn each_part<'h>(request: &Request<'h>) -> Vec<(&'h Op, &'h Answer)> {
-    match (request.op, request.answer) {
-        (Op::Multi { ops }, Some(Ok(Answer::Multi(results)))) => {
+pub fn each_part<'h>(request: &Request<'h>) -> Vec<(&'h Op, &'h Reply)> {
+    match (request.op, request.reply) {
+        (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) => {
             let parts = ops.iter().zip(results);
             let parts = parts.map(|(op, result)| Some((op, result.as_ref().ok()?)));
             parts.collect::<Option<_>>().unwrap_or_default()
         }
-        (op, Some(Ok(answer))) => vec![(op, answer)],
+        (op, Some(Ok(reply))) => vec![(op, reply)],
         (_, Some(Err(_)) | None) => Vec::new(),
     }
 }
 
-fn stat_of(answer: &Answer) -> Option<(&Stat, Bytes<'_>)> {
-    match answer {
-        Answer::Created { stat, .. }
-        | Answer::Stat(stat)
-        | Answer::NamesStat { stat, .. }
-        | Answer::Acl { stat, .. } => Some((stat, None)),
-        Answer::Data { data, stat } => Some((stat, Some(data.as_ref()))),
-        Answer::Done | Answer::Path(_) | Answer::Names(_) | Answer::Multi(_) => None,
+fn stat_of(reply: &Reply) -> Option<(&Stat, Bytes<'_>)> {
+    match reply {
+        Reply::Created { stat, .. }
+        | Reply::Stat(stat)
+        | Reply::NamesStat { stat, .. }
+        | Reply::Acl { stat, .. } => Some((stat, None)),
+        Reply::Data { data, stat } => Some((stat, Some(data.as_ref()))),
+        Reply::Done | Reply::Path(_) | Reply::Names(_) | Reply::Multi(_) => None,
     }
 }
 
@@ -186,15 +186,15 @@ impl<'h> Collector<'h> {
 }
 
 /// The path that a completed create returned.
-pub fn made(answer: &Answer) -> Option<&Path> {
-    match answer {
-        Answer::Path(path) | Answer::Created { path, .. } => Some(path),
-        Answer::Done
-        | Answer::Stat(_)
-        | Answer::Data { .. }
-        | Answer::Names(_)
-        | Answer::NamesStat { .. }
-        | Answer::Acl { .. }
-        | Answer::Multi(_) => None,
+pub fn made(reply: &Reply) -> Option<&Path> {
+    match reply {
+        Reply::Path(path) | Reply::Created { path, .. } => Some(path),
+        Reply::Done
+        | Reply::Stat(_)
+        | Reply::Data { .. }
+        | Reply::Names(_)
+        | Reply::NamesStat { .. }
+        | Reply::Acl { .. }
+        | Reply::Multi(_) => None,
     }
 }

@@ -4,10 +4,10 @@
 //! Returns [`Verdict::Malformed`] for records that no recorder can have observed.
 
 use crate::history::{
-    Answer, Body, ErrorCode, Header, History, Op, SessionEvent, Start, SyncPromise,
+    Body, ErrorCode, Header, History, Op, Reply, SessionEvent, Start, SyncPromise,
 };
 use crate::model::{
-    AclTable, AnsweredRequest, ClientIdentities, Credentials, NO_PATH, NO_SESSION, PathId, Paths,
+    AclTable, ClientIdentities, CompletedRequest, Credentials, NO_PATH, NO_SESSION, PathId, Paths,
     SessionIndex, is_decided_by_state,
 };
 use crate::verdict::{Property, Verdict, Violation, describe};
@@ -31,7 +31,7 @@ pub struct Request<'h> {
     /// Zxid of the reply's header.
     pub zxid: i64,
     pub op: &'h Op,
-    pub answer: Option<&'h Result<Answer, ErrorCode>>,
+    pub reply: Option<&'h Result<Reply, ErrorCode>>,
     pub path: PathId,
     /// The identities of the client.
     pub who: ClientIdentities,
@@ -50,7 +50,7 @@ pub enum Role {
     /// A completed sync.
     Sync,
     /// A write without a reply.
-    Unanswered,
+    Indeterminate,
     /// No information: a read without a reply, or an error that does not depend on the tree.
     Irrelevant,
 }
@@ -77,22 +77,22 @@ pub struct Session {
     pub renewed_record: u32,
     /// Latest time at which the client sent a request that a server served and must have reported
     /// to the leader, because the server kept responding for longer than it can without a leader.
-    pub answered: Option<u64>,
+    pub completed: Option<u64>,
     /// The record that proves it.
-    pub answered_record: u32,
+    pub reply_record: u32,
     /// Completed requests that the server may not have reported yet: send time, reply time, record.
     unconfirmed: VecDeque<(u64, u64, u32)>,
 }
 
 impl Session {
     /// Records that a request sent at `sent` completed at `time`.
-    fn answer(&mut self, sent: u64, time: u64, record: u32, lag: u64) {
+    fn reply(&mut self, sent: u64, time: u64, record: u32, lag: u64) {
         while let Some((first, reported, proof)) = self.unconfirmed.front().copied()
             && reported.saturating_add(lag) <= sent
         {
             self.unconfirmed.pop_front();
-            if self.answered.is_none_or(|known| first >= known) {
-                (self.answered, self.answered_record) = (Some(first), proof);
+            if self.completed.is_none_or(|known| first >= known) {
+                (self.completed, self.reply_record) = (Some(first), proof);
             }
         }
         self.unconfirmed.push_back((sent, time, record));
@@ -237,9 +237,9 @@ impl<'h> Builder<'h> {
                 result: Err(ErrorCode::CONNECTION_LOSS | ErrorCode::OPERATION_TIMEOUT),
                 ..
             } if history.header.sync != SyncPromise::Quorum => {
-                self.answer(index, record.process, record.time, *xid, 0, None)
+                self.reply(index, record.process, record.time, *xid, 0, None)
             }
-            Body::Return { xid, zxid, result } => self.answer(
+            Body::Return { xid, zxid, result } => self.reply(
                 index,
                 record.process,
                 record.time,
@@ -247,7 +247,7 @@ impl<'h> Builder<'h> {
                 *zxid,
                 Some(result),
             ),
-            Body::Lost { xid } => self.answer(index, record.process, record.time, *xid, 0, None),
+            Body::Lost { xid } => self.reply(index, record.process, record.time, *xid, 0, None),
             Body::Notify { .. } | Body::Final => {
                 self.note_session(index, record.process);
                 Ok(())
@@ -264,7 +264,7 @@ impl<'h> Builder<'h> {
                 {
                     let lag = lag_ns(&self.prepared.history.header);
                     let session = &mut self.prepared.sessions[session as usize];
-                    session.answer(*sent, record.time, index, lag);
+                    session.reply(*sent, record.time, index, lag);
                 }
                 Ok(())
             }
@@ -327,11 +327,11 @@ impl<'h> Builder<'h> {
             ret: u64::MAX,
             zxid: 0,
             op,
-            answer: None,
+            reply: None,
             path,
             who: client.credentials.who(),
             role: if op.is_transaction() {
-                Role::Unanswered
+                Role::Indeterminate
             } else {
                 Role::Irrelevant
             },
@@ -340,14 +340,14 @@ impl<'h> Builder<'h> {
         Ok(())
     }
 
-    fn answer(
+    fn reply(
         &mut self,
         index: u32,
         process: u32,
         time: u64,
         xid: i32,
         zxid: i64,
-        result: Option<&'h Result<Answer, ErrorCode>>,
+        result: Option<&'h Result<Reply, ErrorCode>>,
     ) -> Result<(), String> {
         let client = self.clients.entry(process).or_default();
         let place = client.open.iter().position(|(open, _, _)| *open == xid);
@@ -365,7 +365,7 @@ impl<'h> Builder<'h> {
         }
         request.who = request.who.until(client.credentials.who());
         let Some(result) = result else { return Ok(()) };
-        (request.ret, request.zxid, request.answer) = (time, zxid, Some(result));
+        (request.ret, request.zxid, request.reply) = (time, zxid, Some(result));
         request.role = role(request.op, zxid, result);
         if let Some(last) = client.last_returned
             && last > number
@@ -391,14 +391,14 @@ impl<'h> Builder<'h> {
                 Role::Sync => {
                     self.prepared.history.header.sync == crate::history::SyncPromise::Quorum
                 }
-                Role::Read | Role::Irrelevant | Role::Unanswered => false,
+                Role::Read | Role::Irrelevant | Role::Indeterminate => false,
             };
             if reached_leader && session.renewed.is_none_or(|known| call >= known) {
                 (session.renewed, session.renewed_record) = (Some(call), invoke);
             }
             if role != Role::Irrelevant {
                 let lag = lag_ns(&self.prepared.history.header);
-                session.answer(call, time, invoke, lag);
+                session.reply(call, time, invoke, lag);
             }
         }
         Ok(())
@@ -424,9 +424,9 @@ impl<'h> Builder<'h> {
                 let client = self.clients.entry(process).or_default();
                 if *reattached {
                     known.attached_again.get_or_insert(time);
-                } else if let (None, Some((asked, record))) = (known.answered, client.connecting) {
+                } else if let (None, Some((asked, record))) = (known.completed, client.connecting) {
                     // The leader has opened the session since then.
-                    (known.answered, known.answered_record) = (Some(asked), record);
+                    (known.completed, known.reply_record) = (Some(asked), record);
                 }
                 let timeout_ns = timeout_ms.saturating_mul(1_000_000);
                 known.timeout_ns_min = match known.timeout_ns {
@@ -494,7 +494,7 @@ impl<'h> Builder<'h> {
 }
 
 /// The role of a completed request.
-pub fn role(op: &Op, zxid: i64, result: &Result<Answer, ErrorCode>) -> Role {
+pub fn role(op: &Op, zxid: i64, result: &Result<Reply, ErrorCode>) -> Role {
     let is_state_independent = matches!(result, Err(code) if !is_decided_by_state(*code));
     match (op.is_transaction(), is_state_independent, op) {
         (_, true, _) => Role::Irrelevant,
@@ -508,9 +508,9 @@ pub fn role(op: &Op, zxid: i64, result: &Result<Answer, ErrorCode>) -> Role {
 impl<'h> Request<'h> {
     /// Returns the error in the response, and the operations that may have caused it.
     pub fn rejection(&self) -> Option<(&'h [Op], ErrorCode)> {
-        match (self.op, self.answer?) {
+        match (self.op, self.reply?) {
             (op, Err(code)) => Some((op.parts(), *code)),
-            (Op::Multi { ops }, Ok(Answer::Multi(results))) => {
+            (Op::Multi { ops }, Ok(Reply::Multi(results))) => {
                 let mut parts = ops.iter().zip(results);
                 parts.find_map(|(op, result)| match result {
                     Err(code) if *code != ErrorCode::OK => Some((std::slice::from_ref(op), *code)),
@@ -525,13 +525,13 @@ impl<'h> Request<'h> {
     ///
     /// # Panics
     /// If the request has no response.
-    pub fn answered(&self) -> AnsweredRequest<'h> {
-        AnsweredRequest {
+    pub fn completed(&self) -> CompletedRequest<'h> {
+        CompletedRequest {
             op: self.op,
             path: self.path,
             session: self.session,
             who: self.who,
-            answer: (self.answer).expect("only completed requests are in the order"),
+            reply: (self.reply).expect("only completed requests are in the order"),
         }
     }
 }
@@ -563,7 +563,8 @@ impl PreparedHistory<'_> {
 
     /// True if such a node may have been created with a sequence number that no client learned.
     pub fn has_unnamed_removable_nodes(&self) -> bool {
-        let unanswered = (self.requests.iter()).filter(|request| request.role == Role::Unanswered);
+        let indeterminate =
+            (self.requests.iter()).filter(|request| request.role == Role::Indeterminate);
         let is_sequential = |op: &Op| {
             matches!(
                 op,
@@ -574,7 +575,7 @@ impl PreparedHistory<'_> {
                 }
             )
         };
-        unanswered
+        indeterminate
             .flat_map(|request| request.op.parts())
             .any(is_sequential)
     }
@@ -635,7 +636,7 @@ impl PreparedHistory<'_> {
         let timeout = timeout - drift.min(timeout);
         let renewed = known.renewed.filter(|_| self.is_gamekeeper());
         let tolerance = header.clock_error_ns.saturating_mul(2);
-        renewed.max(known.answered).map_or(0, |base| {
+        renewed.max(known.completed).map_or(0, |base| {
             (base.saturating_add(timeout)).saturating_sub(tolerance)
         })
     }

@@ -51,10 +51,10 @@ struct Reading<'r, 'h> {
 impl Reading<'_, '_> {
     fn read(&mut self) -> Result<Placements, Box<Violation>> {
         let prepared = self.prepared;
-        let answered = answered(prepared);
+        let completed = completed(prepared);
         let mut txns: Vec<&Txn> = prepared.history.txns.iter().collect();
         txns.sort_by_key(|txn| txn.zxid);
-        check_answered(prepared, &answered, &txns)?;
+        check_completed(prepared, &completed, &txns)?;
         // Only the first end of a session has an effect.
         let mut ends: FxHashMap<i64, i64> = FxHashMap::default();
         for txn in txns.iter().filter(|txn| txn.kind == TxnKind::Close) {
@@ -67,7 +67,7 @@ impl Reading<'_, '_> {
             let is_first_end = ends.get(&txn.session) == Some(&txn.zxid);
             let session = prepared.session_index.get(&txn.session);
             let number = match (&txn.kind, session) {
-                _ if answered.contains_key(&txn.zxid) => None,
+                _ if completed.contains_key(&txn.zxid) => None,
                 (TxnKind::DeleteContainer(_), _) => self.removal(txn.zxid),
                 (TxnKind::Write, Some(&session)) => self.request((session, txn.xid), txn.zxid),
                 (TxnKind::Close, Some(&session)) if is_first_end => {
@@ -176,7 +176,7 @@ fn by_name(
 }
 
 /// Completed writes by zxid.
-fn answered<'c, 'h>(prepared: &'c PreparedHistory<'h>) -> FxHashMap<i64, &'c Request<'h>> {
+fn completed<'c, 'h>(prepared: &'c PreparedHistory<'h>) -> FxHashMap<i64, &'c Request<'h>> {
     let requests = prepared.requests.iter();
     let transactions = requests.filter(|request| request.role == Role::Transaction);
     transactions
@@ -185,16 +185,16 @@ fn answered<'c, 'h>(prepared: &'c PreparedHistory<'h>) -> FxHashMap<i64, &'c Req
 }
 
 /// P9: a complete log has every successful write, and no log has another write at its zxid.
-fn check_answered(
+fn check_completed(
     prepared: &PreparedHistory<'_>,
-    answered: &FxHashMap<i64, &Request<'_>>,
+    completed: &FxHashMap<i64, &Request<'_>>,
     txns: &[&Txn],
 ) -> Result<(), Box<Violation>> {
     let whole = prepared.history.log_is_whole();
-    let mut done: Vec<&&Request<'_>> = answered.values().collect();
+    let mut done: Vec<&&Request<'_>> = completed.values().collect();
     done.retain(|request| {
         request.zxid > prepared.start_zxid
-            && matches!(request.answer, Some(Ok(_)))
+            && matches!(request.reply, Some(Ok(_)))
             && !matches!(request.op, Op::Close)
     });
     done.sort_unstable_by_key(|request| request.zxid);

@@ -5,7 +5,7 @@
 //! writes sent later.
 
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role, lag_ns};
-use crate::history::{Answer, Body, SessionEvent, SyncPromise};
+use crate::history::{Body, Reply, SessionEvent, SyncPromise};
 use crate::verdict::{KnownBug, Property, Violation};
 
 /// From `time` on, clients know this zxid; `record` shows it.
@@ -41,7 +41,7 @@ impl Times {
                     match prepared.requests[prepared.request_of[index as usize] as usize].role {
                         Role::Transaction => (*zxid, true),
                         Role::Read | Role::Sync => (*zxid, false),
-                        Role::Unanswered | Role::Irrelevant => continue,
+                        Role::Indeterminate | Role::Irrelevant => continue,
                     }
                 }
                 Body::Notify { zxid, .. } => (*zxid, false),
@@ -166,7 +166,7 @@ fn check_syncs(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
         .requests
         .iter()
         .filter(|request| request.role == Role::Sync);
-    match syncs.find(|sync| !matches!(sync.answer, Some(Ok(Answer::Done)))) {
+    match syncs.find(|sync| !matches!(sync.reply, Some(Ok(Reply::Done)))) {
         None => Ok(()),
         Some(sync) => Err(prepared.violation(
             Property::LinearizableWrites,
@@ -237,7 +237,7 @@ fn check_sessions(
                     (seen.read, seen.read_zxid) = (Some(index as u32), request.zxid);
                 }
             }
-            Role::Unanswered | Role::Irrelevant => {}
+            Role::Indeterminate | Role::Irrelevant => {}
         }
     }
     check_connects(prepared)

@@ -6,7 +6,7 @@ use super::apply::{ItemKind, Mismatch, Replay};
 use super::candidates::Placements;
 use super::observations::Observation;
 use super::prepared_history::RequestIndex;
-use crate::history::{Answer, Body, ErrorCode, EventType, Op, Value};
+use crate::history::{Body, ErrorCode, EventType, Op, Reply, Value};
 use crate::model::{Diff, NO_PATH, NO_SESSION, PathId};
 use crate::verdict::{Property, Violation};
 
@@ -239,8 +239,8 @@ fn finding_of(
                 "the data read from {} differs from its data at {zxid:#x}",
                 name(path)
             );
-            let seen = match replay.prepared.requests[request as usize].answer {
-                Some(Ok(Answer::Data { data, .. })) => data.as_ref(),
+            let seen = match replay.prepared.requests[request as usize].reply {
+                Some(Ok(Reply::Data { data, .. })) => data.as_ref(),
                 _ => None,
             };
             let property = if ever_written(replay, path, seen) {
@@ -342,7 +342,7 @@ fn number(field: &str, value: i64) -> String {
 /// Describes why the results are not valid for a multi.
 fn form_of_multi(replay: &Replay<'_, '_>, request: RequestIndex) -> String {
     let request = &replay.prepared.requests[request as usize];
-    let (Op::Multi { ops }, Some(Ok(Answer::Multi(results)))) = (request.op, request.answer) else {
+    let (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) = (request.op, request.reply) else {
         return "the response is not a multi response".into();
     };
     if ops.len() != results.len() {

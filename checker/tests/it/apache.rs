@@ -4,7 +4,7 @@
 use crate::handwritten::create_with;
 use crate::op;
 use gamekeeper_checker::history::{
-    Acl, Answer, Body, ErrorCode, EventType, Header, History, Op, Record, SessionEvent, Start,
+    Acl, Body, ErrorCode, EventType, Header, History, Op, Record, Reply, SessionEvent, Start,
     StartNode, Stat, SyncPromise, Value, World,
 };
 use gamekeeper_checker::{Options, Property, Verdict, check_verified};
@@ -44,7 +44,7 @@ impl Book {
         );
     }
 
-    fn ask(&mut self, client: u32, op: Op, zxid: i64, result: Result<Answer, ErrorCode>) {
+    fn ask(&mut self, client: u32, op: Op, zxid: i64, result: Result<Reply, ErrorCode>) {
         self.xid += 1;
         let xid = self.xid;
         let session = client.into();
@@ -54,18 +54,18 @@ impl Book {
 
     fn create(&mut self, client: u32, path: &str, ephemeral: bool, zxid: i64) {
         let op = create_with(path, ephemeral, false);
-        self.ask(client, op, zxid, Ok(Answer::Path(path.into())));
+        self.ask(client, op, zxid, Ok(Reply::Path(path.into())));
     }
 
     fn names(&mut self, client: u32, path: &str, names: &[String], zxid: i64) {
         let op = op::children(path);
         let names = names.iter().map(|name| name.as_str().into()).collect();
-        self.ask(client, op, zxid, Ok(Answer::Names(names)));
+        self.ask(client, op, zxid, Ok(Reply::Names(names)));
     }
 
     fn set(&mut self, client: u32, path: &str, stat: Stat) {
         let op = op::set(path, "", -1);
-        self.ask(client, op, stat.mzxid, Ok(Answer::Stat(stat)));
+        self.ask(client, op, stat.mzxid, Ok(Reply::Stat(stat)));
     }
 
     fn valid(&self, options: &Options) {
@@ -170,7 +170,7 @@ fn close_is_ordered_after_preceding_lost_creates() {
     };
     let op = op::children2("/q");
     let names = vec!["last".into()];
-    book.ask(2, op, 6, Ok(Answer::NamesStat { names, stat }));
+    book.ask(2, op, 6, Ok(Reply::NamesStat { names, stat }));
     let options = Options {
         tries_max: 3,
         ..Options::default()
@@ -205,12 +205,12 @@ fn run_acl(book: &mut Book) {
     let Start::Nodes { nodes, .. } = &book.history.header.start else {
         unreachable!("started with nodes")
     };
-    let answer = Answer::Acl {
+    let reply = Reply::Acl {
         acl: Acl::open().to_vec(),
         stat: nodes[0].stat,
     };
     let path = "/run".into();
-    book.ask(1, Op::GetAcl { path }, 7, Ok(answer));
+    book.ask(1, Op::GetAcl { path }, 7, Ok(reply));
 }
 
 #[test]
@@ -231,24 +231,24 @@ fn a_start_node_without_an_acl_is_open_to_the_world() {
 /// (ZOOKEEPER-2590), but Gamekeeper must reject the request.
 #[test]
 fn exists_requires_read_permission_only_on_gamekeeper() {
-    let book = |sync, answer: Result<Answer, ErrorCode>| {
+    let book = |sync, reply: Result<Reply, ErrorCode>| {
         let mut book = Book::new(Header {
             sync,
             ..start(vec![Acl::new(31, "digest", "ann:x")])
         });
         book.open(1);
         let op = op::exists("/run");
-        book.ask(1, op, 7, answer);
+        book.ask(1, op, 7, reply);
         book
     };
     let Start::Nodes { nodes, .. } = start(Vec::new()).start else {
         unreachable!("started with nodes")
     };
-    let told = || Ok(Answer::Stat(nodes[0].stat));
-    book(SyncPromise::Leader, told()).valid(&Options::default());
+    let reported = || Ok(Reply::Stat(nodes[0].stat));
+    book(SyncPromise::Leader, reported()).valid(&Options::default());
     book(SyncPromise::Leader, Err(ErrorCode::NO_AUTH)).valid(&Options::default());
     book(SyncPromise::Quorum, Err(ErrorCode::NO_AUTH)).valid(&Options::default());
-    book(SyncPromise::Quorum, told()).invalid("forbids");
+    book(SyncPromise::Quorum, reported()).invalid("forbids");
 }
 
 /// A multi may delete a node and create it again; the node exists afterwards, also in an open
@@ -264,8 +264,8 @@ fn node_deleted_and_recreated_by_one_multi_exists_afterwards() {
     let create = op::create("/run", "");
     let delete = op::delete("/run", -1);
     let ops = vec![delete, create];
-    let results = vec![Ok(Answer::Done), Ok(Answer::Path("/run".into()))];
-    book.ask(1, Op::Multi { ops }, 8, Ok(Answer::Multi(results)));
+    let results = vec![Ok(Reply::Done), Ok(Reply::Path("/run".into()))];
+    book.ask(1, Op::Multi { ops }, 8, Ok(Reply::Multi(results)));
     // Also read a node that an unrecorded client created.
     for (path, zxid) in [("/run", 8), ("/strange", 9)] {
         let stat = Stat {
@@ -278,7 +278,7 @@ fn node_deleted_and_recreated_by_one_multi_exists_afterwards() {
         };
         let path = path.into();
         let op = Op::Exists { path, watch: false };
-        book.ask(1, op, zxid, Ok(Answer::Stat(stat)));
+        book.ask(1, op, zxid, Ok(Reply::Stat(stat)));
     }
     book.valid(&Options::default());
 }
@@ -296,7 +296,7 @@ fn a_watch_may_still_fire_once_its_session_is_closed() {
         book.open(2);
         let op = op::exists_watching("/new");
         book.ask(1, op, 7, Err(ErrorCode::NO_NODE));
-        book.ask(1, Op::Close, 8, Ok(Answer::Done));
+        book.ask(1, Op::Close, 8, Ok(Reply::Done));
         book.create(2, "/new", !EPHEMERAL, 9);
         book.create(2, "/other", !EPHEMERAL, 10);
         let (path, event) = (path.into(), EventType::NodeCreated);
@@ -323,21 +323,21 @@ fn notifications_without_a_zxid_are_matched_in_order() {
         };
         let mut stat = nodes[0].stat;
         let data = Some(Value::from(""));
-        book.ask(1, op, 7, Ok(Answer::Data { data, stat }));
+        book.ask(1, op, 7, Ok(Reply::Data { data, stat }));
         (stat.mzxid, stat.version) = (8, 1);
         (stat.ctime, stat.mtime) = (0, 9);
         book.set(1, "/run", stat);
         // Between request and reply, or before both.
         let path = "/run".into();
         let zxid = -1;
-        let told = Body::Notify { zxid, event, path };
+        let reported = Body::Notify { zxid, event, path };
         let at = book.history.records.len() - places;
         let time = book.history.records[at].time - 1;
         let record = Record {
             process: 1,
             server: None,
             time,
-            body: told,
+            body: reported,
         };
         book.history.records.insert(at, record);
         book
@@ -388,18 +388,18 @@ fn check_against_a_just_replaced_acl_is_a_known_bug() {
             acl: after.into(),
             version: -1,
         };
-        book.ask(1, set_acl, 9, Ok(Answer::Stat(stat)));
+        book.ask(1, set_acl, 9, Ok(Reply::Stat(stat)));
         book.time += pause_ms * 1_000_000;
         (stat.mzxid, stat.version, stat.mtime) = (10, 1, 7);
         (book, stat)
     };
-    let write = |book: &mut Book, answer| {
+    let write = |book: &mut Book, reply| {
         let op = op::set("/run", "", -1);
-        book.ask(1, op, 10, answer);
+        book.ask(1, op, 10, reply);
     };
     let world_admin = || vec![Acl::new(16, "world", "anyone")];
     let (mut allowed, stat) = book(Acl::open().to_vec(), ann(), 0);
-    write(&mut allowed, Ok(Answer::Stat(stat)));
+    write(&mut allowed, Ok(Reply::Stat(stat)));
     known(&mut allowed, Property::AccessControl);
     let (mut denied, _) = book(world_admin(), Acl::open().to_vec(), 0);
     write(&mut denied, Err(ErrorCode::NO_AUTH));
@@ -418,7 +418,7 @@ fn counting_a_child_deleted_with_its_session_is_a_known_bug() {
     book.open(1);
     book.open(2);
     book.create(1, "/run/e", EPHEMERAL, 8);
-    book.ask(1, Op::Close, 9, Ok(Answer::Done));
+    book.ask(1, Op::Close, 9, Ok(Reply::Done));
     let delete = op::delete("/run", -1);
     book.ask(2, delete, 10, Err(ErrorCode::NOT_EMPTY));
     known(&mut book, Property::LinearizableWrites);

@@ -4,7 +4,7 @@ use crate::op;
 use crate::{mutate, reference_service};
 use gamekeeper_checker::certificate::{Effect, Step};
 use gamekeeper_checker::certify::{Rejection, certify};
-use gamekeeper_checker::history::{Acl, Answer, Body, ErrorCode, Header, Op};
+use gamekeeper_checker::history::{Acl, Body, ErrorCode, Header, Op, Reply};
 use gamekeeper_checker::{
     History, Options, Property, Verdict, check_verified, check_with_certificate,
 };
@@ -57,7 +57,7 @@ fn forged_certificates_are_rejected() {
         let gone = forged.remove(place);
         let needed = match gone.effect {
             Effect::End(_) | Effect::DeleteContainer(_) => false,
-            Effect::Request(record) => answered(&history, record),
+            Effect::Request(record) => completed(&history, record),
         };
         assert!(
             !needed || rule_against(&history, &forged).is_some(),
@@ -84,7 +84,7 @@ fn forged_certificates_are_rejected() {
 }
 
 /// True if the request invoked at `record` received a response.
-fn answered(history: &History, record: usize) -> bool {
+fn completed(history: &History, record: usize) -> bool {
     let asked = &history.records[record];
     let Body::Invoke { xid: number, .. } = asked.body else {
         return false;
@@ -129,7 +129,7 @@ fn asked(session: i64, xid: i32, op: Op) -> Body {
 }
 
 fn created(xid: i32, zxid: i64, path: &str) -> Body {
-    let result = Ok(Answer::Path(path.into()));
+    let result = Ok(Reply::Path(path.into()));
     Body::Return { xid, zxid, result }
 }
 
@@ -156,23 +156,23 @@ fn alone(bodies: impl IntoIterator<Item = Body>) -> History {
 
 #[test]
 fn child_list_contains_every_child_exactly_once() {
-    let told = |names: &[&str]| {
+    let reported = |names: &[&str]| {
         let list = op::children("/zookeeper");
         let names = names.iter().map(|&name| name.into()).collect();
-        let told = Body::Return {
+        let reported = Body::Return {
             xid: 1,
             zxid: 1,
-            result: Ok(Answer::Names(names)),
+            result: Ok(Reply::Names(names)),
         };
-        let opinion = by_zxids(&alone([asked(1, 1, list), told]));
+        let opinion = by_zxids(&alone([asked(1, 1, list), reported]));
         opinion.map_err(|rejection| rejection.rule)
     };
-    assert_eq!(told(&["config", "quota"]), Ok(()));
-    assert_eq!(told(&["quota", "config"]), Ok(()));
-    assert_eq!(told(&["quota"]), Err("R1"));
-    assert_eq!(told(&["quota", "quota"]), Err("R1"));
-    assert_eq!(told(&["config", "other"]), Err("R1"));
-    assert_eq!(told(&["config", "quota", "quota"]), Err("R1"));
+    assert_eq!(reported(&["config", "quota"]), Ok(()));
+    assert_eq!(reported(&["quota", "config"]), Ok(()));
+    assert_eq!(reported(&["quota"]), Err("R1"));
+    assert_eq!(reported(&["quota", "quota"]), Err("R1"));
+    assert_eq!(reported(&["config", "other"]), Err("R1"));
+    assert_eq!(reported(&["config", "quota", "quota"]), Err("R1"));
 }
 
 #[test]
@@ -240,19 +240,19 @@ fn verifier_alone_rejects_mutated_histories() {
 #[test]
 fn read_sent_before_a_sync_may_be_stale() {
     let get = |number| op::exists(format!("/{number}"));
-    let answer = |xid, zxid, result| Body::Return { xid, zxid, result };
+    let reply = |xid, zxid, result| Body::Return { xid, zxid, result };
     let sync = Op::Sync { path: "/".into() };
     let gone = Err(ErrorCode::NO_NODE);
     // Two clients share session 2: one reads, and the other syncs and gets its response first.
-    let told = |first: (u32, Body), second: (u32, Body)| {
+    let reported = |first: (u32, Body), second: (u32, Body)| {
         let mut history = History::new(Header::default());
         let lines = [
             (1, asked(1, 1, create("/1"))),
             (1, created(1, 5, "/1")),
             first,
             second,
-            (3, answer(2, 5, Ok(Answer::Done))),
-            (2, answer(1, 4, gone.clone())),
+            (3, reply(2, 5, Ok(Reply::Done))),
+            (2, reply(1, 4, gone.clone())),
         ];
         for (second, (process, body)) in lines.into_iter().enumerate() {
             history.push(process, second as u64, body);
@@ -260,8 +260,8 @@ fn read_sent_before_a_sync_may_be_stale() {
         check_verified(&history, &Options::default())
     };
     let (read, sync) = ((2, asked(2, 1, get(1))), (3, asked(2, 2, sync)));
-    let verdict = told(read.clone(), sync.clone());
+    let verdict = reported(read.clone(), sync.clone());
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
-    let verdict = told(sync, read);
+    let verdict = reported(sync, read);
     assert_eq!(verdict.word(), "invalid", "{verdict}");
 }

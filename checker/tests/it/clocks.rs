@@ -215,9 +215,9 @@ fn p14_ephemeral_deletion_allows_for_clock_drift() {
 #[test]
 fn p14_write_does_not_renew_a_session_on_apache_zookeeper() {
     let header = of(SyncPromise::Leader);
-    let told = history(header, &expired(5_000));
+    let reported = history(header, &expired(5_000));
     assert!(matches!(
-        check(&told, &Options::default()),
+        check(&reported, &Options::default()),
         Verdict::Valid(_)
     ));
 }

@@ -5,7 +5,7 @@ use crate::handwritten::*;
 use crate::op;
 use crate::reference_service;
 use gamekeeper_checker::explain::{Budget, Explanation, Reduction, explain, reduce};
-use gamekeeper_checker::history::{self, Answer, Body, ErrorCode, Header, History};
+use gamekeeper_checker::history::{self, Body, ErrorCode, Header, History, Reply};
 use gamekeeper_checker::{Options, Property, Verdict, Violation, check};
 use reference_service::{Shape, valid_history};
 
@@ -36,7 +36,7 @@ fn corrupted(seed: u64, corrupt: impl Fn(&mut Body) -> bool) -> Option<History> 
 /// Changes a successful read to NoNode.
 fn deny(body: &mut Body) -> bool {
     match body {
-        Body::Return { result, .. } if matches!(result, Ok(Answer::Data { .. })) => {
+        Body::Return { result, .. } if matches!(result, Ok(Reply::Data { .. })) => {
             *result = Err(ErrorCode::NO_NODE);
             true
         }
@@ -48,7 +48,7 @@ fn deny(body: &mut Body) -> bool {
 fn count_wrong(body: &mut Body) -> bool {
     match body {
         Body::Return {
-            result: Ok(Answer::Data { stat, .. }),
+            result: Ok(Reply::Data { stat, .. }),
             ..
         } => {
             stat.version += 1;
@@ -62,7 +62,7 @@ fn count_wrong(body: &mut Body) -> bool {
 fn invent(body: &mut Body) -> bool {
     match body {
         Body::Return {
-            result: Ok(Answer::Data { data, stat }),
+            result: Ok(Reply::Data { data, stat }),
             ..
         } => {
             *data = Some("invented".into());
@@ -194,8 +194,8 @@ fn exhausted_step_budget_is_reported() {
             continue;
         };
         if !reduced.minimal {
-            let told = explanation.to_string();
-            assert!(told.contains("the step budget ran out"), "{told}");
+            let reported = explanation.to_string();
+            assert!(reported.contains("the step budget ran out"), "{reported}");
             seen += 1;
         }
     }
@@ -214,12 +214,12 @@ fn different_violation_is_not_accepted_as_a_reduction() {
 
 #[test]
 fn explanation_includes_the_expected_response() {
-    let told = |history: &History, violation: &Violation| -> Explanation {
+    let reported = |history: &History, violation: &Violation| -> Explanation {
         explain(history, &Options::default(), violation, Budget::default())
     };
     let mut rights = 0;
     for (history, violation) in invalid(0..10) {
-        let explanation = told(&history, &violation);
+        let explanation = reported(&history, &violation);
         let text = explanation.to_string();
         assert!(
             text.contains(&violation.reason) && text.contains("evidence"),
@@ -254,16 +254,20 @@ fn explanation_shows_recent_writes_including_rejected_and_in_flight_ones() {
     let Verdict::Invalid(violation) = check(&history, &options) else {
         panic!("valid");
     };
-    let told = explain(&history, &options, &violation, Budget::default()).to_string();
-    let (_, told) = told.split_once("\n  writes ").expect("there are writes");
-    let (told, _) = told.split_once("\n\n").expect("then the reduced history");
+    let reported = explain(&history, &options, &violation, Budget::default()).to_string();
+    let (_, reported) = reported
+        .split_once("\n  writes ")
+        .expect("there are writes");
+    let (reported, _) = reported
+        .split_once("\n\n")
+        .expect("then the reduced history");
     let words = ["/n6", "/n7", "/n8", "rejected", "running"];
-    let lines: Vec<&str> = told.lines().collect();
-    assert_eq!(lines.len(), words.len(), "{told}");
+    let lines: Vec<&str> = reported.lines().collect();
+    assert_eq!(lines.len(), words.len(), "{reported}");
     for (line, word) in lines.iter().zip(words) {
-        assert!(line.contains(word), "{told}");
+        assert!(line.contains(word), "{reported}");
     }
-    assert!(told.contains("→ BadVersion") && told.contains("outcome unknown"));
+    assert!(reported.contains("→ BadVersion") && reported.contains("outcome unknown"));
 }
 
 /// Builds a history in which one session reads `path` twice, the second time at an older zxid.
@@ -291,11 +295,11 @@ fn hostile_path_is_escaped_for_the_terminal() {
     let Verdict::Invalid(violation) = check(&back_in_time(hostile), &options) else {
         panic!("valid");
     };
-    let told = explain(
+    let reported = explain(
         &back_in_time(hostile),
         &options,
         &violation,
         Budget::default(),
     );
-    assert!(!told.to_string().contains(odd) && !violation.to_string().contains(odd));
+    assert!(!reported.to_string().contains(odd) && !violation.to_string().contains(odd));
 }

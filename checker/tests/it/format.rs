@@ -22,10 +22,10 @@ fn sample() -> History {
     });
     let session = 0x8100_0000_0000_0001u64 as i64;
     let invoke = |xid, op| Body::Invoke { session, xid, op };
-    let ok = |xid, answer| Body::Return {
+    let ok = |xid, reply| Body::Return {
         xid,
         zxid: 77,
-        result: Ok(answer),
+        result: Ok(reply),
     };
     let path: Path = "/a \"quoted\"/ü".into();
     let create = Op::Create {
@@ -63,9 +63,9 @@ fn sample() -> History {
     let ttl = made_by_itself(ServerDeletion::Ttl(ServerDeletion::TTL_MS_MAX));
     let ops = vec![create.clone(), set.clone(), check, delete.clone(), ttl];
     let results = vec![
-        Ok(Answer::Path(path.clone())),
-        Ok(Answer::Stat(stat)),
-        Ok(Answer::Done),
+        Ok(Reply::Path(path.clone())),
+        Ok(Reply::Stat(stat)),
+        Ok(Reply::Done),
         Err(ErrorCode::RUNTIME_INCONSISTENCY),
     ];
     let set_watches = SessionEvent::SetWatches {
@@ -96,7 +96,7 @@ fn sample() -> History {
         invoke(1, create),
         ok(
             1,
-            Answer::Created {
+            Reply::Created {
                 path: path.clone(),
                 stat,
             },
@@ -110,11 +110,11 @@ fn sample() -> History {
         invoke(3, delete),
         Body::Lost { xid: 3 },
         invoke(4, Op::Multi { ops }),
-        ok(4, Answer::Multi(results)),
+        ok(4, Reply::Multi(results)),
         invoke(5, op::get_watching(path.clone())),
         ok(
             5,
-            Answer::Data {
+            Reply::Data {
                 data: Some("x".into()),
                 stat,
             },
@@ -122,19 +122,19 @@ fn sample() -> History {
         invoke(6, op::children2(path.clone())),
         ok(
             6,
-            Answer::NamesStat {
+            Reply::NamesStat {
                 names: vec!["b".into()],
                 stat,
             },
         ),
         invoke(7, op::children(path.clone())),
-        ok(7, Answer::Names(vec![])),
+        ok(7, Reply::Names(vec![])),
         invoke(8, op::exists_watching(path.clone())),
-        ok(8, Answer::Stat(stat)),
+        ok(8, Reply::Stat(stat)),
         invoke(9, Op::GetAcl { path: path.clone() }),
         ok(
             9,
-            Answer::Acl {
+            Reply::Acl {
                 acl: vec![Acl::new(31, "world", "anyone")],
                 stat,
             },
@@ -153,9 +153,9 @@ fn sample() -> History {
             result: Err(ErrorCode(-999)),
         },
         invoke(11, Op::Sync { path: path.clone() }),
-        ok(11, Answer::Done),
+        ok(11, Reply::Done),
         invoke(13, op::add_watch(path.clone(), WatchMode::Recursive)),
-        ok(13, Answer::Done),
+        ok(13, Reply::Done),
         invoke(14, op::remove_watches(path.clone(), WatchKind::Any)),
         Body::Return {
             xid: 14,
@@ -183,7 +183,7 @@ fn sample() -> History {
         invoke(13, container),
         Body::Lost { xid: 13 },
         invoke(12, Op::Close),
-        ok(12, Answer::Done),
+        ok(12, Reply::Done),
     ];
     for (time, body) in bodies.into_iter().enumerate() {
         history.push_at(7, time as u64, 2, body);

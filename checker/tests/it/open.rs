@@ -2,7 +2,7 @@
 
 use crate::op;
 use crate::{recorded_client, reference_service};
-use gamekeeper_checker::history::{Answer, Body, ErrorCode, History, Op, Stat, World};
+use gamekeeper_checker::history::{Body, ErrorCode, History, Op, Reply, Stat, World};
 use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 use recorded_client::{RecordedClient, beside, seen, session, stat};
 use reference_service::{Shape, valid_history};
@@ -105,8 +105,8 @@ fn p17_later_parts_of_a_multi_show_in_the_next_stat() {
         };
         let set = op::set("/p/a", "y", -1);
         let ops = vec![set, create];
-        let results = vec![Ok(Answer::Stat(stat)), Ok(Answer::Path("/p/a/b".into()))];
-        talk.ask(Op::Multi { ops }, 25, Ok(Answer::Multi(results)))
+        let results = vec![Ok(Reply::Stat(stat)), Ok(Reply::Path("/p/a/b".into()))];
+        talk.ask(Op::Multi { ops }, 25, Ok(Reply::Multi(results)))
     };
     let after = |version: i32, cversion: i32| Stat {
         pzxid: 25,
@@ -136,7 +136,7 @@ fn p13_an_ephemeral_of_a_closed_session_is_gone() {
     let mut talk = RecordedClient::new();
     talk.0.push(2, 2, session(7));
     let (session, xid) = (7, 1);
-    let (op, zxid, result) = (Op::Close, 15, Ok(Answer::Done));
+    let (op, zxid, result) = (Op::Close, 15, Ok(Reply::Done));
     talk.0.push(2, 3, Body::Invoke { session, xid, op });
     talk.0.push(2, 4, Body::Return { xid, zxid, result });
     let owned = Stat {
@@ -209,19 +209,19 @@ fn p19_two_requests_are_not_one_transaction() {
 
 #[test]
 fn p13_closed_session_cannot_write() {
-    let closed = RecordedClient::new().ask(Op::Close, 15, Ok(Answer::Done));
+    let closed = RecordedClient::new().ask(Op::Close, 15, Ok(Reply::Done));
     closed.create("/p/a", 16).breaks(Property::EphemeralsEnd);
 }
 
 #[test]
 fn p16_a_multi_fails_as_a_whole() {
-    let multi = |results: Vec<Result<Answer, ErrorCode>>| {
+    let multi = |results: Vec<Result<Reply, ErrorCode>>| {
         let check = || Op::Check {
             path: "/p/a".into(),
             version: 1,
         };
         let ops = vec![check(), check(), check()];
-        RecordedClient::new().ask(Op::Multi { ops }, 20, Ok(Answer::Multi(results)))
+        RecordedClient::new().ask(Op::Multi { ops }, 20, Ok(Reply::Multi(results)))
     };
     let (bad, ok, rest) = (
         ErrorCode::BAD_VERSION,
@@ -229,9 +229,9 @@ fn p16_a_multi_fails_as_a_whole() {
         ErrorCode::RUNTIME_INCONSISTENCY,
     );
     multi(vec![Err(ok), Err(bad), Err(rest)]).valid();
-    multi(vec![Ok(Answer::Done), Ok(Answer::Done), Ok(Answer::Done)]).valid();
+    multi(vec![Ok(Reply::Done), Ok(Reply::Done), Ok(Reply::Done)]).valid();
     for wrong in [
-        vec![Ok(Answer::Done), Err(bad), Err(rest)],
+        vec![Ok(Reply::Done), Err(bad), Err(rest)],
         vec![Err(ok), Err(bad), Err(bad)],
         vec![Err(ok), Err(ok), Err(ok)],
         vec![Err(ok), Err(bad)],
@@ -265,7 +265,7 @@ fn servers_write_below_zookeeper_without_a_transaction() {
         (
             op,
             zxid,
-            Ok(Answer::Stat(Stat {
+            Ok(Reply::Stat(Stat {
                 mtime,
                 ..Stat::default()
             })),

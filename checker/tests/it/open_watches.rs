@@ -3,17 +3,17 @@
 use crate::op;
 use crate::recorded_client;
 use gamekeeper_checker::Property;
-use gamekeeper_checker::history::{Answer, Body, EventType, SessionEvent, Stat, Value};
+use gamekeeper_checker::history::{Body, EventType, Reply, SessionEvent, Stat, Value};
 use recorded_client::{RecordedClient, stat};
 
 fn watching(talk: RecordedClient, zxid: i64, stat: Stat) -> RecordedClient {
     let op = op::get_watching("/p/a");
     let data = Some(Value::from("x"));
-    talk.ask(op, zxid, Ok(Answer::Data { data, stat }))
+    talk.ask(op, zxid, Ok(Reply::Data { data, stat }))
 }
 
 /// Appends a notification for `/p/a`.
-fn told(mut talk: RecordedClient, zxid: i64, event: EventType) -> RecordedClient {
+fn reported(mut talk: RecordedClient, zxid: i64, event: EventType) -> RecordedClient {
     let time = 10 * talk.0.records.len() as u64;
     let path = "/p/a".into();
     talk.0.push(1, time, Body::Notify { zxid, event, path });
@@ -24,20 +24,20 @@ fn told(mut talk: RecordedClient, zxid: i64, event: EventType) -> RecordedClient
 fn p11_p12_notifications_need_a_registration_of_their_kind() {
     let changed = EventType::NodeDataChanged;
     let watch = || watching(RecordedClient::new(), 20, stat(12, 2));
-    told(told(watch(), 22, changed), 23, changed).breaks(Property::WatchOneShot);
-    told(RecordedClient::new(), 22, changed).breaks(Property::WatchNotSpurious);
-    told(watch(), 22, EventType::NodeCreated).breaks(Property::WatchNotSpurious);
-    told(watch(), 22, EventType::NodeChildrenChanged).breaks(Property::WatchNotSpurious);
-    told(watch(), 22, EventType::NodeDeleted).valid();
+    reported(reported(watch(), 22, changed), 23, changed).breaks(Property::WatchOneShot);
+    reported(RecordedClient::new(), 22, changed).breaks(Property::WatchNotSpurious);
+    reported(watch(), 22, EventType::NodeCreated).breaks(Property::WatchNotSpurious);
+    reported(watch(), 22, EventType::NodeChildrenChanged).breaks(Property::WatchNotSpurious);
+    reported(watch(), 22, EventType::NodeDeleted).valid();
     let missing = || RecordedClient::new().gone(20);
-    told(missing(), 22, EventType::NodeCreated).breaks(Property::WatchNotSpurious);
+    reported(missing(), 22, EventType::NodeCreated).breaks(Property::WatchNotSpurious);
 }
 
 #[test]
 fn p12_watches_may_predate_the_recording() {
     let mut talk = RecordedClient::new();
     talk.0.records.clear();
-    told(talk, 22, EventType::NodeDataChanged).valid();
+    reported(talk, 22, EventType::NodeDataChanged).valid();
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn p12_set_watches_reports_only_the_requested_watches() {
         };
         talk.0.push(1, 2, Body::Session(sent));
         let mut talk = match between {
-            Some(event) => told(talk, -1, event),
+            Some(event) => reported(talk, -1, event),
             None => talk,
         };
         let done = SessionEvent::SetWatchesDone { zxid: 30 };

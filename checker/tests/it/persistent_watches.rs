@@ -97,7 +97,7 @@ impl Server {
         fires
     }
 
-    fn answered(&mut self, op: &Op, result: &Result<Answer, ErrorCode>) {
+    fn completed(&mut self, op: &Op, result: &Result<Reply, ErrorCode>) {
         let Some(path) = op.path().map(ToString::to_string) else {
             return;
         };
@@ -135,7 +135,7 @@ struct Followed {
     position: i64,
     /// Notifications still due for the transactions up to `position`.
     owed: Vec<(i64, EventType, String)>,
-    told: Vec<(i64, EventType, String)>,
+    reported: Vec<(i64, EventType, String)>,
 }
 
 impl Followed {
@@ -153,12 +153,12 @@ impl Followed {
     /// True if exactly the due notifications up to `zxid` have arrived.
     fn is_settled(&mut self, zxid: i64) -> bool {
         let newer = self
-            .told
-            .split_off(self.told.partition_point(|told| told.0 <= zxid));
-        let mut told = std::mem::replace(&mut self.told, newer);
-        told.sort();
+            .reported
+            .split_off(self.reported.partition_point(|reported| reported.0 <= zxid));
+        let mut reported = std::mem::replace(&mut self.reported, newer);
+        reported.sort();
         self.owed.sort();
-        std::mem::take(&mut self.owed) == told
+        std::mem::take(&mut self.owed) == reported
     }
 }
 
@@ -178,22 +178,22 @@ fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)])
                 if !client.is_settled(*zxid) {
                     return Some(false);
                 }
-                if !client.told.is_empty() {
+                if !client.reported.is_empty() {
                     return None;
                 }
                 client
                     .server
-                    .answered(&asked[&(record.process, *xid)], result);
+                    .completed(&asked[&(record.process, *xid)], result);
             }
             Body::Notify { zxid, event, path } => {
                 let last = client
-                    .told
+                    .reported
                     .last()
-                    .map_or(client.position, |told| told.0 - 1);
+                    .map_or(client.position, |reported| reported.0 - 1);
                 if *zxid <= last {
                     return Some(false);
                 }
-                client.told.push((*zxid, *event, path.to_string()));
+                client.reported.push((*zxid, *event, path.to_string()));
             }
             Body::Session(
                 SessionEvent::Connecting { .. }
@@ -214,27 +214,29 @@ fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)])
 
 /// True if the notifications after the last response are a prefix of the expected ones.
 fn ends_rightly(mut client: Followed, events: &[(i64, EventType, String)]) -> bool {
-    let Some(last) = client.told.last().map(|told| told.0) else {
+    let Some(last) = client.reported.last().map(|reported| reported.0) else {
         return true;
     };
     client.advance_to(events, last - 1);
-    let newest = client
-        .told
-        .split_off(client.told.partition_point(|told| told.0 < last));
+    let newest = client.reported.split_off(
+        client
+            .reported
+            .partition_point(|reported| reported.0 < last),
+    );
     let settled = client.is_settled(last - 1);
     client.advance_to(events, last);
     settled
-        && newest.iter().all(|told| {
-            let at = client.owed.iter().position(|owed| owed == told);
+        && newest.iter().all(|reported| {
+            let at = client.owed.iter().position(|owed| owed == reported);
             at.map(|at| client.owed.remove(at)).is_some()
         })
 }
 
 /// Corrupts one notification and returns a description of the change.
 fn corrupt(history: &mut History, dice: &mut Dice) -> Option<&'static str> {
-    let told = |record: &Record| matches!(record.body, Body::Notify { .. });
+    let reported = |record: &Record| matches!(record.body, Body::Notify { .. });
     let all: Vec<usize> = (0..history.records.len())
-        .filter(|&at| told(&history.records[at]))
+        .filter(|&at| reported(&history.records[at]))
         .collect();
     if all.is_empty() {
         return None;

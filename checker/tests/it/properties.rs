@@ -33,7 +33,7 @@ fn p2_only_one_conditional_write_succeeds_per_version() {
         time,
         zxid,
         op: op::set("/a", data, 0),
-        result: Ok(Answer::Stat(stat(1, zxid, version, data))),
+        result: Ok(Reply::Stat(stat(1, zxid, version, data))),
     };
     let lines = [
         conditional(1, (0, 10), "x", 5, 1),
@@ -257,13 +257,13 @@ fn p14_ephemerals_exist_until_their_session_can_expire() {
 
 #[test]
 fn p14_expiry_is_not_reported_early() {
-    let told = |time| session_event(1, time, SessionEvent::Expired { session: 1 });
-    let lines = [connected(1, 0, 100), ephemeral(1, (1, 2), 5), told(99)];
+    let reported = |time| session_event(1, time, SessionEvent::Expired { session: 1 });
+    let lines = [connected(1, 0, 100), ephemeral(1, (1, 2), 5), reported(99)];
     assert_violates(Property::NoEarlyExpiry, &lines, &[0, 2]);
-    assert_valid(&[lines[0].clone(), lines[1].clone(), told(120)]);
+    assert_valid(&[lines[0].clone(), lines[1].clone(), reported(120)]);
     // A new leader does not know of the longer timeout.
     let longer = connected(1, 10, 1000);
-    assert_valid(&[lines[0].clone(), lines[1].clone(), longer, told(120)]);
+    assert_valid(&[lines[0].clone(), lines[1].clone(), longer, reported(120)]);
 }
 
 /// A follower without a leader responds for at most twice (syncLimit + 1) ticks, here 24 s. If it
@@ -275,14 +275,14 @@ fn p14_follower_may_respond_without_renewing_the_session() {
         time,
         body: Body::Ping { sent: sent * MS },
     };
-    let told = session_event(1, 45_000, SessionEvent::Expired { session: 1 });
+    let reported = session_event(1, 45_000, SessionEvent::Expired { session: 1 });
     let scenario = |last| {
         [
             connected(1, 0, 40_000),
             ephemeral(1, (1, 2), 5),
             ping(10_000, 10_001),
             ping(last, last + 1),
-            told.clone(),
+            reported.clone(),
         ]
     };
     assert_violates(Property::NoEarlyExpiry, &scenario(35_001), &[2, 3, 4]);
@@ -291,8 +291,8 @@ fn p14_follower_may_respond_without_renewing_the_session() {
 
 #[test]
 fn p14_an_expired_session_is_never_served_again() {
-    let told = session_event(1, 500, SessionEvent::Expired { session: 1 });
-    let lines = [connected(1, 0, 100), told, connected(1, 600, 100)];
+    let reported = session_event(1, 500, SessionEvent::Expired { session: 1 });
+    let lines = [connected(1, 0, 100), reported, connected(1, 600, 100)];
     assert_violates(Property::NoEarlyExpiry, &lines, &[1, 2]);
 }
 
@@ -304,7 +304,7 @@ fn p15_sequence_numbers_count_creates() {
             (0, 10),
             create_with("/q/n-", false, true),
             zxid,
-            Ok(Answer::Path(name.into())),
+            Ok(Reply::Path(name.into())),
         )
     };
     let lines = [made(1, 8, "/q/n-0000000003"), made(2, 9, "/q/n-0000000003")];
@@ -317,7 +317,7 @@ fn p16_no_read_sees_part_of_a_multi() {
     let x = stat(2, 5, 1, "1");
     let y = stat(3, 5, 1, "1");
     let lines = [
-        both(vec![Ok(Answer::Stat(x)), Ok(Answer::Stat(y))], (0, 10)),
+        both(vec![Ok(Reply::Stat(x)), Ok(Reply::Stat(y))], (0, 10)),
         get(2, (20, 21), "/x", "1", x, 5),
         get(2, (22, 23), "/y", "0", stat(3, 3, 0, "0"), 5),
     ];
@@ -409,7 +409,7 @@ fn each_part_of_a_multi_is_checked_against_the_known_identities() {
         op: Op::Multi {
             ops: vec![read_part, op::set("/a", "1", -1)],
         },
-        result: Ok(Answer::Multi(vec![
+        result: Ok(Reply::Multi(vec![
             Err(ErrorCode::OK),
             Err(ErrorCode::NO_AUTH),
         ])),

@@ -54,17 +54,17 @@ fn every_violation_reduces_to_a_few_records() {
             let small = history::read(&reduced.file[..]).unwrap();
             let again = check(&small, &options).property();
             assert_eq!(again, Some(violation.property), "{name}");
-            let told = explanation.to_string();
-            assert!(told.contains(violation.property.name()), "{told}");
-            assert!(!told.contains("(no path)"), "{told}");
-            assert!(!told.contains("0xffff"), "{told}");
+            let reported = explanation.to_string();
+            assert!(reported.contains(violation.property.name()), "{reported}");
+            assert!(!reported.contains("(no path)"), "{reported}");
+            assert!(!reported.contains("0xffff"), "{reported}");
             let must = REQUIRED_PHRASES
                 .iter()
                 .filter(|(broken, _)| *broken == name);
             for word in must.flat_map(|(_, words)| *words) {
-                assert!(told.contains(word), "{word}: {told}");
+                assert!(reported.contains(word), "{word}: {reported}");
             }
-            assert!((1..=5).contains(&explanation.evidence.len()), "{told}");
+            assert!((1..=5).contains(&explanation.evidence.len()), "{reported}");
             let size = small.records.len();
             println!("{} {name}: {}", violation.property.code(), reduced.summary);
             sizes.entry((property, name)).or_default().push(size);

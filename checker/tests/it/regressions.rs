@@ -12,7 +12,7 @@ fn assert_violates(property: Property, lines: &[Line]) {
     handwritten::assert_violates(property, lines, &[]);
 }
 
-fn answered(op: Op, zxid: i64, result: Result<Answer, ErrorCode>) -> Line {
+fn completed(op: Op, zxid: i64, result: Result<Reply, ErrorCode>) -> Line {
     request(1, (20, 21), op, zxid, result)
 }
 
@@ -21,7 +21,7 @@ fn answered(op: Op, zxid: i64, result: Result<Answer, ErrorCode>) -> Line {
 fn reads_and_syncs_cannot_fail_with_write_errors() {
     let path: Path = "/a".into();
     let get = op::get(path.clone());
-    let rejected = |op, code| [answered(op, 4, Err(code))];
+    let rejected = |op, code| [completed(op, 4, Err(code))];
     let kind = Property::LinearizableWrites;
     assert_violates(kind, &rejected(get, ErrorCode::BAD_VERSION));
     assert_violates(kind, &rejected(Op::Sync { path }, ErrorCode::NO_NODE));
@@ -30,7 +30,7 @@ fn reads_and_syncs_cannot_fail_with_write_errors() {
 /// A panic: the checker looked for the path of a close, which has none.
 #[test]
 fn close_cannot_fail_with_a_tree_error() {
-    let lines = [answered(Op::Close, 5, Err(ErrorCode::NO_NODE))];
+    let lines = [completed(Op::Close, 5, Err(ErrorCode::NO_NODE))];
     assert_violates(Property::LinearizableWrites, &lines);
 }
 
@@ -39,7 +39,7 @@ fn close_cannot_fail_with_a_tree_error() {
 fn a_lost_delete_does_not_explain_the_state_before_it() {
     let lost = indeterminate(2, (0, 10), op::delete("/a", -1));
     let get = op::get("/a");
-    let gone = |zxid| answered(get.clone(), zxid, Err(ErrorCode::NO_NODE));
+    let gone = |zxid| completed(get.clone(), zxid, Err(ErrorCode::NO_NODE));
     assert_violates(Property::OneOrder, &[lost.clone(), gone(4)]);
     assert_valid(&[lost, gone(5)]);
 }
@@ -53,7 +53,7 @@ fn delivered_notification_is_not_treated_as_suppressed() {
         acl: acl.into(),
         version: -1,
     };
-    let shown = |aversion, stat: Stat| Ok(Answer::Stat(Stat { aversion, ..stat }));
+    let shown = |aversion, stat: Stat| Ok(Reply::Stat(Stat { aversion, ..stat }));
     let changed = Stat {
         aversion: 2,
         ..stat(1, 7, 1, "1")
@@ -97,7 +97,7 @@ fn nothing_happens_at_the_start_of_an_epoch() {
 /// So its second part seemed to explain the version, not the indeterminate request before it.
 #[test]
 fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
-    let shown = |version| Ok(Answer::Stat(stat(1, 6, version, "1")));
+    let shown = |version| Ok(Reply::Stat(stat(1, 6, version, "1")));
     let lines = [
         get(1, (0, 1), "/a", "0", A0, 4),
         indeterminate(2, (2, 3), op::set("/a", "9", -1)),
@@ -108,7 +108,7 @@ fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
             op: Op::Multi {
                 ops: vec![op::set("/a", "1", -1), op::set("/a", "1", -1)],
             },
-            result: Ok(Answer::Multi(vec![shown(2), shown(3)])),
+            result: Ok(Reply::Multi(vec![shown(2), shown(3)])),
         },
     ];
     assert_valid(&lines);
@@ -212,18 +212,18 @@ fn version_restarts_when_a_multi_recreates_a_node() {
     let lost = |session, op| indeterminate(session, (3, 10), op);
     let (make, set) = (create_with("/q/n", false, false), op::set("/q/n", "", -1));
     let delete = op::delete("/q/n", -1);
-    let made = Ok(Answer::Path("/q/n".into()));
-    let was_set = |version| Ok(Answer::Stat(stat(5, 5, version, "")));
+    let made = Ok(Reply::Path("/q/n".into()));
+    let was_set = |version| Ok(Reply::Stat(stat(5, 5, version, "")));
     let twice = Request {
         session: 1,
         time: (1, 2),
         zxid: 5,
         op: op(&[make.clone(), set.clone(), set.clone(), delete, make]),
-        result: Ok(Answer::Multi(vec![
+        result: Ok(Reply::Multi(vec![
             made.clone(),
             was_set(1),
             was_set(2),
-            Ok(Answer::Done),
+            Ok(Reply::Done),
             made,
         ])),
     };
@@ -260,12 +260,12 @@ fn lost_multi_cannot_delete_a_node_while_it_has_a_child() {
         create_with("/x", false, false),
         op::set("/x", "1", -1),
     ];
-    let answered = |time, zxid, op| request(1, time, op, zxid, Ok(Answer::Done));
+    let completed = |time, zxid, op| request(1, time, op, zxid, Ok(Reply::Done));
     let lines = [
         indeterminate(3, (0, 30), Op::Multi { ops: recreate }),
         create(1, (1, 2), "/x/k", 5),
-        answered((3, 4), 7, op::delete("/x/k", -1)),
-        answered((20, 21), 8, op::delete("/x", 1)),
+        completed((3, 4), 7, op::delete("/x/k", -1)),
+        completed((20, 21), 8, op::delete("/x", 1)),
     ];
     assert_violates(Property::ConditionalWrites, &lines);
 }
@@ -274,13 +274,13 @@ fn lost_multi_cannot_delete_a_node_while_it_has_a_child() {
 /// is notified that `/a` was deleted and created, by indeterminate requests; much later a completed
 /// request deletes `/a`.
 fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
-    let asked = |op| request(9, (1, 2), op, 4, Ok(Answer::Done));
+    let asked = |op| request(9, (1, 2), op, 4, Ok(Reply::Done));
     let lost = |session, time, op| Lost { session, time, op };
     let path: Path = "/".into();
     let mode = WatchMode::Recursive;
     let watches = WatchKind::Any;
     let delete = op::delete("/a", -1);
-    let deleted = request(6, (60, 61), delete.clone(), 60, Ok(Answer::Done));
+    let deleted = request(6, (60, 61), delete.clone(), 60, Ok(Reply::Done));
     let mut scenario = vec![
         asked(op::add_watch(path.clone(), mode)),
         lost(9, (3, 4), op::remove_watches(path.clone(), watches)),
@@ -329,7 +329,7 @@ fn uncertain_watch_may_not_have_fired() {
 
 fn add_watch(path: &str, mode: WatchMode, time: (u64, u64), zxid: i64) -> Line {
     let path = path.into();
-    request(1, time, Op::AddWatch { path, mode }, zxid, Ok(Answer::Done))
+    request(1, time, Op::AddWatch { path, mode }, zxid, Ok(Reply::Done))
 }
 
 /// Wrongly invalid: for a persistent watch that may have been removed, only the last cursor was
@@ -345,7 +345,7 @@ fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     };
     let mut lines = vec![
         add_watch("/", WatchMode::Recursive, (0, 1), 4),
-        request(1, (1, 2), remove, 4, Ok(Answer::Done)),
+        request(1, (1, 2), remove, 4, Ok(Reply::Done)),
         lost(create_with("/k", false, false)),
         lost(delete),
         lost(op::set("/a", "2", -1)),
@@ -355,11 +355,11 @@ fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     lines.push(create(3, (22, 23), "/k", 22));
     lines.extend((15..30).map(|version| set_a(version, 8 + i64::from(version))));
     // The lost create and delete came first.
-    let told = |event, path| notify(1, 100, event, path, -1);
-    lines.push(told(EventType::NodeCreated, "/k"));
-    lines.push(told(EventType::NodeDeleted, "/k"));
-    lines.extend((1..15).map(|_| told(EventType::NodeDataChanged, "/a")));
-    lines.push(told(EventType::NodeDataChanged, "/x"));
+    let reported = |event, path| notify(1, 100, event, path, -1);
+    lines.push(reported(EventType::NodeCreated, "/k"));
+    lines.push(reported(EventType::NodeDeleted, "/k"));
+    lines.extend((1..15).map(|_| reported(EventType::NodeDataChanged, "/a")));
+    lines.push(reported(EventType::NodeDataChanged, "/x"));
     assert_valid(&lines);
 }
 

@@ -52,10 +52,10 @@ fn connecting(session: i64, time: u64) -> Line {
 
 fn add_watch(time: (u64, u64)) -> Line {
     let op = op::add_watch("/a", WatchMode::Persistent);
-    request(1, time, op, 4, Ok(Answer::Done))
+    request(1, time, op, 4, Ok(Reply::Done))
 }
 
-fn completed(time: (u64, u64), op: &Op, result: Result<Answer, ErrorCode>) -> Line {
+fn completed(time: (u64, u64), op: &Op, result: Result<Reply, ErrorCode>) -> Line {
     request(
         1,
         time,
@@ -67,7 +67,7 @@ fn completed(time: (u64, u64), op: &Op, result: Result<Answer, ErrorCode>) -> Li
 
 /// Builds a history in which a request is rejected at 3 ms, soon after the client has connected and
 /// watched `/a`.
-fn scenario(op: &Op, result: Result<Answer, ErrorCode>) -> Vec<Line> {
+fn scenario(op: &Op, result: Result<Reply, ErrorCode>) -> Vec<Line> {
     let connected = connected(1, 1, 4000);
     let watching = add_watch((1, 2));
     vec![
@@ -84,13 +84,13 @@ fn accepted(header: Header) -> Vec<String> {
     for code in (-130..=0).rev().map(ErrorCode) {
         let (mut names, mut wrong) = (BTreeSet::new(), 0);
         for op in requests() {
-            let mut answers = vec![("", Err(code))];
+            let mut replies = vec![("", Err(code))];
             if matches!(op, Op::Multi { .. }) {
                 let parts = vec![Err(code), Err(ErrorCode::RUNTIME_INCONSISTENCY)];
-                answers.push((" part", Ok(Answer::Multi(parts))));
+                replies.push((" part", Ok(Reply::Multi(parts))));
             }
-            for (part, answer) in answers {
-                let lines = scenario(&op, answer);
+            for (part, reply) in replies {
+                let lines = scenario(&op, reply);
                 match check(&history(header.clone(), &lines), &Options::default()) {
                     Verdict::Valid(_) => drop(names.insert(format!("{}{part}", op.name()))),
                     _ => wrong += 1,
@@ -201,18 +201,18 @@ fn a_session_has_expired_only_after_its_timeout_or_its_close() {
 #[test]
 fn bad_arguments_requires_an_invalid_path() {
     let delete = |path: &str| op::delete(path, -1);
-    let answer = |op: &Op| [completed((0, 1), op, Err(ErrorCode::BAD_ARGUMENTS))];
+    let reply = |op: &Op| [completed((0, 1), op, Err(ErrorCode::BAD_ARGUMENTS))];
     for path in ["", "m", "/a/", "/a//m", "/./m", "/a/..", "/\u{7f}", "/😀"] {
-        assert_valid(&answer(&create_with(path, false, false)));
+        assert_valid(&reply(&create_with(path, false, false)));
     }
     for path in ["/", "/zookeeper/quota"] {
-        assert_valid(&answer(&delete(path)));
+        assert_valid(&reply(&delete(path)));
     }
     for (path, sequential) in [("/a/...", false), ("/a/", true), ("/a/.", true)] {
         let op = create_with(path, false, sequential);
-        assert_wrong(Property::LinearizableWrites, &answer(&op));
+        assert_wrong(Property::LinearizableWrites, &reply(&op));
     }
-    assert_wrong(Property::LinearizableWrites, &answer(&delete("/a")));
+    assert_wrong(Property::LinearizableWrites, &reply(&delete("/a")));
 }
 
 #[test]
@@ -222,14 +222,14 @@ fn invalid_acl_requires_a_possibly_invalid_acl() {
         acl: acl.into(),
         version: -1,
     };
-    let answer = |acl: &[Acl]| completed((2, 3), &set_acl(acl), Err(ErrorCode::INVALID_ACL));
+    let reply = |acl: &[Acl]| completed((2, 3), &set_acl(acl), Err(ErrorCode::INVALID_ACL));
     let identity = Identity::new("digest", "ann:hash");
     let known = [
         SessionEvent::Auth { identity },
         SessionEvent::AuthDone { ok: true },
     ];
     let known = known.map(|event| session_event(1, 1, event));
-    let lines = |acl: &[Acl]| [&[connected(1, 0, 4000)], &known[..], &[answer(acl)]].concat();
+    let lines = |acl: &[Acl]| [&[connected(1, 0, 4000)], &known[..], &[reply(acl)]].concat();
     let creator = [Acl::new(31, "auth", "")];
     for acl in [
         &[][..],
@@ -238,7 +238,7 @@ fn invalid_acl_requires_a_possibly_invalid_acl() {
     ] {
         assert_valid(&lines(acl));
     }
-    assert_valid(&[answer(&creator)]);
+    assert_valid(&[reply(&creator)]);
     for acl in [&creator[..], &[Acl::new(1, "digest", "bob:hash")]] {
         assert_wrong(Property::AccessControl, &lines(acl));
     }
@@ -273,7 +273,7 @@ fn a_registered_watch_is_found() {
             assert_violates(Property::WatchOneShot, &lines, &[1, 2]);
         }
         assert_valid(&[connected(1, 0, 4000), line.clone(), none((3, 4), other)]);
-        let removed = completed((3, 4), &op(WatchKind::Any), Ok(Answer::Done));
+        let removed = completed((3, 4), &op(WatchKind::Any), Ok(Reply::Done));
         assert_valid(&[
             connected(1, 0, 4000),
             line,
@@ -292,8 +292,8 @@ fn the_first_part_that_fails_is_named() {
         ],
     };
     let parts = vec![Err(ErrorCode::OK), Err(ErrorCode::BAD_ARGUMENTS)];
-    let answer = |version| completed((0, 1), &ops(version), Ok(Answer::Multi(parts.clone())));
-    assert_wrong(Property::ConditionalWrites, &[answer(7)]);
+    let reply = |version| completed((0, 1), &ops(version), Ok(Reply::Multi(parts.clone())));
+    assert_wrong(Property::ConditionalWrites, &[reply(7)]);
     // No part of the multi is applied.
-    assert_valid(&[answer(0), get(1, (2, 3), "/a", "0", A0, 5)]);
+    assert_valid(&[reply(0), get(1, (2, 3), "/a", "0", A0, 5)]);
 }

@@ -23,7 +23,7 @@ fn made(server_deletion: Option<ServerDeletion>) -> Line {
         (0, 10),
         create(server_deletion),
         5,
-        Ok(Answer::Path("/c".into())),
+        Ok(Reply::Path("/c".into())),
     )
 }
 
@@ -54,7 +54,7 @@ fn node_whose_deletion_is_logged_may_be_missing() {
 #[test]
 fn node_from_an_indeterminate_create_has_its_own_ttl() {
     let delete = op::delete("/c", -1);
-    let deleted = request(1, (11, 12), delete, 6, Ok(Answer::Done));
+    let deleted = request(1, (11, 12), delete, 6, Ok(Reply::Done));
     let again = indeterminate(1, (13, 20), create(Some(ServerDeletion::Ttl(100))));
     let missed = exists(2, (400, 500), "/c", 9, Err(ErrorCode::NO_NODE));
     let seen = exists(2, (30, 40), "/c", 7, Ok(stat(7, 7, 0, "")));

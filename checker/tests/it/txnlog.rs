@@ -149,11 +149,14 @@ fn servers_that_were_down_yield_the_same_order() {
             &[0, second + 40],
         ),
     ];
-    let told = orders(&servers);
-    assert_eq!(told.len(), 1);
-    assert_eq!(ends(&told[0].txns), [EPOCH + 50, second + 40, third + 9]);
-    assert_eq!((told[0].txns.len(), told[0].after), (99, 0));
-    assert_eq!(parting(&told), None);
+    let reported = orders(&servers);
+    assert_eq!(reported.len(), 1);
+    assert_eq!(
+        ends(&reported[0].txns),
+        [EPOCH + 50, second + 40, third + 9]
+    );
+    assert_eq!((reported[0].txns.len(), reported[0].after), (99, 0));
+    assert_eq!(parting(&reported), None);
 
     // The third server alone does not know the transactions in the snapshot.
     let alone = orders(&servers[2..]);
@@ -167,10 +170,10 @@ fn servers_that_lost_transactions_yield_two_orders() {
     let second = 2 * EPOCH;
     let whole = server(&[(EPOCH + 1, EPOCH + 50), (second + 1, second + 9)], &[]);
     let short = server(&[(EPOCH + 1, EPOCH + 40), (second + 1, second + 9)], &[]);
-    let told = orders(&[whole, short.clone(), short]);
-    let lengths: Vec<usize> = told.iter().map(|order| order.txns.len()).collect();
+    let reported = orders(&[whole, short.clone(), short]);
+    let lengths: Vec<usize> = reported.iter().map(|order| order.txns.len()).collect();
     assert_eq!(lengths, [59, 49], "the most frequent order comes last");
-    assert_eq!(parting(&told), Some(EPOCH + 41));
+    assert_eq!(parting(&reported), Some(EPOCH + 41));
 }
 
 /// Of three servers one stopped early, and one has transactions from its time as leader that were
@@ -184,9 +187,9 @@ fn servers_that_never_rejoined_add_no_order() {
         server(&[(EPOCH + 1, EPOCH + 53)], &[]),
     ];
     for several in [&servers[..], &servers[1..]] {
-        let told = orders(several);
-        assert_eq!(told.len(), 1);
-        assert_eq!(ends(&told[0].txns)[0], EPOCH + 50);
+        let reported = orders(several);
+        assert_eq!(reported.len(), 1);
+        assert_eq!(ends(&reported[0].txns)[0], EPOCH + 50);
     }
 }
 
@@ -246,9 +249,9 @@ fn with_logs(history: &History, options: &Options, servers: &[Server]) -> Histor
 #[test]
 fn log_resolves_indeterminate_writes() {
     let (bare, options) = hard(&lost_children());
-    let told = with_logs(&bare, &options, &[logged(&LOG)]);
-    assert_eq!(told.header.txns, Some(5));
-    let verdict = check_verified(&told, &options);
+    let reported = with_logs(&bare, &options, &[logged(&LOG)]);
+    assert_eq!(reported.header.txns, Some(5));
+    let verdict = check_verified(&reported, &options);
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
@@ -256,8 +259,8 @@ fn log_resolves_indeterminate_writes() {
 fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_inconclusive() {
     let (bare, options) = hard(&lost_children());
     let log = [(5, 2, 2), (6, 1, 1), (7, 4, 4), (8, 3, 3), (9, 77, 5)];
-    let told = with_logs(&bare, &options, &[logged(&log)]);
-    let verdict = check(&told, &options);
+    let reported = with_logs(&bare, &options, &[logged(&log)]);
+    let verdict = check(&reported, &options);
     let Verdict::Invalid(violation) = &verdict else {
         panic!("{verdict}");
     };
@@ -270,11 +273,11 @@ fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_incon
     );
 
     // A verdict of the search takes precedence over the log.
-    assert_eq!(check(&told, &Options::default()).word(), "valid");
+    assert_eq!(check(&reported, &Options::default()).word(), "valid");
     // A log that ends before what clients saw proves nothing.
-    let told = with_logs(&bare, &options, &[logged(&log[..4])]);
-    assert_eq!(told.header.txns, None);
-    assert_eq!(check(&told, &options).word(), "unknown");
+    let reported = with_logs(&bare, &options, &[logged(&log[..4])]);
+    assert_eq!(reported.header.txns, None);
+    assert_eq!(check(&reported, &options).word(), "unknown");
 }
 
 /// One of two orders explains the responses; their order does not matter.
@@ -286,11 +289,11 @@ fn one_order_that_explains_all_is_enough() {
     for servers in [[&right, &right, &wrong], [&right, &wrong, &wrong]] {
         let servers = servers.map(Server::clone);
         assert_eq!(orders(&servers).len(), 2);
-        let told = with_logs(&bare, &options, &servers);
-        assert_eq!(check(&told, &options).word(), "valid");
+        let reported = with_logs(&bare, &options, &servers);
+        assert_eq!(check(&reported, &options).word(), "valid");
     }
-    let told = with_logs(&bare, &options, &[wrong]);
-    assert_eq!(check(&told, &options).word(), "invalid");
+    let reported = with_logs(&bare, &options, &[wrong]);
+    assert_eq!(check(&reported, &options).word(), "invalid");
 }
 
 /// Continues [`lost_children`]: session 6 sends two indeterminate writes of `/x`, xids 7 and 9, and

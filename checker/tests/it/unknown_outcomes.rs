@@ -35,7 +35,7 @@ fn listed(zxid: i64, names: &[&str]) -> Line {
         time: (5010, 5011),
         zxid,
         op: op::children("/q"),
-        result: Ok(Answer::Names(
+        result: Ok(Reply::Names(
             names.iter().map(|&name| name.into()).collect(),
         )),
     }
@@ -48,7 +48,7 @@ fn numbered(session: i64, time: (u64, u64), number: i32, zxid: i64) -> Line {
         time,
         zxid,
         op: create_with("/q/n-", true, true),
-        result: Ok(Answer::Path(path.as_str().into())),
+        result: Ok(Reply::Path(path.as_str().into())),
     }
 }
 
@@ -139,7 +139,7 @@ fn aversion_and_final_acl_reveal_lost_acl_changes() {
             time: (5000, 5001),
             zxid: 20,
             op: Op::GetAcl { path: "/a".into() },
-            result: Ok(Answer::Acl {
+            result: Ok(Reply::Acl {
                 acl: [acl(perms)].into(),
                 stat: Stat { aversion, ..A0 },
             }),
@@ -176,7 +176,7 @@ fn made(session: i64, time: u64, path: &str, zxid: i64) -> Line {
         time: (time, time + 1),
         zxid,
         op: create_with(path, true, false),
-        result: Ok(Answer::Path(path.into())),
+        result: Ok(Reply::Path(path.into())),
     }
 }
 
@@ -186,7 +186,7 @@ fn deleted(session: i64, time: u64, path: &str, zxid: i64) -> Line {
         (time, time + 1),
         op::delete(path, -1),
         zxid,
-        Ok(Answer::Done),
+        Ok(Reply::Done),
     )
 }
 

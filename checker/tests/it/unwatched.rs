@@ -13,18 +13,18 @@ const LEFT_OUT: Body = Body::Session(SessionEvent::WatchesLeftOut);
 /// random point. If `says_so` is set, the recorder marks that point.
 fn unwatched(history: &History, seed: u64, says_so: bool) -> History {
     let mut dice = Dice(seed);
-    let mut told = History::new(history.header.clone());
+    let mut reported = History::new(history.header.clone());
     let mut lost = BTreeSet::new();
     for record in &history.records {
         let process = record.process;
-        let leave_out = |told: &mut History| {
+        let leave_out = |reported: &mut History| {
             if says_so {
-                told.push(process, record.time, LEFT_OUT);
+                reported.push(process, record.time, LEFT_OUT);
             }
         };
         if !lost.contains(&process) && process % 4 != 0 && dice.one_in(8) {
             lost.insert(process);
-            leave_out(&mut told);
+            leave_out(&mut reported);
         }
         let of_watches = matches!(
             record.body,
@@ -36,14 +36,14 @@ fn unwatched(history: &History, seed: u64, says_so: bool) -> History {
         if of_watches && lost.contains(&process) {
             continue;
         }
-        told.records.push(record.clone());
+        reported.records.push(record.clone());
         let connected = matches!(record.body, Body::Session(SessionEvent::Connected { .. }));
         if connected && lost.contains(&process) {
-            leave_out(&mut told);
+            leave_out(&mut reported);
         }
     }
-    told.txns = history.txns.clone();
-    told
+    reported.txns = history.txns.clone();
+    reported
 }
 
 fn valid(history: &History) -> bool {
@@ -63,10 +63,10 @@ fn omitted_watches_are_not_checked() {
             ..Shape::default()
         };
         let history = valid_history(seed, shape);
-        let mut told = unwatched(&history, seed, true);
-        assert!(valid(&told), "seed {seed}");
-        told.header.world = World::Open;
-        assert!(valid(&told), "seed {seed}, with unrecorded clients");
+        let mut reported = unwatched(&history, seed, true);
+        assert!(valid(&reported), "seed {seed}");
+        reported.header.world = World::Open;
+        assert!(valid(&reported), "seed {seed}, with unrecorded clients");
         invalid += usize::from(!valid(&unwatched(&history, seed, false)));
     }
     assert!(

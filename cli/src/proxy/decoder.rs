@@ -10,7 +10,7 @@
 //! In ZooKeeper: `ClientCnxn.SendThread.readResponse`.
 
 use bytes::Bytes;
-use gamekeeper_checker::history::{self as seen, Answer, Identity, Op, SessionEvent, WatchMode};
+use gamekeeper_checker::history::{self as seen, Identity, Op, Reply, SessionEvent, WatchMode};
 use gamekeeper_client::frame::{BadLength, FrameDecoder};
 use gamekeeper_protocol::jute::Record;
 use gamekeeper_protocol::{
@@ -55,14 +55,14 @@ pub enum Decoded {
     Return {
         xid: i32,
         zxid: i64,
-        result: Result<Answer, seen::ErrorCode>,
+        result: Result<Reply, seen::ErrorCode>,
         /// The session was closed by this request.
         closes: bool,
     },
     /// An auth or setWatches request, or the response to one.
     Session(SessionEvent),
     Ping,
-    PingAnswered,
+    PingReply,
     Notify {
         zxid: i64,
         event: seen::EventType,
@@ -81,7 +81,7 @@ pub enum Decoded {
     /// Recording of this connection stops here.
     LeftOut(LeftOutReason),
     /// The server responded to an unknown protocol, so the tree may have changed.
-    OtherProtocolAnswered,
+    OtherProtocolReply,
 }
 
 /// A hash of a session's password, to recognise it without storing it.
@@ -222,7 +222,7 @@ impl Decoder {
         let mut decoded = Vec::new();
         if self.state == ConnectionState::OtherProtocol && !bytes.is_empty() {
             self.state = ConnectionState::Ignored;
-            decoded.push(Decoded::OtherProtocolAnswered);
+            decoded.push(Decoded::OtherProtocolReply);
         }
         if self.is_ignored() {
             return decoded;
@@ -427,35 +427,35 @@ impl Decoder {
                 },
                 Err(_) => malformed("an invalid notification"),
             },
-            xid::PING => Decoded::PingAnswered,
+            xid::PING => Decoded::PingReply,
             xid::AUTH => auth_done(&header),
             xid::SET_WATCHES => watches_set(&header),
-            _ => return self.answer(header, body),
+            _ => return self.request_reply(header, body),
         };
         Some(decoded)
     }
 
     fn connect_response(&mut self, asked: i64, frame: &Bytes) -> Decoded {
-        let Ok(answer) = ConnectResponse::from_slice(frame) else {
+        let Ok(reply) = ConnectResponse::from_slice(frame) else {
             return malformed("an invalid connect response");
         };
         self.state = ConnectionState::Open;
-        let session = answer.session.0;
-        match u64::try_from(answer.timeout_ms) {
+        let session = reply.session.0;
+        match u64::try_from(reply.timeout_ms) {
             Ok(0) | Err(_) => Decoded::Expired { session: asked },
-            Ok(_) if answer.read_only == Some(true) => Decoded::LeftOut(LeftOutReason::ReadOnly),
+            Ok(_) if reply.read_only == Some(true) => Decoded::LeftOut(LeftOutReason::ReadOnly),
             Ok(_) if session == 0 => malformed("a session with id 0"),
             Ok(timeout_ms) => Decoded::Connected {
                 session,
                 timeout_ms,
                 reattached: asked == session,
-                password: Password::of(&Some(answer.password)),
+                password: Password::of(&Some(reply.password)),
             },
         }
     }
 
     /// Decodes the response to a request. Returns `None` if the request was not recorded.
-    fn answer(&mut self, header: ReplyHeader, body: &[u8]) -> Option<Decoded> {
+    fn request_reply(&mut self, header: ReplyHeader, body: &[u8]) -> Option<Decoded> {
         let place = self.pending.iter().position(|w| w.xid == header.xid);
         let Some(pending) = place.and_then(|place| self.pending.remove(place)) else {
             return Some(malformed("a response without a request"));
@@ -468,7 +468,7 @@ impl Decoder {
         };
         let result = match header.err {
             0 => match Response::decode(op, body) {
-                Ok(response) => Ok(convert::answer(&response)),
+                Ok(response) => Ok(convert::reply(&response)),
                 Err(_) => return Some(malformed("a response that does not match its request")),
             },
             code => Err(seen::ErrorCode(code)),

@@ -217,7 +217,7 @@ impl Inner {
                 self.summary.skipped += 1;
                 self.stop_recording_watches(connection, time);
             }
-            Decoded::OtherProtocolAnswered => self.open_world_if(true),
+            Decoded::OtherProtocolReply => self.open_world_if(true),
             decoded => self.record(connection, time, decoded),
         }
     }
@@ -313,14 +313,14 @@ impl Inner {
                 conn.pings.push_back(time);
                 return;
             }
-            Decoded::PingAnswered => match conn.pings.pop_front() {
+            Decoded::PingReply => match conn.pings.pop_front() {
                 Some(sent) => Body::Ping { sent },
                 None => return,
             },
             Decoded::Notify { zxid, event, path } => Body::Notify { zxid, event, path },
             Decoded::Connecting { .. }
             | Decoded::LeftOut(_)
-            | Decoded::OtherProtocolAnswered
+            | Decoded::OtherProtocolReply
             | Decoded::Skipped { .. }
             | Decoded::WatchesLeftOut { .. } => unreachable!("handled by the caller"),
         };

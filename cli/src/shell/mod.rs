@@ -8,20 +8,20 @@
 //! | [`quota`] | the quota commands |
 //! | [`prompt`] | reads commands from a terminal or a pipe |
 
-mod answer;
 pub mod commands;
+mod output;
 mod prompt;
 mod quota;
 pub(crate) mod session;
 
-pub use answer::Failure;
+pub use output::Failure;
 
 use crate::arguments::ShellOptions;
-use answer::Answer;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use commands::Line;
 use gamekeeper_protocol::path::CONFIG;
 use gamekeeper_protocol::{ReadRequest, Request, Response, WatchRequest};
+use output::Reply;
 use serde_json::json;
 use session::{Print, Session};
 use std::io::Write;
@@ -100,15 +100,15 @@ impl Shell {
 
     /// Runs a command and prints its result. Returns the exit code.
     async fn run(&mut self, words: &[String]) -> u8 {
-        let answer = match Line::parse(words) {
-            Ok(line) => self.answer(&line).await,
+        let reply = match Line::parse(words) {
+            Ok(line) => self.reply(&line).await,
             Err(error) => Err(error),
         };
-        let text = match answer {
-            Ok(Answer { json, .. }) if self.options.json && !json.is_null() => {
+        let text = match reply {
+            Ok(Reply { json, .. }) if self.options.json && !json.is_null() => {
                 format!("{json}\n").into_bytes()
             }
-            Ok(Answer { text, .. }) => text,
+            Ok(Reply { text, .. }) => text,
             Err(error) => return self.report_error(error),
         };
         let mut out = std::io::stdout().lock();
@@ -117,13 +117,13 @@ impl Shell {
         0
     }
 
-    async fn answer(&mut self, line: &Line) -> Result<Answer, Failure> {
+    async fn reply(&mut self, line: &Line) -> Result<Reply, Failure> {
         let first = line.args.first().map_or("", |arg| arg);
-        let done = Ok(Answer::default());
+        let done = Ok(Reply::default());
         match line.command.name {
             "ls" if line.has('R') => {
                 let paths = self.session()?.subtree(first, line.has('w')).await?;
-                Ok(Answer::paths(&paths))
+                Ok(Reply::paths(&paths))
             }
             "setAcl" if line.has('R') => {
                 let session = self.session()?;
@@ -150,9 +150,9 @@ impl Shell {
                     && line.has('c')
                 {
                     let config = data.take().unwrap_or_default();
-                    *data = Some(answer::client_addresses(&config).into());
+                    *data = Some(output::client_addresses(&config).into());
                 }
-                Ok(Answer::of(response, line.has('s')))
+                Ok(Reply::of(response, line.has('s')))
             }
             "reconfig" => {
                 let (session, _) = self.session()?.at_root("");
@@ -162,7 +162,7 @@ impl Shell {
                     let text = String::from_utf8_lossy(&config);
                     *data = Some(format!("Committed new configuration:\n{text}").into());
                 }
-                Ok(Answer::of(response, line.has('s')))
+                Ok(Reply::of(response, line.has('s')))
             }
             "addauth" => {
                 let session = self.session()?;
@@ -177,7 +177,7 @@ impl Shell {
                 let on = self.print_watches.load(Ordering::Relaxed);
                 if first.is_empty() {
                     let text = format!("printwatches is {}", if on { "on" } else { "off" });
-                    return Ok(Answer::new(text, json!({ "printwatches": on })));
+                    return Ok(Reply::new(text, json!({ "printwatches": on })));
                 }
                 self.print_watches.store(first == "on", Ordering::Relaxed);
                 done
@@ -186,7 +186,7 @@ impl Shell {
                 let lines = self.history.iter().enumerate();
                 let last = lines.skip(self.history.len().saturating_sub(11));
                 let last: Vec<String> = last.map(|(i, line)| format!("{i} - {line}")).collect();
-                Ok(Answer::new(last.join("\n"), json!({ "history": last })))
+                Ok(Reply::new(last.join("\n"), json!({ "history": last })))
             }
             "connect" => {
                 self.options.server = first.to_owned();
@@ -200,9 +200,9 @@ impl Shell {
             "version" => {
                 let version = env!("CARGO_PKG_VERSION");
                 let text = format!("Gamekeeper CLI version: {version}");
-                Ok(Answer::new(text, json!({ "version": version })))
+                Ok(Reply::new(text, json!({ "version": version })))
             }
-            "help" => Ok(Answer::new(commands::help().trim_end(), json!(null))),
+            "help" => Ok(Reply::new(commands::help().trim_end(), json!(null))),
             // A `redo` with a valid index was already replaced by its history entry.
             "redo" => Err(Failure::Usage("Command index out of range".into())),
             "quit" => {
@@ -218,13 +218,13 @@ impl Shell {
                     // Like zkCli.sh, encode null data as the string "null".
                     let bytes = data.take().unwrap_or("null".into());
                     let text = if line.has('x') {
-                        answer::hex_dump(&bytes)
+                        output::hex_dump(&bytes)
                     } else {
                         BASE64_STANDARD.encode(&bytes)
                     };
                     *data = Some(text.into());
                 }
-                Ok(Answer::of(response, line.has('s')))
+                Ok(Reply::of(response, line.has('s')))
             }
         }
     }

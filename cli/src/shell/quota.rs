@@ -3,8 +3,8 @@
 //! The limits of the subtree `/a` are stored in `/zookeeper/quota/a/zookeeper_limits`. The server
 //! writes the current usage to the sibling node `zookeeper_stats`.
 
-use super::answer::{Answer, Failure};
 use super::commands::Line;
+use super::output::{Failure, Reply};
 use super::session::Session;
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientError};
@@ -64,7 +64,7 @@ impl fmt::Display for Amounts {
 }
 
 /// Runs one of the three commands. The session and the path have no chroot.
-pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Answer, Failure> {
+pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Reply, Failure> {
     let wrong = |text: &str| Err(Failure::Usage(text.into()));
     if path.is_empty() {
         return wrong("The root cannot have a quota");
@@ -93,7 +93,7 @@ pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Answer, F
     }
 }
 
-async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<Answer, Failure> {
+async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<Reply, Failure> {
     let client = &session.client;
     let rejected = |text: &str| Err(Failure::Rejected(format!("{path} {text}")));
     if !exists(client, path).await? {
@@ -140,13 +140,13 @@ async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<An
             );
         }
     }
-    Ok(Answer {
+    Ok(Reply {
         text: warnings.into(),
-        ..Answer::default()
+        ..Reply::default()
     })
 }
 
-async fn list(client: &Client, path: &str) -> Result<Answer, Failure> {
+async fn list(client: &Client, path: &str) -> Result<Reply, Failure> {
     let node = format!("{QUOTA}{path}{LIMITS}");
     eprintln!("absolute path is {node}");
     let limits = read(client, &node).await?;
@@ -157,12 +157,12 @@ async fn list(client: &Client, path: &str) -> Result<Answer, Failure> {
     };
     let text = format!("Output quota for {path} {limits}\nOutput stat for {path} {stats}");
     let json = json!({ "quota": limits.0, "stat": stats.0 });
-    Ok(Answer::new(text, json))
+    Ok(Reply::new(text, json))
 }
 
 /// Removes the named limit. Without a name, removes the whole quota and any ancestors in the quota
 /// tree that become empty.
-async fn delete(client: &Client, path: &str, name: Option<&str>) -> Result<Answer, Failure> {
+async fn delete(client: &Client, path: &str, name: Option<&str>) -> Result<Reply, Failure> {
     let mut quota = format!("{QUOTA}{path}");
     let node = quota.clone() + LIMITS;
     let Some(mut limits) = read(client, &node).await? else {
@@ -172,7 +172,7 @@ async fn delete(client: &Client, path: &str, name: Option<&str>) -> Result<Answe
     if let Some(name) = name {
         limits.0.insert(name.to_owned(), -1);
         write(client, &node, &limits).await?;
-        return Ok(Answer::default());
+        return Ok(Reply::default());
     }
     let children = async |path: &str| {
         let children = client.children(path, false).await;
@@ -189,7 +189,7 @@ async fn delete(client: &Client, path: &str, name: Option<&str>) -> Result<Answe
         remove(&quota).await?;
         quota.truncate(quota.rfind('/').expect("the path is absolute"));
     }
-    Ok(Answer::default())
+    Ok(Reply::default())
 }
 
 async fn exists(client: &Client, path: &str) -> Result<bool, Failure> {

@@ -121,7 +121,7 @@ impl Session {
     /// Waits for a connection until every server was tried, or for a whole session timeout with
     /// `-waitforconnection`.
     pub async fn connected(&self) -> Result<(), ClientError> {
-        let give_up = async {
+        let time_out = async {
             match self.wait {
                 Some(wait) => tokio::time::sleep(wait).await,
                 None => self.unreachable.notified().await,
@@ -131,7 +131,7 @@ impl Session {
             biased;
             // If the session has ended, the request reports that.
             _ = self.client.ready() => Ok(()),
-            () = give_up => Err(ClientError::NotSent),
+            () = time_out => Err(ClientError::NotSent),
         }
     }
 
@@ -148,13 +148,13 @@ impl Session {
 
     /// Sends a request and waits for the response. Errors name the path.
     pub async fn ask(&self, path: &str, request: impl Into<Request>) -> Result<Response, Failure> {
-        let answer = async {
+        let reply = async {
             self.connected().await?;
             let request = self.chroot.outward(request.into());
             Ok(self.client.submit(request).await?.1)
         };
-        let answer: Result<Response, ClientError> = answer.await;
-        match (answer, self.tls_error.get()) {
+        let reply: Result<Response, ClientError> = reply.await;
+        match (reply, self.tls_error.get()) {
             (Ok(response), _) => Ok(self.chroot.inward(response)),
             (Err(ClientError::NotSent), Some(tls_error)) => {
                 Err(Failure::Rejected(tls_error.clone()))
@@ -165,11 +165,11 @@ impl Session {
 
     pub async fn children(&self, path: &str, watch: bool) -> Result<Vec<String>, Failure> {
         let (path, request) = (path.into(), path);
-        let answer = self.ask(
+        let reply = self.ask(
             request,
             Request::Read(ReadRequest::GetChildren(WatchRequest { path, watch })),
         );
-        match answer.await? {
+        match reply.await? {
             Response::GetChildren { children } => Ok(children),
             other => unreachable!("unexpected response type: {other:?}"),
         }

@@ -1,7 +1,7 @@
 //! Tests the proxy's decoder with complete conversations and with random bytes.
 
 use gamekeeper_checker::history::{
-    Acl, Answer, ErrorCode, Op, ServerDeletion, SessionEvent, WatchKind, WatchMode,
+    Acl, ErrorCode, Op, Reply, ServerDeletion, SessionEvent, WatchKind, WatchMode,
 };
 use gamekeeper_cli::proxy::decoder::{Decoded, Decoder, LeftOutReason, Password};
 use gamekeeper_core::base::{SessionId, Zxid};
@@ -29,14 +29,14 @@ fn hello(session: i64) -> Vec<u8> {
 }
 
 fn welcome(session: i64, timeout_ms: i32, read_only: bool) -> Vec<u8> {
-    let answer = ConnectResponse {
+    let reply = ConnectResponse {
         protocol_version: 0,
         timeout_ms,
         session: SessionId(session),
         password: vec![0; 16].into(),
         read_only: Some(read_only),
     };
-    framed(&answer.to_bytes())
+    framed(&reply.to_bytes())
 }
 
 fn get(path: &str) -> Request {
@@ -159,13 +159,13 @@ fn conversation_is_decoded_from_chunks_of_any_size() {
         }
     );
     assert!(matches!(&decoded[8], Decoded::Notify { zxid: -1, .. }));
-    assert_eq!(decoded[9], Decoded::PingAnswered);
+    assert_eq!(decoded[9], Decoded::PingReply);
     assert_eq!(
         decoded[10],
         Decoded::Return {
             xid: 2,
             zxid: 13,
-            result: Ok(Answer::Done),
+            result: Ok(Reply::Done),
             closes: true
         }
     );
@@ -174,17 +174,17 @@ fn conversation_is_decoded_from_chunks_of_any_size() {
 
 #[test]
 fn expired_and_read_only_sessions_are_reported() {
-    let answer = |bytes: Vec<u8>| {
+    let reply = |bytes: Vec<u8>| {
         let mut decoder = Decoder::default();
         decoder.from_client(&hello(5));
         decoder.from_server(&bytes)
     };
     assert_eq!(
-        answer(welcome(0, 0, false)),
+        reply(welcome(0, 0, false)),
         [Decoded::Expired { session: 5 }]
     );
     assert_eq!(
-        answer(welcome(5, 4000, true)),
+        reply(welcome(5, 4000, true)),
         [Decoded::LeftOut(LeftOutReason::ReadOnly)]
     );
 }
@@ -279,15 +279,15 @@ fn containers_and_ttl_nodes_are_decoded() {
             }]
         );
     }
-    let mut answer = Writer::new();
-    ReplyHeader::new(1, Zxid::from_wire(12), Code::Ok).write(&mut answer);
-    answer.string("/c");
+    let mut reply = Writer::new();
+    ReplyHeader::new(1, Zxid::from_wire(12), Code::Ok).write(&mut reply);
+    reply.string("/c");
     let stat = proto::Stat::default();
-    stat.write(&mut answer);
-    let decoded = decoder.from_server(&framed(&answer.finish()));
+    stat.write(&mut reply);
+    let decoded = decoder.from_server(&framed(&reply.finish()));
     let [
         Decoded::Return {
-            result: Ok(Answer::Created { path, .. }),
+            result: Ok(Reply::Created { path, .. }),
             ..
         },
     ] = &decoded[..]
@@ -429,7 +429,7 @@ fn credentials_and_watches_may_have_normal_xids() {
     );
     assert_eq!(
         decoder.from_server(&bare_reply(xid::PING, Code::Ok)),
-        [Decoded::PingAnswered]
+        [Decoded::PingReply]
     );
 }
 
@@ -453,20 +453,20 @@ fn persistent_watches_are_decoded() {
     let asked = decoder.from_client(&raw(5, 18, &about("/", 3)));
     assert_eq!(asked, [Decoded::Invoke { xid: 5, op }]);
     // The response to addWatch has an error code in its body too, which is always the same.
-    let mut answer = ReplyHeader::new(4, Zxid::from_wire(12), Code::Ok)
+    let mut reply = ReplyHeader::new(4, Zxid::from_wire(12), Code::Ok)
         .frame()
         .to_vec();
-    answer.extend([0; 4]);
-    let answered = |xid, result| Decoded::Return {
+    reply.extend([0; 4]);
+    let completed = |xid, result| Decoded::Return {
         xid,
         zxid: 12,
         result,
         closes: false,
     };
-    let done = decoder.from_server(&framed(&answer));
-    assert_eq!(done, [answered(4, Ok(Answer::Done))]);
+    let done = decoder.from_server(&framed(&reply));
+    assert_eq!(done, [completed(4, Ok(Reply::Done))]);
     let none = decoder.from_server(&bare_reply(5, Code::NoWatcher));
-    assert_eq!(none, [answered(5, Err(ErrorCode::NO_WATCHER))]);
+    assert_eq!(none, [completed(5, Err(ErrorCode::NO_WATCHER))]);
 
     let mut lists = Writer::new();
     lists.long(9);
@@ -539,10 +539,7 @@ fn other_protocol_may_write_once_the_server_responds() {
     decoder.from_client(&[0x16, 3, 1, 2, 0, 1]);
     assert_eq!(decoder.from_client(b"more"), []);
     assert_eq!(decoder.from_server(b""), []);
-    assert_eq!(
-        decoder.from_server(&[0x16]),
-        [Decoded::OtherProtocolAnswered]
-    );
+    assert_eq!(decoder.from_server(&[0x16]), [Decoded::OtherProtocolReply]);
     assert_eq!(decoder.from_server(&[3, 1]), []);
 }
 
@@ -567,12 +564,12 @@ proptest! {
     #[test]
     fn random_bytes_never_panic(bytes in anything(), connected in any::<bool>()) {
         let mut decoder = if connected { open() } else { Decoder::default() };
-        let (mut ignored, mut answered_before) = (false, false);
+        let (mut ignored, mut completed_before) = (false, false);
         for (client, bytes) in bytes {
             let decoded = if client { decoder.from_client(&bytes) } else { decoder.from_server(&bytes) };
-            let answered = decoded == [Decoded::OtherProtocolAnswered];
-            prop_assert!(!ignored || decoded.is_empty() || answered && !answered_before);
-            answered_before |= answered;
+            let completed = decoded == [Decoded::OtherProtocolReply];
+            prop_assert!(!ignored || decoded.is_empty() || completed && !completed_before);
+            completed_before |= completed;
             ignored |= decoded.iter().any(|decoded| matches!(decoded, Decoded::LeftOut(_)));
         }
     }

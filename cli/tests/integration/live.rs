@@ -58,9 +58,13 @@ fn valid(history: &History) {
 }
 
 /// Counts the responses that have a zxid.
-fn answers(history: &History) -> usize {
-    let answered = |body: &Body| matches!(body, Body::Return { zxid, .. } if *zxid > 0);
-    history.records.iter().filter(|r| answered(&r.body)).count()
+fn replies(history: &History) -> usize {
+    let completed = |body: &Body| matches!(body, Body::Return { zxid, .. } if *zxid > 0);
+    history
+        .records
+        .iter()
+        .filter(|r| completed(&r.body))
+        .count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -125,8 +129,8 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
     valid(&behind);
     valid(&proxied);
     // The proxy also records the responses to the session that created the run's root node.
-    assert!(answers(&proxied) >= answers(&behind));
-    assert!(answers(&behind) > 100);
+    assert!(replies(&proxied) >= replies(&behind));
+    assert!(replies(&behind) > 100);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -109,14 +109,14 @@ fn hello_with(session: i64, byte: u8) -> Vec<u8> {
 }
 
 fn welcome(session: i64) -> Vec<u8> {
-    let answer = ConnectResponse {
+    let response = ConnectResponse {
         protocol_version: 0,
         timeout_ms: 4000,
         session: SessionId(session),
         password: vec![0; 16].into(),
         read_only: None,
     };
-    framed(&answer.to_bytes())
+    framed(&response.to_bytes())
 }
 
 /// The connect response for an expired session.
@@ -245,20 +245,20 @@ async fn wrong_password_does_not_take_over_a_session() {
     };
     let expired = |session| Body::Session(SessionEvent::Expired { session });
     assert_eq!((recorded(&expired(77)), recorded(&expired(1234))), (1, 0));
-    let answered = |record: &&history::Record| matches!(record.body, Body::Return { .. });
-    assert_eq!(history.records.iter().filter(answered).count(), 1);
+    let completed = |record: &&history::Record| matches!(record.body, Body::Return { .. });
+    assert_eq!(history.records.iter().filter(completed).count(), 1);
 }
 
 /// A port scanner must not mark the history as incomplete, but a server that responds to TLS must.
 #[tokio::test]
 async fn response_to_another_protocol_opens_the_world() {
     let dir = tempfile::tempdir().expect("a directory");
-    let open_after = |said: &[u8], answer: &[u8]| {
+    let open_after = |said: &[u8], response: &[u8]| {
         let book = HistoryFile::create(&dir.path().join("history"), Header::default());
         let registry = SessionRegistry::new(book.expect("a file"), TokioRuntime::new());
         let (mut decoder, connection) = (Decoder::default(), registry.begin(1));
         registry.record_decoded(connection, decoder.from_client(said));
-        registry.record_decoded(connection, decoder.from_server(answer));
+        registry.record_decoded(connection, decoder.from_server(response));
         registry.finish().expect("a recording").open
     };
     assert!(!open_after(b"GET / HTTP/1.0\r\n\r\n", b""));
@@ -307,8 +307,8 @@ async fn unknown_watches_leave_the_rest_of_the_session_recorded() {
         .map(|record| (record.process, record.body == left_out))
         .collect();
     assert_eq!(recorded, [(1, true), (1, true), (2, false)]);
-    let answers = |record: &&history::Record| matches!(record.body, Body::Return { .. });
-    assert_eq!(history.records.iter().filter(answers).count(), 2);
+    let responses = |record: &&history::Record| matches!(record.body, Body::Return { .. });
+    assert_eq!(history.records.iter().filter(responses).count(), 2);
 }
 
 #[tokio::test]

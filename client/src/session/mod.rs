@@ -235,7 +235,7 @@ impl ClientSession {
 
     fn frame(&mut self, now: Mono, frame: Bytes, out: &mut Vec<Output>) {
         match self.phase {
-            ConnectionPhase::Handshaking { .. } => self.handshake_answered(now, frame, out),
+            ConnectionPhase::Handshaking { .. } => self.handshake_replied(now, frame, out),
             ConnectionPhase::Live { sent, .. } => {
                 self.phase = ConnectionPhase::Live {
                     sent,
@@ -254,19 +254,19 @@ impl ClientSession {
         }
     }
 
-    fn handshake_answered(&mut self, now: Mono, frame: Bytes, out: &mut Vec<Output>) {
-        let Ok(answer) = wire::read_connect(&frame) else {
+    fn handshake_replied(&mut self, now: Mono, frame: Bytes, out: &mut Vec<Output>) {
+        let Ok(response) = wire::read_connect(&frame) else {
             return self.connection_lost(now, Reason::Garbled, out);
         };
         let reattached = self.id != SessionId::NONE;
         // A server that responds with a different session no longer knows this one. The new session
         // has none of our ephemeral nodes and watches (CH-116690).
-        if answer.timeout_ms == 0 || (reattached && answer.session != self.id) {
+        if response.timeout_ms == 0 || (reattached && response.session != self.id) {
             return self.end(State::Expired, Reason::Expired, out);
         }
-        self.id = answer.session;
-        self.password = answer.password;
-        self.timeout_ms = answer.timeout_ms;
+        self.id = response.session;
+        self.password = response.password;
+        self.timeout_ms = response.timeout_ms;
         self.phase = ConnectionPhase::Live {
             sent: now,
             received: now,
@@ -404,7 +404,7 @@ impl ClientSession {
             }
             ConnectionPhase::Live { sent, received } => {
                 if now >= self.read_timeout_due(received) {
-                    self.connection_lost(now, Reason::Silence, out);
+                    self.connection_lost(now, Reason::ReadTimeout, out);
                 } else if now >= self.ping_due(sent) {
                     self.send(now, wire::ping(), Sent::Ping, out);
                 }
@@ -430,19 +430,19 @@ impl ClientSession {
             }
             Reply::Ping { zxid } => {
                 self.attempts = 0;
-                out.push(Output::PingAnswered { zxid });
+                out.push(Output::PingReply { zxid });
             }
-            Reply::Auth { error } => return self.auth_answered(error, out),
+            Reply::Auth { error } => return self.auth_replied(error, out),
             Reply::SetWatches { zxid } => match self.pending.pop_front() {
-                Some(Pending::SetWatches) => out.push(Output::SetWatchesAnswered { zxid }),
+                Some(Pending::SetWatches) => out.push(Output::SetWatchesReply { zxid }),
                 Some(Pending::Request { .. }) | None => return Err(Reason::OutOfOrder),
             },
-            Reply::Request { xid, zxid, error } => self.answered(xid, zxid, error, body, out)?,
+            Reply::Request { xid, zxid, error } => self.completed(xid, zxid, error, body, out)?,
         }
         Ok(())
     }
 
-    fn auth_answered(
+    fn auth_replied(
         &mut self,
         error: Option<ErrorCode>,
         out: &mut Vec<Output>,
@@ -451,14 +451,14 @@ impl ClientSession {
             return Err(Reason::OutOfOrder);
         };
         let id = self.credentials[index].waiter.take();
-        out.push(Output::AuthAnswered { id, error });
+        out.push(Output::AuthReply { id, error });
         if error.is_some() {
             self.end(State::AuthFailed, Reason::AuthFailed, out);
         }
         Ok(())
     }
 
-    fn answered(
+    fn completed(
         &mut self,
         xid: Xid,
         zxid: Zxid,

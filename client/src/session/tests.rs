@@ -43,7 +43,7 @@ impl TestSession {
     fn attached() -> TestSession {
         let mut client = TestSession::new();
         client.step(Input::Linked);
-        client.answer_handshake();
+        client.accept_handshake();
         client.outputs();
         client
     }
@@ -52,7 +52,7 @@ impl TestSession {
         self.session.step(self.now, input, &mut self.outputs);
     }
 
-    fn answer_handshake(&mut self) {
+    fn accept_handshake(&mut self) {
         self.frame(&ConnectResponse {
             protocol_version: 0,
             timeout_ms: 6000,
@@ -110,11 +110,11 @@ fn line(output: &Output) -> String {
         },
         Output::Lost { id, .. } => format!("lost {}", id.0),
         Output::Rejected { id, error } => format!("rejected {} {error:?}", id.0),
-        Output::AuthAnswered { id, error } => {
+        Output::AuthReply { id, error } => {
             format!("auth {:?} {error:?}", id.map(|id| id.0))
         }
-        Output::SetWatchesAnswered { .. } => "watches set".into(),
-        Output::PingAnswered { .. } => "pong".into(),
+        Output::SetWatchesReply { .. } => "watches set".into(),
+        Output::PingReply { .. } => "pong".into(),
         Output::Event(watched) => format!("{:?} {}", watched.event.kind, watched.event.path),
         Output::State(State::Connected { reattached, .. }) => {
             if *reattached {
@@ -190,7 +190,7 @@ fn a_new_session_connects() {
     assert_eq!(client.outputs(), ["connecting", "connect 0"]);
     client.step(Input::Linked);
     assert_eq!(client.outputs(), ["send greeting 0 seen 0"]);
-    client.answer_handshake();
+    client.accept_handshake();
     assert_eq!(client.outputs(), ["new session"]);
 }
 
@@ -200,7 +200,7 @@ fn requests_submitted_before_the_handshake_wait_for_it() {
     client.submit(delete("/a"));
     client.step(Input::Linked);
     client.outputs();
-    client.answer_handshake();
+    client.accept_handshake();
     assert_eq!(client.outputs(), ["new session", "send Delete as 1"]);
 }
 
@@ -224,7 +224,7 @@ fn requests_on_a_lost_connection_are_never_resent() {
         ]
     );
     client.step(Input::Linked);
-    client.answer_handshake();
+    client.accept_handshake();
     assert_eq!(client.outputs(), ["send greeting 7 seen 5", "reattached"]);
     assert_eq!(client.session.outstanding(), 0);
     client.submit(delete("/d"));
@@ -249,7 +249,7 @@ fn a_moved_session_sends_the_last_zxid_seen_to_the_next_server() {
         "the session is already connecting"
     );
     client.step(Input::Linked);
-    client.answer_handshake();
+    client.accept_handshake();
     assert_eq!(client.outputs(), ["send greeting 7 seen 5", "reattached"]);
 }
 
@@ -333,7 +333,7 @@ fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     client.submit(delete("/a"));
     client.step(Input::Linked);
     client.outputs();
-    client.answer_handshake();
+    client.accept_handshake();
     assert_eq!(
         client.outputs(),
         [
@@ -352,7 +352,7 @@ fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     client.step(Input::Disconnected);
     client.step(Input::Linked);
     assert_eq!(client.outputs().pop().unwrap(), "send greeting 7 seen 239");
-    client.answer_handshake();
+    client.accept_handshake();
     assert_eq!(
         client.outputs()[2..],
         ["send 130 watches since 239", "send 70 watches since 239"]
@@ -376,7 +376,7 @@ fn fired_watches_are_not_registered_again_but_persistent_ones_are() {
     assert_eq!(client.outputs().pop().unwrap(), "NodeDataChanged /a");
     client.step(Input::Disconnected);
     client.step(Input::Linked);
-    client.answer_handshake();
+    client.accept_handshake();
     let lists = client.outputs.iter().find_map(|output| match output {
         Output::Send {
             what: Sent::SetWatches { lists, .. },
@@ -430,7 +430,7 @@ fn an_idle_session_pings_and_disconnects_from_an_unresponsive_server() {
     assert_eq!(client.ms(), 6000);
     assert_eq!(
         client.outputs(),
-        ["drop Silence", "disconnected", "connect 1"]
+        ["drop ReadTimeout", "disconnected", "connect 1"]
     );
 }
 

@@ -97,18 +97,18 @@ pub enum Output {
         error: ClientError,
     },
     /// The server replied to an auth packet.
-    AuthAnswered {
+    AuthReply {
         /// The waiting caller; `None` if it already got its reply on an earlier connection.
         id: Option<RequestId>,
         /// `None` if the credential was accepted.
         error: Option<ErrorCode>,
     },
     /// The server replied to the oldest pending setWatches frame.
-    SetWatchesAnswered {
+    SetWatchesReply {
         zxid: Zxid,
     },
     /// The server replied to the oldest pending ping.
-    PingAnswered {
+    PingReply {
         zxid: Zxid,
     },
     Event(Watched),
@@ -151,7 +151,7 @@ pub enum Reason {
     /// The connection or the connect response took too long.
     ConnectTimeout,
     /// Nothing arrived for two thirds of the session timeout.
-    Silence,
+    ReadTimeout,
     /// A frame could not be decoded.
     Garbled,
     /// A reply that did not belong to the oldest request.

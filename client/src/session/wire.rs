@@ -125,16 +125,16 @@ pub(super) fn ping() -> Bytes {
 }
 
 pub(super) fn read_connect(frame: &[u8]) -> Result<ConnectReply, Garbled> {
-    let answer = ConnectResponse::from_slice(frame)?;
+    let response = ConnectResponse::from_slice(frame)?;
     // Zero or less means that the session has expired.
-    let timeout_ms = u64::try_from(answer.timeout_ms).unwrap_or(0);
-    if timeout_ms > 0 && answer.session == SessionId::NONE {
+    let timeout_ms = u64::try_from(response.timeout_ms).unwrap_or(0);
+    if timeout_ms > 0 && response.session == SessionId::NONE {
         return Err(Garbled::Handshake);
     }
     Ok(ConnectReply {
         timeout_ms,
-        session: answer.session,
-        password: answer.password,
+        session: response.session,
+        password: response.password,
     })
 }
 

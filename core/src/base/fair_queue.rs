@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     /// Keeps every connection queued, and counts how often each one is served.
-    fn turns_taken(clients: &[(u64, &str, usize)], rounds: usize) -> BTreeMap<u64, usize> {
+    fn requests_served(clients: &[(u64, &str, usize)], rounds: usize) -> BTreeMap<u64, usize> {
         let mut fair_queue = FairQueue::default();
         let wait = |fair_queue: &mut FairQueue, (conn, addr, cost): (u64, &str, usize)| {
             fair_queue.wait(ConnId(conn), addr.parse().unwrap(), cost);
@@ -88,7 +88,7 @@ mod tests {
             (5, "10.0.0.2", 1),
         ];
         let expected = [(1, 10), (2, 10), (3, 10), (4, 10), (5, 40)];
-        assert_eq!(turns_taken(&clients, 80), expected.into());
+        assert_eq!(requests_served(&clients, 80), expected.into());
     }
 
     #[test]
@@ -99,7 +99,7 @@ mod tests {
             (3, "2001:db8:0:1::1", 1),
         ];
         assert_eq!(
-            turns_taken(&clients, 40),
+            requests_served(&clients, 40),
             [(1, 10), (2, 10), (3, 20)].into()
         );
     }
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn large_requests_are_served_less_often() {
         let clients = [(1, "10.0.0.1", 1000), (2, "10.0.0.2", 10)];
-        assert_eq!(turns_taken(&clients, 101), [(1, 1), (2, 100)].into());
+        assert_eq!(requests_served(&clients, 101), [(1, 1), (2, 100)].into());
     }
 
     #[test]

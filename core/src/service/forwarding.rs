@@ -134,7 +134,7 @@ const ATTACH_SESSION: u8 = 3;
 const SYNC: u8 = 4;
 const TOUCH: u8 = 5;
 const BEGIN: u8 = 6;
-const REFUSED: u8 = 7;
+const REJECTED: u8 = 7;
 const SESSION_UNKNOWN: u8 = 8;
 const SYNCED: u8 = 9;
 const BEGUN: u8 = 10;
@@ -322,7 +322,7 @@ impl LeaderReply {
                 w.long(committed.to_wire());
                 w.vector(sessions, |w, session| w.long(session.0));
             }
-            LeaderReply::Rejected { id } => w = begin(REFUSED, *id),
+            LeaderReply::Rejected { id } => w = begin(REJECTED, *id),
             LeaderReply::SessionUnknown { id } => w = begin(SESSION_UNKNOWN, *id),
             LeaderReply::Synced { id, upto } => {
                 w = begin(SYNCED, *id);
@@ -345,7 +345,7 @@ impl LeaderReply {
                 committed: zxid(r)?,
                 sessions: sessions(r)?,
             },
-            REFUSED => LeaderReply::Rejected { id: request_id(r)? },
+            REJECTED => LeaderReply::Rejected { id: request_id(r)? },
             SESSION_UNKNOWN => LeaderReply::SessionUnknown { id: request_id(r)? },
             SYNCED => LeaderReply::Synced {
                 id: request_id(r)?,

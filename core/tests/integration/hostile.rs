@@ -344,8 +344,8 @@ fn values_read(limits: Limits, steps: &str) -> Vec<Result<u8, i32>> {
         c.send(server, conn, xid, &request);
     }
     c.run_until_idle();
-    let answers = std::iter::from_fn(|| c.reply(conn)).filter(|(header, _)| header.xid > 0);
-    let reads = answers.filter(|(header, _)| steps.as_bytes()[header.xid as usize - 1] == b'r');
+    let responses = std::iter::from_fn(|| c.reply(conn)).filter(|(header, _)| header.xid > 0);
+    let reads = responses.filter(|(header, _)| steps.as_bytes()[header.xid as usize - 1] == b'r');
     reads
         .map(|(header, body)| match header.err {
             0 => Ok(body[4]),

@@ -184,7 +184,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     })
     .take(100);
     let (reader, _, _) = attempts
-        .find_map(|answer| answer)
+        .find_map(|response| response)
         .expect("a read-only session");
     c.run(20_000);
     assert_eq!(

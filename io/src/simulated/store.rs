@@ -306,7 +306,7 @@ impl Store {
 
     /// Corrupts durable bytes and the corresponding visible bytes, as if there were no page cache.
     /// Returns false if the range has no durable bytes.
-    pub fn damage(
+    pub fn corrupt(
         &mut self,
         name: &str,
         range: Range<u64>,

@@ -430,8 +430,8 @@ async fn rewrite_files(
             Ok(()) => {
                 info!(%file, %version, "rewrote the server lines");
                 listed.clone_from(&members);
-                let told = questions.send(Box::new(|_, _| Some(Input::FileRewritten(members))));
-                let _stopped = told.await;
+                let reported = questions.send(Box::new(|_, _| Some(Input::FileRewritten(members))));
+                let _stopped = reported.await;
             }
             Err(error) => warn!(%file, %version, %error, "cannot rewrite the server lines"),
         }

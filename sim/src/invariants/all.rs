@@ -3,7 +3,7 @@
 use super::agreement::Agreement;
 use super::durable_ack::DurableAck;
 use super::epoch_history::EpochHistories;
-use super::explained_damage::ExplainedDamage;
+use super::explained_corruption::ExplainedCorruption;
 use super::integrity::Integrity;
 use super::leadership::Leadership;
 use super::monotonic::Monotonic;
@@ -39,7 +39,7 @@ pub struct Invariants {
     durable_ack: DurableAck,
     pub quorums: Quorums,
     pub epoch_histories: EpochHistories,
-    explained_damage: ExplainedDamage,
+    explained_corruption: ExplainedCorruption,
     tree_digest: TreeDigest,
     monotonic: Monotonic,
     incarnations: BTreeMap<ServerId, Incarnation>,
@@ -49,11 +49,11 @@ pub struct Invariants {
 impl Invariants {
     /// Records that a fault within the fault model has corrupted this server's disk.
     pub fn disk_corrupted(&mut self, server: ServerId) {
-        self.explained_damage.disk_corrupted(server);
+        self.explained_corruption.disk_corrupted(server);
     }
 
     pub fn disk_repaired(&mut self, server: ServerId) {
-        self.explained_damage.disk_repaired(server);
+        self.explained_corruption.disk_repaired(server);
     }
 
     /// Records that the operator has knowingly given this server an empty disk.
@@ -119,7 +119,7 @@ impl Invariant for Invariants {
         self.prefix_consistency.observe(by, event)?;
         self.leadership.observe(by, event)?;
         self.durable_ack.observe(by, event)?;
-        self.explained_damage.observe(by, event)?;
+        self.explained_corruption.observe(by, event)?;
         self.tree_digest.observe(by, event)?;
         self.monotonic.observe(by, event)
     }

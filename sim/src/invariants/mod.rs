@@ -12,7 +12,7 @@
 //! | [`quorums`] | `CommittedLogIsDurable` |
 //! | [`epoch_history`] | |
 //! | [`ensembles`] | |
-//! | [`explained_damage`] | |
+//! | [`explained_corruption`] | |
 //! | [`tree_digest`] | |
 //! | [`all::PROTOCOL_ERRORS`] | |
 //! | [`monotonic`] | |
@@ -29,7 +29,7 @@ pub mod configuration;
 pub mod durable_ack;
 pub mod ensembles;
 pub mod epoch_history;
-pub mod explained_damage;
+pub mod explained_corruption;
 pub mod integrity;
 pub mod leadership;
 pub mod monotonic;

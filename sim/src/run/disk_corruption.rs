@@ -89,7 +89,7 @@ impl Segment {
 
     /// True if this range may be corrupted: a record after the range proves that every record in it
     /// was durable. The bytes before the first record must stay intact.
-    pub fn may_rot(&self, range: &Range<u64>) -> bool {
+    pub fn may_corrupt(&self, range: &Range<u64>) -> bool {
         let first = self
             .heads
             .first()
@@ -129,7 +129,7 @@ impl Segment {
     /// The records that may be corrupted.
     pub fn proved(&self) -> Vec<Range<u64>> {
         let mut places = self.places();
-        places.retain(|place| self.may_rot(place));
+        places.retain(|place| self.may_corrupt(place));
         places
     }
 }
@@ -196,14 +196,14 @@ mod tests {
     #[test]
     fn range_must_leave_the_proving_record_intact() {
         let segment = Segment::read(&segment(&[96, 96, 176, 176, 256]));
-        assert!(segment.may_rot(&(100..200)));
-        assert!(segment.may_rot(&(96..256)));
+        assert!(segment.may_corrupt(&(100..200)));
+        assert!(segment.may_corrupt(&(96..256)));
         assert!(
-            !segment.may_rot(&(96..257)),
+            !segment.may_corrupt(&(96..257)),
             "the range includes the last proving record"
         );
         assert!(
-            !segment.may_rot(&(0..100)),
+            !segment.may_corrupt(&(0..100)),
             "the range includes the segment header"
         );
     }

@@ -8,7 +8,7 @@ use super::run_state::RunState;
 use gamekeeper_checker::certify::certify;
 use gamekeeper_checker::explain::{Budget, explain};
 use gamekeeper_checker::history::{
-    self, Answer, Body, History, Op, Record, ServerDeletion, TxnKind,
+    self, Body, History, Op, Record, Reply, ServerDeletion, TxnKind,
 };
 use gamekeeper_checker::{
     Options, Verdict as CheckerVerdict, check, check_with_certificate, describe,
@@ -90,9 +90,9 @@ fn overtaken(history: &History) -> Option<Vec<String>> {
         let of_client = outstanding.entry(record.process).or_default();
         match &record.body {
             Body::Invoke { op, .. } if op.is_transaction() => of_client.push(record),
-            Body::Return { xid: answered, .. } => {
+            Body::Return { xid: completed, .. } => {
                 let is_it =
-                    |body: &Body| matches!(body, Body::Invoke { xid, .. } if xid == answered);
+                    |body: &Body| matches!(body, Body::Invoke { xid, .. } if xid == completed);
                 of_client.retain(|sent| !is_it(&sent.body));
             }
             // The connection has ended.
@@ -126,7 +126,7 @@ fn outlasting(history: &History) -> Option<Vec<String>> {
     let mut deleted_by_servers = BTreeMap::new();
     let mut is_over = false;
     for record in &history.records {
-        let (xid, answer) = match &record.body {
+        let (xid, reply) = match &record.body {
             Body::Final => {
                 is_over = true;
                 continue;
@@ -138,17 +138,17 @@ fn outlasting(history: &History) -> Option<Vec<String>> {
             Body::Return { xid, result, .. } => (xid, result),
             _ => continue,
         };
-        match (asked.remove(&(record.process, *xid)), answer) {
+        match (asked.remove(&(record.process, *xid)), reply) {
             (
                 Some(Op::Create {
                     server_deletion: Some(when),
                     ..
                 }),
-                Ok(Answer::Created { stat, .. }),
+                Ok(Reply::Created { stat, .. }),
             ) => {
                 deleted_by_servers.insert(stat.czxid, *when);
             }
-            (Some(Op::Get { path, .. }), Ok(Answer::Data { stat, .. })) if is_over => {
+            (Some(Op::Get { path, .. }), Ok(Reply::Data { stat, .. })) if is_over => {
                 let is_overdue = match deleted_by_servers.get(&stat.czxid) {
                     Some(ServerDeletion::Container) => stat.cversion > 0,
                     Some(ServerDeletion::Ttl(_)) => true,
@@ -324,9 +324,9 @@ mod tests {
         let finds = |read| {
             let mut history = History::default();
             let session = 0x11;
-            let mut ask = |xid, op, answer| {
+            let mut ask = |xid, op, reply| {
                 history.push(1, 0, Body::Invoke { session, xid, op });
-                let (zxid, result) = (1, Ok(answer));
+                let (zxid, result) = (1, Ok(reply));
                 history.push(1, 0, Body::Return { xid, zxid, result });
                 if xid == 2 {
                     history.push(0, 0, Body::Final);
@@ -343,11 +343,11 @@ mod tests {
                     stat: true,
                 };
                 let (path, stat) = ("/c".into(), stat(xid.into(), 0, 0, 0));
-                ask(xid, op, Answer::Created { path, stat });
+                ask(xid, op, Reply::Created { path, stat });
             }
             let (path, watch) = ("/c".into(), false);
             let (data, stat) = (None, read);
-            ask(3, Op::Get { path, watch }, Answer::Data { data, stat });
+            ask(3, Op::Get { path, watch }, Reply::Data { data, stat });
             outlasting(&history).is_some()
         };
         assert!(

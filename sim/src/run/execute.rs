@@ -6,7 +6,7 @@ use super::hosts::ClientProgram;
 use super::phases::Conductor;
 use super::run_state::RunState;
 use crate::scenario::Scenario;
-use gamekeeper_checker::history::{Answer, Body, ErrorCode, History, write};
+use gamekeeper_checker::history::{Body, ErrorCode, History, Reply, write};
 use gamekeeper_reports::rundir::{Ops, Verdict};
 use gamekeeper_runner::nemesis::FaultCounts;
 use gamekeeper_runner::{Keep, Run, panicked};
@@ -136,7 +136,7 @@ fn rejections(history: &History) -> BTreeMap<String, u64> {
             Body::Return { xid, result, .. } => {
                 let error = match result {
                     Err(error) => Some(error),
-                    Ok(Answer::Multi(results)) => {
+                    Ok(Reply::Multi(results)) => {
                         let mut errors = results.iter().filter_map(|result| result.as_ref().err());
                         errors.find(|error| **error != ErrorCode::OK)
                     }

@@ -9,12 +9,12 @@ use gamekeeper_core::base::ServerId;
 use gamekeeper_io::simulated::SECTOR_BYTES;
 use gamekeeper_runner::nemesis::{Corruption, ServerFaults};
 use gamekeeper_runner::plan::CrashPoint;
-use gamekeeper_world::{DiskControl, Rot};
+use gamekeeper_world::{CorruptionPattern, DiskControl};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// Maximum number of snapshot bytes that one fault corrupts.
-const SNAPSHOT_ROT_BYTES_MAX: u64 = 64;
+const SNAPSHOT_CORRUPTION_BYTES_MAX: u64 = 64;
 /// Half of the log corruptions hit one of this many most recent records.
 const RECENT_RECORDS: usize = 4;
 const EPOCH_COPIES: [&str; 2] = ["epoch.a", "epoch.b"];
@@ -41,24 +41,26 @@ impl FileFaults {
             .collect()
     }
 
-    fn rot(
+    fn corrupt_range(
         &mut self,
         server: u16,
         disk: &DiskControl,
         file: &str,
         range: Range<u64>,
-        rot: Rot,
+        pattern: CorruptionPattern,
     ) -> bool {
-        if !disk.rot(file, range.clone(), rot) {
+        if !disk.corrupt_range(file, range.clone(), pattern) {
             return false;
         }
         let after = disk.durable_bytes(file).unwrap_or_default();
         let left = after.get(range.start as usize..range.end as usize);
         let site = CorruptionSite {
             file: file.to_string(),
-            left: match rot {
-                Rot::Unreadable => None,
-                Rot::Flip | Rot::Zeroes | Rot::Garbage => left.map(<[u8]>::to_vec),
+            left: match pattern {
+                CorruptionPattern::Unreadable => None,
+                CorruptionPattern::Flip
+                | CorruptionPattern::Zeroes
+                | CorruptionPattern::Garbage => left.map(<[u8]>::to_vec),
             },
             range,
         };
@@ -66,18 +68,20 @@ impl FileFaults {
         true
     }
 
-    fn rot_log(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
-        let rot = rot_of(draw);
+    fn corrupt_log(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
+        let pattern = pattern_of(draw);
         let mut places = Vec::new();
         for file in Self::finished(disk, LOG_PREFIX) {
             let bytes = disk.durable_bytes(&file).unwrap_or_default();
             let segment = Segment::read(&bytes);
             for record in segment.proved() {
-                let range = match rot {
-                    Rot::Unreadable => sectors(&record),
-                    Rot::Flip | Rot::Zeroes | Rot::Garbage => record,
+                let range = match pattern {
+                    CorruptionPattern::Unreadable => sectors(&record),
+                    CorruptionPattern::Flip
+                    | CorruptionPattern::Zeroes
+                    | CorruptionPattern::Garbage => record,
                 };
-                if segment.may_rot(&range) {
+                if segment.may_corrupt(&range) {
                     places.push((file.clone(), range));
                 }
             }
@@ -87,12 +91,12 @@ impl FileFaults {
             places.drain(..places.len().saturating_sub(RECENT_RECORDS));
         }
         match pick(&places, draw) {
-            Some((file, range)) => self.rot(server, disk, &file, range, rot),
+            Some((file, range)) => self.corrupt_range(server, disk, &file, range, pattern),
             None => false,
         }
     }
 
-    fn rot_snapshot(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
+    fn corrupt_snapshot(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
         let files = Self::finished(disk, SNAPSHOT_PREFIX);
         let Some(file) = pick(&files, draw) else {
             return false;
@@ -102,19 +106,21 @@ impl FileFaults {
             return false;
         }
         let begin = (draw >> 16) % len;
-        let end = (begin + 1 + (draw >> 40) % SNAPSHOT_ROT_BYTES_MAX).min(len);
-        self.rot(server, disk, &file, begin..end, rot_of(draw))
+        let end = (begin + 1 + (draw >> 40) % SNAPSHOT_CORRUPTION_BYTES_MAX).min(len);
+        self.corrupt_range(server, disk, &file, begin..end, pattern_of(draw))
     }
 
-    fn rot_epoch(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
+    fn corrupt_epoch(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
         let file = EPOCH_COPIES[(draw >> 8) as usize % 2];
         let len = disk.durable_bytes(file).map_or(0, |b| b.len() as u64);
-        let rot = match rot_of(draw) {
+        let pattern = match pattern_of(draw) {
             // The simulator could not detect whether the server has replaced an unreadable copy.
-            Rot::Unreadable => Rot::Garbage,
-            rot @ (Rot::Flip | Rot::Zeroes | Rot::Garbage) => rot,
+            CorruptionPattern::Unreadable => CorruptionPattern::Garbage,
+            pattern @ (CorruptionPattern::Flip
+            | CorruptionPattern::Zeroes
+            | CorruptionPattern::Garbage) => pattern,
         };
-        len > 0 && self.rot(server, disk, file, 0..len, rot)
+        len > 0 && self.corrupt_range(server, disk, file, 0..len, pattern)
     }
 
     fn misdirect(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
@@ -171,9 +177,9 @@ impl ServerFaults for FileFaults {
         draw: u64,
     ) -> bool {
         match corruption {
-            Corruption::RotLog => self.rot_log(server, disk, draw),
-            Corruption::RotSnapshot => self.rot_snapshot(server, disk, draw),
-            Corruption::RotEpoch => self.rot_epoch(server, disk, draw),
+            Corruption::RotLog => self.corrupt_log(server, disk, draw),
+            Corruption::RotSnapshot => self.corrupt_snapshot(server, disk, draw),
+            Corruption::RotEpoch => self.corrupt_epoch(server, disk, draw),
             Corruption::Misdirect => self.misdirect(server, disk, draw),
             Corruption::Remember | Corruption::Rollback | Corruption::Replace => {
                 unreachable!("{corruption:?} affects the whole disk")
@@ -210,8 +216,13 @@ impl ServerFaults for FileFaults {
     }
 }
 
-fn rot_of(draw: u64) -> Rot {
-    [Rot::Flip, Rot::Zeroes, Rot::Garbage, Rot::Unreadable][(draw % 4) as usize]
+fn pattern_of(draw: u64) -> CorruptionPattern {
+    [
+        CorruptionPattern::Flip,
+        CorruptionPattern::Zeroes,
+        CorruptionPattern::Garbage,
+        CorruptionPattern::Unreadable,
+    ][(draw % 4) as usize]
 }
 
 fn pick<T: Clone>(from: &[T], draw: u64) -> Option<T> {

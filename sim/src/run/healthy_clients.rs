@@ -6,7 +6,7 @@
 //! * `kept`: a healthy server closes no connection, unless it has not been served for longer than
 //!   the session's lease or `syncLimit` allows, it could not reach a quorum, or it has installed a
 //!   snapshot.
-//! * `answered`: a served server responds to pings and requests within a deadline.
+//! * `completed`: a served server responds to pings and requests within a deadline.
 //! * `stable`: some time after the last fault or reconfiguration, no server leaves its role.
 //! * `expired`: during such a stable period, the session of an unresponsive client expires.
 
@@ -183,7 +183,7 @@ impl HealthyClients {
     fn update_outages(&mut self, now_ns: u64, quorum: &HealthyQuorum, state: &RunState) {
         // A fault has consequences after its end: retransmissions, and timeouts that are about to
         // fire.
-        let recovered_ns = (RETRANSMIT_MS + 2 * self.delays.silence_ms) * NS_PER_MS;
+        let recovered_ns = (RETRANSMIT_MS + 2 * self.delays.leader_timeout_ms) * NS_PER_MS;
         let is_healthy_for = |server: ServerId, ns: u64| {
             let since = self.servers[&server].healthy_since;
             since.is_some_and(|since| since + ns <= now_ns)

@@ -1,7 +1,7 @@
 //! Creates the hosts of servers and clients. A server reads its configuration file at each start.
 
+use super::cpu::{Cpu, WorkNs, compute};
 use super::message_counts::MessageCounts;
-use super::processor::{Processor, WorkNs, compute};
 use super::run_state::{RunStateHandle, Signal};
 use super::server_io::ServerIo;
 use super::server_log::ServerLog;
@@ -140,7 +140,7 @@ impl WorldBuilder {
             message_counts,
             checks: ServiceChecks::new(server, state.clone()),
             runtime: runtime.clone(),
-            processor: Processor::new(server, state.clone(), work_ns.clone()),
+            cpu: Cpu::new(server, state.clone(), work_ns.clone()),
             server_io: (keep == Keep::Everything)
                 .then(|| ServerIo::new(server, process, state.clone(), world.clone())),
         };

@@ -24,9 +24,10 @@
 //! | [`message_counts`] | which messages were delivered |
 //! | `evaluate` | the verdict |
 //! | [`sim_machine`] | a server whose inputs and outputs are monitored |
-//! | `processor` | the CPU time of servers, and how long clients wait for each other |
+//! | `cpu` | the CPU time of servers, and how long clients wait for each other |
 
 pub mod config;
+mod cpu;
 pub mod deployment;
 pub mod disk_corruption;
 mod disk_use;
@@ -41,7 +42,6 @@ pub mod message_counts;
 mod offline;
 mod operator;
 mod phases;
-mod processor;
 pub mod run_state;
 pub mod server_io;
 pub mod server_log;

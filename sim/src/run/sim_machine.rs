@@ -1,7 +1,7 @@
 //! A server whose inputs and outputs are monitored.
 
+use super::cpu::Cpu;
 use super::message_counts::MessageCounts;
-use super::processor::Processor;
 use super::server_io::ServerIo;
 use super::service_checks::ServiceChecks;
 use gamekeeper_core::base::{Mono, Now};
@@ -13,7 +13,7 @@ pub struct SimMachine {
     /// Counts the messages that the server receives.
     pub message_counts: MessageCounts,
     /// Models the server's CPU time.
-    pub processor: Processor,
+    pub cpu: Cpu,
     pub checks: ServiceChecks,
     /// Provides the true time, which the server does not know.
     pub runtime: SimRuntime,
@@ -35,7 +35,7 @@ impl Machine for SimMachine {
         if let Input::LinkMessage { message, .. } = &input {
             self.message_counts.deliver(message);
         }
-        self.processor.input(now.mono, &input);
+        self.cpu.input(now.mono, &input);
         if let Some(io) = &mut self.server_io {
             io.input(&input);
         }
@@ -43,8 +43,8 @@ impl Machine for SimMachine {
         self.checks.input(now_ns, &input);
         self.server.step(now, input, out);
         self.checks.outputs(now_ns, now.mono, &self.server, out);
-        self.processor.check_left(&self.server);
-        self.processor.outputs(out);
+        self.cpu.check_left(&self.server);
+        self.cpu.outputs(out);
         if let Some(io) = &mut self.server_io {
             io.outputs(out);
         }

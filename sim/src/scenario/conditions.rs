@@ -25,7 +25,7 @@ pub struct Delays {
     /// The interval of the leader's pings.
     pub ping_ms: u64,
     /// The timeout after which a follower abandons an unresponsive leader.
-    pub silence_ms: u64,
+    pub leader_timeout_ms: u64,
 }
 
 fn usual_ms(latency: Latency) -> u64 {
@@ -47,7 +47,7 @@ impl Delays {
         let value_bytes = workloads.map(|workload| workload.value_bytes_max).max();
         // Up to the leader, and down to a follower. A window is refilled when half of it is free.
         let windows = 4 * value_bytes.unwrap_or(0) / network.window_bytes.max(1);
-        let silence_ms = (timing.tick_ms / 2)
+        let leader_timeout_ms = (timing.tick_ms / 2)
             .max(LEADER_TIMEOUT_MS_MIN)
             .min(timing.tick_ms * timing.sync_limit);
         Delays {
@@ -57,8 +57,8 @@ impl Delays {
             network_tail_ms: tail_ms([network.peers, network.clients]),
             disk_tail_ms: tail_ms([disk.write, disk.sync]),
             transfer_ms: windows * round_trip_ms,
-            ping_ms: (silence_ms / 5).min(timing.tick_ms * TIMEOUT_TICKS_MIN / 6),
-            silence_ms,
+            ping_ms: (leader_timeout_ms / 5).min(timing.tick_ms * TIMEOUT_TICKS_MIN / 6),
+            leader_timeout_ms,
         }
     }
 
@@ -87,7 +87,7 @@ impl Delays {
 
     /// True if followers never suspect a healthy leader.
     pub fn fit_leader_timeout(&self) -> bool {
-        2 * (self.round_trip_ms + self.network_tail_ms) <= self.silence_ms
+        2 * (self.round_trip_ms + self.network_tail_ms) <= self.leader_timeout_ms
     }
 }
 

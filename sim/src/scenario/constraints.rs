@@ -215,11 +215,11 @@ pub(crate) fn check_sense(scenario: &Scenario, cluster: Cluster, problems: &mut 
         );
         wrong("timing.session_timeout_ms", what);
     }
-    let silence_ms = timing.tick_ms.saturating_mul(timing.sync_limit);
+    let follower_timeout_ms = timing.tick_ms.saturating_mul(timing.sync_limit);
     let follower_response_ms = follower_response_ms(scenario);
-    if silence_ms < follower_response_ms.saturating_mul(2) {
+    if follower_timeout_ms < follower_response_ms.saturating_mul(2) {
         let what = format!(
-            "a leader drops a follower after `tick_ms` times `sync_limit`, {silence_ms} ms; that \
+            "a leader drops a follower after `tick_ms` times `sync_limit`, {follower_timeout_ms} ms; that \
              must be at least twice the follower's response time of {follower_response_ms} ms"
         );
         wrong("timing.tick_ms", what);
@@ -257,7 +257,7 @@ pub(crate) fn check_sense(scenario: &Scenario, cluster: Cluster, problems: &mut 
         let what = format!("with these values an election may take {election_ms} ms");
         wrong("timing", what);
     }
-    let converge_ms_min = silence_ms.saturating_mul(2).max(CONVERGE_MS_MIN);
+    let converge_ms_min = follower_timeout_ms.saturating_mul(2).max(CONVERGE_MS_MIN);
     if scenario.phases.converge_ms_max < converge_ms_min {
         let what = format!("must be at least {converge_ms_min}, for an election and a write");
         wrong("phases.converge_ms_max", what);

@@ -446,7 +446,7 @@ fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64 {
     let timing = &scenario.settings.timing;
     let timeout_ms = rng.pick(&[
         timing.tick_ms,
-        2 * Delays::of(scenario).silence_ms,
+        2 * Delays::of(scenario).leader_timeout_ms,
         timing.tick_ms * timing.sync_limit,
         timing.tick_ms * timing.init_limit,
         timing.session_timeout_ms * 2 / 3,

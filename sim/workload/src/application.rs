@@ -23,7 +23,7 @@ struct Asked {
     /// Requests that were submitted but not sent yet.
     requests: VecDeque<Request>,
     /// The zxids of successful responses that the application has not received yet.
-    answers: VecDeque<Zxid>,
+    replies: VecDeque<Zxid>,
     /// The session timeout that the application requested, in ms.
     timeout_ms: u64,
     credentials: Vec<Bytes>,
@@ -111,16 +111,16 @@ impl Application {
     }
 
     pub(crate) fn record_response(&self, zxid: Zxid) {
-        self.lock().answers.push_back(zxid);
+        self.lock().replies.push_back(zxid);
     }
 
     /// # Errors
     /// The zxid does not match the next response that the library received.
     pub(crate) fn check_returned(&self, zxid: Zxid) -> Result<(), String> {
-        match self.lock().answers.pop_front() {
-            Some(answered) if answered == zxid => Ok(()),
-            answered => Err(format!(
-                "returned zxid {zxid} to its caller, but the server sent {answered:?}"
+        match self.lock().replies.pop_front() {
+            Some(completed) if completed == zxid => Ok(()),
+            completed => Err(format!(
+                "returned zxid {zxid} to its caller, but the server sent {completed:?}"
             )),
         }
     }
@@ -146,7 +146,7 @@ pub(crate) struct WatchModel {
 }
 
 impl WatchModel {
-    pub(crate) fn answered(&mut self, request: &Request, result: &Result<Response, ErrorCode>) {
+    pub(crate) fn completed(&mut self, request: &Request, result: &Result<Response, ErrorCode>) {
         let Request::Read(request) = request else {
             return;
         };
@@ -255,8 +255,8 @@ mod tests {
         let mut model = WatchModel::default();
         for path in ["/a", "/b"] {
             let missing = Err(ErrorCode::NoNode);
-            model.answered(&Request::exists(path, true), &missing);
-            model.answered(&Request::get_data("/c", true), &missing);
+            model.completed(&Request::exists(path, true), &missing);
+            model.completed(&Request::get_data("/c", true), &missing);
         }
         model.notified(EventType::NodeCreated, &"/b".into());
         let asks = |model: &mut WatchModel, exist: &[&str]| {

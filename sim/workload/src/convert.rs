@@ -2,7 +2,7 @@
 //! code with the server.
 
 use gamekeeper_checker::history::{
-    self as seen, Answer, Op, ServerDeletion, Value, WatchKind, WatchMode,
+    self as seen, Op, Reply, ServerDeletion, Value, WatchKind, WatchMode,
 };
 use gamekeeper_protocol::{
     Acl, CreateOp, CreateRequest, ErrorCode, EventType, MultiOp, MultiResult, ReadOp, ReadRequest,
@@ -28,14 +28,14 @@ pub fn ops(request: &Request) -> Vec<Op> {
 }
 
 /// The results of the operations that [`ops`] returns.
-pub fn results(request: &Request, result: &Result<Response, ErrorCode>) -> Vec<seen::SubAnswer> {
+pub fn results(request: &Request, result: &Result<Response, ErrorCode>) -> Vec<seen::SubReply> {
     let count = ops(request).len();
     match (request, result) {
         (_, Err(error)) => vec![Err(code(*error)); count],
         (Request::Read(ReadRequest::MultiRead(_)), Ok(Response::Multi(results))) => {
-            results.iter().map(sub_answer).collect()
+            results.iter().map(sub_reply).collect()
         }
-        (_, Ok(response)) => (0..count).map(|_| Ok(answer(response))).collect(),
+        (_, Ok(response)) => (0..count).map(|_| Ok(reply(response))).collect(),
     }
 }
 
@@ -142,52 +142,52 @@ fn multi_op(op: &MultiOp) -> Option<Op> {
 /// # Panics
 ///
 /// On responses to requests that [`op`] does not convert.
-pub fn answer(response: &Response) -> Answer {
+pub fn reply(response: &Response) -> Reply {
     match response {
-        Response::Empty | Response::AddWatch | Response::Sync { .. } => Answer::Done,
-        Response::Create { path } => Answer::Path(path.clone()),
-        Response::Create2 { path, stat: s } => Answer::Created {
+        Response::Empty | Response::AddWatch | Response::Sync { .. } => Reply::Done,
+        Response::Create { path } => Reply::Path(path.clone()),
+        Response::Create2 { path, stat: s } => Reply::Created {
             path: path.clone(),
             stat: stat(s),
         },
         Response::Exists { stat: s }
         | Response::SetData { stat: s }
-        | Response::SetAcl { stat: s } => Answer::Stat(stat(s)),
-        Response::GetData { data, stat: s } => Answer::Data {
+        | Response::SetAcl { stat: s } => Reply::Stat(stat(s)),
+        Response::GetData { data, stat: s } => Reply::Data {
             data: value(data.as_deref()),
             stat: stat(s),
         },
-        Response::GetAcl { acl: a, stat: s } => Answer::Acl {
+        Response::GetAcl { acl: a, stat: s } => Reply::Acl {
             acl: acl(a),
             stat: stat(s),
         },
-        Response::GetChildren { children } => Answer::Names(names(children)),
-        Response::GetChildren2 { children, stat: s } => Answer::NamesStat {
+        Response::GetChildren { children } => Reply::Names(names(children)),
+        Response::GetChildren2 { children, stat: s } => Reply::NamesStat {
             names: names(children),
             stat: stat(s),
         },
-        Response::Multi(results) => Answer::Multi(results.iter().map(sub_answer).collect()),
+        Response::Multi(results) => Reply::Multi(results.iter().map(sub_reply).collect()),
         Response::GetEphemerals { .. }
         | Response::GetAllChildrenNumber { .. }
         | Response::WhoAmI(_) => unreachable!("not recorded: {response:?}"),
     }
 }
 
-fn sub_answer(result: &MultiResult) -> seen::SubAnswer {
+fn sub_reply(result: &MultiResult) -> seen::SubReply {
     Ok(match result {
-        MultiResult::Create { path } => Answer::Path(path.clone()),
-        MultiResult::Create2 { path, stat: s } => Answer::Created {
+        MultiResult::Create { path } => Reply::Path(path.clone()),
+        MultiResult::Create2 { path, stat: s } => Reply::Created {
             path: path.clone(),
             stat: stat(s),
         },
-        MultiResult::Delete | MultiResult::Check => Answer::Done,
-        MultiResult::SetData { stat: s } => Answer::Stat(stat(s)),
+        MultiResult::Delete | MultiResult::Check => Reply::Done,
+        MultiResult::SetData { stat: s } => Reply::Stat(stat(s)),
         MultiResult::Error { err } => return Err(seen::ErrorCode(*err)),
-        MultiResult::GetData { data, stat: s } => Answer::Data {
+        MultiResult::GetData { data, stat: s } => Reply::Data {
             data: value(data.as_deref()),
             stat: stat(s),
         },
-        MultiResult::GetChildren { children } => Answer::Names(names(children)),
+        MultiResult::GetChildren { children } => Reply::Names(names(children)),
     })
 }
 

@@ -261,7 +261,7 @@ impl SessionRecorder {
         let until = (self.recorder.clock)();
         let since = match reason {
             Reason::Broken => until,
-            Reason::Silence | Reason::ConnectTimeout => self.last_received,
+            Reason::ReadTimeout | Reason::ConnectTimeout => self.last_received,
             _ => return,
         };
         let (process, server) = (self.process, self.servers[self.server]);
@@ -375,7 +375,7 @@ impl SessionRecorder {
         }
     }
 
-    fn answered(
+    fn completed(
         &mut self,
         (xid, zxid): (Xid, Zxid),
         request: &Request,
@@ -385,7 +385,7 @@ impl SessionRecorder {
         self.pending_requests.pop_front();
         self.publish_oldest();
         self.closed |= is_close && result.is_ok();
-        self.watches.answered(request, result);
+        self.watches.completed(request, result);
         if let Some(application) = &self.application
             && result.is_ok()
             && !is_close
@@ -501,7 +501,7 @@ impl Tap for SessionRecorder {
                 result,
                 ..
             } => {
-                self.answered((*xid, *zxid), request, result);
+                self.completed((*xid, *zxid), request, result);
             }
             Output::Lost { xid, .. } => {
                 self.pending_requests.pop_front();
@@ -515,15 +515,15 @@ impl Tap for SessionRecorder {
                     application.record_not_sent();
                 }
             }
-            Output::AuthAnswered { error, .. } => {
+            Output::AuthReply { error, .. } => {
                 let ok = error.is_none();
                 self.write(Body::Session(SessionEvent::AuthDone { ok }));
             }
-            Output::SetWatchesAnswered { zxid } => {
+            Output::SetWatchesReply { zxid } => {
                 let zxid = zxid.to_wire();
                 self.write(Body::Session(SessionEvent::SetWatchesDone { zxid }));
             }
-            Output::PingAnswered { .. } => {
+            Output::PingReply { .. } => {
                 if let Some(sent) = self.pings.pop_front() {
                     self.write(Body::Ping { sent });
                 }
@@ -560,8 +560,7 @@ mod tests {
                 let mut session_recorder = recorder.session_recorder(vec![1]);
                 scope.spawn(move || {
                     for _ in 0..2000 {
-                        session_recorder
-                            .on_output(&Output::SetWatchesAnswered { zxid: Zxid::ZERO });
+                        session_recorder.on_output(&Output::SetWatchesReply { zxid: Zxid::ZERO });
                     }
                 });
             }

@@ -51,7 +51,7 @@ compile_error!(
      .cargo/config.toml is read, and unset RUSTFLAGS, which overrides it"
 );
 
-pub use disk::control::{DiskControl, DiskImage, Rot};
+pub use disk::control::{CorruptionPattern, DiskControl, DiskImage};
 pub use disk::handle::SimDisk;
 pub use disk::{DiskConfig, DiskFault};
 pub use host_id::HostId;

@@ -10,7 +10,7 @@
 //!
 //! See P13 in `docs/CHECKER.md`.
 
-use crate::history::{Answer, ErrorCode, Op};
+use crate::history::{ErrorCode, Op, Reply};
 use crate::model::{PathId, Paths, SessionIndex};
 use crate::replay::candidates::Candidates;
 use crate::replay::changes::{Change, may_name};
@@ -55,8 +55,8 @@ pub fn narrow<'h>(
             }
         };
         let is_gone = |each: &Ephemeral| each.from <= zxid && zxid < each.until;
-        match request.answer {
-            Some(Ok(Answer::Names(names) | Answer::NamesStat { names, .. })) => {
+        match request.reply {
+            Some(Ok(Reply::Names(names) | Reply::NamesStat { names, .. })) => {
                 let Some(below) = below.get(&request.path) else {
                     continue;
                 };
@@ -69,7 +69,7 @@ pub fn narrow<'h>(
                     }
                 }
             }
-            Some(Ok(Answer::Stat(stat) | Answer::Data { stat, .. } | Answer::Acl { stat, .. })) => {
+            Some(Ok(Reply::Stat(stat) | Reply::Data { stat, .. } | Reply::Acl { stat, .. })) => {
                 see(prepared.index_of_session(stat.ephemeral_owner), true);
             }
             Some(Err(ErrorCode::NO_NODE)) => {
@@ -98,8 +98,8 @@ fn ephemerals<'h>(
     let mut deletes: Vec<(PathId, i64)> = Vec::new();
     let transactions = prepared.requests.iter();
     for request in transactions.filter(|each| each.role == Role::Transaction) {
-        for (op, answer) in each_part(request) {
-            match (op, made(answer)) {
+        for (op, reply) in each_part(request) {
+            match (op, made(reply)) {
                 (Op::Create { ephemeral, .. }, Some(path)) => {
                     let (path, session) = (paths.id(path), request.session);
                     let (from, until) = (request.zxid, i64::MAX);

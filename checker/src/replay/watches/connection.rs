@@ -36,7 +36,7 @@ pub struct Connection<'h> {
     /// The zxid of the last notification.
     pub last_zxid: i64,
     /// The greatest zxid in a reply, and the record.
-    pub newest_answer: Option<(i64, u32)>,
+    pub newest_reply: Option<(i64, u32)>,
     /// The identities of the client at its last request.
     pub who: Option<ClientIdentities>,
 }
@@ -129,11 +129,11 @@ impl<'h> Connection<'h> {
 
     /// Handles a reply at `zxid`, which implies that all notifications up to that zxid have
     /// arrived.
-    pub fn answered(&mut self, zxid: i64, after_set_watches: bool) {
+    pub fn completed(&mut self, zxid: i64, after_set_watches: bool) {
         for key in self.unclear.clone() {
             if let Some(mut registration) = self.take(key) {
                 if after_set_watches || !registration.origin.by_set_watches {
-                    registration.answered(zxid);
+                    registration.completed(zxid);
                 }
                 self.put(key, registration);
             }

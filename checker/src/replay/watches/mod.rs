@@ -118,14 +118,14 @@ fn ends_connection(body: &Body) -> bool {
 }
 
 /// The watch that a read registers, and whether the node existed; None if it registers nothing.
-fn registers<T>(op: &Op, answer: Option<&Result<T, ErrorCode>>) -> Option<(Scope, NodeExistence)> {
+fn registers<T>(op: &Op, reply: Option<&Result<T, ErrorCode>>) -> Option<(Scope, NodeExistence)> {
     let (scope, waits_for_creation) = match op {
         Op::Exists { watch: true, .. } => (Scope::Data, true),
         Op::Get { watch: true, .. } => (Scope::Data, false),
         Op::Children { watch: true, .. } => (Scope::Child, false),
         _ => return None,
     };
-    let absent = match answer {
+    let absent = match reply {
         Some(Err(ErrorCode::NO_NODE)) if waits_for_creation => true,
         Some(Err(_)) => return None,
         Some(Ok(_)) | None => false,
@@ -162,7 +162,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
             match &record.body {
                 Body::Return { .. } | Body::Lost { .. } => {
                     let request = self.prepared.request_of[index as usize];
-                    self.answered(index, process, &self.prepared.requests[request as usize])?;
+                    self.completed(index, process, &self.prepared.requests[request as usize])?;
                 }
                 // Reconfigurations are not recorded in the history.
                 Body::Notify { path, .. } if **path == *CONFIG => {
@@ -180,7 +180,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
         Ok(self.matched)
     }
 
-    fn answered(
+    fn completed(
         &mut self,
         index: u32,
         process: u32,
@@ -189,7 +189,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
         self.check_due(index, process, request)?;
         let connection = self.connections.entry(process).or_default();
         connection.who = Some(request.who);
-        if matches!((request.op, request.answer), (Op::Close, Some(Ok(_)))) {
+        if matches!((request.op, request.reply), (Op::Close, Some(Ok(_)))) {
             connection.close();
         }
         let Some(path) = request.op.path().map(|path| &**path) else {
@@ -202,7 +202,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
             sure,
             ..Origin::default()
         };
-        match (request.op, request.answer) {
+        match (request.op, request.reply) {
             (Op::RemoveWatches { watches, .. }, Some(Err(ErrorCode::NO_WATCHER))) => {
                 let zxid = self.order.map_or(0, |_| request.zxid);
                 let standing = connection.standing(path, *watches, zxid);
@@ -222,7 +222,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
                 let all = Scope::ALL.into_iter();
                 all.for_each(|scope| connection.make_uncertain((scope, path)));
             }
-            (op, answer) => match registers(op, answer) {
+            (op, reply) => match registers(op, reply) {
                 Some((scope, node)) if sure => {
                     self.register(process, (scope, path), Origin { node, ..origin });
                 }
@@ -247,17 +247,17 @@ impl<'c, 'h> Watcher<'c, 'h> {
         }
         let connection = self.connections.entry(process).or_default();
         if connection
-            .newest_answer
+            .newest_reply
             .is_none_or(|(known, _)| known < zxid)
         {
-            connection.newest_answer = Some((zxid, index));
+            connection.newest_reply = Some((zxid, index));
         }
         let after_set_watches = request.invoke > connection.set_watches_done;
         if let Some(key) = connection.overdue(zxid, after_set_watches) {
             let how = format!("a response at {zxid:#x}");
             return Err(self.missed_notification(process, key, &[request.invoke, index], &how));
         }
-        connection.answered(zxid, after_set_watches);
+        connection.completed(zxid, after_set_watches);
         Ok(())
     }
 

@@ -135,12 +135,12 @@ impl<'h> Watcher<'_, 'h> {
         zxid: i64,
         path: &str,
     ) -> Result<(), Box<Violation>> {
-        match self.connections[&process].newest_answer {
-            Some((newest, answer)) if (1..=newest).contains(&zxid) => {
+        match self.connections[&process].newest_reply {
+            Some((newest, reply)) if (1..=newest).contains(&zxid) => {
                 let reason = format!(
                     "a notification of {path} at {zxid:#x} came after a response that showed {newest:#x}"
                 );
-                Err(self.violation(Property::WatchBeforeData, &[answer, index], reason))
+                Err(self.violation(Property::WatchBeforeData, &[reply, index], reason))
             }
             Some(_) | None => Ok(()),
         }

@@ -52,7 +52,7 @@ impl<'h> Watcher<'_, 'h> {
             SessionEvent::SetWatchesDone { zxid } => {
                 connection.set_watches_done = index;
                 if let Some(sent) = connection.set_watches_pending.pop_front() {
-                    return self.set_watches_answered(index, process, sent, *zxid);
+                    return self.set_watches_replied(index, process, sent, *zxid);
                 }
             }
             SessionEvent::Auth { .. } | SessionEvent::AuthDone { .. } => connection.who = None,
@@ -73,7 +73,7 @@ impl<'h> Watcher<'_, 'h> {
 
     /// Handles the reply to a setWatches at `zxid`: notifications of missed changes must have come
     /// before it, and the other watches are registered.
-    fn set_watches_answered(
+    fn set_watches_replied(
         &mut self,
         index: u32,
         process: u32,

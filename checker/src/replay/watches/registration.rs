@@ -297,7 +297,7 @@ impl Registration {
 
     /// A reply showed `zxid`: cursors with a missing notification up to there are impossible. An
     /// uncertain watch may have fired or not, so it keeps all of them.
-    pub fn answered(&mut self, zxid: i64) {
+    pub fn completed(&mut self, zxid: i64) {
         if !self.origin.sure {
             return;
         }
@@ -445,7 +445,7 @@ mod tests {
         // If it was for 5, then 6 is due; if it was for 6, then 7 is due.
         assert!(watch.is_unclear());
         assert_eq!(due(&watch), Some(7));
-        watch.answered(6);
+        watch.completed(6);
         assert_eq!(due(&watch), Some(7));
         assert!(!watch.is_unclear());
         assert!(watch.accept(notified(-1, 1), false).is_some());
@@ -481,13 +481,13 @@ mod tests {
 
     #[test]
     fn earliest_cursor_is_kept_when_there_are_too_many() {
-        let tellings = 8..8 + 2 * CURSORS_MAX as i64;
+        let notifications = 8..8 + 2 * CURSORS_MAX as i64;
         let mut triggers = vec![trigger(7, 2, true)];
-        triggers.extend(tellings.clone().map(|zxid| trigger(zxid, 1, false)));
+        triggers.extend(notifications.clone().map(|zxid| trigger(zxid, 1, false)));
         triggers.push(trigger(1000, 2, true));
         let mut watch = registration(triggers);
         watch.origin.sure = false;
-        for _ in tellings {
+        for _ in notifications {
             assert_eq!(watch.accept(notified(-1, 1), true), Some(Vec::new()));
         }
         // The notification may be for 7 or for 1000.
@@ -500,7 +500,7 @@ mod tests {
         let mut watch = registration(vec![trigger(5, 1, true), trigger(9, 2, true)]);
         watch.origin.sure = false;
         assert_eq!(watch.accept(notified(-1, 2), true), Some(Vec::new()));
-        watch.answered(8);
+        watch.completed(8);
         assert!(watch.accept(notified(5, 1), false).is_some());
     }
 

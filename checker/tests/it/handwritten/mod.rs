@@ -14,7 +14,7 @@ pub enum Line {
         time: (u64, u64),
         zxid: i64,
         op: Op,
-        result: Result<Answer, ErrorCode>,
+        result: Result<Reply, ErrorCode>,
     },
     Lost {
         session: i64,
@@ -30,7 +30,7 @@ pub enum Line {
 
 pub use Line::{Lost, Note, Request};
 
-pub fn request(session: i64, time: (u64, u64), op: Op, zxid: i64, result: SubAnswer) -> Line {
+pub fn request(session: i64, time: (u64, u64), op: Op, zxid: i64, result: SubReply) -> Line {
     Request {
         session,
         time,
@@ -182,7 +182,7 @@ pub fn create(session: i64, time: (u64, u64), path: &str, zxid: i64) -> Line {
         time,
         create_with(path, false, false),
         zxid,
-        Ok(Answer::Path(path.into())),
+        Ok(Reply::Path(path.into())),
     )
 }
 
@@ -192,7 +192,7 @@ pub fn set(session: i64, time: (u64, u64), path: &str, data: &str, stat: Stat) -
         time,
         op::set(path, data, -1),
         stat.mzxid,
-        Ok(Answer::Stat(stat)),
+        Ok(Reply::Stat(stat)),
     )
 }
 
@@ -218,7 +218,7 @@ pub fn get_watching(
         time,
         op,
         zxid,
-        Ok(Answer::Data {
+        Ok(Reply::Data {
             data: Some(data.into()),
             stat,
         }),
@@ -233,7 +233,7 @@ pub fn exists(
     result: Result<Stat, ErrorCode>,
 ) -> Line {
     let op = op::exists(path);
-    request(session, time, op, zxid, result.map(Answer::Stat))
+    request(session, time, op, zxid, result.map(Reply::Stat))
 }
 
 pub fn notify(session: i64, time: u64, event: EventType, path: &str, zxid: i64) -> Line {
@@ -265,7 +265,7 @@ pub fn connected_from(session: i64, time: u64, timeout_ms: u64, address: Option<
 /// A sync that is served in the start state.
 pub fn synced(session: i64, time: (u64, u64)) -> Line {
     let op = Op::Sync { path: "/a".into() };
-    request(session, time, op, 4, Ok(Answer::Done))
+    request(session, time, op, 4, Ok(Reply::Done))
 }
 
 pub const A0: Stat = Stat {
@@ -291,14 +291,14 @@ pub const ZERO: Stat = Stat {
 
 pub fn ephemeral(session: i64, time: (u64, u64), zxid: i64) -> Line {
     let op = create_with("/e", true, false);
-    request(session, time, op, zxid, Ok(Answer::Path("/e".into())))
+    request(session, time, op, zxid, Ok(Reply::Path("/e".into())))
 }
 
 pub fn closed(session: i64, time: (u64, u64), zxid: i64) -> Line {
-    request(session, time, Op::Close, zxid, Ok(Answer::Done))
+    request(session, time, Op::Close, zxid, Ok(Reply::Done))
 }
 
-pub fn both(results: Vec<SubAnswer>, time: (u64, u64)) -> Line {
+pub fn both(results: Vec<SubReply>, time: (u64, u64)) -> Line {
     let ops = vec![op::set("/x", "1", 0), op::set("/y", "1", 0)];
-    request(1, time, Op::Multi { ops }, 5, Ok(Answer::Multi(results)))
+    request(1, time, Op::Multi { ops }, 5, Ok(Reply::Multi(results)))
 }

@@ -34,7 +34,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     (
         Property::SessionFifo,
         "two transactions of a session change places",
-        order::out_of_turn,
+        order::out_of_order,
     ),
     (
         Property::ReadYourWrites,
@@ -69,7 +69,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     (
         Property::Durability,
         "a read misses an earlier completed write",
-        read::misses_answered_write,
+        read::misses_completed_write,
     ),
     (
         Property::WatchBeforeData,
@@ -224,7 +224,7 @@ pub struct Invocation<'h> {
     pub zxid: i64,
     pub op: &'h Op,
     /// None if there was no response.
-    pub result: Option<&'h Result<Answer, ErrorCode>>,
+    pub result: Option<&'h Result<Reply, ErrorCode>>,
 }
 
 impl<'h> Invocation<'h> {
@@ -258,15 +258,13 @@ impl<'h> Invocation<'h> {
     pub fn stat(&self) -> Option<&'h Stat> {
         match self.result? {
             Ok(
-                Answer::Created { stat, .. }
-                | Answer::Stat(stat)
-                | Answer::Data { stat, .. }
-                | Answer::NamesStat { stat, .. }
-                | Answer::Acl { stat, .. },
+                Reply::Created { stat, .. }
+                | Reply::Stat(stat)
+                | Reply::Data { stat, .. }
+                | Reply::NamesStat { stat, .. }
+                | Reply::Acl { stat, .. },
             ) => Some(stat),
-            Ok(Answer::Done | Answer::Path(_) | Answer::Names(_) | Answer::Multi(_)) | Err(_) => {
-                None
-            }
+            Ok(Reply::Done | Reply::Path(_) | Reply::Names(_) | Reply::Multi(_)) | Err(_) => None,
         }
     }
 
@@ -389,11 +387,11 @@ impl<'h> Run<'h> {
     }
 
     /// Returns the history with a different response to one request.
-    pub fn answering(
+    pub fn with_reply(
         &self,
         asked: &Invocation<'_>,
         zxid: i64,
-        told: &Result<Answer, ErrorCode>,
+        reported: &Result<Reply, ErrorCode>,
     ) -> History {
         let mut history = self.history.clone();
         if let Body::Return {
@@ -402,7 +400,7 @@ impl<'h> Run<'h> {
             ..
         } = &mut history.records[asked.done].body
         {
-            (*place, *result) = (zxid, told.clone());
+            (*place, *result) = (zxid, reported.clone());
         }
         history
     }

@@ -11,7 +11,7 @@ fn ephemerals<'a, 'h>(run: &'a Run<'h>) -> BTreeMap<&'h str, &'a Invocation<'h>>
     let mut made: BTreeMap<&str, Vec<&Invocation<'_>>> = BTreeMap::new();
     for asked in run.asked.iter().filter(|asked| asked.is_write()) {
         let path = match asked.result {
-            Some(Ok(Answer::Path(path) | Answer::Created { path, .. })) => path,
+            Some(Ok(Reply::Path(path) | Reply::Created { path, .. })) => path,
             Some(_) | None => continue,
         };
         made.entry(path).or_default().push(asked);
@@ -60,12 +60,12 @@ pub fn left_behind(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         );
     }
     let (read, name) = dice.pick(&places)?;
-    let mut told = read.result?.clone();
-    match &mut told {
-        Ok(Answer::Names(names) | Answer::NamesStat { names, .. }) => names.push(name.into()),
+    let mut reported = read.result?.clone();
+    match &mut reported {
+        Ok(Reply::Names(names) | Reply::NamesStat { names, .. }) => names.push(name.into()),
         Ok(_) | Err(_) => return None,
     }
-    Some(run.answering(read, read.zxid, &told))
+    Some(run.with_reply(read, read.zxid, &reported))
 }
 
 /// P14: a read does not find an ephemeral node whose session continues to write.
@@ -92,12 +92,12 @@ pub fn gone_early(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         })
         .collect();
     let read = dice.pick(&places)?;
-    Some(run.answering(read, read.zxid, &Err(ErrorCode::NO_NODE)))
+    Some(run.with_reply(read, read.zxid, &Err(ErrorCode::NO_NODE)))
 }
 
 /// P15: a sequential node gets the preceding number, which another create has already returned.
 pub fn number_again(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let (mut places, mut told) = (Vec::new(), BTreeSet::new());
+    let (mut places, mut reported) = (Vec::new(), BTreeSet::new());
     for asked in run
         .asked
         .iter()
@@ -109,7 +109,7 @@ pub fn number_again(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
                 path,
                 ..
             },
-            Some(Ok(Answer::Path(made) | Answer::Created { path: made, .. })),
+            Some(Ok(Reply::Path(made) | Reply::Created { path: made, .. })),
         ) = (asked.op, asked.result)
         else {
             continue;
@@ -119,32 +119,32 @@ pub fn number_again(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
             .and_then(|digits| digits.parse::<i32>().ok());
         let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
         if let Some(number) = number {
-            told.insert((parent, number));
+            reported.insert((parent, number));
             places.push((asked, parent, number));
         }
     }
-    places.retain(|(_, parent, number)| told.contains(&(*parent, number - 1)));
+    places.retain(|(_, parent, number)| reported.contains(&(*parent, number - 1)));
     let (asked, _, number) = dice.pick(&places)?;
-    let mut told = asked.result?.clone();
-    if let Ok(Answer::Path(made) | Answer::Created { path: made, .. }) = &mut told {
+    let mut reported = asked.result?.clone();
+    if let Ok(Reply::Path(made) | Reply::Created { path: made, .. }) = &mut reported {
         *made = format!("{}{:010}", asked.path(), number - 1)
             .as_str()
             .into();
     }
-    Some(run.answering(asked, asked.zxid, &told))
+    Some(run.with_reply(asked, asked.zxid, &reported))
 }
 
 /// P16: the first part of a successful multi is reported as failed.
 pub fn part_fails(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let places: Vec<&Invocation<'_>> = run.asked.iter().filter(|asked| {
-        matches!(asked.result, Some(Ok(Answer::Multi(results))) if results.len() > 1 && results.iter().all(Result::is_ok))
+        matches!(asked.result, Some(Ok(Reply::Multi(results))) if results.len() > 1 && results.iter().all(Result::is_ok))
     }).collect();
     let multi = dice.pick(&places)?;
-    let mut told = multi.result?.clone();
-    if let Ok(Answer::Multi(results)) = &mut told {
+    let mut reported = multi.result?.clone();
+    if let Ok(Reply::Multi(results)) = &mut reported {
         results[0] = Err(ErrorCode::NO_NODE);
     }
-    Some(run.answering(multi, multi.zxid, &told))
+    Some(run.with_reply(multi, multi.zxid, &reported))
 }
 
 /// P17: a Stat has a wrong data length, aversion or ephemeral owner.
@@ -157,13 +157,13 @@ pub fn miscounts(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         })
         .collect();
     let read = dice.pick(&places)?;
-    let mut told = read.result?.clone();
+    let mut reported = read.result?.clone();
     if let Ok(
-        Answer::Stat(stat)
-        | Answer::Data { stat, .. }
-        | Answer::NamesStat { stat, .. }
-        | Answer::Acl { stat, .. },
-    ) = &mut told
+        Reply::Stat(stat)
+        | Reply::Data { stat, .. }
+        | Reply::NamesStat { stat, .. }
+        | Reply::Acl { stat, .. },
+    ) = &mut reported
     {
         match dice.below(3) {
             0 => stat.data_length += 1,
@@ -171,7 +171,7 @@ pub fn miscounts(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
             _ => stat.ephemeral_owner += 1,
         }
     }
-    Some(run.answering(read, read.zxid, &told))
+    Some(run.with_reply(read, read.zxid, &reported))
 }
 
 /// P20: a read of a world-readable node is rejected.
@@ -192,7 +192,7 @@ pub fn denied(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         })
         .collect();
     let read = dice.pick(&places)?;
-    Some(run.answering(read, read.zxid, &Err(ErrorCode::NO_AUTH)))
+    Some(run.with_reply(read, read.zxid, &Err(ErrorCode::NO_AUTH)))
 }
 
 fn changes_rights(op: &Op) -> bool {
@@ -227,5 +227,5 @@ pub fn allowed(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         places.extend(may.map(|may| (read, may)));
     }
     let (read, may) = dice.pick(&places)?;
-    Some(run.answering(read, read.zxid, may.result?))
+    Some(run.with_reply(read, read.zxid, may.result?))
 }

@@ -51,7 +51,7 @@ pub fn wrong_version(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
 }
 
 /// P3: two consecutive writes of a session swap their requests and responses.
-pub fn out_of_turn(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
+pub fn out_of_order(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let mut places = Vec::new();
     for list in run.sessions.values() {
         for pair in list.windows(2) {
@@ -68,10 +68,10 @@ pub fn out_of_turn(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         if let Body::Invoke { op, .. } = &mut history.records[to.invoke].body {
             *op = from.op.clone();
         }
-        if let (Body::Return { zxid, result, .. }, Some(told)) =
+        if let (Body::Return { zxid, result, .. }, Some(reported)) =
             (&mut history.records[to.done].body, from.result)
         {
-            (*zxid, *result) = (from.zxid, told.clone());
+            (*zxid, *result) = (from.zxid, reported.clone());
         }
     }
     Some(history)
@@ -100,7 +100,7 @@ fn right_after<'a, 'h>(run: &'a Run<'h>, write: bool) -> Vec<(&'a Invocation<'h>
 /// P4: a read gets a zxid before the preceding write of its session.
 pub fn before_own_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let (read, zxid) = dice.pick(&right_after(run, true))?;
-    Some(run.answering(read, zxid, read.result?))
+    Some(run.with_reply(read, zxid, read.result?))
 }
 
 /// P5: a read gets a zxid before the preceding read of its session.
@@ -113,7 +113,7 @@ pub fn back_in_time(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         !before.any(|asked| asked.is_write() && asked.invoke < read.invoke && asked.zxid > *zxid)
     });
     let (read, zxid) = dice.pick(&places)?;
-    Some(run.answering(read, zxid, read.result?))
+    Some(run.with_reply(read, zxid, read.result?))
 }
 
 /// P7: a write is sent only after a client has seen it.
@@ -168,7 +168,7 @@ pub fn stale_after_sync(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         }
     }
     let (sync, read, zxid) = dice.pick(&places)?;
-    let mut history = run.answering(read, zxid, read.result?);
+    let mut history = run.with_reply(read, zxid, read.result?);
     if let Body::Return { zxid: place, .. } = &mut history.records[sync.done].body {
         *place = zxid;
     }
@@ -179,7 +179,7 @@ pub fn stale_after_sync(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
 pub fn start_of_epoch(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     let places: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let write = dice.pick(&places)?;
-    Some(run.answering(write, write.zxid & !0xffff_ffff, write.result?))
+    Some(run.with_reply(write, write.zxid & !0xffff_ffff, write.result?))
 }
 
 /// P19: two concurrent rejected writes have the same zxid.
@@ -201,5 +201,5 @@ pub fn one_number_twice(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
         }
     }
     let (first, second) = dice.pick(&places)?;
-    Some(run.answering(second, first.zxid, second.result?))
+    Some(run.with_reply(second, first.zxid, second.result?))
 }

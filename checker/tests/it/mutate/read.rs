@@ -42,7 +42,7 @@ fn is_written(run: &Run<'_>, read: &Invocation<'_>) -> bool {
 
 fn data_length_read(read: &Invocation<'_>) -> usize {
     match read.result {
-        Some(Ok(Answer::Data {
+        Some(Ok(Reply::Data {
             data: Some(data), ..
         })) if read.is_read() => data.bytes().len(),
         Some(_) | None => 0,
@@ -50,14 +50,14 @@ fn data_length_read(read: &Invocation<'_>) -> usize {
 }
 
 fn with_other_bytes(run: &Run<'_>, read: &Invocation<'_>) -> Option<History> {
-    let Some(Ok(Answer::Data { stat, .. })) = read.result else {
+    let Some(Ok(Reply::Data { stat, .. })) = read.result else {
         return None;
     };
-    let told = Ok(Answer::Data {
+    let reported = Ok(Reply::Data {
         data: alien(data_length_read(read)),
         stat: *stat,
     });
-    Some(run.answering(read, read.zxid, &told))
+    Some(run.with_reply(read, read.zxid, &reported))
 }
 
 /// Returns pairs of a read and an older read of the same node whose response can replace it. `fits`
@@ -102,7 +102,7 @@ fn missing(
     fits: impl Fn(&Invocation<'_>, &Invocation<'_>) -> bool,
 ) -> Option<History> {
     let (read, old) = dice.pick(&outdated(run, fits))?;
-    Some(run.answering(read, read.zxid, old.result?))
+    Some(run.with_reply(read, read.zxid, old.result?))
 }
 
 fn is_multi(write: &Invocation<'_>) -> bool {
@@ -117,7 +117,7 @@ pub fn misses_running_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
 }
 
 /// P9: a read misses a write that completed before the read was sent.
-pub fn misses_answered_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
+pub fn misses_completed_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
     missing(run, dice, |read, write| {
         !is_multi(write) && write.ret < read.call
     })

@@ -16,16 +16,16 @@ pub struct Notified<'h> {
 
 /// Returns the notifications that a completed write caused on an unambiguous path, for watches set
 /// by a completed read on the same connection.
-fn told<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
+fn reported<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
     let mut waiting: BTreeMap<(u32, &str), usize> = BTreeMap::new();
-    let answers: BTreeMap<usize, &Invocation<'_>> =
+    let replies: BTreeMap<usize, &Invocation<'_>> =
         run.asked.iter().map(|asked| (asked.done, asked)).collect();
     let mut found = Vec::new();
     let history: &'h History = run.history;
     for (at, Record { process, body, .. }) in history.records.iter().enumerate() {
         match body {
             Body::Return { .. } => {
-                let watching = answers
+                let watching = replies
                     .get(&at)
                     .filter(|asked| asked.is_read() && watches(asked.op));
                 waiting.extend(watching.map(|asked| ((*process, asked.path()), at)));
@@ -59,20 +59,20 @@ pub fn watches(op: &Op) -> bool {
 }
 
 /// Returns the response that immediately follows a notification, if it shows the notified change.
-pub fn next_answer(run: &Run<'_>, told: &Notified<'_>) -> Option<usize> {
-    let later = run.history.records.iter().enumerate().skip(told.at + 1);
-    let mut own = later.filter(|(_, record)| record.process == told.process);
+pub fn next_reply(run: &Run<'_>, reported: &Notified<'_>) -> Option<usize> {
+    let later = run.history.records.iter().enumerate().skip(reported.at + 1);
+    let mut own = later.filter(|(_, record)| record.process == reported.process);
     let (at, _) = own.next()?;
-    let answer = run.asked.iter().find(|asked| asked.done == at)?;
-    let counts = answer.is_read() || answer.is_write() && !matches!(answer.op, Op::Close);
-    (counts && answer.zxid >= told.zxid).then_some(at)
+    let reply = run.asked.iter().find(|asked| asked.done == at)?;
+    let counts = reply.is_read() || reply.is_write() && !matches!(reply.op, Op::Close);
+    (counts && reply.zxid >= reported.zxid).then_some(at)
 }
 
 /// Moves one of these notifications after the next response that shows its change.
-pub fn delayed(run: &Run<'_>, told: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
-    let places = told
+pub fn delayed(run: &Run<'_>, reported: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
+    let places = reported
         .iter()
-        .filter_map(|told| Some((told.at, next_answer(run, told)?)));
+        .filter_map(|reported| Some((reported.at, next_reply(run, reported)?)));
     let (early, late) = dice.pick(&places.collect::<Vec<_>>())?;
     let mut history = run.history.clone();
     let mut notification = history.records.remove(early);
@@ -82,47 +82,51 @@ pub fn delayed(run: &Run<'_>, told: &[Notified<'_>], dice: &mut Dice) -> Option<
 }
 
 /// Duplicates one of these notifications.
-pub fn doubled(run: &Run<'_>, told: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
-    let told = dice.pick(told)?;
+pub fn doubled(run: &Run<'_>, reported: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
+    let reported = dice.pick(reported)?;
     let mut history = run.history.clone();
-    let again = history.records[told.at].clone();
-    history.records.insert(told.at + 1, again);
+    let again = history.records[reported.at].clone();
+    history.records.insert(reported.at + 1, again);
     Some(history)
 }
 
 /// Inserts a notification for an otherwise unused path before one of these notifications.
-pub fn of_unknown_path(run: &Run<'_>, told: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
-    let told = dice.pick(told)?;
+pub fn of_unknown_path(
+    run: &Run<'_>,
+    reported: &[Notified<'_>],
+    dice: &mut Dice,
+) -> Option<History> {
+    let reported = dice.pick(reported)?;
     let mut history = run.history.clone();
-    let mut other = history.records[told.at].clone();
+    let mut other = history.records[reported.at].clone();
     other.body = Body::Notify {
-        zxid: told.zxid,
+        zxid: reported.zxid,
         event: EventType::NodeDataChanged,
-        path: format!("{}-nobody-asked", told.path).as_str().into(),
+        path: format!("{}-nobody-asked", reported.path).as_str().into(),
     };
-    history.records.insert(told.at, other);
+    history.records.insert(reported.at, other);
     Some(history)
 }
 
 /// P10: a notification comes after the next reply that shows the change.
 pub fn too_late(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    delayed(run, &told(run), dice)
+    delayed(run, &reported(run), dice)
 }
 
 /// P11: a notification comes twice.
 pub fn twice(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    doubled(run, &told(run), dice)
+    doubled(run, &reported(run), dice)
 }
 
 /// P12: a notification of a node without a watch.
 pub fn unasked(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    of_unknown_path(run, &told(run), dice)
+    of_unknown_path(run, &reported(run), dice)
 }
 
 /// P12: a notification has the wrong type.
 pub fn of_another_type(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let mut places = told(run);
-    places.retain(|told| told.event == EventType::NodeDataChanged);
+    let mut places = reported(run);
+    places.retain(|reported| reported.event == EventType::NodeDataChanged);
     let mut history = run.history.clone();
     if let Body::Notify { event, .. } = &mut history.records[dice.pick(&places)?.at].body {
         *event = EventType::NodeCreated;

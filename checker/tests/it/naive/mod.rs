@@ -14,7 +14,7 @@ struct Invocation<'h> {
     ret: Option<u64>,
     zxid: i64,
     op: &'h Op,
-    answer: Option<&'h Result<Answer, ErrorCode>>,
+    reply: Option<&'h Result<Reply, ErrorCode>>,
 }
 
 /// A change that may have happened at a free zxid.
@@ -63,7 +63,7 @@ pub fn consistent(history: &History) -> bool {
     };
     let (state, _) = model::start_with(given);
     let before = naive.numbers.first().map_or(i64::MAX, |first| first - 1);
-    naive.answered_rules_hold()
+    naive.reply_rules_hold()
         && naive.reads_hold(&state, i64::MIN, before)
         && naive.search(0, &state, &Placed::default())
 }
@@ -88,12 +88,12 @@ fn requests(history: &History) -> Vec<Invocation<'_>> {
                     ret: None,
                     zxid: 0,
                     op,
-                    answer: None,
+                    reply: None,
                 });
             }
             Body::Return { xid, zxid, result } => {
                 let asked = &mut asked[open[&(*process, *xid)]];
-                (asked.ret, asked.zxid, asked.answer) = (Some(*time), *zxid, Some(result));
+                (asked.ret, asked.zxid, asked.reply) = (Some(*time), *zxid, Some(result));
             }
             _ => {}
         }
@@ -103,7 +103,7 @@ fn requests(history: &History) -> Vec<Invocation<'_>> {
 
 fn maybes(asked: &[Invocation<'_>]) -> Vec<Maybe> {
     let lost = |asked: &Invocation<'_>| {
-        asked.answer.is_none() && asked.op.is_transaction() && *asked.op != Op::Close
+        asked.reply.is_none() && asked.op.is_transaction() && *asked.op != Op::Close
     };
     let numbers = 0..asked.len();
     let mut maybes: Vec<Maybe> = numbers
@@ -146,20 +146,21 @@ fn numbers(asked: &[Invocation<'_>], lapses: usize) -> Vec<i64> {
 
 /// Every zxid in a response.
 fn named_by(asked: &Invocation<'_>) -> Vec<i64> {
-    fn of_answer(answer: &Answer) -> Vec<i64> {
-        match answer {
-            Answer::Created { stat, .. }
-            | Answer::Stat(stat)
-            | Answer::Data { stat, .. }
-            | Answer::NamesStat { stat, .. }
-            | Answer::Acl { stat, .. } => vec![stat.czxid, stat.mzxid, stat.pzxid],
-            Answer::Multi(parts) => parts.iter().flatten().flat_map(of_answer).collect(),
-            Answer::Done | Answer::Path(_) | Answer::Names(_) => Vec::new(),
+    fn of_reply(reply: &Reply) -> Vec<i64> {
+        match reply {
+            Reply::Created { stat, .. }
+            | Reply::Stat(stat)
+            | Reply::Data { stat, .. }
+            | Reply::NamesStat { stat, .. }
+            | Reply::Acl { stat, .. } => vec![stat.czxid, stat.mzxid, stat.pzxid],
+            Reply::Multi(parts) => parts.iter().flatten().flat_map(of_reply).collect(),
+            Reply::Done | Reply::Path(_) | Reply::Names(_) => Vec::new(),
         }
     }
-    let told = asked.answer.and_then(|answer| answer.as_ref().ok());
-    let header = asked.answer.map(|_| asked.zxid);
-    told.map_or(Vec::new(), of_answer)
+    let reported = asked.reply.and_then(|reply| reply.as_ref().ok());
+    let header = asked.reply.map(|_| asked.zxid);
+    reported
+        .map_or(Vec::new(), of_reply)
         .into_iter()
         .chain(header)
         .collect()
@@ -169,17 +170,17 @@ impl Naive<'_> {
     fn transactions(&self) -> impl Iterator<Item = &Invocation<'_>> {
         self.asked
             .iter()
-            .filter(|asked| asked.answer.is_some() && asked.op.is_transaction())
+            .filter(|asked| asked.reply.is_some() && asked.op.is_transaction())
     }
 
     fn reads(&self) -> impl Iterator<Item = &Invocation<'_>> {
         self.asked
             .iter()
-            .filter(|asked| asked.answer.is_some() && !asked.op.is_transaction())
+            .filter(|asked| asked.reply.is_some() && !asked.op.is_transaction())
     }
 
     /// The rules for completed requests, whose zxids are known.
-    fn answered_rules_hold(&self) -> bool {
+    fn reply_rules_hold(&self) -> bool {
         let numbers: BTreeSet<i64> = self.transactions().map(|asked| asked.zxid).collect();
         let unique = numbers.len() == self.transactions().count();
         let sane = numbers
@@ -200,13 +201,13 @@ impl Naive<'_> {
 
     /// Checks W2 and R2, and that responses arrive in request order.
     fn sessions_hold(&self) -> bool {
-        let answered: Vec<&Invocation<'_>> = self
+        let completed: Vec<&Invocation<'_>> = self
             .asked
             .iter()
-            .filter(|asked| asked.answer.is_some())
+            .filter(|asked| asked.reply.is_some())
             .collect();
-        answered.iter().enumerate().all(|(number, first)| {
-            answered[number + 1..]
+        completed.iter().enumerate().all(|(number, first)| {
+            completed[number + 1..]
                 .iter()
                 .filter(|second| second.session == first.session)
                 .all(|second| {
@@ -253,7 +254,7 @@ impl Naive<'_> {
         here.all(|sight| {
             same(
                 &model::read(state, sight.op),
-                sight.answer.expect("answered"),
+                sight.reply.expect("answered"),
             )
         })
     }
@@ -277,7 +278,7 @@ impl Naive<'_> {
                 placed.ended.insert(asked.session);
             }
             return !gone
-                && same(&result, asked.answer.expect("answered"))
+                && same(&result, asked.reply.expect("answered"))
                 && continues(&after, &placed);
         }
         if continues(state, placed) {
@@ -305,7 +306,7 @@ impl Naive<'_> {
                         let (after, result) = model::write(state, asked.op, asked.session, zxid);
                         let failed = match result {
                             Err(_) => true,
-                            Ok(Answer::Multi(results)) => results.iter().any(Result::is_err),
+                            Ok(Reply::Multi(results)) => results.iter().any(Result::is_err),
                             Ok(_) => false,
                         };
                         if failed {
@@ -325,16 +326,16 @@ impl Naive<'_> {
         let Some((changed, ttl_ms)) = since.filter(|&(changed, _)| changed > START_ZXID) else {
             return true;
         };
-        let answered = self.transactions().filter(|asked| asked.zxid <= changed);
+        let completed = self.transactions().filter(|asked| asked.zxid <= changed);
         let lost = placed.at.range(..=changed);
         let lost = lost.filter_map(|(_, maybe)| match maybe {
             Maybe::Lost(number) => Some(&self.asked[*number]),
             Maybe::End(_) => None,
         });
-        let called = answered.chain(lost).map(|asked| asked.call).max();
+        let called = completed.chain(lost).map(|asked| asked.call).max();
         let over = called.unwrap_or(0) + ttl_ms * 1_000_000;
-        let mut told = self.asked.iter().filter(|asked| asked.answer.is_some());
-        told.all(|asked| asked.ret >= Some(over) || asked.zxid < zxid)
+        let mut reported = self.asked.iter().filter(|asked| asked.reply.is_some());
+        reported.all(|asked| asked.ret >= Some(over) || asked.zxid < zxid)
     }
 
     /// W1, W2, R2 and R3 for indeterminate writes; the end of a session comes after all of them.
@@ -350,12 +351,12 @@ impl Naive<'_> {
             return false;
         }
         let call = self.asked.get(number).map_or(0, |asked| asked.call);
-        let answered = self
+        let completed = self
             .asked
             .iter()
             .enumerate()
-            .filter(|(_, asked)| asked.answer.is_some());
-        let fits = answered.into_iter().all(|(other, asked)| {
+            .filter(|(_, asked)| asked.reply.is_some());
+        let fits = completed.into_iter().all(|(other, asked)| {
             let own = asked.session == session;
             let write = asked.op.is_transaction();
             // Requests that had returned before this one was called come before it.
@@ -378,15 +379,15 @@ impl Naive<'_> {
 }
 
 /// Equal except for the order of names.
-fn same(expected: &Result<Answer, ErrorCode>, told: &Result<Answer, ErrorCode>) -> bool {
-    let sorted = |answer: &Result<Answer, ErrorCode>| {
-        let mut answer = answer.clone();
-        if let Ok(Answer::Names(names) | Answer::NamesStat { names, .. }) = &mut answer {
+fn same(expected: &Result<Reply, ErrorCode>, reported: &Result<Reply, ErrorCode>) -> bool {
+    let sorted = |reply: &Result<Reply, ErrorCode>| {
+        let mut reply = reply.clone();
+        if let Ok(Reply::Names(names) | Reply::NamesStat { names, .. }) = &mut reply {
             names.sort();
         }
-        answer
+        reply
     };
-    sorted(expected) == sorted(told)
+    sorted(expected) == sorted(reported)
 }
 
 /// A history for the message of a failed test, one record per line.

@@ -2,7 +2,7 @@
 
 use crate::op;
 use gamekeeper_checker::history::{
-    Answer, Body, ErrorCode, Header, History, Op, Record, SessionEvent, Stat, Value, World,
+    Body, ErrorCode, Header, History, Op, Record, Reply, SessionEvent, Stat, Value, World,
 };
 use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 
@@ -19,7 +19,7 @@ impl RecordedClient {
         RecordedClient(history)
     }
 
-    pub fn ask(mut self, op: Op, zxid: i64, result: Result<Answer, ErrorCode>) -> RecordedClient {
+    pub fn ask(mut self, op: Op, zxid: i64, result: Result<Reply, ErrorCode>) -> RecordedClient {
         let xid = self.0.records.len() as i32;
         let time = 10 * xid as u64;
         let session = 9;
@@ -36,7 +36,7 @@ impl RecordedClient {
     pub fn get(self, zxid: i64, data: &str, stat: Stat) -> RecordedClient {
         let op = op::get("/p/a");
         let data = Some(Value::from(data));
-        self.ask(op, zxid, Ok(Answer::Data { data, stat }))
+        self.ask(op, zxid, Ok(Reply::Data { data, stat }))
     }
 
     pub fn gone(self, zxid: i64) -> RecordedClient {
@@ -46,18 +46,18 @@ impl RecordedClient {
 
     pub fn set(self, version: i32, data: &str, zxid: i64, stat: Stat) -> RecordedClient {
         let op = op::set("/p/a", data, version);
-        self.ask(op, zxid, Ok(Answer::Stat(stat)))
+        self.ask(op, zxid, Ok(Reply::Stat(stat)))
     }
 
     pub fn create(self, path: &str, zxid: i64) -> RecordedClient {
         let op = op::create(path, "x");
-        self.ask(op, zxid, Ok(Answer::Path(path.into())))
+        self.ask(op, zxid, Ok(Reply::Path(path.into())))
     }
 
     pub fn names(self, zxid: i64, names: &[&str]) -> RecordedClient {
         let op = op::children("/p");
         let names = names.iter().map(|&name| name.into()).collect();
-        self.ask(op, zxid, Ok(Answer::Names(names)))
+        self.ask(op, zxid, Ok(Reply::Names(names)))
     }
 
     pub fn valid(self) -> RecordedClient {

@@ -38,14 +38,14 @@ struct Applied {
 struct Pending {
     xid: i32,
     op: Op,
-    answered: bool,
+    completed: bool,
 }
 
 enum Message {
-    Answer {
+    Reply {
         xid: i32,
         zxid: i64,
-        result: Result<Answer, ErrorCode>,
+        result: Result<Reply, ErrorCode>,
     },
     Notify {
         zxid: i64,
@@ -279,10 +279,10 @@ impl ReferenceService {
     /// Lets the client's server process the next request.
     fn serve(&mut self, client: usize) {
         let me = &mut self.clients[client];
-        let Some(pending) = me.pending.iter_mut().find(|pending| !pending.answered) else {
+        let Some(pending) = me.pending.iter_mut().find(|pending| !pending.completed) else {
             return;
         };
-        pending.answered = true;
+        pending.completed = true;
         let (xid, op) = (pending.xid, pending.op.clone());
         let (zxid, result) = if op.is_transaction() {
             me.lost_writes.clear();
@@ -300,7 +300,7 @@ impl ReferenceService {
         };
         self.clients[client]
             .inbox
-            .push_back(Message::Answer { xid, zxid, result });
+            .push_back(Message::Reply { xid, zxid, result });
     }
 
     fn deliver(&mut self, client: usize) {
@@ -337,7 +337,7 @@ impl ReferenceService {
             Message::SetWatchesDone { zxid } => {
                 self.record(client, Body::Session(SessionEvent::SetWatchesDone { zxid }));
             }
-            Message::Answer { xid, zxid, result } => {
+            Message::Reply { xid, zxid, result } => {
                 let one_mode = !self.shape.notify_zxid;
                 let me = &mut self.clients[client];
                 let pending = me.pending.pop_front().expect("responses arrive in order");

@@ -80,11 +80,11 @@ impl Client {
     }
 
     /// Executes an addWatch or removeWatches on the server.
-    pub fn arrange(&mut self, op: &Op, one_mode: bool, older: bool) -> Result<Answer, ErrorCode> {
+    pub fn arrange(&mut self, op: &Op, one_mode: bool, older: bool) -> Result<Reply, ErrorCode> {
         let (path, kind) = match op {
             Op::AddWatch { path, mode } => {
                 self.add_watch(path, *mode, one_mode, older);
-                return Ok(Answer::Done);
+                return Ok(Reply::Done);
             }
             Op::RemoveWatches { path, watches } => (&**path, *watches),
             _ => unreachable!("not about watches"),
@@ -107,7 +107,7 @@ impl Client {
             data |= self.persistent.below.remove(path);
         }
         if data || child {
-            Ok(Answer::Done)
+            Ok(Reply::Done)
         } else {
             Err(ErrorCode::NO_WATCHER)
         }

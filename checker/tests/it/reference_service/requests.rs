@@ -140,7 +140,7 @@ impl ReferenceService {
         me.pending.push_back(Pending {
             xid,
             op: op.clone(),
-            answered: false,
+            completed: false,
         });
         self.record(client, Body::Invoke { session, xid, op });
     }

@@ -60,7 +60,7 @@ impl ReferenceService {
         // Writes that no server has processed yet may still be in flight to the leader, in order.
         let in_flight = pending
             .iter()
-            .filter(|pending| !pending.answered && pending.op.is_transaction());
+            .filter(|pending| !pending.completed && pending.op.is_transaction());
         me.lost_writes
             .extend(in_flight.map(|pending| (pending.xid, pending.op.clone())));
         let reach = self.dice.below(me.lost_writes.len() + 1);
@@ -169,7 +169,7 @@ impl ReferenceService {
             self.log[me.position].zxid,
         );
         let me = &mut self.clients[client];
-        let tell = |me: &mut Client, event, path: &Path| {
+        let report = |me: &mut Client, event, path: &Path| {
             me.inbox.push_back(Message::Notify {
                 zxid: -1,
                 event,
@@ -178,24 +178,24 @@ impl ReferenceService {
         };
         for path in &data {
             match tree.get(&**path) {
-                None => tell(me, EventType::NodeDeleted, path),
+                None => report(me, EventType::NodeDeleted, path),
                 Some(node) if node.stat.mzxid > relative_zxid => {
-                    tell(me, EventType::NodeDataChanged, path)
+                    report(me, EventType::NodeDataChanged, path)
                 }
                 Some(_) => drop(me.data_watches.insert(path.to_string())),
             }
         }
         for path in &exist {
             match tree.get(&**path) {
-                Some(_) => tell(me, EventType::NodeCreated, path),
+                Some(_) => report(me, EventType::NodeCreated, path),
                 None => drop(me.data_watches.insert(path.to_string())),
             }
         }
         for path in &child {
             match tree.get(&**path) {
-                None => tell(me, EventType::NodeDeleted, path),
+                None => report(me, EventType::NodeDeleted, path),
                 Some(node) if node.stat.pzxid > relative_zxid => {
-                    tell(me, EventType::NodeChildrenChanged, path)
+                    report(me, EventType::NodeChildrenChanged, path)
                 }
                 Some(_) => drop(me.child_watches.insert(path.to_string())),
             }

@@ -9,14 +9,14 @@ impl ReferenceService {
         node.only.is_none() || node.only == self.clients[client].identity
     }
 
-    pub(super) fn read(&mut self, client: usize, op: &Op) -> Result<Answer, ErrorCode> {
+    pub(super) fn read(&mut self, client: usize, op: &Op) -> Result<Reply, ErrorCode> {
         if op.arranges_watches() {
             let one_mode = !self.shape.notify_zxid;
             let older = one_mode && self.dice.one_in(2);
             return self.clients[client].arrange(op, one_mode, older);
         }
         let Some(path) = op.path().filter(|_| !matches!(op, Op::Sync { .. })) else {
-            return Ok(Answer::Done);
+            return Ok(Reply::Done);
         };
         let one_mode = !self.shape.notify_zxid;
         let tree = self.log[self.clients[client].position].tree.clone();
@@ -52,7 +52,7 @@ impl ReferenceService {
                     me.data_watches.insert(path.to_string());
                     me.persistent.replaced(path, false, one_mode);
                 }
-                Answer::Data {
+                Reply::Data {
                     data: node.data.clone(),
                     stat,
                 }
@@ -67,11 +67,11 @@ impl ReferenceService {
                     me.persistent.replaced(path, true, one_mode);
                 }
                 match with_stat {
-                    true => Answer::NamesStat {
+                    true => Reply::NamesStat {
                         names: names(),
                         stat,
                     },
-                    false => Answer::Names(names()),
+                    false => Reply::Names(names()),
                 }
             }
             Op::GetAcl { .. } => {
@@ -82,9 +82,9 @@ impl ReferenceService {
                     }],
                     None => vec![Acl::new(31, "world", "anyone")],
                 };
-                Answer::Acl { acl, stat }
+                Reply::Acl { acl, stat }
             }
-            _ => Answer::Stat(stat),
+            _ => Reply::Stat(stat),
         })
     }
 
@@ -93,7 +93,7 @@ impl ReferenceService {
         client: usize,
         xid: i32,
         op: &Op,
-    ) -> (i64, Result<Answer, ErrorCode>) {
+    ) -> (i64, Result<Reply, ErrorCode>) {
         let zxid = self.zxid();
         let mut tree = (*self.log[self.head()].tree).clone();
         let mut events = Vec::new();
@@ -103,7 +103,7 @@ impl ReferenceService {
                 let mut results = Vec::new();
                 for op in ops {
                     match self.apply(client, op, zxid, &mut trial, &mut fired) {
-                        Ok(answer) => results.push(Ok(answer)),
+                        Ok(reply) => results.push(Ok(reply)),
                         Err(code) => {
                             results = vec![Err(ErrorCode::OK); results.len()];
                             results.push(Err(code));
@@ -115,19 +115,19 @@ impl ReferenceService {
                 if results.iter().all(Result::is_ok) {
                     (tree, events) = (trial, fired);
                 }
-                Ok(Answer::Multi(results))
+                Ok(Reply::Multi(results))
             }
             Op::Close => {
                 let session = self.clients[client].session;
                 end_session(session, zxid, &mut tree, &mut events);
-                Ok(Answer::Done)
+                Ok(Reply::Done)
             }
             _ => self.apply(client, op, zxid, &mut tree, &mut events),
         };
         let session = self.clients[client].session;
         let kind = match (op, &result) {
             (Op::Close, _) => TxnKind::Close,
-            (_, Ok(Answer::Multi(parts))) if parts.iter().any(Result::is_err) => TxnKind::Rejected,
+            (_, Ok(Reply::Multi(parts))) if parts.iter().any(Result::is_err) => TxnKind::Rejected,
             (_, Ok(_)) => TxnKind::Write,
             (_, Err(_)) => TxnKind::Rejected,
         };
@@ -175,7 +175,7 @@ impl ReferenceService {
         zxid: i64,
         tree: &mut Tree,
         events: &mut Vec<(EventType, String, Option<Identity>)>,
-    ) -> Result<Answer, ErrorCode> {
+    ) -> Result<Reply, ErrorCode> {
         let time = self.now as i64 / 1_000_000;
         let path = op.path().expect("single writes name a path").to_string();
         let parent = parent_of(&path);
@@ -236,12 +236,12 @@ impl ReferenceService {
                     creates: 0,
                     only: only.clone(),
                 };
-                let answer = match with_stat {
-                    true => Answer::Created {
+                let reply = match with_stat {
+                    true => Reply::Created {
                         path: path.as_str().into(),
                         stat: shown(&made),
                     },
-                    false => Answer::Path(path.as_str().into()),
+                    false => Reply::Path(path.as_str().into()),
                 };
                 tree.insert(path.clone(), made);
                 let holder = tree.get_mut(&parent).expect("checked above");
@@ -250,7 +250,7 @@ impl ReferenceService {
                 holder.stat.pzxid = zxid;
                 events.push((EventType::NodeCreated, path, only));
                 events.push((EventType::NodeChildrenChanged, parent, holder.only.clone()));
-                Ok(answer)
+                Ok(reply)
             }
             Op::Delete { version, .. } => {
                 let holder = holder.ok_or(ErrorCode::NO_NODE)?;
@@ -263,7 +263,7 @@ impl ReferenceService {
                     return Err(ErrorCode::NOT_EMPTY);
                 }
                 remove(&path, zxid, tree, events);
-                Ok(Answer::Done)
+                Ok(Reply::Done)
             }
             Op::Set { data, version, .. } => {
                 let node = node.ok_or(ErrorCode::NO_NODE)?;
@@ -278,7 +278,7 @@ impl ReferenceService {
                 node.stat.mtime = time;
                 node.stat.data_length = data.as_ref().map_or(0, |data| data.bytes().len() as i32);
                 events.push((EventType::NodeDataChanged, path, node.only.clone()));
-                Ok(Answer::Stat(shown(node)))
+                Ok(Reply::Stat(shown(node)))
             }
             Op::SetAcl { acl, version, .. } => {
                 let node = node.ok_or(ErrorCode::NO_NODE)?;
@@ -292,7 +292,7 @@ impl ReferenceService {
                 let node = tree.get_mut(&path).expect("checked above");
                 node.only = only;
                 node.stat.aversion += 1;
-                Ok(Answer::Stat(shown(node)))
+                Ok(Reply::Stat(shown(node)))
             }
             Op::Check { version, .. } => {
                 let node = node.ok_or(ErrorCode::NO_NODE)?;
@@ -300,7 +300,7 @@ impl ReferenceService {
                     return Err(ErrorCode::NO_AUTH);
                 }
                 version_is(*version, node.stat.version)?;
-                Ok(Answer::Done)
+                Ok(Reply::Done)
             }
             _ => unreachable!("not a single write"),
         }

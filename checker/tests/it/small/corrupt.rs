@@ -6,36 +6,36 @@ use gamekeeper_checker::history::*;
 
 /// Makes one random change. Some histories have nothing to change.
 pub fn corrupt(history: &mut History, dice: &mut Dice) {
-    let answers: Vec<usize> = (0..history.records.len())
+    let replies: Vec<usize> = (0..history.records.len())
         .filter(|&index| matches!(history.records[index].body, Body::Return { .. }))
         .collect();
-    if answers.is_empty() {
+    if replies.is_empty() {
         return;
     }
-    let at = answers[dice.below(answers.len())];
+    let at = replies[dice.below(replies.len())];
     match dice.below(10) {
         0 => {
             if let Body::Return { zxid, .. } = &mut history.records[at].body {
                 *zxid += [-2, -1, 1, 2][dice.below(4)];
             }
         }
-        1 => swap_zxids(history, at, answers[dice.below(answers.len())]),
-        2..=3 => other_answer(history, at, dice),
+        1 => swap_zxids(history, at, replies[dice.below(replies.len())]),
+        2..=3 => other_reply(history, at, dice),
         4 => other_time(history, at, dice),
         5 => forget(history, at),
         6 => lose(history, at),
         7 => other_question(history, dice),
         8 => {
             // Replace the response with that of another, identical request.
-            let other = answers[dice.below(answers.len())];
+            let other = replies[dice.below(replies.len())];
             if asked(history, at) == asked(history, other) {
-                let told = history.records[other].body.clone();
+                let reported = history.records[other].body.clone();
                 if let (
                     Body::Return { zxid, result, .. },
                     Body::Return {
                         zxid: z, result: r, ..
                     },
-                ) = (&mut history.records[at].body, told)
+                ) = (&mut history.records[at].body, reported)
                 {
                     *result = r;
                     if dice.one_in(2) {
@@ -84,27 +84,27 @@ fn swap_zxids(history: &mut History, left: usize, right: usize) {
     }
 }
 
-fn other_answer(history: &mut History, at: usize, dice: &mut Dice) {
+fn other_reply(history: &mut History, at: usize, dice: &mut Dice) {
     let op = asked(history, at);
     let Body::Return { result, .. } = &mut history.records[at].body else {
         return;
     };
     match result {
-        Ok(Answer::Stat(stat) | Answer::Created { stat, .. } | Answer::NamesStat { stat, .. })
+        Ok(Reply::Stat(stat) | Reply::Created { stat, .. } | Reply::NamesStat { stat, .. })
             if dice.one_in(2) =>
         {
             other_stat(stat, dice)
         }
-        Ok(Answer::Data { stat, .. }) if dice.one_in(2) => other_stat(stat, dice),
-        Ok(Answer::Data { data, .. }) => *data = Some(["0", "1", "2", "9"][dice.below(4)].into()),
-        Ok(Answer::Names(names) | Answer::NamesStat { names, .. }) => {
+        Ok(Reply::Data { stat, .. }) if dice.one_in(2) => other_stat(stat, dice),
+        Ok(Reply::Data { data, .. }) => *data = Some(["0", "1", "2", "9"][dice.below(4)].into()),
+        Ok(Reply::Names(names) | Reply::NamesStat { names, .. }) => {
             if names.pop().is_none() {
                 names.push("k".into());
             }
         }
-        Ok(Answer::Multi(results)) => {
+        Ok(Reply::Multi(results)) => {
             let count = results.len();
-            if let Some(Ok(Answer::Stat(stat))) = results.first_mut() {
+            if let Some(Ok(Reply::Stat(stat))) = results.first_mut() {
                 return other_stat(stat, dice);
             }
             *results = vec![Err(ErrorCode::NO_NODE)];
@@ -112,7 +112,7 @@ fn other_answer(history: &mut History, at: usize, dice: &mut Dice) {
         }
         Ok(_) => *result = Err(ErrorCode::NO_NODE),
         Err(code) => match (op, dice.below(2)) {
-            (Some(Op::Delete { .. }), 0) => *result = Ok(Answer::Done),
+            (Some(Op::Delete { .. }), 0) => *result = Ok(Reply::Done),
             (
                 Some(Op::Create {
                     path,
@@ -121,7 +121,7 @@ fn other_answer(history: &mut History, at: usize, dice: &mut Dice) {
                     ..
                 }),
                 0,
-            ) => *result = Ok(Answer::Path(path)),
+            ) => *result = Ok(Reply::Path(path)),
             (_, _) => {
                 *code = match *code {
                     ErrorCode::NO_NODE => ErrorCode::BAD_VERSION,

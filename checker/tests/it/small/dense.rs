@@ -114,7 +114,7 @@ impl Dense {
         let xid = self.invoke(session, &op);
         let (zxid, result) = self.apply(session, &op);
         self.seen.insert(session, self.log.len() - 1);
-        self.answer(session, xid, zxid, result);
+        self.reply(session, xid, zxid, result);
     }
 
     fn read(&mut self, session: i64, path: Path, at: usize) {
@@ -132,21 +132,21 @@ impl Dense {
         let xid = self.invoke(session, &op);
         let (zxid, state) = &self.log[at];
         let (zxid, result) = (*zxid, model::read(state, &op));
-        self.answer(session, xid, zxid, result);
+        self.reply(session, xid, zxid, result);
     }
 
     fn invoke(&mut self, session: i64, op: &Op) -> i32 {
         self.xid += 1;
         let (xid, op) = (self.xid, op.clone());
-        self.tell(session, Body::Invoke { session, xid, op });
+        self.report(session, Body::Invoke { session, xid, op });
         xid
     }
 
-    fn answer(&mut self, session: i64, xid: i32, zxid: i64, result: Result<Answer, ErrorCode>) {
-        self.tell(session, Body::Return { xid, zxid, result });
+    fn reply(&mut self, session: i64, xid: i32, zxid: i64, result: Result<Reply, ErrorCode>) {
+        self.report(session, Body::Return { xid, zxid, result });
     }
 
-    fn tell(&mut self, session: i64, body: Body) {
+    fn report(&mut self, session: i64, body: Body) {
         self.now += 1;
         self.history.push(session as u32, self.now, body);
     }
@@ -156,7 +156,7 @@ impl Dense {
     }
 
     /// Applies a write, occasionally skipping a zxid before it.
-    fn apply(&mut self, session: i64, op: &Op) -> (i64, Result<Answer, ErrorCode>) {
+    fn apply(&mut self, session: i64, op: &Op) -> (i64, Result<Reply, ErrorCode>) {
         self.zxid += if self.dice.one_in(8) { 2 } else { 1 };
         let (state, result) = model::write(self.state(), op, session, self.zxid);
         self.log.push((self.zxid, state));
@@ -166,7 +166,7 @@ impl Dense {
     fn fails(&self, op: &Op, session: i64) -> bool {
         match model::write(self.state(), op, session, self.zxid + 1).1 {
             Err(_) => true,
-            Ok(Answer::Multi(results)) => results.iter().any(Result::is_err),
+            Ok(Reply::Multi(results)) => results.iter().any(Result::is_err),
             Ok(_) => false,
         }
     }

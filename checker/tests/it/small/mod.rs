@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 struct Pending {
     xid: i32,
     op: Op,
-    done: Option<(i64, Result<Answer, ErrorCode>)>,
+    done: Option<(i64, Result<Reply, ErrorCode>)>,
     /// Notifications that are delivered before the response.
     before: Vec<(i64, EventType, String)>,
 }
@@ -124,8 +124,8 @@ impl World {
         match self.dice.below(24) {
             0..=8 if may_ask => self.ask(client),
             9..=15 => self.serve(client),
-            20..=22 if self.watching => self.tell(client),
-            16..=21 => self.answer(client),
+            20..=22 if self.watching => self.report(client),
+            16..=21 => self.reply(client),
             22 if self.lossy => self.lose(client),
             23 if self.ephemeral && self.dice.one_in(4) => self.expire(client),
             _ => self.act_late(client),
@@ -223,14 +223,14 @@ impl World {
         }
     }
 
-    fn transact(&mut self, session: i64, xid: i32, op: &Op) -> (i64, Result<Answer, ErrorCode>) {
+    fn transact(&mut self, session: i64, xid: i32, op: &Op) -> (i64, Result<Reply, ErrorCode>) {
         let zxid = self.zxid();
         let before = &self.log[self.log.len() - 1].1;
         let (state, result) = model::write(before, op, session, zxid);
         self.fired.push(model::events(before, op, session, zxid));
         let rejected = match &result {
             Err(_) => true,
-            Ok(Answer::Multi(results)) => results.iter().any(Result::is_err),
+            Ok(Reply::Multi(results)) => results.iter().any(Result::is_err),
             Ok(_) => false,
         };
         let kind = match (op, rejected) {
@@ -278,17 +278,17 @@ impl World {
             let (zxid, state) = &self.log[me.position];
             (*zxid, model::read(state, &op))
         };
-        let told = self.told(client, from);
+        let reported = self.reported(client, from);
         self.register(client, &op, &done.1);
         let pending = &mut self.clients[client].pending[number];
-        (pending.done, pending.before) = (Some(done), told);
+        (pending.done, pending.before) = (Some(done), reported);
     }
 
     /// Returns the notifications for a client as its server advances from `from` to its current
     /// position.
-    fn told(&mut self, client: usize, from: usize) -> Vec<(i64, EventType, String)> {
+    fn reported(&mut self, client: usize, from: usize) -> Vec<(i64, EventType, String)> {
         let me = &mut self.clients[client];
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         for number in from + 1..=me.position {
             for (event, path) in &self.fired[number] {
                 let (data, child) = ((false, path.clone()), (true, path.clone()));
@@ -298,14 +298,14 @@ impl World {
                     EventType::NodeDeleted => me.watches.remove(&data) | me.watches.remove(&child),
                 };
                 if fired {
-                    told.push((self.log[number].0, *event, path.clone()));
+                    reported.push((self.log[number].0, *event, path.clone()));
                 }
             }
         }
-        told
+        reported
     }
 
-    fn register(&mut self, client: usize, op: &Op, result: &Result<Answer, ErrorCode>) {
+    fn register(&mut self, client: usize, op: &Op, result: &Result<Reply, ErrorCode>) {
         let (child, path) = match op {
             Op::Get { path, watch: true } | Op::Exists { path, watch: true } => (false, path),
             Op::Children {
@@ -321,7 +321,7 @@ impl World {
     }
 
     /// Advances the client's server and delivers notifications without a request.
-    fn tell(&mut self, client: usize) {
+    fn report(&mut self, client: usize) {
         let head = self.log.len() - 1;
         let me = &mut self.clients[client];
         if me.pending.iter().any(|pending| pending.done.is_some()) {
@@ -329,18 +329,18 @@ impl World {
         }
         let from = me.position;
         me.position += self.dice.below(head - from + 1);
-        let told = self.told(client, from);
-        self.notify(client, told);
+        let reported = self.reported(client, from);
+        self.notify(client, reported);
     }
 
-    fn notify(&mut self, client: usize, told: Vec<(i64, EventType, String)>) {
-        for (zxid, event, path) in told {
+    fn notify(&mut self, client: usize, reported: Vec<(i64, EventType, String)>) {
+        for (zxid, event, path) in reported {
             let path = path.as_str().into();
             self.record(client, Body::Notify { zxid, event, path });
         }
     }
 
-    fn answer(&mut self, client: usize) {
+    fn reply(&mut self, client: usize) {
         let me = &mut self.clients[client];
         if me
             .pending

@@ -76,32 +76,27 @@ fn parent_of(path: &str) -> String {
 
 /// Returns the state after a transaction, and its response. A failed multi returns the errors of
 /// its parts. A failed write changes nothing.
-pub fn write(
-    state: &State,
-    op: &Op,
-    session: i64,
-    zxid: i64,
-) -> (State, Result<Answer, ErrorCode>) {
+pub fn write(state: &State, op: &Op, session: i64, zxid: i64) -> (State, Result<Reply, ErrorCode>) {
     let mut after = state.clone();
     let result = match op {
         Op::Multi { ops } => {
             let mut results = Vec::new();
             for op in ops {
                 match single(&mut after, op, session, zxid) {
-                    Ok(answer) => results.push(Ok(answer)),
+                    Ok(reply) => results.push(Ok(reply)),
                     Err(code) => {
                         results = vec![Err(ErrorCode::OK); results.len()];
                         results.push(Err(code));
                         results.resize(ops.len(), Err(ErrorCode::RUNTIME_INCONSISTENCY));
-                        return (state.clone(), Ok(Answer::Multi(results)));
+                        return (state.clone(), Ok(Reply::Multi(results)));
                     }
                 }
             }
-            Ok(Answer::Multi(results))
+            Ok(Reply::Multi(results))
         }
         Op::Close => {
             after = end(state, session, zxid);
-            Ok(Answer::Done)
+            Ok(Reply::Done)
         }
         op => single(&mut after, op, session, zxid),
     };
@@ -115,7 +110,7 @@ pub fn write(
 pub fn events(state: &State, op: &Op, session: i64, zxid: i64) -> Vec<(EventType, String)> {
     let (after, result) = write(state, op, session, zxid);
     match (op, result) {
-        (Op::Multi { ops }, Ok(Answer::Multi(results))) if results.iter().all(Result::is_ok) => {
+        (Op::Multi { ops }, Ok(Reply::Multi(results))) if results.iter().all(Result::is_ok) => {
             let mut state = state.clone();
             let mut all = Vec::new();
             for op in ops {
@@ -153,7 +148,7 @@ pub fn events_between(before: &State, after: &State) -> Vec<(EventType, String)>
     events
 }
 
-fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Answer, ErrorCode> {
+fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Reply, ErrorCode> {
     let path = op.path().expect("single writes have a path").to_string();
     let parent = parent_of(&path);
     let version_of = |state: &State, wanted: i32| match state.get(&path) {
@@ -204,8 +199,8 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Answer,
             above.stat.pzxid = zxid;
             let path = path.as_str().into();
             Ok(match with_stat {
-                true => Answer::Created { path, stat },
-                false => Answer::Path(path),
+                true => Reply::Created { path, stat },
+                false => Reply::Path(path),
             })
         }
         Op::Delete { version, .. } => {
@@ -214,7 +209,7 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Answer,
                 return Err(ErrorCode::NOT_EMPTY);
             }
             remove(state, &path, zxid);
-            Ok(Answer::Done)
+            Ok(Reply::Done)
         }
         Op::Set { data, version, .. } => {
             version_of(state, *version)?;
@@ -223,9 +218,9 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Answer,
             leaf.stat.data_length = data.as_ref().map_or(0, |data| data.bytes().len() as i32);
             leaf.stat.version += 1;
             leaf.stat.mzxid = zxid;
-            Ok(Answer::Stat(shown(leaf)))
+            Ok(Reply::Stat(shown(leaf)))
         }
-        Op::Check { version, .. } => version_of(state, *version).map(|()| Answer::Done),
+        Op::Check { version, .. } => version_of(state, *version).map(|()| Reply::Done),
         other => unreachable!("{other:?} is not a single write used in small histories"),
     }
 }
@@ -269,15 +264,15 @@ pub fn delete_by_server(state: &State, path: &str, zxid: i64) -> State {
 }
 
 /// Returns the response to a read or a sync in a state. Child names are sorted.
-pub fn read(state: &State, op: &Op) -> Result<Answer, ErrorCode> {
+pub fn read(state: &State, op: &Op) -> Result<Reply, ErrorCode> {
     if matches!(op, Op::Sync { .. }) {
-        return Ok(Answer::Done);
+        return Ok(Reply::Done);
     }
     let path = &**op.path().expect("reads have a path");
     let leaf = state.get(path).ok_or(ErrorCode::NO_NODE)?;
     let stat = shown(leaf);
     Ok(match op {
-        Op::Get { .. } => Answer::Data {
+        Op::Get { .. } => Reply::Data {
             data: leaf.data.clone(),
             stat,
         },
@@ -293,10 +288,10 @@ pub fn read(state: &State, op: &Op) -> Result<Answer, ErrorCode> {
             let mut names: Vec<Path> = names.chain(hidden).collect();
             names.sort();
             match with_stat {
-                true => Answer::NamesStat { names, stat },
-                false => Answer::Names(names),
+                true => Reply::NamesStat { names, stat },
+                false => Reply::Names(names),
             }
         }
-        _ => Answer::Stat(stat),
+        _ => Reply::Stat(stat),
     })
 }

@@ -93,7 +93,7 @@ fn json_of(outcome: &Outcome) -> Value {
                 "verdict": "valid", "world": summary.world,
                 "requests": summary.requests, "transactions": summary.transactions,
                 "reads": summary.reads, "sessions": summary.sessions,
-                "notifications": summary.notifications, "unanswered": summary.unanswered,
+                "notifications": summary.notifications, "unanswered": summary.indeterminate,
             });
             // In a partial history there is no order, so nothing was resolved.
             if summary.world == World::Closed {

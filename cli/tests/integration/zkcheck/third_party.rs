@@ -225,8 +225,8 @@ fn holds(text: &str) -> usize {
         !all_listed || states_again.iter().all(|state| states.contains(state)),
         "{states_again:?} of {states:?}: {small}"
     );
-    let left = reduced(&checked).story.len();
-    assert_eq!(reduced(&again).story.len(), left, "{small}");
+    let left = reduced(&checked).effects.len();
+    assert_eq!(reduced(&again).effects.len(), left, "{small}");
     assert_eq!(small, self::small(&explained(text)));
     left
 }

@@ -62,8 +62,8 @@ pub fn verify(passwords: &Passwords, nonce: &str, response: &[u8]) -> Option<(St
         )))
     };
     let is_proved = field("response") == Some(&proof(format!("AUTHENTICATE:{uri}")));
-    let answer = format!("rspauth={}", proof(format!(":{uri}")));
-    is_proved.then(|| (user.to_string(), answer.into()))
+    let rspauth = format!("rspauth={}", proof(format!(":{uri}")));
+    is_proved.then(|| (user.to_string(), rspauth.into()))
 }
 
 /// Parses `name=value,name="value"`. A quoted value may contain commas and backslash escapes.
@@ -112,10 +112,10 @@ mod tests {
         let response = br#"qop=auth,realm="zk-sasl-md5",username="bob",nonce="n1",cnonce="12345",
             nc=00000001,digest-uri="zookeeper/zk-sasl-md5",
             response=58bfe982146942f35e6b5523f9097852"#;
-        let (user, answer) =
+        let (user, rspauth) =
             verify(&passwords("se,\"cret"), "n1", response).expect("the response is valid");
         let expected: &[u8] = b"rspauth=2bd05bdf86c8763939232d187bd98da7";
-        assert_eq!((&*user, &*answer), ("bob", expected));
+        assert_eq!((&*user, &*rspauth), ("bob", expected));
         assert_eq!(verify(&passwords("other"), "n1", response), None);
         assert_eq!(verify(&passwords("se,\"cret"), "n2", response), None);
     }

@@ -250,13 +250,13 @@ impl ClientConnections {
         let c = self.conns.get_mut(&conn).expect("a known connection");
         let token = Reader::new(body).slice().ok().flatten().unwrap_or_default();
         let passwords = &self.accounts.passwords;
-        let answer = match c.sasl_nonce.take() {
+        let response = match c.sasl_nonce.take() {
             Some(nonce) => sasl::verify(passwords, &nonce, token)
                 .filter(|(user, _)| {
                     let id = Id::new("sasl", &**user);
                     c.identities.prove(id).is_ok()
                 })
-                .map(|(_, answer)| answer),
+                .map(|(_, response)| response),
             None => {
                 self.nonces += 1;
                 let nonce = sasl::nonce(self.accounts.secret, self.nonces);
@@ -265,7 +265,7 @@ impl ClientConnections {
                 Some(challenge)
             }
         };
-        match answer {
+        match response {
             Some(token) => {
                 self.send(conn, reply::sasl(xid, &token), out.outbox);
             }

@@ -24,7 +24,7 @@ pub struct MemDisk {
 }
 
 impl MemDisk {
-    fn carry_out(&mut self, op: DiskOp) -> Result<DiskValue, DiskError> {
+    fn execute_op(&mut self, op: DiskOp) -> Result<DiskValue, DiskError> {
         let files = &mut self.files;
         match op {
             DiskOp::Create { file } => {
@@ -295,10 +295,10 @@ impl Cluster {
         };
         let mut out = Outbox::new();
         server.step(self.now, input, &mut out);
-        let is_answer = |output: &&Output| matches!(output, Output::ClientSend { .. });
+        let is_response = |output: &&Output| matches!(output, Output::ClientSend { .. });
         self.responses_per_step_max = self
             .responses_per_step_max
-            .max(out.iter().filter(is_answer).count());
+            .max(out.iter().filter(is_response).count());
         self.execute(to, out);
     }
 
@@ -352,7 +352,7 @@ impl Cluster {
                         .get_mut(&id)
                         .expect("a member")
                         .disk
-                        .carry_out(op);
+                        .execute_op(op);
                     self.queue
                         .push_back((id, Input::Disk(DiskDone { token, result })));
                 }

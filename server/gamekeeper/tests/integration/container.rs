@@ -1,6 +1,6 @@
 //! The container's entrypoint script, with its directories relocated.
 
-use crate::program::{PROGRAM, temp_dir};
+use crate::program::{BINARY, temp_dir};
 use std::fs;
 use std::process::Command;
 
@@ -29,7 +29,7 @@ fn entrypoint_accepts_the_zookeeper_image_variables_as_any_user() {
         fs::write(at("start"), script).expect("writes");
         let cfg = format!("{}/zoo.cfg", at(conf));
         let output = Command::new("sh")
-            .args([&at("start"), PROGRAM, "check", &cfg])
+            .args([&at("start"), BINARY, "check", &cfg])
             .envs(VARIABLES)
             .output()
             .expect("runs");

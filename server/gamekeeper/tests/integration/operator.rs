@@ -2,7 +2,7 @@
 //! names.
 
 use crate::free_addr::free_addr;
-use crate::program::{PROGRAM, Server, Site, gamekeeper, temp_dir};
+use crate::program::{BINARY, Server, Site, gamekeeper, temp_dir};
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode, Id, perms};
 use gamekeeper_tokio::TokioRuntime;
@@ -440,7 +440,7 @@ fn clients_leave_file_descriptors_for_the_log_and_for_health_checks() {
     let site = Site::new(&lines);
     let cfg = site.cfg();
     let few = "ulimit -n 200; exec \"$0\" \"$1\"";
-    let server = site.run(Command::new("sh").args(["-c", few, PROGRAM, &cfg]));
+    let server = site.run(Command::new("sh").args(["-c", few, BINARY, &cfg]));
     server.wait();
     let connect = |_| TcpStream::connect(site.clients).expect("connects");
     let _clients: Vec<TcpStream> = (0..200).map(connect).collect();

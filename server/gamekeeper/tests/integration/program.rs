@@ -10,10 +10,10 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Command, Output, Stdio};
 use tempfile::TempDir;
 
-pub const PROGRAM: &str = env!("CARGO_BIN_EXE_gamekeeper");
+pub const BINARY: &str = env!("CARGO_BIN_EXE_gamekeeper");
 
 pub fn gamekeeper(arguments: &[&str]) -> Command {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(BINARY);
     command.args(arguments).stderr(Stdio::piped());
     command
 }

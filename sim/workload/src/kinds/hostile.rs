@@ -132,8 +132,8 @@ async fn visit<R: Runtime>(
     }
     if actor.chance(10) {
         // The session may expire in the meantime.
-        let silence_ms = connection.session.timeout_ms as u64 * 5 / 4;
-        limit.run(silence_ms, pending::<()>()).await;
+        let idle_ms = connection.session.timeout_ms as u64 * 5 / 4;
+        limit.run(idle_ms, pending::<()>()).await;
     }
     match actor.rng.random_range(0..100) {
         0..30 => {
@@ -241,17 +241,18 @@ async fn connect<R: Runtime>(
     let dialled = async {
         let (mut read, mut write) = actor.rt.connect(addr).await.ok()?;
         write.write_all(&framed(first)).await.ok()?;
-        let answer = next_frame(&mut read).await.transpose()?;
-        Some((read, write, answer))
+        let response = next_frame(&mut read).await.transpose()?;
+        Some((read, write, response))
     };
-    let Some(Some((read, write, answer))) = limit.run(actor.spec.timeout_ms.into(), dialled).await
+    let Some(Some((read, write, response))) =
+        limit.run(actor.spec.timeout_ms.into(), dialled).await
     else {
         return Ok(None);
     };
-    let answer = answer.map_err(|error| format!("server {server} {error}"))?;
-    let Ok(session) = ConnectResponse::from_slice(&answer) else {
+    let response = response.map_err(|error| format!("server {server} {error}"))?;
+    let Ok(session) = ConnectResponse::from_slice(&response) else {
         return Err(format!(
-            "server {server} responded to the connect request with {answer:?}"
+            "server {server} responded to the connect request with {response:?}"
         ));
     };
     if session.session == SessionId::NONE {
@@ -382,7 +383,7 @@ impl<R: Runtime> Connection<R> {
                 let Some(frame) = next_frame(read).await? else {
                     return Ok(false);
                 };
-                match answered(asked, &frame)? {
+                match completed(asked, &frame)? {
                     Some((zxid, true)) => (*last_zxid, stats.ok) = (zxid, stats.ok + 1),
                     Some((zxid, false)) => (*last_zxid, stats.failed) = (zxid, stats.failed + 1),
                     None => {}
@@ -406,7 +407,7 @@ impl<R: Runtime> Connection<R> {
 }
 
 /// Checks a response. Returns its zxid and whether it is a success; `None` for a notification.
-fn answered(asked: &mut VecDeque<Asked>, frame: &[u8]) -> Checked<Option<(i64, bool)>> {
+fn completed(asked: &mut VecDeque<Asked>, frame: &[u8]) -> Checked<Option<(i64, bool)>> {
     let (header, body) =
         ReplyHeader::split(frame).map_err(|e| format!("sent a malformed reply: {e}"))?;
     if header.xid == xid::NOTIFICATION && header.err == 0 {

@@ -79,24 +79,24 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         let (pipeline, expected): (Vec<Request>, Vec<Expected>) = generated.unzip();
         let outcomes = actor.submit_all(pipeline.clone()).await;
         // After a request with an unknown outcome the nodes are unknown too.
-        let answers: Vec<_> = outcomes.into_iter().map_while(answer_of).collect();
+        let replies: Vec<_> = outcomes.into_iter().map_while(reply_of).collect();
         if nodes.sessions != actor.stats.sessions {
             continue;
         }
-        for ((asked, expected), answer) in pipeline.iter().zip(&expected).zip(&answers) {
-            if !is_as(expected, answer) {
+        for ((asked, expected), reply) in pipeline.iter().zip(&expected).zip(&replies) {
+            if !is_as(expected, reply) {
                 let client = actor.index;
                 let error = format!(
-                    "client {client} is the only user of {root}, but got {answer:?} for {asked:?} instead of {expected:?}"
+                    "client {client} is the only user of {root}, but got {reply:?} for {asked:?} instead of {expected:?}"
                 );
                 actor.recorder.report_protocol_error(error);
             }
         }
-        known = (answers.len() == pipeline.len()).then_some(nodes);
+        known = (replies.len() == pipeline.len()).then_some(nodes);
     }
 }
 
-fn answer_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
+fn reply_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
     match outcome {
         Ok((_, response)) => Some(Ok(response)),
         Err(ClientError::Server(code)) => Some(Err(code)),
@@ -104,10 +104,10 @@ fn answer_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
     }
 }
 
-fn is_as(expected: &Expected, answer: &Result<Response, ErrorCode>) -> bool {
-    match (expected, answer) {
-        (Expected::Error(code), answer) => *answer == Err(*code),
-        (Expected::Anything, answer) => answer.is_ok(),
+fn is_as(expected: &Expected, reply: &Result<Response, ErrorCode>) -> bool {
+    match (expected, reply) {
+        (Expected::Error(code), reply) => *reply == Err(*code),
+        (Expected::Anything, reply) => reply.is_ok(),
         (Expected::Number(number), Ok(Response::GetAllChildrenNumber { number: actual })) => {
             usize::try_from(*actual) == Ok(*number)
         }

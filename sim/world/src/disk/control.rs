@@ -15,7 +15,7 @@ use std::ops::Range;
 
 /// Kinds of corruption (rows D10 to D12).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Rot {
+pub enum CorruptionPattern {
     /// One bit of the range is flipped.
     Flip,
     Zeroes,
@@ -134,20 +134,22 @@ impl DiskControl {
 
     /// Corrupts durable bytes of a file (rows D10 to D12). Returns false if the range has no
     /// durable bytes.
-    pub fn rot(&self, file: &str, range: Range<u64>, rot: Rot) -> bool {
+    pub fn corrupt_range(&self, file: &str, range: Range<u64>, pattern: CorruptionPattern) -> bool {
         let done = self.with(|directory, env| {
             let key = directory.key.and(range.start).and(env.now_ns);
-            let event = format_args!("{rot:?} in {file} {range:?}");
+            let event = format_args!("{pattern:?} in {file} {range:?}");
             Self::trace(env, self.host, event);
             let store = &mut directory.store;
-            match rot {
-                Rot::Flip => store.damage(file, range, |bytes| {
+            match pattern {
+                CorruptionPattern::Flip => store.corrupt(file, range, |bytes| {
                     let bit = key.below(bytes.len() as u64 * 8);
                     bytes[bit as usize / 8] ^= 1 << (bit % 8);
                 }),
-                Rot::Zeroes => store.damage(file, range, |bytes| bytes.fill(0)),
-                Rot::Garbage => store.damage(file, range, |bytes| garbage(bytes, key)),
-                Rot::Unreadable => store.make_unreadable(file, range),
+                CorruptionPattern::Zeroes => store.corrupt(file, range, |bytes| bytes.fill(0)),
+                CorruptionPattern::Garbage => {
+                    store.corrupt(file, range, |bytes| garbage(bytes, key))
+                }
+                CorruptionPattern::Unreadable => store.make_unreadable(file, range),
             }
         });
         done.unwrap_or(false)
@@ -168,8 +170,8 @@ impl DiskControl {
             Self::trace(env, self.host, event);
             let data = store.durable(file).unwrap_or(&[]);
             let data = data[range.start as usize..range.end as usize].to_vec();
-            store.damage(file, range, |bytes| bytes.fill(0))
-                && store.damage(to_file, to_offset..to_offset + len, |bytes| {
+            store.corrupt(file, range, |bytes| bytes.fill(0))
+                && store.corrupt(to_file, to_offset..to_offset + len, |bytes| {
                     bytes.copy_from_slice(&data);
                 })
         });

@@ -243,7 +243,7 @@ impl Directory {
         let clock_ns = self.clock_ns(env.now_ns);
         while let Some(queued) = self.take_due(clock_ns) {
             let at_ns = queued.due_ns + self.stuck_ns;
-            self.carry_out(env, at_ns, queued);
+            self.execute_op(env, at_ns, queued);
         }
     }
 
@@ -257,7 +257,7 @@ impl Directory {
         self.lanes[first.2].queue.pop_front()
     }
 
-    fn carry_out(&mut self, env: &mut Env<'_>, at_ns: u64, queued: Queued) {
+    fn execute_op(&mut self, env: &mut Env<'_>, at_ns: u64, queued: Queued) {
         let key = self.key.and(queued.number).and(7);
         let result = self.perform(&queued.request.op, key).map_err(disk_error);
         let code = match &result {
@@ -415,7 +415,7 @@ impl Directory {
             let key = self.key.and(first.number).and(8);
             if !syncs && self.stuck_since_ns.is_none() && key.chance(500) {
                 let at_ns = env.now_ns;
-                self.carry_out(env, at_ns, first);
+                self.execute_op(env, at_ns, first);
             }
         }
     }

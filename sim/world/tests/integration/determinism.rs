@@ -25,7 +25,7 @@ async fn talk_to_all(runtime: SimRuntime, me: u8) {
     let listener = runtime.listen(SocketAddr::new(ip(me), PORT)).await;
     runtime.spawn(
         "answer",
-        answer(runtime.clone(), listener.expect("listens")),
+        response(runtime.clone(), listener.expect("listens")),
     );
     for other in (1..=HOSTS).filter(|other| *other != me) {
         runtime.spawn("call", call(runtime.clone(), other));
@@ -53,7 +53,7 @@ async fn talk_to_all(runtime: SimRuntime, me: u8) {
     }
 }
 
-async fn answer(runtime: SimRuntime, mut listener: <SimRuntime as Runtime>::Listener) {
+async fn response(runtime: SimRuntime, mut listener: <SimRuntime as Runtime>::Listener) {
     while let Ok((mut read, mut write, _)) = listener.accept().await {
         runtime.spawn("echo", async move {
             let mut buffer = [0; 300];

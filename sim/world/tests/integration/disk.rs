@@ -4,7 +4,8 @@ use bytes::Bytes;
 use gamekeeper_io::{DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue, Mono};
 use gamekeeper_runtime::{Disk, Runtime};
 use gamekeeper_world::{
-    self as world, DiskControl, DiskFault, HostId, Rot, SimDisk, SimRuntime, World, WorldConfig,
+    self as world, CorruptionPattern, DiskControl, DiskFault, HostId, SimDisk, SimRuntime, World,
+    WorldConfig,
 };
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -334,14 +335,19 @@ fn d8_stuck_disk_resumes_and_slow_disk_adds_latency() {
 
 #[test]
 fn d10_corruption_is_visible_until_it_is_overwritten() {
-    for rot in [Rot::Flip, Rot::Zeroes, Rot::Garbage, Rot::Unreadable] {
+    for pattern in [
+        CorruptionPattern::Flip,
+        CorruptionPattern::Zeroes,
+        CorruptionPattern::Garbage,
+        CorruptionPattern::Unreadable,
+    ] {
         with_bench(1, async |mut bench: Bench| {
             bench.durable("log", vec![7; 2000]).await;
-            assert!(!bench.control().rot("log", 2000..2100, rot));
-            assert!(!bench.control().rot("none", 0..1, rot));
-            assert!(bench.control().rot("log", 600..700, rot));
-            match (rot, bench.read("log").await) {
-                (Rot::Unreadable, seen) => assert_eq!(seen, Err(DiskError::Io)),
+            assert!(!bench.control().corrupt_range("log", 2000..2100, pattern));
+            assert!(!bench.control().corrupt_range("none", 0..1, pattern));
+            assert!(bench.control().corrupt_range("log", 600..700, pattern));
+            match (pattern, bench.read("log").await) {
+                (CorruptionPattern::Unreadable, seen) => assert_eq!(seen, Err(DiskError::Io)),
                 (_, seen) => {
                     let seen = seen.unwrap();
                     let (before, rest) = seen.split_at(600);

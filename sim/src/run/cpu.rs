@@ -39,7 +39,7 @@ const WAIT_NS_MIN: u64 = 100_000;
 
 const DELAY_NS_MAX: u64 = 100_000_000;
 /// Maximum CPU time for one client in a round: 64 KiB of requests, the last of which may be long.
-const TURN_NS_MAX: u64 = 20_000_000;
+const TIME_SLICE_NS_MAX: u64 = 20_000_000;
 /// A client that was sent more than this may have so many unread responses that backpressure delays
 /// its requests.
 const SENT_BYTES_MAX: usize = 512 << 10;
@@ -51,7 +51,7 @@ const LEFT_BYTES_MAX: usize = 4_200;
 pub type WorkNs = Arc<AtomicU64>;
 
 /// Tracks the CPU time of one process by client.
-pub struct Processor {
+pub struct Cpu {
     server: ServerId,
     state: RunStateHandle,
     work_ns: WorkNs,
@@ -69,9 +69,9 @@ struct ClientWork {
     sent_bytes: usize,
 }
 
-impl Processor {
-    pub fn new(server: ServerId, state: RunStateHandle, work_ns: WorkNs) -> Processor {
-        Processor {
+impl Cpu {
+    pub fn new(server: ServerId, state: RunStateHandle, work_ns: WorkNs) -> Cpu {
+        Cpu {
             server,
             state,
             work_ns,
@@ -146,7 +146,7 @@ impl Processor {
     }
 
     fn delay_ns_max(&self) -> u64 {
-        DELAY_NS_MAX.max(self.clients.len() as u64 * TURN_NS_MAX)
+        DELAY_NS_MAX.max(self.clients.len() as u64 * TIME_SLICE_NS_MAX)
     }
 
     fn begin(&mut self, now: Mono, done_ns: u64) {
@@ -256,24 +256,24 @@ mod tests {
 
     /// Submits 150 ms of requests from the greedy client at time zero, then one request from the
     /// other client that was received at `received_ms`. Returns true if `BoundedDelay` is violated.
-    fn is_delayed(received_ms: u64, before: impl Fn(&mut Processor)) -> bool {
+    fn is_delayed(received_ms: u64, before: impl Fn(&mut Cpu)) -> bool {
         let state = RunStateHandle::new(1, 1, false);
-        let mut processor = Processor::new(ServerId(1), state.clone(), WorkNs::default());
+        let mut cpu = Cpu::new(ServerId(1), state.clone(), WorkNs::default());
         let frame = |conn, bytes, received| Input::ClientFrame {
             conn,
             frame: Bytes::from(vec![0; bytes]),
             received,
         };
-        processor.input(at(0), &frame(OTHER, 10, at(0)));
+        cpu.input(at(0), &frame(OTHER, 10, at(0)));
         for _ in 0..15 {
-            processor.input(at(0), &frame(GREEDY, 200_000, at(0)));
+            cpu.input(at(0), &frame(GREEDY, 200_000, at(0)));
         }
         assert!(
             state.lock().violation.is_none(),
             "a client's own requests are not a delay"
         );
-        before(&mut processor);
-        processor.input(at(150), &frame(OTHER, 10, at(received_ms)));
+        before(&mut cpu);
+        cpu.input(at(150), &frame(OTHER, 10, at(received_ms)));
         state.lock().violation.is_some()
     }
 
@@ -282,7 +282,7 @@ mod tests {
         assert!(is_delayed(0, |_| ()));
         assert!(is_delayed(40, |_| ()));
         assert!(!is_delayed(60, |_| ()), "90 ms were left");
-        let outputs = |outputs: &[Output]| is_delayed(0, |processor| processor.outputs(outputs));
+        let outputs = |outputs: &[Output]| is_delayed(0, |cpu| cpu.outputs(outputs));
         let (conn, pause) = (OTHER, false);
         assert!(!outputs(&[Output::ClientPause { conn, pause }]));
         let frame = Bytes::from(vec![0; SENT_BYTES_MAX + 1]);

@@ -65,35 +65,35 @@ impl Failure {
 
 /// The result of a command. The text includes its line breaks and need not be valid UTF-8.
 #[derive(Default)]
-pub struct Answer {
+pub struct Reply {
     pub text: Vec<u8>,
     pub json: serde_json::Value,
 }
 
-impl Answer {
-    pub fn new(text: impl Into<Vec<u8>>, json: serde_json::Value) -> Answer {
+impl Reply {
+    pub fn new(text: impl Into<Vec<u8>>, json: serde_json::Value) -> Reply {
         let mut text = text.into();
         text.push(b'\n');
-        Answer { text, json }
+        Reply { text, json }
     }
 
     /// Formats one path per line.
-    pub fn paths(paths: &[String]) -> Answer {
-        Answer::new(paths.join("\n"), json!({ "paths": paths }))
+    pub fn paths(paths: &[String]) -> Reply {
+        Reply::new(paths.join("\n"), json!({ "paths": paths }))
     }
 
-    pub fn of(response: Response, with_stat: bool) -> Answer {
-        let (answer, stat) = match response {
-            Response::Empty | Response::AddWatch => return Answer::default(),
+    pub fn of(response: Response, with_stat: bool) -> Reply {
+        let (reply, stat) = match response {
+            Response::Empty | Response::AddWatch => return Reply::default(),
             Response::Create { path } | Response::Create2 { path, .. } => {
-                return Answer::new(format!("Created {path}"), json!({ "path": path }));
+                return Reply::new(format!("Created {path}"), json!({ "path": path }));
             }
-            Response::Sync { path } => return Answer::new("Sync is OK", json!({ "path": path })),
+            Response::Sync { path } => return Reply::new("Sync is OK", json!({ "path": path })),
             Response::GetEphemerals { paths } => {
-                return Answer::new(format!("[{}]", paths.join(", ")), json!({ "paths": paths }));
+                return Reply::new(format!("[{}]", paths.join(", ")), json!({ "paths": paths }));
             }
             Response::GetAllChildrenNumber { number } => {
-                return Answer::new(number.to_string(), json!({ "number": number }));
+                return Reply::new(number.to_string(), json!({ "number": number }));
             }
             Response::WhoAmI(ids) => {
                 let users = ids.iter().map(|id| format!("\n{}: {}", id.scheme, id.id));
@@ -101,10 +101,10 @@ impl Answer {
                     .iter()
                     .map(|id| json!({ "scheme": id.scheme, "user": id.id }));
                 let text = format!("Auth scheme: User{}", users.collect::<String>());
-                return Answer::new(text, json!({ "users": json.collect::<Vec<_>>() }));
+                return Reply::new(text, json!({ "users": json.collect::<Vec<_>>() }));
             }
-            Response::Exists { stat } => return Answer::default().with(&stat, true),
-            Response::SetData { stat } | Response::SetAcl { stat } => (Answer::default(), stat),
+            Response::Exists { stat } => return Reply::default().with(&stat, true),
+            Response::SetData { stat } | Response::SetAcl { stat } => (Reply::default(), stat),
             Response::GetData { data, stat } => {
                 let value = data.as_deref().map(|data| match std::str::from_utf8(data) {
                     Ok(text) => json!(text),
@@ -112,7 +112,7 @@ impl Answer {
                 });
                 let json = json!({ "data": value });
                 let text = data.map_or(b"null".to_vec(), Vec::from);
-                (Answer::new(text, json), stat)
+                (Reply::new(text, json), stat)
             }
             Response::GetAcl { acl, stat } => {
                 let entry = |entry: &gamekeeper_protocol::Acl| {
@@ -128,25 +128,22 @@ impl Answer {
                     .iter()
                     .map(|(scheme, id, p)| json!({ "scheme": scheme, "id": id, "perms": p }));
                 let json = json!({ "acl": json.collect::<Vec<_>>() });
-                (Answer::new(text.collect::<Vec<_>>().join("\n"), json), stat)
+                (Reply::new(text.collect::<Vec<_>>().join("\n"), json), stat)
             }
             Response::GetChildren2 { mut children, stat } => {
                 children.sort();
                 let json = json!({ "children": children });
-                (
-                    Answer::new(format!("[{}]", children.join(", ")), json),
-                    stat,
-                )
+                (Reply::new(format!("[{}]", children.join(", ")), json), stat)
             }
             Response::GetChildren { .. } | Response::Multi(_) => {
                 unreachable!("no command sends this request")
             }
         };
-        answer.with(&stat, with_stat)
+        reply.with(&stat, with_stat)
     }
 
     /// Adds the stat: always to the JSON, and to the text if `in_text` is set.
-    fn with(mut self, stat: &Stat, in_text: bool) -> Answer {
+    fn with(mut self, stat: &Stat, in_text: bool) -> Reply {
         if in_text {
             self.text.extend(lines(stat).into_bytes());
         }

@@ -1,4 +1,4 @@
-//! `ExplainedDamage`: a server reports disk corruption only if a fault has corrupted its disk.
+//! `ExplainedCorruption`: a server reports disk corruption only if a fault has corrupted its disk.
 //!
 //! Recovery reports a record as corrupt if other data on the disk proves that it was durable.
 //! Without a disk fault, this means that the server wrongly considered a write durable (it
@@ -14,11 +14,11 @@ use gamekeeper_core::base::event::DiskCondition;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub struct ExplainedDamage {
+pub struct ExplainedCorruption {
     disk_corrupted: BTreeSet<ServerId>,
 }
 
-impl ExplainedDamage {
+impl ExplainedCorruption {
     pub fn disk_corrupted(&mut self, server: ServerId) {
         self.disk_corrupted.insert(server);
     }
@@ -28,7 +28,7 @@ impl ExplainedDamage {
     }
 }
 
-impl Invariant for ExplainedDamage {
+impl Invariant for ExplainedCorruption {
     fn recovered(&mut self, by: EventSource, found: Recovery) -> Result<(), Violation> {
         let Recovery {
             last, condition, ..
@@ -42,7 +42,7 @@ impl Invariant for ExplainedDamage {
             return Ok(());
         }
         Err(Violation::new(
-            "ExplainedDamage",
+            "ExplainedCorruption",
             vec![
                 format!(
                     "{by} recovered a log up to zxid {last} and reports corruption: the disk once \
@@ -72,12 +72,12 @@ mod tests {
     fn corruption_without_a_disk_fault_is_a_violation() {
         let whole = recovered(z(0, 0), z(1, 2), 1);
         let events = [(1, 2, whole), (1, 3, corrupted())];
-        assert!(observe_all(&mut ExplainedDamage::default(), &events).is_err());
+        assert!(observe_all(&mut ExplainedCorruption::default(), &events).is_err());
     }
 
     #[test]
     fn corruption_after_a_disk_fault_is_explained() {
-        let mut invariant = ExplainedDamage::default();
+        let mut invariant = ExplainedCorruption::default();
         invariant.disk_corrupted(ServerId(1));
         assert_eq!(observe_all(&mut invariant, &[(1, 2, corrupted())]), Ok(()));
         assert!(observe_all(&mut invariant, &[(2, 2, corrupted())]).is_err());
