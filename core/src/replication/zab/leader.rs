@@ -175,6 +175,11 @@ impl Leader {
                 let is_behind = peer.ensemble.is_none() || position <= local.position();
                 vote == Some(local.replica()) || is_behind && local.links.is_dialled_by(peer)
             }
+            // If two elected servers both withdrew, they could trade places forever.
+            PeerState::Elected { position } => {
+                (position, peer.replica) < (local.position(), local.replica())
+                    && local.links.is_dialled_by(peer)
+            }
             _ => false,
         };
         replica == local.replica()
