@@ -118,6 +118,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     blocked: Vec<SocketId>,
     /// The round-robin queue of clients with requests to handle.
     ready_clients: VecDeque<ConnId>,
+    /// When clients are served next even if link events are waiting.
+    clients_due: Mono,
     /// Clients that wait for memory for a large response, in FIFO order.
     awaiting_capacity: VecDeque<ConnId>,
     /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
@@ -164,6 +166,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             staged: Vec::new(),
             blocked: Vec::new(),
             ready_clients: VecDeque::new(),
+            clients_due: Mono(0),
             awaiting_capacity: VecDeque::new(),
             resumed: Vec::new(),
             reports: Vec::new(),
@@ -201,11 +204,17 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             let before = (self.steps, self.io_events);
             self.start(now);
             self.report(now);
-            let mut more = self.take_link_events(cx);
+            let has_link_events = self.take_link_events(cx);
+            let mut more = has_link_events;
             more |= self.take_completions(self.shared.runtime.now(), cx);
             more |= self.check_timer(cx);
             more |= self.take_client_events(cx);
-            more |= self.serve_clients(self.shared.runtime.now());
+            // Peers get as much time as clients, or a busy client would delay their heartbeats.
+            now = self.shared.runtime.now();
+            if !has_link_events || self.clients_due <= now.mono {
+                more |= self.serve_clients(now);
+                self.clients_due = self.shared.runtime.now().mono.plus_ms(CLIENT_MS_PER_ROUND);
+            }
             more |= self.grant_capacity();
             more |= self.run_query(self.shared.runtime.now(), cx);
             self.flush(cx);
