@@ -70,10 +70,10 @@ struct Dialler {
     was_tried: bool,
     /// The last process whose arrival restarted a dial.
     called_back: Option<ProcessId>,
-    /// The last process that responded at a configured address. It outlasts the link, because that
+    /// The last process that responded at one of the addresses. It outlasts the link, because that
     /// process may close the link until its own dial has identified this server.
     listed: Option<ProcessId>,
-    /// That process had data, and every dial since has returned a status.
+    /// The last process at a configured address had data, and every dial since has returned a status.
     has_data: bool,
 }
 
@@ -276,6 +276,11 @@ impl Links {
             dialler.failures += 1;
             dialler.was_tried = true;
         }
+        self.trust_accepted(server);
+    }
+
+    /// Trusts the processes that have dialled in as `server`, except for known duplicates.
+    fn trust_accepted(&mut self, server: ServerId) {
         for link in self.links.values_mut().filter(|link| link.peer == server) {
             let process = link.status.as_ref().map(|status| status.process);
             if process.is_some_and(|process| !self.duplicates.contains(&process)) {
@@ -305,9 +310,8 @@ impl Links {
     ) {
         let is_other_ensemble = status.is_outside_of(self.ensemble);
         // A server sends its first status before it knows who has dialled it.
-        let is_undecided = !is_other_ensemble
-            && !self.shares_address(&status)
-            && !status.recognised.contains(&self.process);
+        let is_undecided =
+            !self.shares_address(&status) && !status.recognised.contains(&self.process);
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
         let has_data = status.ensemble.is_some();
@@ -315,6 +319,7 @@ impl Links {
         let may_hang_up = status.voters.len() > 1 || self.peers.contains_key(&server);
         let is_first = link.status.replace(status).is_none();
         (link.last_contact, link.rejects) = (now, false);
+        let was_trusted = link.trust == Trust::Trusted;
         let is_overdue = link.opened_at.plus_ms(self.verify_ms) <= now;
         let dialler = self.diallers.get_mut(&server);
         link.trust = match link.trust {
@@ -327,29 +332,36 @@ impl Links {
         };
         let Some(dialler) = dialler else { return };
         if id.is_dialled() {
-            let is_trusted = link.trust == Trust::Trusted;
-            dialler.was_tried |= is_trusted;
+            dialler.listed = Some(process);
             let dialled = dialler.link.as_ref().zip(self.configured.get(&server));
             if dialled.is_some_and(|((_, address), configured)| configured.contains(address)) {
-                (dialler.listed, dialler.has_data) = (Some(process), has_data);
+                dialler.has_data = has_data;
             }
-            if is_other_ensemble {
-                let has_other_addresses = dialler.addresses.len() > 1;
+            if link.trust != Trust::Trusted {
+                return;
+            }
+            dialler.was_tried = true;
+            let has_other_addresses = dialler.addresses.len() > 1;
+            if !is_other_ensemble {
+                dialler.failures = 0;
+            } else if !was_trusted {
                 self.dial_failed(server);
-                if has_other_addresses && !is_first {
+            } else {
+                self.trust_accepted(server);
+                if has_other_addresses {
                     self.close(id, now, out);
-                } else if may_hang_up && !is_first {
+                } else if may_hang_up {
                     // The name may resolve to the real peer by now.
                     self.redial(server, now, out);
                 }
-            } else if is_trusted {
-                dialler.failures = 0;
             }
         } else if is_first && !is_other_ensemble {
             // A dial that began before the peer was up may take seconds to time out.
             let is_new = dialler.called_back.replace(process) != Some(process);
             let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
-            if pending.is_none_or(|link| is_new && !link.is_up) {
+            // Two servers that close each other's links must not call each other back forever.
+            let may_repeat = !self.unrecognised.contains_key(&server);
+            if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up) {
                 self.redial(server, now, out);
             }
         }
@@ -383,7 +395,8 @@ impl Links {
     /// server with this id had its IP address before. They may even have this server's ensemble id,
     /// if its disk is a restored copy.
     ///
-    /// A peer is of this deployment if it responds at a configured address or knows one. An empty
+    /// A peer is of this deployment if it knows a configured address, or responds at an address that
+    /// is configured or that such a peer has relayed. An empty
     /// server also accepts the rest of such a peer's ensemble.
     fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
         if !self.checks_deployment || self.configured.len() <= 1 {
