@@ -235,6 +235,10 @@ impl RunStateHandle {
         let mut state = self.lock();
         state.invariants.disk_replaced(server);
         state.deployment.disk_replaced(server);
+        // Without `server.N` lines an empty server cannot know its ensemble, a documented limit.
+        if state.deployment.files[&server].lines.is_empty() {
+            state.invariants.allow_bootstrap(server, true);
+        }
     }
 
     /// Records that a server has handled `count` more inputs in this second of virtual time.
