@@ -55,21 +55,20 @@ pub(super) fn next_configuration(
     current: &Configuration,
     synced: &[ReplicaId],
 ) -> Option<Configuration> {
-    let mut next = if current.is_joint() {
-        Configuration {
-            outgoing: None,
-            ..current.clone()
-        }
-    } else {
+    let mut next = Configuration {
+        outgoing: None,
+        ..current.clone()
+    };
+    // A sole voter that waits proposes nothing until the listed voters can be added, so it skips the
+    // final configuration. The committed joint one already includes the quorum of `next`.
+    if !current.is_joint() || waits_for_listed_voters(local, current) {
         let roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
         let incarnations = synced.iter().map(|r| (r.server, r.incarnation)).collect();
-        let joint = current.joint(&roles, &incarnations);
-        if joint.members == current.members {
-            current.clone()
-        } else {
-            joint
+        let joint = next.joint(&roles, &incarnations);
+        if joint.members != current.members {
+            next = joint;
         }
-    };
+    }
     refresh_addresses(&mut next, local, synced);
     (next != *current).then_some(next)
 }
