@@ -16,7 +16,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
-known+=" page published porcupine compare rustdoc advisories guests mutants"
+known+=" page published porcupine compare rustdoc advisories examples mutants"
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
@@ -31,21 +31,21 @@ scale=${SCALE:-100}
 for number in "$first" "$scale"; do
     case $number in '' | *[!0-9]*) echo "ci/nightly.sh: \`$number\` is not a number" >&2; exit 2 ;; esac
 done
-night=${NIGHT:-runs/night-$(date -u +%F)}
-mkdir -p "$night"
+reports=${NIGHT:-runs/night-$(date -u +%F)}
+mkdir -p "$reports"
 
 cargo build --release --quiet --locked --bins
-cp "${CARGO_TARGET_DIR:-target}/release/"{sim,report} "$night"
-sim=$night/sim
+cp "${CARGO_TARGET_DIR:-target}/release/"{sim,report} "$reports"
+sim=$reports/sim
 failed=()
 
 # NAME COMMAND…: runs the command, saves its output, and records whether it failed.
 part() {
     local name=$1 begun=$SECONDS code=0
     shift
-    "$@" >"$night/$name.txt" 2>&1 || code=$?
+    "$@" >"$reports/$name.txt" 2>&1 || code=$?
     printf '%-14s %5d s  exit code %d  %s\n' "$name" $((SECONDS - begun)) $code \
-        "$(head -n 1 "$night/$name.txt")" | tee -a "$night/parts"
+        "$(head -n 1 "$reports/$name.txt")" | tee -a "$reports/parts"
     [ $code -eq 0 ] || failed+=("$name")
 }
 
@@ -54,7 +54,7 @@ part() {
 sweep() {
     local name=$1
     shift
-    part "$name" swept "$sim" sweep --out "$night/sweeps/$name" "$@"
+    part "$name" swept "$sim" sweep --out "$reports/sweeps/$name" "$@"
 }
 swept() { "$@" || case $? in 1 | 3) ;; *) return 1 ;; esac; }
 
@@ -76,8 +76,8 @@ sweeps() {
 
 # Checks runs from the client history alone, as for a real cluster.
 logless() {
-    KEEP=$night/logless part logless ci/steps/logless.sh $((1000 * scale / 100 + 1)) $((first + 80000))
-    KEEP=$night/logless part logless-3 ci/steps/logless.sh $((500 * scale / 100 + 1)) $((first + 85000)) 3
+    KEEP=$reports/logless part logless ci/steps/logless.sh $((1000 * scale / 100 + 1)) $((first + 80000))
+    KEEP=$reports/logless part logless-3 ci/steps/logless.sh $((500 * scale / 100 + 1)) $((first + 85000)) 3
 }
 
 scenarios() {
@@ -86,7 +86,7 @@ scenarios() {
         compgen -G "$directory/*.toml" >/dev/null || continue
         sweep "$(basename "$directory")" --seeds "$first..$((first + 100 * scale / 100 + 1))" --scenario "$directory"
     done
-    KEEP=$night/negative part negative ci/steps/negative.sh 20 "$first"
+    KEEP=$reports/negative part negative ci/steps/negative.sh 20 "$first"
 }
 
 # The Zab tests that CI runs with 120 seeds.
@@ -100,9 +100,9 @@ determinism() { part determinism ci/steps/determinism.sh $((200 * scale / 100 + 
 
 # Requires at least 60 seeds per minute of CPU time.
 fast_enough() {
-    swept "$sim" sweep --seeds "$((first + 95000))..$((first + 95001 + scale))" --out "$night/speed" |
-        grep ^speed | tee "$night/speed-figures"
-    awk '{ exit !($2 >= 60) }' "$night/speed-figures"
+    swept "$sim" sweep --seeds "$((first + 95000))..$((first + 95001 + scale))" --out "$reports/speed" |
+        grep ^speed | tee "$reports/speed-figures"
+    awk '{ exit !($2 >= 60) }' "$reports/speed-figures"
 }
 speed() {
     part speed fast_enough
@@ -113,7 +113,7 @@ speed() {
 # Runs three real servers, which are killed every few seconds and restarted immediately.
 crashes() {
     cargo build --release --quiet --locked --bins
-    SERVER=${CARGO_TARGET_DIR:-target}/release/gamekeeper CLIENTS='' KEEP=$night/crashes-kept \
+    SERVER=${CARGO_TARGET_DIR:-target}/release/gamekeeper CLIENTS='' KEEP=$reports/crashes-kept \
         part crashes ci/steps/apache.sh 600 "$((first % 30000))"
 }
 
@@ -128,7 +128,7 @@ e2e() {
 # Runs the procedures in docs/OPERATING.md while a client writes.
 changes() {
     part changes e2e changes
-    cat "$night/changes.txt"
+    cat "$reports/changes.txt"
 }
 
 # Checks that a leader failure is invisible to clients of the other servers, including ClickHouse if
@@ -138,7 +138,7 @@ leaders() {
         { apt-get update && apt-get install -y --no-install-recommends clickhouse-server; } >/dev/null || true
     fi
     part leaders e2e leaders
-    cat "$night/leaders.txt"
+    cat "$reports/leaders.txt"
 }
 
 # Real servers under partitions, network delay, slow disks and DNS outages. Fails without root.
@@ -146,8 +146,8 @@ faults() {
     if [ "$(id -u)" = 0 ] && ! command -v ip >/dev/null && command -v apt-get >/dev/null; then
         { apt-get update && apt-get install -y --no-install-recommends iproute2; } >/dev/null || true
     fi
-    SEED=$first KEEP=$night/faults-kept part faults e2e faults
-    cat "$night/faults.txt"
+    SEED=$first KEEP=$reports/faults-kept part faults e2e faults
+    cat "$reports/faults.txt"
 }
 
 # Fuzzes every decoder. Needs the nightly toolchain and cargo-fuzz.
@@ -188,28 +188,28 @@ check_advisories() {
 advisories() { part advisories check_advisories; }
 
 # Other systems in the simulator.
-guests() { part guests ci/steps/guests.sh $((500 * scale / 100 + 1)) "$first"; }
+examples() { part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"; }
 
 mutants() { part mutants ci/mutants.sh --first "$first" --seeds $((1000 * scale / 100 + 1)); }
 
 # Summarises the failures of all sweeps in this nightly run, and when each first appeared.
 summary() {
-    "$night/report" merge "$night/sweeps" --history "$(dirname "$night")/nights.jsonl" \
-        --night "$(basename "$night")" --known ci/known-failures.txt
+    "$reports/report" merge "$reports/sweeps" --history "$(dirname "$reports")/nights.jsonl" \
+        --nightly-run "$(basename "$reports")" --known ci/known-failures.txt
 }
 
-echo "seeds from $first, reports in $night"
-rm -f "$night/parts"
+echo "seeds from $first, reports in $reports"
+rm -f "$reports/parts"
 for wanted in $parts; do "$wanted"; done
-[ ! -d "$night/sweeps" ] || part summary summary
+[ ! -d "$reports/sweeps" ] || part summary summary
 {
-    echo "$(basename "$night"): seeds from $first, revision $(git rev-parse --short=12 HEAD)"
-    cat "$night/summary.txt" "$night/speed-figures" 2>/dev/null || true
+    echo "$(basename "$reports"): seeds from $first, revision $(git rev-parse --short=12 HEAD)"
+    cat "$reports/summary.txt" "$reports/speed-figures" 2>/dev/null || true
     printf '\n'
-    cat "$night/parts"
-} >"$night/report.txt"
-echo "written: $night/report.txt"
+    cat "$reports/parts"
+} >"$reports/report.txt"
+echo "written: $reports/report.txt"
 if [ ${#failed[@]} -gt 0 ]; then
-    echo "failed: ${failed[*]}" | tee -a "$night/report.txt"
+    echo "failed: ${failed[*]}" | tee -a "$reports/report.txt"
     exit 1
 fi

@@ -77,7 +77,7 @@ jobs:
       - run: |
           tar -xf binaries.tar
           merge() {
-            ./report merge results --history known/nights.jsonl --night "$GITHUB_RUN_NUMBER" \
+            ./report merge results --history known/nights.jsonl --nightly-run "$GITHUB_RUN_NUMBER" \
               --known ci/known-failures.txt "$@"
           }
           merge --junit >junit.xml || true

@@ -323,7 +323,7 @@ async fn main() {
         panic!("usage: compare ADDRESS ADDRESS SEED REQUESTS");
     };
     let number = |text: &String| text.parse::<u64>().expect("a number");
-    let mut draw = Requests(ChaCha8Rng::seed_from_u64(number(seed)));
+    let mut generator = Requests(ChaCha8Rng::seed_from_u64(number(seed)));
     let mut servers = [Server::connect(one).await, Server::connect(other).await];
     // The second session has an identity.
     for server in &servers {
@@ -334,8 +334,8 @@ async fn main() {
     let mut earlier = Vec::new();
     let mut differences = 0;
     for step in 1..=number(requests) as usize {
-        let session = draw.0.random_range(0..SESSIONS);
-        let request = draw.next();
+        let session = generator.0.random_range(0..SESSIONS);
+        let request = generator.next();
         earlier.push(format!("{session}: {request:?}"));
         let responses = [
             servers[0].ask(session, request.clone()).await,
@@ -352,7 +352,7 @@ async fn main() {
             differences += 1;
             println!("request {step}, session {}", earlier[step - 1]);
             println!("  {one}: {}\n  {other}: {}", shown[0], shown[1]);
-            if std::env::var("GO_ON").is_err() {
+            if std::env::var("KEEP_GOING").is_err() {
                 std::process::exit(1);
             }
         }

@@ -177,9 +177,9 @@ struct Told {
 impl System for Simulation {
     type Settings = NoSettings;
 
-    fn draw(&self, seed: u64) -> Scenario<NoSettings> {
+    fn sample(&self, seed: u64) -> Scenario<NoSettings> {
         let cluster = self.smallest_cluster();
-        let mut scenario = Scenario::draw(seed, cluster, NoSettings {});
+        let mut scenario = Scenario::sample(seed, cluster, NoSettings {});
         scenario.phases.converge_ms_max = QUIET_MS;
         // Not every system works without some of its servers.
         scenario.phases.heal_core_only = false;
@@ -204,7 +204,8 @@ impl System for Simulation {
             problems.add("phases.heal_core_only", what);
         }
         for (index, planned) in scenario.plan.iter().enumerate() {
-            if planned.fault.damages_disk() && !matches!(planned.fault, Fault::ReplaceDisk { .. }) {
+            if planned.fault.corrupts_disk() && !matches!(planned.fault, Fault::ReplaceDisk { .. })
+            {
                 let what = "only `replace-disk` damages the disks of this program";
                 problems.add(format!("plan[{index}].fault"), what);
             }
@@ -217,7 +218,7 @@ impl System for Simulation {
             tolerated: self.servers,
             restart_ms: fork(scenario.seed, "restart").log_range(20, 1_500),
             leader_timeout_ms: LEADER_TIMEOUT_MS,
-            silence_ms: SILENCE_MS,
+            election_timeout_ms: SILENCE_MS,
             loses_power_often: true,
             crash_points: &[
                 CrashPoint::AfterUnsyncedMessage,
@@ -225,10 +226,10 @@ impl System for Simulation {
             ],
             // Nobody knows what it can repair, and TCP has checksums. After a failed sync a file shows what is
             // not on the disk: few programs cope with that.
-            is_drawn: |fault| {
+            may_generate: |fault| {
                 let is_too_hard =
                     matches!(fault, Fault::CorruptBytes { .. } | Fault::FsyncError { .. });
-                !fault.damages_disk() && !is_too_hard
+                !fault.corrupts_disk() && !is_too_hard
             },
         }
     }

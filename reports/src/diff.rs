@@ -43,7 +43,7 @@ impl Difference {
             }
         })?;
         changed.sort();
-        new.compare(&[old.night(&old_path.display().to_string())], &[]);
+        new.compare(&[old.nightly_run(&old_path.display().to_string())], &[]);
         // Failures that only `old` has are reported in full in `gone` instead.
         new.absent.clear();
         let is_gone = |failure: &&Failure| {

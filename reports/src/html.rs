@@ -169,7 +169,7 @@ struct PictureServer {
 /// and the receivers of a message with their arrival times.
 type PictureMoment = (f64, String, String, u8, Vec<(String, Option<f64>)>);
 
-/// Returns the indices of the events to draw. Redundant events are omitted.
+/// Returns the indices of the events to plot. Redundant events are omitted.
 fn drawn(lanes: &Lanes) -> Vec<usize> {
     let moments = lanes.moments.iter().enumerate();
     let shown = moments.filter(|(_, m)| m.evidence || m.kind != MomentKind::Repetition);

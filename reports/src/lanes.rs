@@ -189,9 +189,11 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
     let mut spans = Spans { done, current };
     let mut paused = None;
     let about_process = |event: &&TraceEvent| {
-        use TraceKind::{Crash, Exit, Pause, PowerCut, Resume, Start};
-        matches!(event.kind, Start | Exit | Crash | PowerCut | Pause | Resume)
-            && event.server() == Some(id)
+        use TraceKind::{Crash, Exit, Pause, PowerLoss, Resume, Start};
+        matches!(
+            event.kind,
+            Start | Exit | Crash | PowerLoss | Pause | Resume
+        ) && event.server() == Some(id)
     };
     let mut process_events = run.trace.iter().filter(about_process).peekable();
     let mine = |event: &&ServerEvent| event.server == id;
@@ -327,7 +329,7 @@ mod tests {
 
     #[test]
     fn responses_are_matched_to_requests() {
-        let lanes = lanes("lanes-answers");
+        let lanes = lanes("lanes-responses");
         let completions: Vec<Completion> = lanes.clients[1]
             .operations
             .iter()

@@ -6,7 +6,7 @@
 //! [`system::Interpreter`]. The output is deterministic.
 //!
 //! [`results`] defines the results files of sweeps. [`sweep`] summarises any number of these files,
-//! and [`diff`] compares two sweeps. [`nights`] keeps the failure history of nightly runs.
+//! and [`diff`] compares two sweeps. [`nightly`] keeps the failure history of nightly runs.
 
 pub mod at;
 pub mod ci;
@@ -16,7 +16,7 @@ pub mod elections;
 pub mod evidence;
 pub mod html;
 pub mod lanes;
-pub mod nights;
+pub mod nightly;
 pub mod perfetto;
 pub mod read;
 pub mod results;

@@ -3,7 +3,7 @@
 //! Failures are grouped by signature, so that a bug is listed once no matter how many seeds and
 //! shards find it.
 
-use crate::nights::{Night, Seen};
+use crate::nightly::{NightlyRun, Seen};
 use crate::results::{Results, Sweep, SweepRun};
 use crate::rundir::{Error, Verdict, counts};
 use serde::{Deserialize, Serialize};
@@ -111,9 +111,9 @@ impl SweepSummary {
     }
 
     /// Returns the entry for this sweep in the history of nightly runs.
-    pub fn night(&self, name: &str) -> Night {
+    pub fn nightly_run(&self, name: &str) -> NightlyRun {
         let signatures = self.failures.iter().map(|f| f.signature.clone());
-        Night {
+        NightlyRun {
             name: name.into(),
             complete: self.not_run.is_empty(),
             failures: signatures.collect(),
@@ -122,15 +122,15 @@ impl SweepSummary {
 
     /// Marks each failure with its first appearance in `earlier`, and with whether it is in
     /// `known`.
-    pub fn compare(&mut self, earlier: &[Night], known: &[String]) {
+    pub fn compare(&mut self, earlier: &[NightlyRun], known: &[String]) {
         self.compared = true;
         for failure in &mut self.failures {
             failure.seen = Seen::of(&failure.signature, earlier);
             failure.known = known.contains(&failure.signature);
         }
         self.failures.sort_by_key(|failure| failure.known);
-        let of_nights = earlier.iter().flat_map(|night| &night.failures);
-        let mut absent: BTreeSet<&String> = of_nights.chain(known).collect();
+        let of_earlier = earlier.iter().flat_map(|run| &run.failures);
+        let mut absent: BTreeSet<&String> = of_earlier.chain(known).collect();
         for failure in &self.failures {
             absent.remove(&failure.signature);
         }
@@ -584,7 +584,7 @@ mod tests {
     fn failure_passes_only_if_listed_as_known() {
         let why = "nothing committed".to_string();
         let mut runs: Vec<SweepRun> = (1..9).map(|seed| run(seed, stale(seed))).collect();
-        let earlier = [summary(runs.clone()).night("yesterday")];
+        let earlier = [summary(runs.clone()).nightly_run("yesterday")];
         runs.push(run(9, Verdict::Vacuous { why }));
         let mut now = summary(runs);
         let signatures: Vec<String> = now.failures.iter().map(|f| f.signature.clone()).collect();
@@ -604,7 +604,7 @@ mod tests {
 
     #[test]
     fn failure_that_is_gone_or_needlessly_listed_is_reported() {
-        let earlier = [summary(vec![run(1, stale(1))]).night("yesterday")];
+        let earlier = [summary(vec![run(1, stale(1))]).nightly_run("yesterday")];
         let mut now = summary((1..10).map(|seed| run(seed, Verdict::Valid)).collect());
         now.compare(&earlier, &["P9: a typing error".into()]);
         let absent = now.absent.iter().map(|absent| absent.signature.as_str());

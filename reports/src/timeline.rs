@@ -622,7 +622,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
     let (mut to, mut kind) = (Vec::new(), MomentKind::Rare);
     let text = match (event.kind, &event.detail) {
         (TraceKind::Crash, _) => "crashes".into(),
-        (TraceKind::PowerCut, _) => "loses power".into(),
+        (TraceKind::PowerLoss, _) => "loses power".into(),
         (TraceKind::Pause, _) => "is paused".into(),
         (TraceKind::Resume, _) => "resumes".into(),
         (TraceKind::Note, TraceDetail::Text(text)) => {

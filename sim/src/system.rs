@@ -1,13 +1,13 @@
 //! Gamekeeper as a system under test for the runner.
 
 use crate::milestones::milestones;
-use crate::run::{self, ClientProgram, explain_history};
+use crate::run::{self, ClientMain, explain_history};
 use crate::scenario::{self, Scenario, Settings};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::PlannedFault;
-use gamekeeper_runner::scenario::{Problems, program};
+use gamekeeper_runner::scenario::{Problems, binary_name};
 use gamekeeper_runner::shrink::Shrinker;
 use gamekeeper_runner::{Explanation, Keep, Milestones, Run, Subject, System};
 use gamekeeper_workload::{ClientTask, Stats, run_client};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub struct Gamekeeper {
     /// Creates, for each run, the code that clients execute instead of the scenario's workloads.
-    clients: Option<Arc<dyn Fn() -> ClientProgram + Send + Sync>>,
+    clients: Option<Arc<dyn Fn() -> ClientMain + Send + Sync>>,
 }
 
 impl Gamekeeper {
@@ -30,9 +30,9 @@ impl Gamekeeper {
         F: Future<Output = Stats> + Send + 'static,
     {
         let make = move || {
-            let program = make();
-            let program: ClientProgram = Arc::new(move |task| Box::pin(program(task)));
-            program
+            let client_main = make();
+            let client_main: ClientMain = Arc::new(move |task| Box::pin(client_main(task)));
+            client_main
         };
         Gamekeeper {
             clients: Some(Arc::new(make)),
@@ -43,8 +43,8 @@ impl Gamekeeper {
 impl System for Gamekeeper {
     type Settings = Settings;
 
-    fn draw(&self, seed: u64) -> Scenario {
-        scenario::draw(seed)
+    fn sample(&self, seed: u64) -> Scenario {
+        scenario::sample(seed)
     }
 
     fn smallest_cluster(&self) -> Cluster {
@@ -82,26 +82,26 @@ impl System for Gamekeeper {
             tolerated: scenario.cluster.servers(),
             restart_ms: timing.restart_ms,
             leader_timeout_ms: timing.tick_ms * timing.sync_limit,
-            silence_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
+            election_timeout_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
             loses_power_often: false,
             crash_points: &run::CRASH_POINTS,
-            is_drawn: |_| true,
+            may_generate: |_| true,
         }
     }
 
     fn name(&self) -> String {
         match self.clients {
-            Some(_) => program(),
+            Some(_) => binary_name(),
             None => "sim".into(),
         }
     }
 
     fn run(&self, scenario: &Scenario, keep: Keep) -> Run {
-        let program: ClientProgram = match &self.clients {
+        let client_main: ClientMain = match &self.clients {
             Some(make) => make(),
             None => Arc::new(|task| Box::pin(run_client(task))),
         };
-        run::run(scenario, &program, keep)
+        run::run(scenario, &client_main, keep)
     }
 
     fn explain(&self, run: &Run) -> Option<Explanation> {

@@ -80,8 +80,8 @@ pub use verdict::{Linearization, Verdict, Violation};
 /// };
 /// let together = [increment(1, 0, 10, 1), increment(2, 5, 15, 0)];
 /// assert_eq!(check(&Counter, &together).word(), "valid");
-/// let one_after_another = [increment(1, 0, 10, 1), increment(2, 11, 15, 0)];
-/// assert_eq!(check(&Counter, &one_after_another).word(), "invalid");
+/// let sequential = [increment(1, 0, 10, 1), increment(2, 11, 15, 0)];
+/// assert_eq!(check(&Counter, &sequential).word(), "invalid");
 /// ```
 ///
 /// Only `start`, `step` and `key` are required. The other methods speed up the search

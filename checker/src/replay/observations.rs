@@ -107,7 +107,7 @@ fn each_stat<'h>(
     }
 }
 
-/// The operations that a completed request has carried out, with their responses.
+/// The operations that a completed request has executed, with their responses.
 pub fn each_part<'h>(request: &Request<'h>) -> Vec<(&'h Op, &'h Reply)> {
     match (request.op, request.reply) {
         (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) => {

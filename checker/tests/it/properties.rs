@@ -176,9 +176,9 @@ fn p10_the_notification_comes_before_newer_data() {
             (1, Property::NoFutureReads),
         ],
     );
-    let mut silent = lines.to_vec();
-    silent.pop();
-    assert_violates(Property::WatchBeforeData, &silent, &[0, 2]);
+    let mut without_event = lines.to_vec();
+    without_event.pop();
+    assert_violates(Property::WatchBeforeData, &without_event, &[0, 2]);
 }
 
 #[test]

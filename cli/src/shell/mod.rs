@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`commands`] | the table of commands, and how their lines are parsed |
-//! | [`answer`] | formats responses and errors as text or JSON |
+//! | `output` | formats responses and errors as text or JSON |
 //! | [`session`] | the connection to the servers |
 //! | [`quota`] | the quota commands |
 //! | [`prompt`] | reads commands from a terminal or a pipe |

@@ -273,8 +273,8 @@ proptest! {
         let frame = request.frame(1);
         let (header, body) = RequestHeader::split(&frame).unwrap();
         if !body.is_empty() {
-            let cut = &body[..at.index(body.len())];
-            let got = Request::decode(header.op, cut);
+            let truncated = &body[..at.index(body.len())];
+            let got = Request::decode(header.op, truncated);
             let truncated =
                 matches!(got, Err(DecodeError::Marshalling(JuteError::Truncated { .. })));
             prop_assert!(truncated, "{got:?}");

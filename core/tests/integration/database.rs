@@ -495,13 +495,13 @@ proptest! {
     #[test]
     fn a_corrupt_body_is_rejected(
         steps in prop::collection::vec(step(), 0..40),
-        at in any::<prop::sample::Index>(), flip in 1u8.., cut in any::<prop::sample::Index>(),
+        at in any::<prop::sample::Index>(), flip in 1u8.., end in any::<prop::sample::Index>(),
     ) {
         let mut pair = Pair::new();
         steps.iter().for_each(|step| pair.run(step));
         let id = pair.database.snapshot_begin();
         let mut body = take(&mut pair.database, id, 1000);
-        prop_assert!(Database::load(&body[..cut.index(body.len())]).is_err());
+        prop_assert!(Database::load(&body[..end.index(body.len())]).is_err());
         body.push(0);
         prop_assert!(Database::load(&body).is_err());
         body.pop();

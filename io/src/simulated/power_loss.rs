@@ -197,7 +197,7 @@ mod tests {
         store
     }
 
-    fn cut(store: &Store, seed: u64) -> Store {
+    fn after_power_loss(store: &Store, seed: u64) -> Store {
         let mut store = store.clone();
         store.lose_power(Key::new(seed, "test"));
         store
@@ -207,14 +207,17 @@ mod tests {
     fn synced_data_is_never_changed() {
         let store = synced();
         for seed in 0..200 {
-            assert_eq!(cut(&store, seed).durable("log"), Some(&[1; 1000][..]));
+            assert_eq!(
+                after_power_loss(&store, seed).durable("log"),
+                Some(&[1; 1000][..])
+            );
         }
         let mut store = store;
         store
             .write("log", 1000, Bytes::from(vec![2; 3000]))
             .unwrap();
         for seed in 0..200 {
-            let after = cut(&store, seed);
+            let after = after_power_loss(&store, seed);
             let log = after.durable("log").unwrap();
             assert!(log.len() >= 1000 && log[..1000] == [1; 1000]);
             assert_eq!(after.read("log", 0, 9999).unwrap(), log);
@@ -229,7 +232,7 @@ mod tests {
             .unwrap();
         let mut seen = BTreeSet::new();
         for seed in 0..300 {
-            let after = cut(&store, seed);
+            let after = after_power_loss(&store, seed);
             let tail = &after.durable("log").unwrap()[1000..];
             let twos = tail.iter().filter(|byte| **byte == 2).count();
             let zeroes = tail.iter().filter(|byte| **byte == 0).count();
@@ -251,7 +254,7 @@ mod tests {
         store.write("log", 1024, Bytes::from(vec![2; 512])).unwrap();
         store.write("log", 1536, Bytes::from(vec![3; 512])).unwrap();
         let reordered = (0..300).any(|seed| {
-            let after = cut(&store, seed);
+            let after = after_power_loss(&store, seed);
             let log = after.durable("log").unwrap();
             log.len() == 2048 && log[1024..1536] == [0; 512] && log[1536..] == [3; 512]
         });
@@ -266,7 +269,7 @@ mod tests {
         store.rename("tmp", "snap").unwrap();
         let mut seen = BTreeSet::new();
         for seed in 0..300 {
-            let after = cut(&store, seed);
+            let after = after_power_loss(&store, seed);
             let whole = |name: &str| after.durable(name).map(|bytes| bytes == [4; 100]);
             seen.insert((whole("tmp"), whole("snap")));
         }
@@ -278,8 +281,8 @@ mod tests {
 
     #[test]
     fn writes_are_split_at_sector_boundaries() {
-        let cuts: Vec<_> = sectors(500, 600).collect();
-        assert_eq!(cuts, [500..512, 512..1024, 1024..1100]);
+        let ranges: Vec<_> = sectors(500, 600).collect();
+        assert_eq!(ranges, [500..512, 512..1024, 1024..1100]);
         assert_eq!(sectors(512, 0).count(), 0);
     }
 }

@@ -177,8 +177,8 @@ pub struct Outcome {
     #[serde(default)]
     pub messages: BTreeMap<String, u64>,
     /// The simulator binary that can replay the run. Empty in old directories.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub program: String,
+    #[serde(rename = "program", default, skip_serializing_if = "String::is_empty")]
+    pub binary: String,
     /// CPU time of the run; not a function of the scenario.
     #[serde(default)]
     pub cpu_ns: u64,

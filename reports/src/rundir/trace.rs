@@ -47,7 +47,8 @@ pub enum TraceKind {
     /// Number of the process.
     Crash,
     /// Number of the process.
-    PowerCut,
+    #[serde(rename = "power-cut")]
+    PowerLoss,
     Pause,
     Resume,
     /// A connection was requested. Host, port.

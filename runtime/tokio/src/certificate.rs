@@ -108,7 +108,7 @@ mod tests {
     fn fields_are_read_from_all_versions() {
         for (name, is_ca, allows_clients, hosts) in [
             ("version-1", true, true, "zk1"),
-            ("authority", true, true, "zk1"),
+            ("ca", true, true, "zk1"),
             ("server", false, false, "*.example 10.0.0.1 fd00::1"),
         ] {
             let certificate = load(name);

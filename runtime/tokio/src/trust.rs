@@ -22,7 +22,7 @@ use webpki::{EndEntityCert, KeyUsage};
 pub(crate) struct Trust {
     listed: Vec<CertificateDer<'static>>,
     /// The listed certificates that are CAs.
-    authorities: RootCertStore,
+    ca_store: RootCertStore,
     /// Hints that let a client choose among its certificates.
     subjects: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
@@ -70,15 +70,15 @@ impl Trust {
             all.add(certificate.clone())?;
         }
         let subjects = all.subjects();
-        let mut authorities = RootCertStore::empty();
+        let mut ca_store = RootCertStore::empty();
         for (root, certificate) in all.roots.into_iter().zip(&listed) {
             let is_ca = Certificate::parse(certificate).and_then(|parsed| parsed.is_ca());
             if is_ca.map_err(malformed)? {
-                authorities.roots.push(root);
+                ca_store.roots.push(root);
             }
         }
         Ok(Trust {
-            authorities,
+            ca_store,
             subjects,
             listed,
             algorithms,
@@ -120,7 +120,7 @@ impl Trust {
             if !listed {
                 let verified = parsed.verify_for_usage(
                     self.algorithms.all,
-                    &self.authorities.roots,
+                    &self.ca_store.roots,
                     intermediates,
                     now,
                     KeyUsage::required_if_present(usage),

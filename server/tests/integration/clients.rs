@@ -308,8 +308,8 @@ async fn crash_between_two_outputs_executes_only_the_first() {
     client.send(&bytes).await;
     client.expect_text("echo before").await;
     // The server neither replies nor closes the connection, like a crashed host.
-    let silence = race(client.receive(), pass_ms(100)).await;
-    assert_eq!(silence, Either::Second(()));
+    let received = race(client.receive(), pass_ms(100)).await;
+    assert_eq!(received, Either::Second(()));
     assert!(!server.end.is_finished());
     server.end.abort();
     client.is_over().await;

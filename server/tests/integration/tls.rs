@@ -32,26 +32,26 @@ fn certificate(
     certificate
 }
 
-fn with_authority(mut certificate: CertificateParams) -> CertificateParams {
+fn as_ca(mut certificate: CertificateParams) -> CertificateParams {
     certificate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     certificate
 }
 
 /// A trust store with a certificate authority (CA).
-struct Authority {
+struct CertificateAuthority {
     dir: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
-    fn new() -> Authority {
+impl CertificateAuthority {
+    fn new() -> CertificateAuthority {
         let dir = TempDir::new();
         fs::create_dir_all(dir.dir()).expect("makes a directory");
-        let (authority, key) = (with_authority(certificate("authority", &[], &[])), key());
-        let trusted = authority.self_signed(&key).expect("signs").pem();
+        let (ca, key) = (as_ca(certificate("ca", &[], &[])), key());
+        let trusted = ca.self_signed(&key).expect("signs").pem();
         fs::write(format!("{}/trust.pem", dir.dir()), trusted).expect("writes");
-        let issuer = Issuer::new(authority, key);
-        Authority { dir, issuer }
+        let issuer = Issuer::new(ca, key);
+        CertificateAuthority { dir, issuer }
     }
 
     /// Creates a key store with a certificate signed by the CA.
@@ -101,7 +101,7 @@ impl Authority {
         let (two, both) = (&["server.2"], &[ClientAuth, ServerAuth]);
         let sign =
             |owner, hosts: &[&str], usages: &[_]| self.sign(certificate(owner, hosts, usages));
-        let authority = || with_authority(certificate("x", two, both));
+        let ca = || as_ca(certificate("x", two, both));
         let (listed, signer) = self.list(certificate("x", &["zk"], both));
         let listed_for_clients = self.list(certificate("x", &[], &[ClientAuth])).0;
         let signed_by_listed = self.sign_with(&signer, certificate("x", two, both));
@@ -123,8 +123,8 @@ impl Authority {
             ),
             ("only for clients", sign("x", two, &[ClientAuth]), false),
             ("only for servers", sign("x", two, &[ServerAuth]), false),
-            ("a CA", self.sign(authority()), false),
-            ("a listed CA", self.list(authority()).0, true),
+            ("a CA", self.sign(ca()), false),
+            ("a listed CA", self.list(ca()).0, true),
             ("listed with another name", listed, true),
             ("listed for clients", listed_for_clients, false),
             ("signed by a listed one", signed_by_listed, false),
@@ -148,20 +148,20 @@ fn runtime(listen: SocketAddr, tls: &Arc<Tls>) -> TokioRuntime {
 }
 
 /// Server 1, which knows a server 2 at this address.
-async fn server_1(authority: &Authority, dir: &TempDir, two: SocketAddr) -> Server {
+async fn server_1(ca: &CertificateAuthority, dir: &TempDir, two: SocketAddr) -> Server {
     let mut config = config(1, dir);
     let addr = free_addr();
     config.peer_addr = Some(addr);
-    let tls = authority.load(authority.sign(certificate("x", &["server.1"], &[])));
+    let tls = ca.load(ca.sign(certificate("x", &["server.1"], &[])));
     Server::start_on(runtime(addr, &tls), config, &[(2, two)], None).await
 }
 
 #[tokio::test]
 async fn member_is_accepted_only_with_its_own_certificate() {
-    let (authority, dir) = (Authority::new(), TempDir::new());
-    let mut server = server_1(&authority, &dir, loopback(1)).await;
+    let (ca, dir) = (CertificateAuthority::new(), TempDir::new());
+    let mut server = server_1(&ca, &dir, loopback(1)).await;
     let addr = server.peer_addr.expect("it has a peer");
-    for (what, tls, good) in authority.certificates() {
+    for (what, tls, good) in ca.certificates() {
         let two = runtime(loopback(1), &tls);
         let (mut read, mut write) = two.connect(addr).await.expect("connects");
         let hello = Hello {
@@ -183,11 +183,11 @@ async fn member_is_accepted_only_with_its_own_certificate() {
 
 #[tokio::test]
 async fn member_sends_its_hello_only_to_the_verified_peer() {
-    let (authority, dir) = (Authority::new(), TempDir::new());
+    let (ca, dir) = (CertificateAuthority::new(), TempDir::new());
     let addr = free_addr();
-    let mut server = server_1(&authority, &dir, addr).await;
+    let mut server = server_1(&ca, &dir, addr).await;
     let mut client = server.client(1).await;
-    for (what, tls, good) in authority.certificates() {
+    for (what, tls, good) in ca.certificates() {
         let mut two = runtime(addr, &tls).listen(addr).await.expect("listens");
         client.send_text("dial 2").await;
         let (mut read, _write, _) = two.accept().await.expect("is dialled");
@@ -200,8 +200,8 @@ async fn member_sends_its_hello_only_to_the_verified_peer() {
 
 #[tokio::test]
 async fn client_verifies_the_server_host_name() {
-    let authority = Authority::new();
-    let tls = authority.load(authority.sign(certificate("x", &["zk1", "127.0.0.1"], &[])));
+    let ca = CertificateAuthority::new();
+    let tls = ca.load(ca.sign(certificate("x", &["zk1", "127.0.0.1"], &[])));
     let addr = free_addr();
     let mut server = runtime(addr, &tls).listen(addr).await.expect("listens");
     tokio::spawn(async move {

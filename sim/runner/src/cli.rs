@@ -6,8 +6,8 @@
 
 use crate::rundir::{self, REVISION, Recorded, first_difference};
 use crate::scenario::{
-    INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Scenario, ScenarioError, ScenarioFile, command,
-    permille, program, quoted, replay_line,
+    INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Scenario, ScenarioError, ScenarioFile, binary_name,
+    command, permille, quoted, replay_line,
 };
 use crate::shrink;
 use crate::sweep::{self, SweepOptions};
@@ -162,7 +162,9 @@ struct SweepArgs {
 
 /// The `main` of a simulator.
 pub fn main(system: &impl System) -> ExitCode {
-    let parsed = Cli::command().name(&*program().leak()).try_get_matches();
+    let parsed = Cli::command()
+        .name(&*binary_name().leak())
+        .try_get_matches();
     let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
         Err(error) if !error.use_stderr() => {
@@ -186,7 +188,7 @@ pub fn main(system: &impl System) -> ExitCode {
 }
 
 fn usage_error(what: &str) -> ExitCode {
-    eprintln!("{}: {what}", program());
+    eprintln!("{}: {what}", binary_name());
     ExitCode::from(EXIT_USAGE)
 }
 
@@ -273,7 +275,7 @@ fn keep_run<S: System>(
 fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
     match kept {
         Err(what) if code != 0 => {
-            eprintln!("{}: {what}", program());
+            eprintln!("{}: {what}", binary_name());
             Ok(code)
         }
         kept => kept.map(|()| code),
@@ -390,7 +392,7 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
 /// Fails if the directory is invalid or was written by a different binary.
 fn repeatable<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, String> {
     let outcome = RunDir::open(dir).and_then(|dir| dir.outcome());
-    let ran = outcome.map_err(|e| e.to_string())?.program;
+    let ran = outcome.map_err(|e| e.to_string())?.binary;
     let this = system.name();
     if ran != this && !ran.is_empty() {
         return Err(format!(
@@ -508,7 +510,7 @@ fn shrink_to<S: System>(
     outln!("before     {}", sizes(scenario));
     outln!("after      {}", sizes(&shrunk.scenario));
     outln!("fails      {}", shrunk.verdict.signature());
-    let end = if shrunk.cut_short {
+    let end = if shrunk.reached_limit {
         "; stopped by --runs, the scenario could be smaller"
     } else {
         ""

@@ -17,8 +17,8 @@ use std::sync::LazyLock;
 pub static REVISION: LazyLock<String> = LazyLock::new(|| {
     // Read the running binary, even if its file has since been rebuilt.
     let running = fs::read("/proc/self/exe").or_else(|_| fs::read(std::env::current_exe()?));
-    let program = crc32fast::hash(&running.unwrap_or_default());
-    format!("{}-{program:08x}", env!("GAMEKEEPER_REVISION"))
+    let checksum = crc32fast::hash(&running.unwrap_or_default());
+    format!("{}-{checksum:08x}", env!("GAMEKEEPER_REVISION"))
 });
 
 /// Created and removed again to test whether a directory is writable.
@@ -74,7 +74,7 @@ pub fn place<S: System>(
     name: &str,
     scenario: &Scenario<S::Settings>,
 ) -> PathBuf {
-    let (text, program) = (scenario.to_toml(), system.name());
+    let (text, binary) = (scenario.to_toml(), system.name());
     let numbered = (2..).map(|number| out.join(format!("{name}-{number}")));
     let mut places = std::iter::once(out.join(name)).chain(numbered);
     let is_free = |dir: &PathBuf| {
@@ -82,7 +82,7 @@ pub fn place<S: System>(
             return true;
         };
         let outcome = RunDir::open(dir).and_then(|dir| dir.outcome());
-        found == text && outcome.map_or(true, |outcome| outcome.program == program)
+        found == text && outcome.map_or(true, |outcome| outcome.binary == binary)
     };
     places
         .find(is_free)
@@ -104,7 +104,7 @@ pub fn write<S: System>(
     remove(&dir.join(VERSION_FILE))?;
     let explained = explain(system, dir, run)?;
     let outcome = Outcome {
-        program: system.name(),
+        binary: system.name(),
         ..run.outcome.clone()
     };
     let outcome = format!("{}\n", outcome.to_json());
@@ -198,7 +198,7 @@ mod tests {
         let dir = fresh("rundir-whole");
         let scenario = Plain.generate(5, INTENSITY_NORMAL);
         let mut run = Run::new(5);
-        run.outcome.program = Plain.name();
+        run.outcome.binary = Plain.name();
         write(&Plain, &dir, &scenario, &run).unwrap();
         let read = read(&Plain, &dir).unwrap();
         assert_eq!((read.scenario, read.outcome), (scenario, run.outcome));
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn unrelated_files_are_not_overwritten() {
-        let dir = fresh("rundir-foreign");
+        let dir = fresh("rundir-unrelated");
         check_writable(&dir).unwrap();
         fs::write(dir.join("notes.txt"), "").unwrap();
         check_writable(&dir).unwrap();
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn corrupt_directory_gives_a_one_line_error_that_names_the_file() {
-        let dir = fresh("rundir-cut");
+        let dir = fresh("rundir-truncated");
         let scenario = Plain.generate(5, INTENSITY_NORMAL);
         for (name, bytes) in [
             (VERSION_FILE, Some("2")),

@@ -26,7 +26,7 @@ pub struct Shrunk<S> {
     /// The number of runs, including the initial one.
     pub runs: u64,
     /// True if the run limit was reached, so the scenario may not be minimal.
-    pub cut_short: bool,
+    pub reached_limit: bool,
 }
 
 /// Shrinks a scenario. `run_scenario` runs and checks one; `on_progress` is called after every run
@@ -59,7 +59,7 @@ pub fn shrink<S: System>(
             scenario: scenario.clone(),
             verdict,
             runs: 1,
-            cut_short: true,
+            reached_limit: true,
         },
         failure,
         runs_max,
@@ -69,7 +69,7 @@ pub fn shrink<S: System>(
     };
     shrinker.run();
     Ok(Shrunk {
-        cut_short: shrinker.spent(),
+        reached_limit: shrinker.spent(),
         ..shrinker.best
     })
 }
@@ -315,7 +315,7 @@ mod tests {
             scenario: Plain.generate(3, 1000),
             verdict: Verdict::invalid("P5", vec!["first".into(), "second\nline".into()]),
             runs: 9,
-            cut_short: false,
+            reached_limit: false,
         };
         let text = to_file(&shrunk, "seed 3");
         assert!(text.starts_with("# Shrunk from seed 3, in 9 runs.\n# Fails as P5: first\n"));

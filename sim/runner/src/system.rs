@@ -1,7 +1,7 @@
 //! The interface between the runner and the system under test.
 
 use crate::plan::{CrashPoint, Fault, PlannedFault, generate};
-use crate::scenario::{Problems, Scenario, program};
+use crate::scenario::{Problems, Scenario, binary_name};
 use crate::shrink::Shrinker;
 use gamekeeper_reports::rundir::{Cluster, Outcome, Verdict};
 use gamekeeper_reports::system::{Generic, Interpreter};
@@ -16,7 +16,7 @@ pub trait System: Sync + Sized {
     type Settings: Clone + PartialEq + Debug + Display + Serialize + DeserializeOwned + Send + Sync;
 
     /// Generates a scenario from a seed, without the fault plan.
-    fn draw(&self, seed: u64) -> Scenario<Self::Settings>;
+    fn sample(&self, seed: u64) -> Scenario<Self::Settings>;
 
     /// The smallest ensemble that can be generated. Files are validated against it, so that their
     /// validity does not depend on the seed.
@@ -36,7 +36,7 @@ pub trait System: Sync + Sized {
 
     /// The name recorded in run directories. A system replays only runs with its own name.
     fn name(&self) -> String {
-        program()
+        binary_name()
     }
 
     /// Runs a scenario and checks the run. The result must be deterministic.
@@ -67,7 +67,7 @@ pub trait System: Sync + Sized {
 
     /// Generates a complete scenario from a seed.
     fn generate(&self, seed: u64, intensity_permille: u32) -> Scenario<Self::Settings> {
-        let mut scenario = self.draw(seed);
+        let mut scenario = self.sample(seed);
         scenario.intensity_permille = intensity_permille;
         self.adjust(&mut scenario, &|_| false);
         scenario.plan = self.plan(&scenario);
@@ -85,7 +85,7 @@ pub struct Subject {
     /// The time without a response from its followers after which a leader steps down.
     pub leader_timeout_ms: u64,
     /// The time without a message from the leader after which its followers start an election.
-    pub silence_ms: u64,
+    pub election_timeout_ms: u64,
     /// If true, most machine faults are power losses. They hit crash points, several times in a
     /// row, and in half of the runs they hit all servers at the end. No other fault can interrupt a
     /// process that uses blocking I/O in the middle of its work.
@@ -93,7 +93,7 @@ pub struct Subject {
     /// The points at which a server can be killed.
     pub crash_points: &'static [CrashPoint],
     /// Selects the faults that may be generated. A file may also plan the other faults.
-    pub is_drawn: fn(&Fault) -> bool,
+    pub may_generate: fn(&Fault) -> bool,
 }
 
 /// Names of rare code paths and of messages.

@@ -10,13 +10,13 @@ pub struct Plain;
 impl System for Plain {
     type Settings = NoSettings;
 
-    fn draw(&self, seed: u64) -> Scenario<NoSettings> {
+    fn sample(&self, seed: u64) -> Scenario<NoSettings> {
         let cluster = Cluster {
             voters: 3 + (seed % 2) as u16 * 2,
             observers: (seed % 3) as u16,
             spares: 0,
         };
-        Scenario::draw(seed, cluster, NoSettings {})
+        Scenario::sample(seed, cluster, NoSettings {})
     }
 
     fn smallest_cluster(&self) -> Cluster {
@@ -35,10 +35,10 @@ impl System for Plain {
             tolerated: scenario.cluster.tolerated(),
             restart_ms: 20,
             leader_timeout_ms: 1_000,
-            silence_ms: 500,
+            election_timeout_ms: 500,
             loses_power_often: false,
             crash_points: &[CrashPoint::AfterLogWrite, CrashPoint::AmongDiskOperations],
-            is_drawn: |_| true,
+            may_generate: |_| true,
         }
     }
 

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand};
 use gamekeeper_reports::cli::{RunArguments, print};
 use gamekeeper_reports::diff::Difference;
 use gamekeeper_reports::sweep::merge;
-use gamekeeper_reports::{ci, nights};
+use gamekeeper_reports::{ci, nightly};
 use gamekeeper_sim::Gamekeeper;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -50,11 +50,11 @@ struct MergeArguments {
     paths: Vec<PathBuf>,
     /// Report when each failure first appeared. FILE holds the failures of earlier nightly runs,
     /// and this run is added to it.
-    #[arg(long, value_name = "FILE", requires = "night")]
+    #[arg(long, value_name = "FILE", requires = "nightly_run")]
     history: Option<PathBuf>,
     /// The name of this nightly run in the history. An entry with the same name is replaced.
-    #[arg(long, value_name = "NAME", requires = "history")]
-    night: Option<String>,
+    #[arg(long, alias = "night", value_name = "NAME", requires = "history")]
+    nightly_run: Option<String>,
     /// Accept the known failures listed in FILE, one signature per line, as printed after "1 x". A
     /// missing file counts as an empty list.
     #[arg(long, value_name = "FILE")]
@@ -90,10 +90,12 @@ fn main() -> ExitCode {
 fn report_merged(arguments: &MergeArguments) -> Result<u8, String> {
     let mut summary = merge(&arguments.paths, |_| ()).map_err(|error| error.to_string())?;
     let text = |error: gamekeeper_reports::rundir::Error| error.to_string();
-    let known = arguments.known.as_deref().map(nights::listed);
+    let known = arguments.known.as_deref().map(nightly::listed);
     let known = known.transpose().map_err(text)?;
-    let earlier = match (&arguments.history, &arguments.night) {
-        (Some(file), Some(name)) => Some(nights::record(file, summary.night(name)).map_err(text)?),
+    let earlier = match (&arguments.history, &arguments.nightly_run) {
+        (Some(file), Some(name)) => {
+            Some(nightly::record(file, summary.nightly_run(name)).map_err(text)?)
+        }
         _ => None,
     };
     if earlier.is_some() || known.is_some() {

@@ -2,7 +2,7 @@
 
 use super::config;
 use super::evaluate::verdict_of;
-use super::hosts::ClientProgram;
+use super::hosts::ClientMain;
 use super::phases::Conductor;
 use super::run_state::RunState;
 use crate::scenario::Scenario;
@@ -16,14 +16,14 @@ use std::thread;
 
 /// Runs a scenario on a new thread, because a run is reproducible only on a thread that has not
 /// executed another run.
-pub fn run(scenario: &Scenario, program: &ClientProgram, keep: Keep) -> Run {
+pub fn run(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
     thread::scope(|scope| {
         let run = thread::Builder::new()
             .name(format!("seed-{}", scenario.seed))
             .stack_size(STACK_BYTES)
             .spawn_scoped(scope, || {
                 let before_ns = cpu_ns();
-                let mut run = run_here(scenario, program, keep);
+                let mut run = run_here(scenario, client_main, keep);
                 run.outcome.cpu_ns = cpu_ns().saturating_sub(before_ns);
                 run
             })
@@ -39,12 +39,12 @@ pub fn run(scenario: &Scenario, program: &ClientProgram, keep: Keep) -> Run {
 }
 
 /// Runs a scenario on the calling thread, which must be new.
-fn run_here(scenario: &Scenario, program: &ClientProgram, keep: Keep) -> Run {
+fn run_here(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
     let config = scenario.world((config::PEER_PORT, config::PEER_PORT), keep);
     // Outside of the run, so that it survives a panic.
     let before_panic = std::cell::RefCell::new(None);
     let ran = world::run_here(config, async |world: World| {
-        let mut conductor = Conductor::new(world.clone(), scenario, program, keep);
+        let mut conductor = Conductor::new(world.clone(), scenario, client_main, keep);
         let recorder = conductor.recorder.clone();
         let (state, faults) = (conductor.state.clone(), conductor.nemesis.counts());
         *before_panic.borrow_mut() = Some((world.clone(), state, faults, recorder));

@@ -68,8 +68,8 @@ impl FileFaults {
         true
     }
 
-    fn corrupt_log(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
-        let pattern = pattern_of(draw);
+    fn corrupt_log(&mut self, server: u16, disk: &DiskControl, random: u64) -> bool {
+        let pattern = pattern_of(random);
         let mut places = Vec::new();
         for file in Self::finished(disk, LOG_PREFIX) {
             let bytes = disk.durable_bytes(&file).unwrap_or_default();
@@ -87,33 +87,33 @@ impl FileFaults {
             }
         }
         // A server that loses only its last records can still win an election.
-        if draw >> 63 == 1 {
+        if random >> 63 == 1 {
             places.drain(..places.len().saturating_sub(RECENT_RECORDS));
         }
-        match pick(&places, draw) {
+        match pick(&places, random) {
             Some((file, range)) => self.corrupt_range(server, disk, &file, range, pattern),
             None => false,
         }
     }
 
-    fn corrupt_snapshot(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
+    fn corrupt_snapshot(&mut self, server: u16, disk: &DiskControl, random: u64) -> bool {
         let files = Self::finished(disk, SNAPSHOT_PREFIX);
-        let Some(file) = pick(&files, draw) else {
+        let Some(file) = pick(&files, random) else {
             return false;
         };
         let len = disk.durable_bytes(&file).map_or(0, |b| b.len() as u64);
         if len == 0 {
             return false;
         }
-        let begin = (draw >> 16) % len;
-        let end = (begin + 1 + (draw >> 40) % SNAPSHOT_CORRUPTION_BYTES_MAX).min(len);
-        self.corrupt_range(server, disk, &file, begin..end, pattern_of(draw))
+        let begin = (random >> 16) % len;
+        let end = (begin + 1 + (random >> 40) % SNAPSHOT_CORRUPTION_BYTES_MAX).min(len);
+        self.corrupt_range(server, disk, &file, begin..end, pattern_of(random))
     }
 
-    fn corrupt_epoch(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
-        let file = EPOCH_COPIES[(draw >> 8) as usize % 2];
+    fn corrupt_epoch(&mut self, server: u16, disk: &DiskControl, random: u64) -> bool {
+        let file = EPOCH_COPIES[(random >> 8) as usize % 2];
         let len = disk.durable_bytes(file).map_or(0, |b| b.len() as u64);
-        let pattern = match pattern_of(draw) {
+        let pattern = match pattern_of(random) {
             // The simulator could not detect whether the server has replaced an unreadable copy.
             CorruptionPattern::Unreadable => CorruptionPattern::Garbage,
             pattern @ (CorruptionPattern::Flip
@@ -123,7 +123,7 @@ impl FileFaults {
         len > 0 && self.corrupt_range(server, disk, file, 0..len, pattern)
     }
 
-    fn misdirect(&mut self, server: u16, disk: &DiskControl, draw: u64) -> bool {
+    fn misdirect(&mut self, server: u16, disk: &DiskControl, random: u64) -> bool {
         let mut places = Vec::new();
         for file in Self::finished(disk, LOG_PREFIX) {
             let bytes = disk.durable_bytes(&file).unwrap_or_default();
@@ -137,7 +137,7 @@ impl FileFaults {
                 }
             }
         }
-        let Some((file, from, to)) = pick(&places, draw) else {
+        let Some((file, from, to)) = pick(&places, random) else {
             return false;
         };
         if !disk.misdirect(&file, from.clone(), &file, to) {
@@ -174,13 +174,13 @@ impl ServerFaults for FileFaults {
         server: u16,
         disk: &DiskControl,
         corruption: Corruption,
-        draw: u64,
+        random: u64,
     ) -> bool {
         match corruption {
-            Corruption::RotLog => self.corrupt_log(server, disk, draw),
-            Corruption::RotSnapshot => self.corrupt_snapshot(server, disk, draw),
-            Corruption::RotEpoch => self.corrupt_epoch(server, disk, draw),
-            Corruption::Misdirect => self.misdirect(server, disk, draw),
+            Corruption::Log => self.corrupt_log(server, disk, random),
+            Corruption::Snapshot => self.corrupt_snapshot(server, disk, random),
+            Corruption::Epoch => self.corrupt_epoch(server, disk, random),
+            Corruption::Misdirect => self.misdirect(server, disk, random),
             Corruption::Remember | Corruption::Rollback | Corruption::Replace => {
                 unreachable!("{corruption:?} affects the whole disk")
             }
@@ -216,17 +216,17 @@ impl ServerFaults for FileFaults {
     }
 }
 
-fn pattern_of(draw: u64) -> CorruptionPattern {
+fn pattern_of(random: u64) -> CorruptionPattern {
     [
         CorruptionPattern::Flip,
         CorruptionPattern::Zeroes,
         CorruptionPattern::Garbage,
         CorruptionPattern::Unreadable,
-    ][(draw % 4) as usize]
+    ][(random % 4) as usize]
 }
 
-fn pick<T: Clone>(from: &[T], draw: u64) -> Option<T> {
-    let place = (draw >> 2).checked_rem(from.len() as u64)?;
+fn pick<T: Clone>(from: &[T], random: u64) -> Option<T> {
+    let place = (random >> 2).checked_rem(from.len() as u64)?;
     from.get(place as usize).cloned()
 }
 

@@ -426,11 +426,11 @@ mod tests {
             !finds(|_| (), |seen| seen.lost.push(lost(3, 10))),
             "server 3 does not serve"
         );
-        let cut =
+        let partition =
             |id| move |all: &mut ClusterHealth| all.get_mut(&id).unwrap().reaches_clients = false;
-        assert!(!finds(cut(2), |seen| seen.lost.push(lost(2, 10))));
+        assert!(!finds(partition(2), |seen| seen.lost.push(lost(2, 10))));
         assert!(
-            finds(cut(1), |seen| seen.lost.push(lost(2, 10))),
+            finds(partition(1), |seen| seen.lost.push(lost(2, 10))),
             "the partition affects another server"
         );
     }

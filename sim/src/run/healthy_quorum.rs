@@ -239,16 +239,16 @@ pub mod tests {
     fn healthy_quorum_without_a_leader_is_found() {
         let state = bootstrapped();
         assert!(finds(&all_healthy(), &state));
-        let cut = |all: &mut ClusterHealth, a, b| {
+        let partition = |all: &mut ClusterHealth, a, b| {
             for (from, to) in [(a, b), (b, a)] {
                 let links = &mut all.get_mut(&from).unwrap().links;
-                links.insert((to, LinkFault::CutTo));
+                links.insert((to, LinkFault::PartitionedTo));
             }
         };
         let mut faults = all_healthy();
-        cut(&mut faults, 1, 3);
+        partition(&mut faults, 1, 3);
         assert!(finds(&faults, &state), "2 reaches both others");
-        cut(&mut faults, 2, 3);
+        partition(&mut faults, 2, 3);
         assert!(finds(&faults, &state), "1 and 2 reach each other");
         faults.get_mut(&1).unwrap().works = false;
         assert!(!finds(&faults, &state));

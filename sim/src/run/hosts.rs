@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex};
 const NS_PER_MS: u64 = 1_000_000;
 
 /// The code that each client runs, as a function of its task context.
-pub type ClientProgram = Arc<
+pub type ClientMain = Arc<
     dyn Fn(ClientTask<SimRuntime>) -> Pin<Box<dyn Future<Output = Stats> + Send>> + Send + Sync,
 >;
 
@@ -169,7 +169,7 @@ impl WorldBuilder {
 
     pub fn clients(
         &self,
-        program: &ClientProgram,
+        client_main: &ClientMain,
         recorder: &Recorder,
         stop: &Stop,
         results: &Arc<Mutex<ClientResults>>,
@@ -178,9 +178,9 @@ impl WorldBuilder {
         for (number, client) in config::clients_of(&self.scenario).into_iter().enumerate() {
             let number = number as u32;
             let (recorder, stop, results) = (recorder.clone(), stop.clone(), results.clone());
-            let program = program.clone();
+            let client_main = client_main.clone();
             let boot = move |runtime: SimRuntime| {
-                let work = program(ClientTask {
+                let work = client_main(ClientTask {
                     rt: runtime,
                     spec: client.spec.clone(),
                     index: client.index,

@@ -7,7 +7,7 @@
 //! | `phases` | warm-up, faults, recovery, final reads |
 //! | `hosts` | the processes of servers and clients |
 //! | [`deployment`] | configuration files, host names and the desired membership |
-//! | `operator` | carries out the operator's plan |
+//! | `operator` | executes the operator's plan |
 //! | `offline` | import and recovery on the disk of a stopped server |
 //! | `voter_sets` | which servers the ensemble needs |
 //! | `file_faults` | corrupts the files of a server |
@@ -53,5 +53,5 @@ mod voter_sets;
 
 pub(crate) use evaluate::explain_history;
 pub(crate) use execute::run;
-pub(crate) use hosts::ClientProgram;
+pub(crate) use hosts::ClientMain;
 pub(crate) use server_monitor::CRASH_POINTS;

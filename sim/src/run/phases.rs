@@ -9,7 +9,7 @@ use super::evaluate::LivenessFailure;
 use super::file_faults::FileFaults;
 use super::healthy_clients::{HealthyClients, Observed};
 use super::healthy_quorum::{self, ClusterHealth, HealthyQuorum};
-use super::hosts::{ClientProgram, ClientResults, WorldBuilder};
+use super::hosts::{ClientMain, ClientResults, WorldBuilder};
 use super::message_counts::MessageCounts;
 use super::operator::{Controls, Operator};
 use super::run_state::{RunState, RunStateHandle, Signal};
@@ -76,7 +76,7 @@ impl Conductor {
     pub(super) fn new(
         world: World,
         scenario: &Scenario,
-        program: &ClientProgram,
+        client_main: &ClientMain,
         keep: Keep,
     ) -> Conductor {
         let scenario = Arc::new(scenario.clone());
@@ -100,7 +100,7 @@ impl Conductor {
         let triggers: Vec<Trigger> = (0..shape.servers()).map(|_| Trigger::default()).collect();
         let servers = builder.servers(&triggers);
         let (stop, client_results) = (Stop::new(), Arc::default());
-        let clients = builder.clients(program, &recorder, &stop, &client_results);
+        let clients = builder.clients(client_main, &recorder, &stop, &client_results);
         let setups = config::clients_of(&scenario).into_iter();
         let near: Vec<_> = (clients.iter().copied())
             .zip(setups.map(|setup| setup.near))
@@ -553,12 +553,12 @@ impl Conductor {
         &self,
         name: &str,
         ip: [u8; 4],
-        program: impl Fn(SimRuntime) -> P + Send + Sync + 'static,
+        main: impl Fn(SimRuntime) -> P + Send + Sync + 'static,
     ) -> HostId
     where
         P: Future<Output = ()> + Send + 'static,
     {
-        let host = self.world.host(name, IpAddr::from(ip), program);
+        let host = self.world.host(name, IpAddr::from(ip), main);
         self.world.start(host);
         host
     }

@@ -99,7 +99,7 @@ impl fmt::Display for ServerStatus {
 pub struct RunState {
     pub(super) invariants: Ensembles,
     pub(super) deployment: Deployment,
-    /// Operator actions that were carried out, by kind; and those that were not, by kind and
+    /// Operator actions that were executed, by kind; and those that were not, by kind and
     /// reason.
     pub(super) actions: BTreeMap<String, u64>,
     pub(super) skipped_actions: BTreeMap<String, u64>,

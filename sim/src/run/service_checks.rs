@@ -151,7 +151,7 @@ impl ServiceChecks {
         }
     }
 
-    /// Call this with the outputs of each step, before they are carried out.
+    /// Call this with the outputs of each step, before they are executed.
     pub fn outputs(&mut self, now_ns: u64, now: Mono, server: &Server, outputs: &[Output]) {
         let handle = self.state.clone();
         let mut state = handle.lock();

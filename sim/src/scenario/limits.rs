@@ -1,7 +1,7 @@
 //! The limits of the individual settings. [`super::constraints`] has the constraints between them.
 
 use super::Scenario;
-use super::draw::{EPOCH_MAX, EPOCH_TXNS_MAX};
+use super::sample::{EPOCH_MAX, EPOCH_TXNS_MAX};
 use gamekeeper_reports::rundir::Cluster;
 use gamekeeper_runner::plan::Target;
 use gamekeeper_runner::scenario::{MS_MAX, Problems, SIZE_MAX};

@@ -3,10 +3,10 @@
 
 mod conditions;
 mod constraints;
-mod draw;
 mod limits;
 mod operator;
 pub(crate) mod profile;
+mod sample;
 mod shrink;
 #[cfg(test)]
 mod tests;
@@ -20,8 +20,8 @@ pub use profile::Feature;
 pub use types::{Settings, Sizes, Start, Workload};
 
 pub(crate) use constraints::{adjust, check_sense};
-pub(crate) use draw::{VOTERS_MIN, add_operator, draw};
 pub(crate) use limits::check;
+pub(crate) use sample::{VOTERS_MIN, add_operator, sample};
 pub(crate) use shrink::drop_work;
 
 pub type Scenario = gamekeeper_runner::scenario::Scenario<Settings>;

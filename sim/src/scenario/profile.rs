@@ -415,7 +415,7 @@ pub(crate) fn plan(scenario: &Scenario, subject: &Subject) -> Vec<PlannedFault> 
     }
     let usual_subject = Subject {
         leader_timeout_ms: subject.leader_timeout_ms * 1000 / pace,
-        silence_ms: subject.silence_ms * 1000 / pace,
+        election_timeout_ms: subject.election_timeout_ms * 1000 / pace,
         ..*subject
     };
     let mut plan = generate(&usual, &usual_subject);

@@ -66,7 +66,7 @@ fn an_empty_file_changes_nothing() {
 
 #[test]
 fn file_replaces_its_values_and_changes_no_others() {
-    let generated = draw(7);
+    let generated = sample(7);
     let fixed = complete("[cluster]\nvoters = 5\nobservers = 2\n").unwrap();
     assert_eq!((fixed.cluster.voters, fixed.cluster.observers), (5, 2));
     assert_eq!(fixed.settings.sizes, generated.settings.sizes);
@@ -291,7 +291,7 @@ fn everything_irrelevant_is_removed_and_the_failure_stays_the_same() {
         ),
         (1, 1)
     );
-    assert!(!shrunk.cut_short);
+    assert!(!shrunk.reached_limit);
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn shrinking_is_deterministic() {
     let once = || shrink(&Gamekeeper::default(), &failing(), 60, verdict, |_| {}).unwrap();
     let first = once();
     assert_eq!(first, once());
-    assert!(first.cut_short && first.runs == 60);
+    assert!(first.reached_limit && first.runs == 60);
 }
 
 #[test]

@@ -22,7 +22,7 @@ impl Runner {
 
     /// Simulates a nightly sweep of two seeds. `valid` has one entry per completed run: `true` if
     /// it was valid, and `false` if it hit the bug.
-    fn night(&self, number: u32, valid: &[bool], listed: &str) -> (i32, String) {
+    fn nightly_run(&self, number: u32, valid: &[bool], listed: &str) -> (i32, String) {
         let path = |name: &str| self.0.join(name);
         let _ = fs::remove_dir_all(path("results"));
         if !valid.is_empty() {
@@ -102,9 +102,9 @@ fn failure_fails_every_nightly_run_until_it_is_gone_or_listed() {
     let runner = Runner::new();
     let (fails, valid) = ([false, true], [true, true]);
     let expect = |number, runs: &[bool], listed, code, text: &str| {
-        let (was, summary) = runner.night(number, runs, listed);
-        assert_eq!(was, code, "night {number}: {summary}");
-        assert!(summary.contains(text), "night {number}: {summary}");
+        let (was, summary) = runner.nightly_run(number, runs, listed);
+        assert_eq!(was, code, "nightly run {number}: {summary}");
+        assert!(summary.contains(text), "nightly run {number}: {summary}");
     };
     expect(8, &[], "", 2, "results");
     expect(9, &fails, "", 1, "new        1 x P5");

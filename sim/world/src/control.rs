@@ -23,14 +23,14 @@ impl World {
 
     /// Partitions a route without notifying either host. Data in flight is held, and retransmitted
     /// some time after the last partition has healed.
-    pub fn cut(&self, from: HostId, to: HostId) {
+    pub fn partition(&self, from: HostId, to: HostId) {
         assert!(from != to, "{from:?} cannot be partitioned from itself");
-        self.net(|net, env| net.cut(env, from, to));
+        self.net(|net, env| net.partition(env, from, to));
     }
 
-    pub fn cut_both(&self, a: HostId, b: HostId) {
-        self.cut(a, b);
-        self.cut(b, a);
+    pub fn partition_both(&self, a: HostId, b: HostId) {
+        self.partition(a, b);
+        self.partition(b, a);
     }
 
     /// Heals one partition of a route.
@@ -47,7 +47,7 @@ impl World {
     /// Partitions a host from the hosts in `from`, in both directions.
     pub fn isolate(&self, host: HostId, from: &[HostId]) {
         for &other in from.iter().filter(|other| **other != host) {
-            self.cut_both(host, other);
+            self.partition_both(host, other);
         }
     }
 

@@ -5,7 +5,7 @@ use super::conn::Net;
 use super::host_id::HostId;
 use super::net_faults::Termination;
 use super::runtime::{SimRuntime, guarded};
-use super::state::{Boot, Host, HostProgram, Inner, Process, Shared, State, WorldConfig};
+use super::state::{Boot, Host, HostMain, Inner, Process, Shared, State, WorldConfig};
 use super::timers::{SleepUntil, Timers, Waiter};
 use crate::trace::Trace;
 use gamekeeper_io::simulated::Key;
@@ -38,7 +38,7 @@ impl World {
             ip: IpAddr::from([0, 0, 0, 0]),
             clock: HostClock::default(),
             paused: false,
-            program: None,
+            main: None,
         };
         let state = State {
             hosts: vec![conductor],
@@ -81,7 +81,7 @@ impl World {
                 ip,
                 clock: HostClock::default(),
                 paused: false,
-                program: Some(HostProgram { node, boot }),
+                main: Some(HostMain { node, boot }),
             });
             HostId::at(state.hosts.len() - 1)
         })
@@ -103,28 +103,28 @@ impl World {
     /// Starts a process on a host, powering the machine on if necessary. No process may be running
     /// on the host.
     pub fn start(&self, host: HostId) {
-        let (program, incarnation) = self.inner.with(|state, env| {
+        let (main, incarnation) = self.inner.with(|state, env| {
             assert!(!state.net.machine(host).up, "{host:?} is already running");
             let incarnation = state.net.host_started(env, host);
             (env.trace).numbers(env.now_ns, host.0, TraceKind::Start, [incarnation, 0, 0]);
             state.host_mut(host).paused = false;
-            let program = state.host(host).program.clone();
-            (program.expect("the conductor has no process"), incarnation)
+            let main = state.host(host).main.clone();
+            (main.expect("the conductor has no process"), incarnation)
         });
         let handle = &self.inner.handle;
         // A killed node accepts no tasks until it is restarted. Restarting one that was not killed
         // would let its old tasks continue for a while.
         if incarnation > 1 {
-            handle.restart(program.node.id());
+            handle.restart(main.node.id());
         }
-        let node = handle.get_node(program.node.id());
+        let node = handle.get_node(main.node.id());
         let process = Process {
             inner: self.inner.clone(),
             host,
             incarnation,
         };
         let node = node.expect("the node was created with the host");
-        let boot = program.boot;
+        let boot = main.boot;
         node.clone()
             .spawn(guarded(process.clone(), "program", async move {
                 boot(process.clone(), node).await;
@@ -146,8 +146,8 @@ impl World {
 
     /// Powers a host off (row D2): the process dies and unsynced data may be lost. Peers receive no
     /// response until the machine is restarted. Also works if the process is already dead.
-    pub fn power_cut(&self, host: HostId) {
-        self.end(host, Termination::PowerLoss, TraceKind::PowerCut);
+    pub fn lose_power(&self, host: HostId) {
+        self.end(host, Termination::PowerLoss, TraceKind::PowerLoss);
     }
 
     fn end(&self, host: HostId, termination: Termination, kind: TraceKind) {
@@ -190,7 +190,7 @@ impl World {
             (env.trace).numbers(env.now_ns, host.0, kind, [0; 3]);
             let host = state.host_mut(host);
             host.paused = paused;
-            host.program.as_ref().map(|program| program.node.id())
+            host.main.as_ref().map(|main| main.node.id())
         });
         match (node, paused) {
             (Some(node), true) => self.inner.handle.pause(node),

@@ -24,7 +24,7 @@ impl LatencyModel {
         }
     }
 
-    pub(super) fn draw(&self, key: Key) -> u64 {
+    pub(super) fn sample(&self, key: Key) -> u64 {
         let tail = if key.and(1).chance(self.tail_permille) {
             key.and(2).upto(self.tail_ns)
         } else {
@@ -47,7 +47,7 @@ mod tests {
             tail_ns: 1000,
         };
         let generated: Vec<u64> = (0..5000)
-            .map(|n| latency.draw(Key::new(1, "test").and(n)))
+            .map(|n| latency.sample(Key::new(1, "test").and(n)))
             .collect();
         assert_eq!(generated.iter().min(), Some(&10));
         assert!(*generated.iter().max().unwrap() <= 1013);

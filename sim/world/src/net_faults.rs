@@ -25,14 +25,14 @@ pub(super) enum Termination {
 
 impl Net {
     /// Partitions a route and holds the data in flight.
-    pub(super) fn cut(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
+    pub(super) fn partition(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let now_ns = env.now_ns;
         let route = self.routes.get_mut(from, to);
         let was_blocked = route.is_blocked();
-        if route.cuts == 0 {
-            route.cut_since_ns = now_ns;
+        if route.partitions == 0 {
+            route.partitioned_since_ns = now_ns;
         }
-        route.cuts += 1;
+        route.partitions += 1;
         if !was_blocked {
             self.hold(now_ns, from, to);
         }
@@ -42,13 +42,13 @@ impl Net {
     /// Heals one partition of a route, if there is any.
     pub(super) fn heal(&mut self, env: &mut Env<'_>, from: HostId, to: HostId) {
         let route = self.routes.get_mut(from, to);
-        if route.cuts == 0 {
+        if route.partitions == 0 {
             return;
         }
-        route.cuts -= 1;
-        let cut_ns = env.now_ns - route.cut_since_ns;
+        route.partitions -= 1;
+        let partitioned_ns = env.now_ns - route.partitioned_since_ns;
         self.trace(env, from, to, format_args!("heal"));
-        let again_ns = self.config.retransmit_ns_max.min(cut_ns);
+        let again_ns = self.config.retransmit_ns_max.min(partitioned_ns);
         self.release(env, from, to, again_ns);
     }
 
@@ -83,7 +83,7 @@ impl Net {
                 let route = self.routes.get_mut(from, to);
                 route.extra_ns = 0;
                 route.corrupt_permille = 0;
-                route.cuts = route.cuts.min(1);
+                route.partitions = route.partitions.min(1);
                 route.clogs = route.clogs.min(1);
                 self.heal(env, from, to);
                 self.unclog(env, from, to);

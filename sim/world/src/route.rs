@@ -56,10 +56,10 @@ impl Default for NetConfig {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Route {
     pub(super) latency: LatencyModel,
-    pub(super) cuts: u32,
+    pub(super) partitions: u32,
     pub(super) clogs: u32,
     /// The start of the oldest active partition.
-    pub(super) cut_since_ns: u64,
+    pub(super) partitioned_since_ns: u64,
     /// Sum of the active delays, which is the upper bound for the extra delay of each chunk.
     pub(super) extra_ns: u64,
     pub(super) corrupt_permille: u64,
@@ -71,9 +71,9 @@ impl Route {
     fn new(latency: LatencyModel) -> Route {
         Route {
             latency,
-            cuts: 0,
+            partitions: 0,
             clogs: 0,
-            cut_since_ns: 0,
+            partitioned_since_ns: 0,
             extra_ns: 0,
             corrupt_permille: 0,
             dials: 0,
@@ -81,7 +81,7 @@ impl Route {
     }
 
     pub(super) fn is_blocked(&self) -> bool {
-        self.cuts > 0 || self.clogs > 0
+        self.partitions > 0 || self.clogs > 0
     }
 
     fn latency(&self, key: Key) -> u64 {
@@ -89,7 +89,7 @@ impl Route {
             0 => 0,
             most => key.and(purpose::EXTRA).upto(most),
         };
-        self.latency.draw(key) + extra
+        self.latency.sample(key) + extra
     }
 }
 

@@ -8,7 +8,7 @@ use super::host_id::HostId;
 use super::hosts::World;
 use super::net_faults::Termination;
 use super::panics::{FIRST_PANIC, IN_RUN, Panic, install_hook, take_panic, unknown_panic};
-use super::state::{HostProgram, Inner, WorldConfig};
+use super::state::{HostMain, Inner, WorldConfig};
 use super::timers::lock;
 use madsim::plugin::{Simulator, simulator};
 use madsim::rand::GlobalRng;
@@ -116,8 +116,8 @@ async fn tear_down() {
         for directory in &mut state.directories {
             directory.clear();
         }
-        let programs = state.hosts.iter_mut().map(|host| host.program.take());
-        (programs.collect::<Vec<_>>(), state.conductor.take())
+        let mains = state.hosts.iter_mut().map(|host| host.main.take());
+        (mains.collect::<Vec<_>>(), state.conductor.take())
     });
     drop(leftovers);
 }
@@ -154,9 +154,8 @@ impl Simulator for KillGuard {
             return;
         };
         inner.with(|state, env| {
-            let is_it = |program: &HostProgram| program.node.id() == id;
-            let place =
-                (state.hosts.iter()).position(|host| host.program.as_ref().is_some_and(is_it));
+            let is_it = |main: &HostMain| main.node.id() == id;
+            let place = (state.hosts.iter()).position(|host| host.main.as_ref().is_some_and(is_it));
             if let Some(host) = place.map(HostId::at)
                 && state.net.machine(host).up
             {

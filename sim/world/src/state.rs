@@ -43,9 +43,9 @@ impl WorldConfig {
     }
 }
 
-pub(super) type ProgramFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
+pub(super) type MainFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// Starts a process of a host on a node of the executor.
-pub(super) type Boot = Arc<dyn Fn(Process, NodeHandle) -> ProgramFuture + Send + Sync>;
+pub(super) type Boot = Arc<dyn Fn(Process, NodeHandle) -> MainFuture + Send + Sync>;
 
 pub(super) struct Host {
     pub(super) name: String,
@@ -53,11 +53,11 @@ pub(super) struct Host {
     pub(super) clock: HostClock,
     pub(super) paused: bool,
     /// `None` for the conductor.
-    pub(super) program: Option<HostProgram>,
+    pub(super) main: Option<HostMain>,
 }
 
 #[derive(Clone)]
-pub(super) struct HostProgram {
+pub(super) struct HostMain {
     pub(super) node: NodeHandle,
     pub(super) boot: Boot,
 }
@@ -107,10 +107,7 @@ impl Inner {
         let (node, paused) = self.with(|state, _| {
             let host = state.host_mut(host);
             let paused = std::mem::take(&mut host.paused);
-            (
-                host.program.as_ref().map(|program| program.node.id()),
-                paused,
-            )
+            (host.main.as_ref().map(|main| main.node.id()), paused)
         });
         let node = node.expect("the conductor has no process");
         if paused {
@@ -138,7 +135,7 @@ impl State {
         for directory in mine.filter(|directory| directory.host == host) {
             match termination {
                 Termination::Close | Termination::ResetOnWrite => directory.process_died(env),
-                Termination::PowerLoss => directory.power_cut(env),
+                Termination::PowerLoss => directory.lose_power(env),
             }
         }
     }

@@ -254,7 +254,7 @@ impl Naive<'_> {
         here.all(|sight| {
             same(
                 &model::read(state, sight.op),
-                sight.reply.expect("answered"),
+                sight.reply.expect("has a response"),
             )
         })
     }
@@ -278,7 +278,7 @@ impl Naive<'_> {
                 placed.ended.insert(asked.session);
             }
             return !gone
-                && same(&result, asked.reply.expect("answered"))
+                && same(&result, asked.reply.expect("has a response"))
                 && continues(&after, &placed);
         }
         if continues(state, placed) {

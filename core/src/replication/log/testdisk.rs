@@ -28,7 +28,7 @@ impl Prng {
 
 /// The effect of a power loss on changes that are not durable.
 #[derive(Clone, Debug)]
-pub enum PowerCut {
+pub enum PowerLoss {
     /// All changes survive.
     Keep,
     Drop,
@@ -123,11 +123,11 @@ impl TestDisk {
         self.store.make_unreadable(file, at..at + 1);
     }
 
-    pub fn power_cut(&mut self, cut: PowerCut) {
-        match cut {
-            PowerCut::Keep => self.store.keep_unsynced(),
-            PowerCut::Drop => self.store.lose_unsynced(),
-            PowerCut::Mix(mut chance) => {
+    pub fn lose_power(&mut self, loss: PowerLoss) {
+        match loss {
+            PowerLoss::Keep => self.store.keep_unsynced(),
+            PowerLoss::Drop => self.store.lose_unsynced(),
+            PowerLoss::Mix(mut chance) => {
                 let _lost = self.store.lose_power(Key::new(chance.next(), "cut"));
             }
         }

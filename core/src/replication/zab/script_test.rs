@@ -158,7 +158,7 @@ macro_rules! scripts {
 }
 
 scripts! {
-    first_start
+    bootstrap
     broadcast
     an_uncommitted_tail_is_truncated
     a_learner_behind_gets_a_diff

@@ -131,10 +131,10 @@ impl InvariantChecker {
                 (self.configurations).extend(configuration.map(|parsed| (entry.zxid, parsed)));
             }
             ZabOutput::Log(LogCommand::Truncate { after }) => {
-                let mut cut = facts(&server.disk.log)
+                let mut truncated = facts(&server.disk.log)
                     .into_iter()
                     .filter(|(zxid, _)| zxid > after);
-                let lost = cut.find(|fact| self.order.contains(fact));
+                let lost = truncated.find(|fact| self.order.contains(fact));
                 assert_eq!(lost, None, "s{id} truncates a delivered entry");
             }
             ZabOutput::Store(StoreCommand::SaveEpochs(record))

@@ -1,6 +1,6 @@
 //! The container's entrypoint script, with its directories relocated.
 
-use crate::program::{BINARY, temp_dir};
+use crate::binary::{BINARY, temp_dir};
 use std::fs;
 use std::process::Command;
 

@@ -1,7 +1,7 @@
 //! Data must survive operator mistakes and file corruption.
 
+use crate::binary::{Server, Site, gamekeeper, temp_dir};
 use crate::operator::{MEMBERS, connect, ensemble, get};
-use crate::program::{Server, Site, gamekeeper, temp_dir};
 use gamekeeper_client::Client;
 use gamekeeper_core::proto::{Acl, CreateMode};
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
 //! Servers with files and ports of their own, and the actions of an operator on them.
 
+use crate::binary::{four_letter_command, gamekeeper, temp_dir};
 use crate::free_addr::free_addr;
 use crate::operator::get;
-use crate::program::{four_letter_command, gamekeeper, temp_dir};
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::members::CONFIG;
 use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode, ReconfigRequest, Request, WriteRequest};

@@ -1,5 +1,6 @@
 //! All integration tests of the crate, in one binary so that they are linked once.
 
+mod binary;
 mod container;
 mod data;
 mod deployment;
@@ -8,7 +9,6 @@ mod free_addr;
 mod identity;
 mod membership;
 mod operator;
-mod program;
 mod reconfig;
 mod recover;
 mod tls;

@@ -1,8 +1,8 @@
 //! The operator interfaces of the `gamekeeper` binary: metrics and commands, under ZooKeeper's
 //! names.
 
+use crate::binary::{BINARY, Server, Site, gamekeeper, temp_dir};
 use crate::free_addr::free_addr;
-use crate::program::{BINARY, Server, Site, gamekeeper, temp_dir};
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode, Id, perms};
 use gamekeeper_tokio::TokioRuntime;

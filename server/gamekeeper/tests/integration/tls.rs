@@ -1,8 +1,8 @@
 //! Ensembles whose servers connect with TLS.
 
+use crate::binary::{Site, temp_dir};
 use crate::deployment::{RECONFIG, hosts, lines, start_all};
 use crate::free_addr::free_addr;
-use crate::program::{Site, temp_dir};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::fs;
 use tempfile::TempDir;
@@ -57,20 +57,18 @@ fn tls_mismatch_is_logged_by_both_servers() {
 
 #[test]
 fn a_server_that_no_other_file_names_joins_with_a_certificate_for_its_host() {
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    authority
-        .distinguished_name
-        .push(DnType::CommonName, "authority");
+    let mut ca = CertificateParams::default();
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    ca.distinguished_name.push(DnType::CommonName, "ca");
     let key = || KeyPair::generate().expect("makes a key");
-    let authority = CertifiedIssuer::self_signed(authority, key()).expect("signs");
+    let ca = CertifiedIssuer::self_signed(ca, key()).expect("signs");
     let all = hosts::<4>();
     for host in &all {
         let (key, names) = (key(), CertificateParams::new(["127.0.0.1".to_string()]));
-        let signed = names.expect("is an address").signed_by(&key, &authority);
+        let signed = names.expect("is an address").signed_by(&key, &ca);
         let (own, trusted) = (host.path("own.pem"), host.path("trusted.pem"));
         fs::write(&own, key.serialize_pem() + &signed.expect("signs").pem()).expect("writes");
-        fs::write(&trusted, authority.pem()).expect("writes");
+        fs::write(&trusted, ca.pem()).expect("writes");
         let settings = format!(
             "{RECONFIG}\nsslQuorum=true\nssl.quorum.keyStore.location={}\nssl.quorum.trustStore.location={}",
             own.display(),

@@ -63,9 +63,9 @@ enum DiskPart {
 
 fn part_of(fault: &Fault) -> DiskPart {
     match fault {
-        Fault::RotLog { .. } | Fault::Misdirect { .. } => DiskPart::Log,
-        Fault::RotSnapshot { .. } => DiskPart::Snapshots,
-        Fault::RotEpoch { .. } => DiskPart::Epochs,
+        Fault::CorruptLog { .. } | Fault::Misdirect { .. } => DiskPart::Log,
+        Fault::CorruptSnapshot { .. } => DiskPart::Snapshots,
+        Fault::CorruptEpoch { .. } => DiskPart::Epochs,
         Fault::ReplaceDisk { .. } | Fault::Rollback { .. } => DiskPart::Everything,
         other => unreachable!("{} does not corrupt a disk", other.kind()),
     }
@@ -91,7 +91,7 @@ impl CorruptionBudget {
         fault: &Fault,
         is_spared: bool,
     ) -> Result<(), SkipReason> {
-        if !fault.damages_disk() || self.negative {
+        if !fault.corrupts_disk() || self.negative {
             return Ok(());
         }
         if fault.is_outside_fault_model() {
@@ -153,21 +153,21 @@ mod tests {
     use super::*;
     use crate::plan::Target;
 
-    const ROT: Fault = Fault::RotLog {
+    const CORRUPT_LOG: Fault = Fault::CorruptLog {
         target: Target::Leader,
     };
 
     #[test]
     fn one_of_three_voters_and_every_observer_may_be_corrupted() {
         let mut budget = CorruptionBudget::new(3, 1, false);
-        assert_eq!(budget.may_corrupt(1, &ROT, true), Ok(()));
-        budget.record_corruption(1, &ROT);
+        assert_eq!(budget.may_corrupt(1, &CORRUPT_LOG, true), Ok(()));
+        budget.record_corruption(1, &CORRUPT_LOG);
         assert_eq!(
-            budget.may_corrupt(2, &ROT, true),
+            budget.may_corrupt(2, &CORRUPT_LOG, true),
             Err(SkipReason::TooManyCorrupt)
         );
         assert_eq!(
-            budget.may_corrupt(1, &ROT, true),
+            budget.may_corrupt(1, &CORRUPT_LOG, true),
             Err(SkipReason::AlreadyCorrupt)
         );
         let misdirect = Fault::Misdirect {
@@ -177,14 +177,14 @@ mod tests {
             budget.may_corrupt(1, &misdirect, true),
             Err(SkipReason::AlreadyCorrupt)
         );
-        assert_eq!(budget.may_corrupt(4, &ROT, true), Ok(()));
+        assert_eq!(budget.may_corrupt(4, &CORRUPT_LOG, true), Ok(()));
         assert_eq!(budget.spare_voters(), 0);
     }
 
     #[test]
     fn corruption_ends_after_recovery_service_and_a_clean_disk() {
         let mut budget = CorruptionBudget::new(3, 1, false);
-        budget.record_corruption(1, &ROT);
+        budget.record_corruption(1, &CORRUPT_LOG);
         budget.record_serving(1, true);
         assert!(budget.is_corrupt(1), "the server has not recovered yet");
         budget.record_recovery(1);

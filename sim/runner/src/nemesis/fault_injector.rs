@@ -15,7 +15,7 @@ pub enum Endpoint {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Condition {
     /// A one-way partition from the first endpoint to the second. Neither is notified.
-    Cut(Endpoint, Endpoint),
+    Partitioned(Endpoint, Endpoint),
     /// All traffic between two servers is held, and delivered when the fault ends.
     Clogged(u16, u16),
     /// The server refuses new connections.
@@ -58,11 +58,11 @@ impl Adjustment {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Corruption {
     /// Corrupts a log record that a later record proves to have been durable (D10).
-    RotLog,
+    Log,
     /// Corrupts a snapshot that is not the only one (D11).
-    RotSnapshot,
+    Snapshot,
     /// Corrupts one epoch copy (D12).
-    RotEpoch,
+    Epoch,
     /// A log record is replaced by old data and overwrites another (D13).
     Misdirect,
     /// Saves a disk image for a later [`Corruption::Rollback`], without changing the disk.
@@ -75,7 +75,7 @@ pub enum Corruption {
 
 pub trait FaultInjector {
     /// Logs a description of a fault that has just hit a server.
-    fn tell(&mut self, _server: u16, _what: &str) {}
+    fn log_fault(&mut self, _server: u16, _what: &str) {}
     /// Begins or ends a condition.
     fn set(&mut self, condition: Condition, on: bool);
     fn adjust(&mut self, adjustment: Adjustment, to: i64);
@@ -84,7 +84,7 @@ pub trait FaultInjector {
     /// Drops the connections from `end` to `other`, which is not notified.
     fn half_open(&mut self, end: Endpoint, other: Endpoint);
     /// Kills a server's process. A power loss may also drop unsynced writes.
-    fn kill(&mut self, server: u16, death: Death, draw: u64);
+    fn kill(&mut self, server: u16, death: Death, random: u64);
     /// Sends a server a termination signal. Returns false if the system has no such signal. The
     /// exit is reported like a halt.
     fn terminate(&mut self, _server: u16) -> bool {
@@ -94,9 +94,9 @@ pub trait FaultInjector {
     /// Makes the next sync of a server's log fail (D5).
     fn fail_next_sync(&mut self, server: u16);
     /// Makes the next write to a server's log fail, possibly after a partial write (D6).
-    fn fail_next_write(&mut self, server: u16, draw: u64);
+    fn fail_next_write(&mut self, server: u16, random: u64);
     /// Corrupts durable bytes. Returns false if there was nothing to corrupt.
-    fn corrupt(&mut self, server: u16, corruption: Corruption, draw: u64) -> bool;
+    fn corrupt(&mut self, server: u16, corruption: Corruption, random: u64) -> bool;
     /// True if the other voters do not need this server's data, given the servers that are already
     /// corrupt.
     fn is_spared(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool;

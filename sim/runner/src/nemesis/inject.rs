@@ -27,7 +27,7 @@ impl Nemesis {
             Ok(()) => {
                 self.counts.inject(fault.kind());
                 if let Some((server, what)) = words {
-                    injector.tell(server, &what);
+                    injector.log_fault(server, &what);
                 }
             }
             Err(reason) => self.skip(fault.kind(), reason),
@@ -41,40 +41,40 @@ impl Nemesis {
         injector: &mut dyn FaultInjector,
     ) -> Result<(), Skipped> {
         let end_ns = now_ns + planned.for_ms * NS_PER_MS;
-        let draw = self.draw(planned.at_ms, planned.fault.kind());
+        let random = self.sample(planned.at_ms, planned.fault.kind());
         let fault = &planned.fault;
         match fault {
             Fault::PartitionHalves { .. }
             | Fault::PartitionRing {}
             | Fault::PartitionBridge { .. }
             | Fault::Isolate { .. }
-            | Fault::CutLink { .. }
-            | Fault::CutClients { .. } => {
-                let cuts = self.cuts(fault);
-                if cuts.is_empty() {
+            | Fault::PartitionLink { .. }
+            | Fault::PartitionClients { .. } => {
+                let blocked = self.blocked_links(fault);
+                if blocked.is_empty() {
                     return Err(ALONE);
                 }
-                self.begin_until(end_ns, &cuts, injector);
+                self.begin_until(end_ns, &blocked, injector);
             }
             Fault::Depose { target, keeps } => {
                 let server = self.running_server(*target)?;
                 let (kept, rest) = self.split(server, *keeps);
                 let pairs = || rest.iter().flat_map(|a| kept.iter().map(move |b| (*a, *b)));
-                let mut cuts = Vec::new();
+                let mut blocked = Vec::new();
                 for (a, b) in pairs() {
-                    cut(
-                        &mut cuts,
+                    block_link(
+                        &mut blocked,
                         Endpoint::Server(a),
                         Endpoint::Server(b),
                         Direction::Both,
                     );
                 }
-                if cuts.is_empty() {
+                if blocked.is_empty() {
                     return Err(ALONE);
                 }
                 // Partition before dropping the connections, so that the other side does not detect
                 // the loss.
-                self.begin_until(end_ns, &cuts, injector);
+                self.begin_until(end_ns, &blocked, injector);
                 for (a, b) in pairs() {
                     injector.half_open(Endpoint::Server(a), Endpoint::Server(b));
                 }
@@ -109,7 +109,7 @@ impl Nemesis {
             }
             Fault::Kill { target, death } => {
                 let server = self.running_server(*target)?;
-                self.kill(server, *death, draw, end_ns, injector);
+                self.kill(server, *death, random, end_ns, injector);
             }
             Fault::Terminate { target } => {
                 let server = self.running_server(*target)?;
@@ -123,8 +123,8 @@ impl Nemesis {
             }
             Fault::KillAll { death } => {
                 for server in self.up() {
-                    let draw = draw ^ u64::from(server);
-                    self.kill(server, *death, draw, end_ns, injector);
+                    let random = random ^ u64::from(server);
+                    self.kill(server, *death, random, end_ns, injector);
                 }
             }
             Fault::CrashLoop {
@@ -167,7 +167,7 @@ impl Nemesis {
             }
             Fault::FsyncError { target } => injector.fail_next_sync(self.running_server(*target)?),
             Fault::WriteError { target } => {
-                injector.fail_next_write(self.running_server(*target)?, draw);
+                injector.fail_next_write(self.running_server(*target)?, random);
             }
             Fault::DiskFull { target } => {
                 let server = self.resolve(*target);
@@ -181,14 +181,14 @@ impl Nemesis {
                 let server = self.resolve(*target);
                 self.begin_until(end_ns, &[Condition::DiskStuck(server)], injector);
             }
-            Fault::RotLog { target } => {
-                self.corrupt(planned, *target, Corruption::RotLog, end_ns, injector)?;
+            Fault::CorruptLog { target } => {
+                self.corrupt(planned, *target, Corruption::Log, end_ns, injector)?;
             }
-            Fault::RotSnapshot { target } => {
-                self.corrupt(planned, *target, Corruption::RotSnapshot, end_ns, injector)?;
+            Fault::CorruptSnapshot { target } => {
+                self.corrupt(planned, *target, Corruption::Snapshot, end_ns, injector)?;
             }
-            Fault::RotEpoch { target } => {
-                self.corrupt(planned, *target, Corruption::RotEpoch, end_ns, injector)?;
+            Fault::CorruptEpoch { target } => {
+                self.corrupt(planned, *target, Corruption::Epoch, end_ns, injector)?;
             }
             Fault::Misdirect { target } => {
                 self.corrupt(planned, *target, Corruption::Misdirect, end_ns, injector)?;
@@ -196,7 +196,7 @@ impl Nemesis {
             Fault::Rollback { target } => {
                 let server = self.resolve(*target);
                 self.may_corrupt(server, fault, injector)?;
-                if !injector.corrupt(server, Corruption::Remember, draw) {
+                if !injector.corrupt(server, Corruption::Remember, random) {
                     return Err("nothing to corrupt");
                 }
                 self.corruption_budget.record_corruption(server, fault);
@@ -240,11 +240,13 @@ impl Nemesis {
             Fault::Isolate { target, way } => {
                 (self.resolve(*target), apart("all other servers", way))
             }
-            Fault::CutLink { a, b, way } => {
+            Fault::PartitionLink { a, b, way } => {
                 let (a, b) = self.pair(*a, *b).ok()?;
                 (a, apart(&format!("server {b}"), way))
             }
-            Fault::CutClients { target, way } => (self.resolve(*target), apart("all clients", way)),
+            Fault::PartitionClients { target, way } => {
+                (self.resolve(*target), apart("all clients", way))
+            }
             Fault::Depose { target, .. } => {
                 let what =
                     "partitioned from a majority, which detects it, and initially from all clients";
@@ -311,12 +313,12 @@ impl Nemesis {
         &mut self,
         server: u16,
         death: Death,
-        draw: u64,
+        random: u64,
         end_ns: u64,
         injector: &mut dyn FaultInjector,
     ) {
         self.mark_down(server, injector);
-        injector.kill(server, death, draw);
+        injector.kill(server, death, random);
         self.schedule_action(end_ns, Action::Start(server));
     }
 
@@ -334,14 +336,14 @@ impl Nemesis {
         let fault = &planned.fault;
         let server = self.resolve(target);
         self.may_corrupt(server, fault, injector)?;
-        let draw = self.draw(planned.at_ms, fault.kind());
+        let random = self.sample(planned.at_ms, fault.kind());
         let dies = planned.for_ms > 0
             || corruption == Corruption::Replace
             || fault.is_outside_fault_model();
         if dies && !self.server_mut(server).down {
-            self.kill(server, Death::Crash, draw, end_ns, injector);
+            self.kill(server, Death::Crash, random, end_ns, injector);
         }
-        if !injector.corrupt(server, corruption, draw) {
+        if !injector.corrupt(server, corruption, random) {
             return Err("nothing to corrupt");
         }
         self.corruption_budget.record_corruption(server, fault);
@@ -387,15 +389,15 @@ impl Nemesis {
     /// return, the old leader still considers itself the leader, and no outstanding write delays
     /// their reads.
     fn disconnect_clients(&mut self, now_ns: u64, from: &[u16], injector: &mut dyn FaultInjector) {
-        let mut cuts = Vec::new();
+        let mut blocked = Vec::new();
         for server in from.iter().map(|server| Endpoint::Server(*server)) {
             for client in (0..self.clients).map(Endpoint::Client) {
-                cut(&mut cuts, server, client, Direction::Both);
+                block_link(&mut blocked, server, client, Direction::Both);
                 injector.half_open(client, server);
             }
         }
-        if !cuts.is_empty() {
-            self.begin_until(now_ns + self.leader_timeout_ns / 2, &cuts, injector);
+        if !blocked.is_empty() {
+            self.begin_until(now_ns + self.leader_timeout_ns / 2, &blocked, injector);
         }
     }
 
@@ -418,7 +420,7 @@ impl Nemesis {
     }
 
     /// The links that a partition blocks.
-    fn cuts(&self, fault: &Fault) -> Vec<Condition> {
+    fn blocked_links(&self, fault: &Fault) -> Vec<Condition> {
         let all = self.all();
         let place = |server: &u16| usize::from(server - 1);
         match fault {
@@ -430,18 +432,18 @@ impl Nemesis {
                 };
                 let clients = (0..self.clients).map(Endpoint::Client);
                 let nodes: Vec<Endpoint> = self.nodes().chain(clients).collect();
-                let mut cuts = Vec::new();
+                let mut blocked = Vec::new();
                 for a in nodes.iter().filter(|n| inside(**n)) {
                     for b in nodes.iter().filter(|n| !inside(**n)) {
                         if matches!((a, b), (Endpoint::Client(_), Endpoint::Client(_))) {
                             continue;
                         }
-                        cut(&mut cuts, *a, *b, *way);
+                        block_link(&mut blocked, *a, *b, *way);
                     }
                 }
-                cuts
+                blocked
             }
-            Fault::PartitionRing {} => self.cut_servers_unless(|a, b| {
+            Fault::PartitionRing {} => self.partition_servers_unless(|a, b| {
                 let apart = place(&a).abs_diff(place(&b));
                 apart == 1 || apart == all.len() - 1
             }),
@@ -449,47 +451,47 @@ impl Nemesis {
                 let centre = self.resolve(*centre);
                 let others: Vec<u16> = all.into_iter().filter(|s| *s != centre).collect();
                 let half = others.len() / 2;
-                self.cut_servers_unless(|a, b| {
+                self.partition_servers_unless(|a, b| {
                     let side = |s| others.iter().position(|o| *o == s).map(|at| at < half);
                     a == centre || b == centre || side(a) == side(b)
                 })
             }
             Fault::Isolate { target, way } => {
                 let lonely = Endpoint::Server(self.resolve(*target));
-                let mut cuts = Vec::new();
+                let mut blocked = Vec::new();
                 for other in self.nodes().filter(|n| *n != lonely) {
-                    cut(&mut cuts, lonely, other, *way);
+                    block_link(&mut blocked, lonely, other, *way);
                 }
-                cuts
+                blocked
             }
-            Fault::CutLink { a, b, way } => match self.pair(*a, *b) {
+            Fault::PartitionLink { a, b, way } => match self.pair(*a, *b) {
                 Ok((a, b)) => {
-                    let mut cuts = Vec::new();
-                    cut(&mut cuts, Endpoint::Server(a), Endpoint::Server(b), *way);
-                    cuts
+                    let mut blocked = Vec::new();
+                    block_link(&mut blocked, Endpoint::Server(a), Endpoint::Server(b), *way);
+                    blocked
                 }
                 Err(_) => Vec::new(),
             },
-            Fault::CutClients { target, way } => {
+            Fault::PartitionClients { target, way } => {
                 let server = Endpoint::Server(self.resolve(*target));
-                let mut cuts = Vec::new();
+                let mut blocked = Vec::new();
                 for client in 0..self.clients {
-                    cut(&mut cuts, server, Endpoint::Client(client), *way);
+                    block_link(&mut blocked, server, Endpoint::Client(client), *way);
                 }
-                cuts
+                blocked
             }
             other => unreachable!("{} is not a partition", other.kind()),
         }
     }
 
-    fn cut_servers_unless(&self, joined: impl Fn(u16, u16) -> bool) -> Vec<Condition> {
+    fn partition_servers_unless(&self, joined: impl Fn(u16, u16) -> bool) -> Vec<Condition> {
         let all = self.all();
-        let mut cuts = Vec::new();
+        let mut blocked = Vec::new();
         for (index, a) in all.iter().enumerate() {
             for b in &all[index + 1..] {
                 if !joined(*a, *b) {
-                    cut(
-                        &mut cuts,
+                    block_link(
+                        &mut blocked,
                         Endpoint::Server(*a),
                         Endpoint::Server(*b),
                         Direction::Both,
@@ -497,7 +499,7 @@ impl Nemesis {
                 }
             }
         }
-        cuts
+        blocked
     }
 
     fn nodes(&self) -> impl Iterator<Item = Endpoint> {
@@ -505,11 +507,11 @@ impl Nemesis {
     }
 }
 
-fn cut(cuts: &mut Vec<Condition>, a: Endpoint, b: Endpoint, way: Direction) {
+fn block_link(blocked: &mut Vec<Condition>, a: Endpoint, b: Endpoint, way: Direction) {
     if matches!(way, Direction::Both | Direction::Out) {
-        cuts.push(Condition::Cut(a, b));
+        blocked.push(Condition::Partitioned(a, b));
     }
     if matches!(way, Direction::Both | Direction::In) {
-        cuts.push(Condition::Cut(b, a));
+        blocked.push(Condition::Partitioned(b, a));
     }
 }

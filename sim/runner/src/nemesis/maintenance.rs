@@ -44,7 +44,7 @@ impl Nemesis {
     /// servers. Corrupt data does not count.
     pub fn is_reachable(&self, server: u16) -> bool {
         let affects = |condition: &Condition| match *condition {
-            Condition::Cut(Endpoint::Server(a), Endpoint::Server(b))
+            Condition::Partitioned(Endpoint::Server(a), Endpoint::Server(b))
             | Condition::Clogged(a, b)
             | Condition::Corrupting(a, b) => a == server || b == server,
             Condition::Refusing(id)
@@ -52,7 +52,7 @@ impl Nemesis {
             | Condition::DiskFull(id)
             | Condition::DiskStuck(id) => id == server,
             Condition::NameOutage(_) => true,
-            Condition::Cut(..) | Condition::Armed(..) => false,
+            Condition::Partitioned(..) | Condition::Armed(..) => false,
         };
         let mut adjusted = self.adjustments.iter();
         !self.tracked[&server].down

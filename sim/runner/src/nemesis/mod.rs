@@ -50,8 +50,8 @@ pub struct Health {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LinkFault {
-    CutTo,
-    CutFrom,
+    PartitionedTo,
+    PartitionedFrom,
     Clogged,
     CorruptTo,
     CorruptFrom,
@@ -244,11 +244,11 @@ impl Nemesis {
             all.entry(a).and_modify(|d| _ = d.links.insert((b, to)));
             all.entry(b).and_modify(|d| _ = d.links.insert((a, from)));
         };
-        let (mut slowed, mut cut_off) = (BTreeSet::new(), BTreeSet::new());
+        let (mut slowed, mut partitioned) = (BTreeSet::new(), BTreeSet::new());
         for condition in self.conditions.keys() {
             match *condition {
-                Condition::Cut(Endpoint::Server(a), Endpoint::Server(b)) => {
-                    link(a, b, LinkFault::CutTo, LinkFault::CutFrom);
+                Condition::Partitioned(Endpoint::Server(a), Endpoint::Server(b)) => {
+                    link(a, b, LinkFault::PartitionedTo, LinkFault::PartitionedFrom);
                 }
                 Condition::Clogged(a, b) => link(a, b, LinkFault::Clogged, LinkFault::Clogged),
                 Condition::Corrupting(a, b) => {
@@ -258,9 +258,11 @@ impl Nemesis {
                 | Condition::Paused(server)
                 | Condition::DiskFull(server)
                 | Condition::DiskStuck(server) => _ = slowed.insert(server),
-                Condition::Cut(Endpoint::Server(server), _)
-                | Condition::Cut(_, Endpoint::Server(server)) => _ = cut_off.insert(server),
-                Condition::Cut(..) | Condition::NameOutage(_) | Condition::Armed(..) => {}
+                Condition::Partitioned(Endpoint::Server(server), _)
+                | Condition::Partitioned(_, Endpoint::Server(server)) => {
+                    _ = partitioned.insert(server)
+                }
+                Condition::Partitioned(..) | Condition::NameOutage(_) | Condition::Armed(..) => {}
             }
         }
         for (adjustment, amounts) in &self.adjustments {
@@ -271,7 +273,7 @@ impl Nemesis {
         for server in slowed {
             all.entry(server).and_modify(|d| d.works = false);
         }
-        for server in cut_off {
+        for server in partitioned {
             all.entry(server).and_modify(|d| d.reaches_clients = false);
         }
         all
@@ -324,9 +326,9 @@ impl Nemesis {
             return;
         }
         self.counts.inject("kill-at");
-        let draw = self.draw(now_ns / NS_PER_MS, "kill-at");
+        let random = self.sample(now_ns / NS_PER_MS, "kill-at");
         self.mark_down(server, injector);
-        injector.kill(server, armed.death, draw);
+        injector.kill(server, armed.death, random);
         let start_ns = now_ns + self.restart_ns;
         self.schedule_action(start_ns, Action::Start(server));
         if armed.times > 1 {
@@ -372,7 +374,7 @@ impl Nemesis {
                 self.skip("kill-at", NOT_REACHED);
             }
             let death = if power_fails {
-                Death::PowerCut
+                Death::PowerLoss
             } else {
                 Death::Crash
             };
@@ -430,9 +432,9 @@ impl Nemesis {
                 down_ns,
             } => {
                 if !self.server_mut(server).down {
-                    let draw = self.draw(now_ns / NS_PER_MS, "crash-loop");
+                    let random = self.sample(now_ns / NS_PER_MS, "crash-loop");
                     self.mark_down(server, injector);
-                    injector.kill(server, death, draw);
+                    injector.kill(server, death, random);
                     self.schedule_action(now_ns + down_ns, Action::Start(server));
                 }
                 if left > 0 {
@@ -448,9 +450,9 @@ impl Nemesis {
             }
             Action::Rollback(server) => {
                 if !self.server_mut(server).down {
-                    let draw = self.draw(now_ns / NS_PER_MS, "rollback");
+                    let random = self.sample(now_ns / NS_PER_MS, "rollback");
                     self.mark_down(server, injector);
-                    injector.kill(server, Death::PowerCut, draw);
+                    injector.kill(server, Death::PowerLoss, random);
                     self.schedule_action(now_ns + self.restart_ns, Action::Start(server));
                 }
                 injector.corrupt(server, Corruption::Rollback, 0);
@@ -558,7 +560,7 @@ impl Nemesis {
 
     /// Returns a random number for a fault, as a function of the seed, time and kind. The label
     /// must not change, or every seed produces a different run.
-    fn draw(&self, at_ms: u64, kind: &str) -> u64 {
+    fn sample(&self, at_ms: u64, kind: &str) -> u64 {
         gamekeeper_world::random::fork(self.seed, &format!("strike {kind} {at_ms}")).word()
     }
 

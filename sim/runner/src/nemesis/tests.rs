@@ -32,7 +32,7 @@ impl FaultInjector for RecordingInjector {
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
         self.lines.push(format!("half-open {end:?} {other:?}"));
     }
-    fn kill(&mut self, server: u16, _death: Death, _draw: u64) {
+    fn kill(&mut self, server: u16, _death: Death, _random: u64) {
         assert!(self.down.insert(server), "{server} was down already");
         self.lines.push(format!("kill {server}"));
     }
@@ -43,10 +43,10 @@ impl FaultInjector for RecordingInjector {
     fn fail_next_sync(&mut self, server: u16) {
         self.lines.push(format!("fail sync {server}"));
     }
-    fn fail_next_write(&mut self, server: u16, _draw: u64) {
+    fn fail_next_write(&mut self, server: u16, _random: u64) {
         self.lines.push(format!("fail write {server}"));
     }
-    fn corrupt(&mut self, server: u16, corruption: Corruption, _draw: u64) -> bool {
+    fn corrupt(&mut self, server: u16, corruption: Corruption, _random: u64) -> bool {
         self.corrupted.insert(server);
         self.lines.push(format!("{corruption:?} {server}"));
         true
@@ -165,7 +165,7 @@ fn deposed_leader_keeps_some_servers_and_the_others_lose_their_connections() {
 fn leader_is_resolved_when_the_fault_is_injected() {
     let kill = Fault::Kill {
         target: Target::Leader,
-        death: Death::PowerCut,
+        death: Death::PowerLoss,
     };
     let mut n = nemesis(vec![planned(10, 5, kill.clone()), planned(30, 5, kill)]);
     let mut injector = RecordingInjector::default();
@@ -196,16 +196,21 @@ fn skipped_fault_is_counted_with_its_reason() {
 
 #[test]
 fn second_of_three_voters_is_not_corrupted_until_the_first_is_repaired() {
-    let rot = |at_ms, id| {
+    let corrupt = |at_ms, id| {
         planned(
             at_ms,
             5,
-            Fault::RotLog {
+            Fault::CorruptLog {
                 target: Target::Server(id),
             },
         )
     };
-    let mut n = nemesis(vec![rot(0, 1), rot(10, 2), rot(30, 2), rot(50, 2)]);
+    let mut n = nemesis(vec![
+        corrupt(0, 1),
+        corrupt(10, 2),
+        corrupt(30, 2),
+        corrupt(50, 2),
+    ]);
     let mut injector = RecordingInjector::default();
     n.step(20 * MS, &mut injector);
     let rejected = "rot-log (no more voters may be corrupted)";
@@ -235,7 +240,7 @@ fn armed_crash_point_kills_once() {
     let at = Fault::KillAt {
         target: Target::Server(1),
         point: CrashPoint::AfterLogWrite,
-        death: Death::PowerCut,
+        death: Death::PowerLoss,
         times: 1,
     };
     let mut n = nemesis(vec![planned(0, 100, at.clone()), planned(200, 100, at)]);

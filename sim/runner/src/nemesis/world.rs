@@ -36,7 +36,7 @@ pub trait ServerFaults {
         _server: u16,
         _disk: &DiskControl,
         _corruption: Corruption,
-        _draw: u64,
+        _random: u64,
     ) -> bool {
         false
     }
@@ -135,15 +135,17 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
 }
 
 impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
-    fn tell(&mut self, server: u16, what: &str) {
+    fn log_fault(&mut self, server: u16, what: &str) {
         (self.world).log_line(self.host(server), format_args!("fault: {what}"));
     }
 
     fn set(&mut self, condition: Condition, on: bool) {
         let world = &self.world;
         match (condition, on) {
-            (Condition::Cut(from, to), true) => world.cut(self.node(from), self.node(to)),
-            (Condition::Cut(from, to), false) => world.heal(self.node(from), self.node(to)),
+            (Condition::Partitioned(from, to), true) => {
+                world.partition(self.node(from), self.node(to))
+            }
+            (Condition::Partitioned(from, to), false) => world.heal(self.node(from), self.node(to)),
             (Condition::Clogged(a, b), on) => {
                 for (from, to) in [(a, b), (b, a)] {
                     if on {
@@ -201,12 +203,12 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             .forget_connections(self.node(end), self.node(other));
     }
 
-    fn kill(&mut self, server: u16, death: Death, draw: u64) {
+    fn kill(&mut self, server: u16, death: Death, random: u64) {
         let host = self.host(server);
         match death {
-            Death::Crash if draw.is_multiple_of(2) => self.world.crash(host),
+            Death::Crash if random.is_multiple_of(2) => self.world.crash(host),
             Death::Crash => self.world.crash_closing(host),
-            Death::PowerCut => self.world.power_cut(host),
+            Death::PowerLoss => self.world.lose_power(host),
         }
         self.server_faults.killed(server);
     }
@@ -223,8 +225,8 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
         self.disk(server).arm(DiskFault::SyncError, F::LOG_PREFIX);
     }
 
-    fn fail_next_write(&mut self, server: u16, draw: u64) {
-        let fault = if draw.is_multiple_of(2) {
+    fn fail_next_write(&mut self, server: u16, random: u64) {
+        let fault = if random.is_multiple_of(2) {
             DiskFault::WriteError
         } else {
             DiskFault::ShortWrite
@@ -232,7 +234,7 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
         self.disk(server).arm(fault, F::LOG_PREFIX);
     }
 
-    fn corrupt(&mut self, server: u16, corruption: Corruption, draw: u64) -> bool {
+    fn corrupt(&mut self, server: u16, corruption: Corruption, random: u64) -> bool {
         let disk = self.disk(server);
         let done = match corruption {
             Corruption::Remember => {
@@ -250,10 +252,10 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
                 disk.wipe();
                 true
             }
-            Corruption::RotLog
-            | Corruption::RotSnapshot
-            | Corruption::RotEpoch
-            | Corruption::Misdirect => self.server_faults.corrupt(server, &disk, corruption, draw),
+            Corruption::Log | Corruption::Snapshot | Corruption::Epoch | Corruption::Misdirect => {
+                self.server_faults
+                    .corrupt(server, &disk, corruption, random)
+            }
         };
         if done {
             self.server_faults.corrupted(server, corruption);

@@ -18,8 +18,8 @@ const KINDS: [(FaultKind, u64); 30] = [
     (FaultKind::Bridge, 3),
     (FaultKind::Isolate, 8),
     (FaultKind::Depose, 6),
-    (FaultKind::CutLink, 5),
-    (FaultKind::CutClients, 4),
+    (FaultKind::PartitionLink, 5),
+    (FaultKind::PartitionClients, 4),
     (FaultKind::LatencySpike, 4),
     (FaultKind::Clog, 4),
     (FaultKind::Break, 6),
@@ -36,9 +36,9 @@ const KINDS: [(FaultKind, u64); 30] = [
     (FaultKind::DiskFull, 4),
     (FaultKind::SlowDisk, 4),
     (FaultKind::StuckDisk, 3),
-    (FaultKind::RotLog, 4),
-    (FaultKind::RotSnapshot, 3),
-    (FaultKind::RotEpoch, 3),
+    (FaultKind::CorruptLog, 4),
+    (FaultKind::CorruptSnapshot, 3),
+    (FaultKind::CorruptEpoch, 3),
     (FaultKind::Misdirect, 2),
     (FaultKind::ReplaceDisk, 4),
     (FaultKind::WallJump, 2),
@@ -75,8 +75,8 @@ enum FaultKind {
     Bridge,
     Isolate,
     Depose,
-    CutLink,
-    CutClients,
+    PartitionLink,
+    PartitionClients,
     LatencySpike,
     Clog,
     Break,
@@ -93,9 +93,9 @@ enum FaultKind {
     DiskFull,
     SlowDisk,
     StuckDisk,
-    RotLog,
-    RotSnapshot,
-    RotEpoch,
+    CorruptLog,
+    CorruptSnapshot,
+    CorruptEpoch,
     Misdirect,
     ReplaceDisk,
     WallJump,
@@ -149,9 +149,9 @@ pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFaul
             plan.push(planned);
         }
     }
-    plan.retain(|planned| (subject.is_drawn)(&planned.fault));
+    plan.retain(|planned| (subject.may_generate)(&planned.fault));
     if subject.loses_power_often && fork(scenario.seed, "last").chance(500) {
-        let death = Death::PowerCut;
+        let death = Death::PowerLoss;
         plan.push(PlannedFault {
             at_ms: chaos_ms.saturating_sub(1),
             for_ms: 1,
@@ -195,7 +195,7 @@ fn coincidence<S>(
         return Vec::new();
     }
     let at_ms = rng.below(chaos_ms - all_ms);
-    let power_cut = Death::PowerCut;
+    let power_loss = Death::PowerLoss;
     let soon_ms = rng.log_range(10, 1_000);
     let point = rng.pick(subject.crash_points);
     let target = rng.pick(&[Target::Leader, Target::Follower(1)]);
@@ -213,11 +213,11 @@ fn coincidence<S>(
             Fault::KillAt {
                 target,
                 point,
-                death: power_cut,
+                death: power_loss,
                 times: 1,
             },
         ),
-        planned(timeout_ms + soon_ms, 500, kill(Target::Leader, power_cut)),
+        planned(timeout_ms + soon_ms, 500, kill(Target::Leader, power_loss)),
     ]
 }
 
@@ -236,8 +236,8 @@ impl Sequence {
                 | FaultKind::Bridge
                 | FaultKind::Isolate
                 | FaultKind::Depose
-                | FaultKind::CutLink
-                | FaultKind::CutClients
+                | FaultKind::PartitionLink
+                | FaultKind::PartitionClients
                 | FaultKind::LatencySpike
                 | FaultKind::Clog
                 | FaultKind::Break
@@ -280,13 +280,13 @@ impl PlanGenerator {
             FaultKind::WriteError,
             FaultKind::DiskFull,
             FaultKind::SlowDisk,
-            FaultKind::RotLog,
+            FaultKind::CorruptLog,
         ]);
         let partition = swarm.pick(&[
             FaultKind::Halves,
             FaultKind::Isolate,
             FaultKind::Bridge,
-            FaultKind::CutLink,
+            FaultKind::PartitionLink,
         ]);
         let mut basic_faults = Vec::new();
         for kind in [None, Some(FaultKind::Kill), Some(partition), Some(disk)] {
@@ -337,7 +337,7 @@ impl PlanGenerator {
         let for_ms = match &fault {
             // Slightly shorter or slightly longer than the failure detection timeout.
             Fault::Pause { .. } if self.rng.chance(500) => {
-                self.subject.silence_ms * self.rng.range(70, 120) / 100
+                self.subject.election_timeout_ms * self.rng.range(70, 120) / 100
             }
             Fault::BreakConnections { .. }
             | Fault::HalfOpen { .. }
@@ -347,9 +347,9 @@ impl PlanGenerator {
             | Fault::WallJump { .. } => 0,
             // Without a duration the corruption stays latent until it is read. With one, the server
             // is killed and reads it during recovery.
-            Fault::RotLog { .. }
-            | Fault::RotSnapshot { .. }
-            | Fault::RotEpoch { .. }
+            Fault::CorruptLog { .. }
+            | Fault::CorruptSnapshot { .. }
+            | Fault::CorruptEpoch { .. }
             | Fault::Misdirect { .. } => {
                 if self.rng.chance(700) {
                     usual
@@ -364,8 +364,8 @@ impl PlanGenerator {
             | Fault::PartitionBridge { .. }
             | Fault::Isolate { .. }
             | Fault::Depose { .. }
-            | Fault::CutLink { .. }
-            | Fault::CutClients { .. }
+            | Fault::PartitionLink { .. }
+            | Fault::PartitionClients { .. }
             | Fault::LatencySpike { .. }
             | Fault::Clog { .. }
             | Fault::RefuseConnects { .. }
@@ -406,12 +406,12 @@ impl PlanGenerator {
                 target: Target::Leader,
                 keeps: self.rng.below(3) as u16,
             },
-            FaultKind::CutLink => Fault::CutLink {
+            FaultKind::PartitionLink => Fault::PartitionLink {
                 a: target,
                 b: self.other(target),
                 way: self.direction(),
             },
-            FaultKind::CutClients => Fault::CutClients {
+            FaultKind::PartitionClients => Fault::PartitionClients {
                 target,
                 way: self.direction(),
             },
@@ -450,7 +450,7 @@ impl PlanGenerator {
                 let point = self.rng.pick(self.subject.crash_points);
                 let death = match (point, self.death()) {
                     // Only a power loss drops unsynced data.
-                    (CrashPoint::AfterUnsyncedMessage, _) => Death::PowerCut,
+                    (CrashPoint::AfterUnsyncedMessage, _) => Death::PowerLoss,
                     (_, death) => death,
                 };
                 let times = if self.subject.loses_power_often {
@@ -474,9 +474,9 @@ impl PlanGenerator {
                 extra_us: self.rng.log_range(2_000, 300_000),
             },
             FaultKind::StuckDisk => Fault::StuckDisk { target },
-            FaultKind::RotLog => Fault::RotLog { target },
-            FaultKind::RotSnapshot => Fault::RotSnapshot { target },
-            FaultKind::RotEpoch => Fault::RotEpoch { target },
+            FaultKind::CorruptLog => Fault::CorruptLog { target },
+            FaultKind::CorruptSnapshot => Fault::CorruptSnapshot { target },
+            FaultKind::CorruptEpoch => Fault::CorruptEpoch { target },
             FaultKind::Misdirect => Fault::Misdirect { target },
             FaultKind::ReplaceDisk => Fault::ReplaceDisk { target },
             FaultKind::WallJump => Fault::WallJump {
@@ -530,7 +530,7 @@ impl PlanGenerator {
     }
 
     fn death(&mut self) -> Death {
-        self.rng.pick(&[Death::Crash, Death::PowerCut])
+        self.rng.pick(&[Death::Crash, Death::PowerLoss])
     }
 
     fn signed(&mut self, low: u64, high: u64) -> i64 {

@@ -98,7 +98,8 @@ pub enum Death {
     #[default]
     Crash,
     /// The machine loses power (row D2). The disk model decides which unsynced writes survive.
-    PowerCut,
+    #[serde(rename = "power-cut")]
+    PowerLoss,
 }
 
 /// A point in the disk operations of a server at which it is killed.
@@ -154,7 +155,8 @@ pub enum Fault {
         keeps: u16,
     },
     /// Partitions two servers from each other.
-    CutLink {
+    #[serde(rename = "cut-link")]
+    PartitionLink {
         a: Target,
         b: Target,
         /// `out` is from `a` to `b`.
@@ -162,7 +164,8 @@ pub enum Fault {
         way: Direction,
     },
     /// Partitions one server from all clients.
-    CutClients {
+    #[serde(rename = "cut-clients")]
+    PartitionClients {
         target: Target,
         /// `out` is from the server to the clients.
         #[serde(default)]
@@ -242,11 +245,14 @@ pub enum Fault {
     /// The disk completes no operation (row D8).
     StuckDisk { target: Target },
     /// Corrupts a log record that a later record proves to have been durable (row D10).
-    RotLog { target: Target },
+    #[serde(rename = "rot-log")]
+    CorruptLog { target: Target },
     /// Corrupts a snapshot (row D11).
-    RotSnapshot { target: Target },
+    #[serde(rename = "rot-snapshot")]
+    CorruptSnapshot { target: Target },
     /// Corrupts one of the two epoch copies (row D12).
-    RotEpoch { target: Target },
+    #[serde(rename = "rot-epoch")]
+    CorruptEpoch { target: Target },
     /// A misdirected write (row D13): the intended location keeps old data, and another location is
     /// overwritten.
     Misdirect { target: Target },
@@ -301,8 +307,8 @@ impl Fault {
             Fault::PartitionBridge { .. } => "partition-bridge",
             Fault::Isolate { .. } => "isolate",
             Fault::Depose { .. } => "depose",
-            Fault::CutLink { .. } => "cut-link",
-            Fault::CutClients { .. } => "cut-clients",
+            Fault::PartitionLink { .. } => "cut-link",
+            Fault::PartitionClients { .. } => "cut-clients",
             Fault::LatencySpike { .. } => "latency-spike",
             Fault::Clog { .. } => "clog",
             Fault::BreakConnections { .. } => "break-connections",
@@ -321,9 +327,9 @@ impl Fault {
             Fault::DiskFull { .. } => "disk-full",
             Fault::SlowDisk { .. } => "slow-disk",
             Fault::StuckDisk { .. } => "stuck-disk",
-            Fault::RotLog { .. } => "rot-log",
-            Fault::RotSnapshot { .. } => "rot-snapshot",
-            Fault::RotEpoch { .. } => "rot-epoch",
+            Fault::CorruptLog { .. } => "rot-log",
+            Fault::CorruptSnapshot { .. } => "rot-snapshot",
+            Fault::CorruptEpoch { .. } => "rot-epoch",
             Fault::Misdirect { .. } => "misdirect",
             Fault::ReplaceDisk { .. } => "replace-disk",
             Fault::WallJump { .. } => "wall-jump",
@@ -339,8 +345,8 @@ impl Fault {
             | Fault::PartitionBridge { .. }
             | Fault::Isolate { .. }
             | Fault::Depose { .. }
-            | Fault::CutLink { .. }
-            | Fault::CutClients { .. } => Family::Partition,
+            | Fault::PartitionLink { .. }
+            | Fault::PartitionClients { .. } => Family::Partition,
             Fault::LatencySpike { .. }
             | Fault::Clog { .. }
             | Fault::BreakConnections { .. }
@@ -359,9 +365,9 @@ impl Fault {
             | Fault::DiskFull { .. }
             | Fault::SlowDisk { .. }
             | Fault::StuckDisk { .. }
-            | Fault::RotLog { .. }
-            | Fault::RotSnapshot { .. }
-            | Fault::RotEpoch { .. }
+            | Fault::CorruptLog { .. }
+            | Fault::CorruptSnapshot { .. }
+            | Fault::CorruptEpoch { .. }
             | Fault::Misdirect { .. }
             | Fault::ReplaceDisk { .. }
             | Fault::Rollback { .. } => Family::Disk,
@@ -371,12 +377,12 @@ impl Fault {
 
     /// True if the fault corrupts durable bytes of one server, and thus needs the approval of the
     /// corruption budget.
-    pub fn damages_disk(&self) -> bool {
+    pub fn corrupts_disk(&self) -> bool {
         matches!(
             self,
-            Fault::RotLog { .. }
-                | Fault::RotSnapshot { .. }
-                | Fault::RotEpoch { .. }
+            Fault::CorruptLog { .. }
+                | Fault::CorruptSnapshot { .. }
+                | Fault::CorruptEpoch { .. }
                 | Fault::Misdirect { .. }
                 | Fault::ReplaceDisk { .. }
                 | Fault::Rollback { .. }
@@ -398,12 +404,12 @@ impl Fault {
                 Vec::new()
             }
             Fault::PartitionBridge { centre } => vec![*centre],
-            Fault::CutLink { a, b, .. } | Fault::Clog { a, b } => vec![*a, *b],
+            Fault::PartitionLink { a, b, .. } | Fault::Clog { a, b } => vec![*a, *b],
             Fault::HalfOpen { target, other } => vec![*target, *other],
             Fault::CorruptBytes { from, to } => vec![*from, *to],
             Fault::Isolate { target, .. }
             | Fault::Depose { target, .. }
-            | Fault::CutClients { target, .. }
+            | Fault::PartitionClients { target, .. }
             | Fault::LatencySpike { target, .. }
             | Fault::BreakConnections { target }
             | Fault::RefuseConnects { target }
@@ -417,9 +423,9 @@ impl Fault {
             | Fault::DiskFull { target }
             | Fault::SlowDisk { target, .. }
             | Fault::StuckDisk { target }
-            | Fault::RotLog { target }
-            | Fault::RotSnapshot { target }
-            | Fault::RotEpoch { target }
+            | Fault::CorruptLog { target }
+            | Fault::CorruptSnapshot { target }
+            | Fault::CorruptEpoch { target }
             | Fault::Misdirect { target }
             | Fault::ReplaceDisk { target }
             | Fault::WallJump { target, .. }
@@ -445,7 +451,7 @@ mod tests {
 
     #[test]
     fn kind_is_the_name_in_the_file() {
-        let fault = Fault::RotLog {
+        let fault = Fault::CorruptLog {
             target: Target::Leader,
         };
         let text = serde_json::to_string(&fault).unwrap();

@@ -277,9 +277,9 @@ fn needs_duration(fault: &Fault) -> bool {
             | Fault::CrashLoop { .. }
             | Fault::FsyncError { .. }
             | Fault::WriteError { .. }
-            | Fault::RotLog { .. }
-            | Fault::RotSnapshot { .. }
-            | Fault::RotEpoch { .. }
+            | Fault::CorruptLog { .. }
+            | Fault::CorruptSnapshot { .. }
+            | Fault::CorruptEpoch { .. }
             | Fault::Misdirect { .. }
             | Fault::ReplaceDisk { .. }
             | Fault::WallJump { .. }

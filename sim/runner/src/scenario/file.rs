@@ -87,7 +87,7 @@ impl ScenarioFile {
             return Ok(None);
         };
         let only = Table::from_iter([(key.to_string(), value.clone())]);
-        let generated = table_of(&system.draw(0));
+        let generated = table_of(&system.sample(0));
         // On failure, validate the whole file so that its other errors are reported too.
         let read = overlay(&generated, &only);
         let read = read.or_else(|_| self.complete(system, 0, INTENSITY_NORMAL))?;
@@ -148,7 +148,7 @@ impl ScenarioFile {
         seed: u64,
         intensity_permille: u32,
     ) -> Result<(Scenario<S::Settings>, Problems), ScenarioError> {
-        let generated = table_of(&system.draw(seed));
+        let generated = table_of(&system.sample(seed));
         let mut problems = Vec::new();
         let mut scenario = match overlay(&generated, &self.table) {
             Ok(scenario) => scenario,

@@ -5,15 +5,15 @@
 //! scenario survives a round trip through a file unchanged.
 
 mod check;
-mod draw;
 mod file;
 mod print;
+mod sample;
 mod types;
 mod world;
 
 pub use check::{DRIFT_PPM_MAX, MS_MAX, Problems, SIZE_MAX};
 pub use file::{ScenarioError, ScenarioFile};
-pub use print::{command, permille, program, quoted, replay_line};
+pub use print::{binary_name, command, permille, quoted, replay_line};
 pub use types::{
     ClockSkew, DiskLatency, INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Latency, Link, Network,
     NoSettings, Scenario,

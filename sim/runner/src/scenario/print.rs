@@ -96,7 +96,7 @@ pub fn quoted(path: &str) -> String {
 }
 
 /// The name of this binary, as cargo knows it.
-pub fn program() -> String {
+pub fn binary_name() -> String {
     let path = std::env::args_os().next().unwrap_or_default();
     let name = Path::new(&path).file_stem();
     name.map_or_else(String::new, |name| name.to_string_lossy().into_owned())
@@ -109,7 +109,7 @@ pub fn command() -> String {
         .parent()
         .is_some_and(|dir| dir.ends_with("examples"));
     let kind = if is_example { "example" } else { "bin" };
-    format!("cargo run --release --{kind} {} --", program())
+    format!("cargo run --release --{kind} {} --", binary_name())
 }
 
 /// The command that replays a run.

@@ -16,7 +16,7 @@ const VOTERS_MAX: usize = 7;
 /// How long a rolling restart waits for a server before it continues with the next one.
 const READY_MS_MAX: u64 = 1_500;
 
-/// Why an action is not carried out.
+/// Why an action is not executed.
 pub enum Obstacle {
     Temporary(&'static str),
     Lasting(&'static str),

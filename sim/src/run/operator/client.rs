@@ -286,7 +286,7 @@ impl Operator {
         u32::try_from(timeout_ms).expect("validated with the scenario")
     }
 
-    fn start_client<P>(&mut self, program: impl Fn(SimRuntime) -> P + Send + Sync + 'static)
+    fn start_client<P>(&mut self, main: impl Fn(SimRuntime) -> P + Send + Sync + 'static)
     where
         P: Future<Output = ()> + Send + 'static,
     {
@@ -296,7 +296,7 @@ impl Operator {
         let host = world.host(
             &format!("operator{}", self.serial),
             IpAddr::from([10, 3, high, low]),
-            program,
+            main,
         );
         world.start(host);
         self.client = Some(host);

@@ -1,4 +1,4 @@
-//! The operator: carries out the actions of the scenario's plan, one at a time.
+//! The operator: executes the actions of the scenario's plan, one at a time.
 //!
 //! When an action is due, [`actions`] turns it into steps for the membership of that moment. The
 //! operator then performs the steps in order, while the nemesis injects faults. An action that
@@ -81,7 +81,7 @@ enum Step {
     /// Checks that the recovered ensemble has this node, and commits a write.
     Verify(String),
     StartCopy,
-    /// Starts a server of another deployment under a name that a member has given up.
+    /// Starts a server of another deployment under a name that a member no longer uses.
     StartSuccessor {
         server: ServerId,
         old_name: String,
@@ -465,7 +465,7 @@ impl Operator {
         for voter in voters.into_iter().filter(|id| !spared.contains(id)) {
             let (target, death) = (Target::Server(voter.0), Death::Crash);
             if Some(voter) == leader {
-                self.inject(Fault::RotLog { target }, 1, controls);
+                self.inject(Fault::CorruptLog { target }, 1, controls);
             } else {
                 self.inject(
                     Fault::Kill { target, death },

@@ -93,7 +93,7 @@ pub(super) struct Directory {
     open: Option<u64>,
     sessions: u64,
     operations: u64,
-    cuts: u64,
+    power_losses: u64,
     stuck_since_ns: Option<u64>,
     stuck_ns: u64,
     extra_ns: u64,
@@ -116,7 +116,7 @@ impl Directory {
             open: None,
             sessions: 0,
             operations: 0,
-            cuts: 0,
+            power_losses: 0,
             stuck_since_ns: None,
             stuck_ns: 0,
             extra_ns: 0,
@@ -178,7 +178,7 @@ impl Directory {
             | DiskOp::List => &self.config.write,
         };
         let extra_ns = key.and(3).upto(self.extra_ns);
-        let takes_ns = latency.draw(key) + extra_ns;
+        let takes_ns = latency.sample(key) + extra_ns;
         let lane = &mut self.lanes[request.lane as usize];
         lane.last_due_ns = lane.last_due_ns.max(clock_ns) + takes_ns;
         let due_ns = lane.last_due_ns;
@@ -421,10 +421,10 @@ impl Directory {
     }
 
     /// Handles a power loss (row D2).
-    pub(super) fn power_cut(&mut self, env: &mut Env<'_>) {
+    pub(super) fn lose_power(&mut self, env: &mut Env<'_>) {
         self.process_died(env);
-        self.cuts += 1;
-        let key = self.key.and(u64::MAX).and(self.cuts);
+        self.power_losses += 1;
+        let key = self.key.and(u64::MAX).and(self.power_losses);
         let lost: BTreeSet<String> = self.store.lose_power(key).into_iter().collect();
         if !lost.is_empty() {
             let more = match lost.len().saturating_sub(LOST_CHANGES_LOGGED) {

@@ -24,7 +24,7 @@ fn ip(last: u8) -> IpAddr {
 async fn talk_to_all(runtime: SimRuntime, me: u8) {
     let listener = runtime.listen(SocketAddr::new(ip(me), PORT)).await;
     runtime.spawn(
-        "answer",
+        "respond",
         response(runtime.clone(), listener.expect("listens")),
     );
     for other in (1..=HOSTS).filter(|other| *other != me) {
@@ -121,7 +121,7 @@ async fn inject_faults(world: &World, hosts: &[HostId]) {
     world.pause(hosts[2]);
     world.sleep_ms(300).await;
     world.rejoin(hosts[0], hosts);
-    world.power_cut(hosts[2]);
+    world.lose_power(hosts[2]);
     world.start(hosts[1]);
     world.sleep_ms(300).await;
     world.start(hosts[2]);

@@ -173,7 +173,7 @@ fn d2_power_loss_keeps_synced_data_and_may_lose_the_rest() {
             bench.durable("log", vec![1; 700]).await;
             bench.ok(write("log", 700, vec![2; 700])).await;
             bench.ok(create("snap")).await;
-            bench.world.power_cut(bench.host);
+            bench.world.lose_power(bench.host);
             bench.boot().await;
             let log = bench.read("log").await.unwrap();
             assert_eq!(bench.control().durable_bytes("log").unwrap(), log);
@@ -193,7 +193,7 @@ fn d2_power_loss_after_a_kill_may_lose_unsynced_data() {
             bench.durable("log", vec![1]).await;
             bench.ok(write("log", 1, vec![2])).await;
             bench.world.crash(bench.host);
-            bench.world.power_cut(bench.host);
+            bench.world.lose_power(bench.host);
             bench.boot().await;
             bench.read("log").await.unwrap() == [1]
         })
@@ -211,7 +211,7 @@ fn d4_unsynced_rename_may_be_lost() {
             bench.ok(write("tmp", 0, vec![2])).await;
             bench.ok(sync("tmp")).await;
             bench.ok(rename("tmp", "snap")).await;
-            bench.world.power_cut(bench.host);
+            bench.world.lose_power(bench.host);
             bench.boot().await;
             bench.read("snap").await.unwrap()
         }));
@@ -355,7 +355,7 @@ fn d10_corruption_is_visible_until_it_is_overwritten() {
                     assert_ne!(rest[..100], [7; 100]);
                 }
             }
-            bench.world.power_cut(bench.host);
+            bench.world.lose_power(bench.host);
             bench.boot().await;
             assert_ne!(bench.read("log").await, Ok(vec![7; 2000]));
             bench.ok(write("log", 512, vec![8; 1024])).await;
@@ -391,7 +391,7 @@ fn d15_d16_wipe_and_rollback_leave_no_trace() {
             bench.run(DiskOp::List).await,
             Ok(DiskValue::Listing(vec![]))
         );
-        bench.world.power_cut(bench.host);
+        bench.world.lose_power(bench.host);
         bench.control().restore(&image);
         bench.boot().await;
         assert_eq!(bench.read("log").await, Ok(vec![1; 100]));

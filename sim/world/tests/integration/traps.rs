@@ -177,7 +177,7 @@ fn timers_are_at_most_a_hundred_nanoseconds_late() {
 #[test]
 fn partition_is_not_reported_to_either_side() {
     with_call(true, async |world, echo, caller, notes| {
-        world.cut_both(echo, caller);
+        world.partition_both(echo, caller);
         let before = notes.all();
         world.sleep_ms(600_000).await;
         let in_flight = notes.all().split_off(before.len());
@@ -188,7 +188,7 @@ fn partition_is_not_reported_to_either_side() {
 #[test]
 fn one_way_partition_affects_one_direction() {
     with_call(true, async |world, echo, caller, notes| {
-        world.cut(echo, caller);
+        world.partition(echo, caller);
         world.sleep_ms(5).await;
         let before = notes.all().len();
         world.sleep_ms(1_000).await;
@@ -211,7 +211,7 @@ fn one_way_partition_affects_one_direction() {
 #[test]
 fn connection_continues_without_loss_after_a_partition() {
     with_call(true, async |world, echo, caller, notes| {
-        world.cut_both(echo, caller);
+        world.partition_both(echo, caller);
         world.sleep_ms(5_000).await;
         world.heal_both(echo, caller);
         world.sleep_ms(1_000).await;
@@ -223,7 +223,7 @@ fn connection_continues_without_loss_after_a_partition() {
 #[test]
 fn overlapping_partitions_must_each_be_healed() {
     with_call(true, async |world, echo, caller, notes| {
-        world.cut_both(echo, caller);
+        world.partition_both(echo, caller);
         world.isolate(echo, &[echo, caller]);
         world.heal_both(echo, caller);
         let before = notes.all();
@@ -282,7 +282,7 @@ fn killed_process_resets_the_next_write_of_its_peer() {
 #[test]
 fn host_without_power_sends_nothing_until_it_is_started() {
     with_call(true, async |world, echo, _, notes| {
-        world.power_cut(echo);
+        world.lose_power(echo);
         world.sleep_ms(10).await;
         let before = notes.all();
         world.sleep_ms(60_000).await;
@@ -348,7 +348,7 @@ fn restarted_host_can_bind_its_port_again() {
 fn connection_request_is_lost_in_a_partition() {
     with_call(false, async |world, echo, caller, notes| {
         world.crash(caller);
-        world.cut(caller, echo);
+        world.partition(caller, echo);
         world.start(caller);
         let before = notes.all();
         world.sleep_ms(900).await;

@@ -5,7 +5,7 @@ use crate::base::disk::{DiskDone, DiskOp, DiskValue};
 use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::replication::log::names::{self, FileKind};
-use crate::replication::log::testdisk::{PowerCut, Prng};
+use crate::replication::log::testdisk::{PowerLoss, Prng};
 use crate::replication::log::{Entry, LogCommand, LogEvent, StoreEvent, StoreOut};
 use bytes::Bytes;
 
@@ -30,12 +30,12 @@ fn a_disk_is_empty_until_an_epoch_record_is_saved() {
     let mut fixture = StoreFixture::new(1);
     let condition = |w: &StoreFixture| w.recovered.clone().expect("recovered").condition;
     assert_eq!(condition(&fixture), DiskCondition::Empty);
-    for cut in [None, Some(PowerCut::Drop), Some(PowerCut::Keep)] {
-        fixture.restart(cut);
+    for loss in [None, Some(PowerLoss::Drop), Some(PowerLoss::Keep)] {
+        fixture.restart(loss);
         assert_eq!(fixture.recover(), DiskCondition::Empty);
     }
     fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
-    fixture.restart(Some(PowerCut::Drop));
+    fixture.restart(Some(PowerLoss::Drop));
     assert_eq!(fixture.recover(), DiskCondition::Intact);
 }
 
@@ -98,7 +98,7 @@ fn restarts_add_no_files() {
                 Action::Tick,
                 Action::RunUntilIdle,
             ]);
-            fixture.restart(Some(PowerCut::Drop));
+            fixture.restart(Some(PowerLoss::Drop));
             fixture.recover_intact();
             counts.push(fixture.disk.listing().len());
         }
@@ -148,7 +148,7 @@ fn truncated_records_are_removed_from_the_disk() {
         fixture.run_script(&[Action::Epochs, Action::Append(30), Action::RunUntilIdle]);
         fixture.run_script(&[Action::Truncate(append), Action::RunUntilIdle]);
         let (end, last) = (fixture.disk.listing(), fixture.state().last());
-        fixture.disk.power_cut(PowerCut::Drop);
+        fixture.disk.lose_power(PowerLoss::Drop);
         assert_eq!(fixture.disk.listing(), end, "a deletion was not durable");
         for (file, _) in fixture.disk.listing() {
             let FileKind::Segment(id) = names::parse(&file) else {
@@ -273,9 +273,9 @@ fn the_same_seed_gives_the_same_run() {
     assert_eq!(play(), play());
 }
 
-/// Random scripts with random power cuts, checked against the model.
+/// Random scripts with random power losses, checked against the model.
 #[test]
-fn random_scripts_with_random_power_cuts_lose_nothing() {
+fn random_scripts_with_random_power_losses_lose_nothing() {
     for seed in 0..250 {
         let mut chance = Prng(seed);
         let mut fixture = StoreFixture::new(seed);
@@ -299,8 +299,8 @@ fn random_scripts_with_random_power_cuts_lose_nothing() {
             };
             assert_eq!(end, RunEnd::Quiet);
             if chance.below(25) == 0 {
-                let cut = (chance.below(3) > 0).then(|| PowerCut::Mix(Prng(chance.next())));
-                fixture.restart(cut);
+                let loss = (chance.below(3) > 0).then(|| PowerLoss::Mix(Prng(chance.next())));
+                fixture.restart(loss);
                 assert_eq!(fixture.recover(), DiskCondition::Intact);
             }
         }

@@ -4,7 +4,7 @@ use super::fixture::{Action, SCRIPT, StoreFixture};
 use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::replication::log::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
-use crate::replication::log::testdisk::{PowerCut, Prng};
+use crate::replication::log::testdisk::{PowerLoss, Prng};
 use crate::replication::log::{Recovered, StoreEvent};
 
 /// A stopped store with a durable log that the high-water mark covers.
@@ -18,7 +18,7 @@ fn fixture_with_mark() -> StoreFixture {
         Action::RunUntilIdle,
     ]);
     assert!(fixture.all_durable());
-    fixture.disk.power_cut(PowerCut::Drop);
+    fixture.disk.lose_power(PowerLoss::Drop);
     fixture
 }
 
@@ -35,7 +35,7 @@ fn fixture_with_unmarked_record() -> (StoreFixture, Zxid) {
     ]);
     let before = fixture.store.last();
     fixture.run_script(&[Action::Append(1), Action::RunUntilIdle]);
-    fixture.disk.power_cut(PowerCut::Drop);
+    fixture.disk.lose_power(PowerLoss::Drop);
     (fixture, before)
 }
 
@@ -127,7 +127,7 @@ fn a_sector_that_is_readable_again_hides_no_loss() {
             fixture.restart(None);
             fixture.recover_corrupt();
             let corrupt = fixture.store.last();
-            fixture.restart(Some(PowerCut::Drop));
+            fixture.restart(Some(PowerLoss::Drop));
             let recovered = fixture.recover_corrupt();
             assert_eq!(last(&recovered), corrupt);
         }
@@ -138,7 +138,7 @@ fn a_sector_that_is_readable_again_hides_no_loss() {
 fn corruption_in_the_last_unproven_record_is_a_torn_tail() {
     let (fixture, before) = fixture_with_unmarked_record();
     let head = newest_segment(&fixture);
-    let mut cut = 0;
+    let mut truncated = 0;
     for at in 0..head.1 {
         let mut corrupt = fixture.clone();
         flip(&mut corrupt, &head.0, at, 1);
@@ -151,14 +151,14 @@ fn corruption_in_the_last_unproven_record_is_a_torn_tail() {
                 before,
                 "more than the last record is lost, at {at}"
             );
-            cut += 1;
+            truncated += 1;
             let reported = corrupt.state();
-            corrupt.restart(Some(PowerCut::Drop));
+            corrupt.restart(Some(PowerLoss::Drop));
             corrupt.recover();
             assert_eq!(corrupt.state(), reported);
         }
     }
-    assert!(cut > 30, "{cut} truncated");
+    assert!(truncated > 30, "{truncated} truncated");
 }
 
 #[test]
@@ -201,12 +201,12 @@ fn a_corrupt_log_gets_a_new_incarnation_that_survives_restarts() {
         if first.condition == DiskCondition::Intact {
             continue;
         }
-        for cut in [
+        for loss in [
             None,
-            Some(PowerCut::Drop),
-            Some(PowerCut::Mix(Prng(at as u64))),
+            Some(PowerLoss::Drop),
+            Some(PowerLoss::Mix(Prng(at as u64))),
         ] {
-            fixture.restart(cut);
+            fixture.restart(loss);
             let again = fixture.recover_corrupt();
             assert_eq!(again.condition, DiskCondition::Intact);
             assert_eq!((again.epochs, last(&again)), (first.epochs, last(&first)));
@@ -216,7 +216,7 @@ fn a_corrupt_log_gets_a_new_incarnation_that_survives_restarts() {
 }
 
 #[test]
-fn recovery_of_a_corrupt_log_survives_power_cuts() {
+fn recovery_of_a_corrupt_log_survives_power_losses() {
     let mut fixture = fixture_with_mark();
     let (file, len) = newest_segment(&fixture);
     flip(&mut fixture, &file, len / 2, 1);
@@ -226,19 +226,19 @@ fn recovery_of_a_corrupt_log_survives_power_cuts() {
     let report = whole.recover_corrupt();
     assert!(matches!(report.condition, DiskCondition::Corrupt { .. }));
     for n in first..whole.disk.executed {
-        for cut in [
-            PowerCut::Keep,
-            PowerCut::Drop,
-            PowerCut::Mix(Prng(n)),
-            PowerCut::Mix(Prng(n + 1000)),
+        for loss in [
+            PowerLoss::Keep,
+            PowerLoss::Drop,
+            PowerLoss::Mix(Prng(n)),
+            PowerLoss::Mix(Prng(n + 1000)),
         ] {
             let mut fixture = fixture.clone();
             fixture.limit = Some(n);
             fixture.run();
             fixture.limit = None;
-            fixture.restart(Some(cut));
+            fixture.restart(Some(loss));
             let again = fixture.recover_corrupt();
-            assert_eq!(again.epochs, report.epochs, "power cut at {n}");
+            assert_eq!(again.epochs, report.epochs, "power loss at {n}");
             assert_eq!(last(&again), last(&report));
         }
     }
@@ -278,7 +278,7 @@ fn the_newer_of_two_snapshots_is_never_needed() {
         let mut corrupt = fixture.clone();
         corrupt
             .disk
-            .power_cut(PowerCut::Mix(Prng(u64::from(round))));
+            .lose_power(PowerLoss::Mix(Prng(u64::from(round))));
         let newest = files(&corrupt)
             .into_iter()
             .rfind(|f| f.0.starts_with("snap."));
@@ -303,7 +303,7 @@ fn a_hole_after_the_snapshot_is_corruption_even_at_the_end_of_an_epoch() {
         Action::Append(2),
         Action::RunUntilIdle,
     ]);
-    fixture.disk.power_cut(PowerCut::Drop);
+    fixture.disk.lose_power(PowerLoss::Drop);
     let (segment, _) = newest_segment(&fixture);
     flip(&mut fixture, &segment, 100, 1);
     let condition = plan_recovery(fixture, &segment);
@@ -323,7 +323,7 @@ fn no_covering_snapshot_is_corruption_and_never_an_empty_start() {
     let recovered = fixture.recover_corrupt();
     assert_eq!((recovered.snapshot, recovered.tail), (None, vec![]));
     assert!(matches!(recovered.condition, DiskCondition::Corrupt { mark: m } if m >= mark));
-    fixture.restart(Some(PowerCut::Drop));
+    fixture.restart(Some(PowerLoss::Drop));
     let again = fixture.recover_corrupt();
     assert_eq!(again.condition, DiskCondition::Intact);
     fixture.run_script(&[Action::Install, Action::RunUntilIdle]);

@@ -1,7 +1,7 @@
-//! Power cuts and process crashes at every operation (rows D1 to D4, D9).
+//! Power losses and process crashes at every operation (rows D1 to D4, D9).
 
 use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture};
-use crate::replication::log::testdisk::{PowerCut, Prng};
+use crate::replication::log::testdisk::{PowerLoss, Prng};
 
 fn operations_of_the_script() -> u64 {
     let mut fixture = StoreFixture::unopened(1);
@@ -22,21 +22,21 @@ fn fixture_after(n: u64) -> StoreFixture {
     fixture
 }
 
-fn cuts(salt: u64) -> Vec<PowerCut> {
-    let mixes = (0..4).map(|n| PowerCut::Mix(Prng(salt * 7919 + n)));
-    [PowerCut::Keep, PowerCut::Drop]
+fn losses(salt: u64) -> Vec<PowerLoss> {
+    let mixes = (0..4).map(|n| PowerLoss::Mix(Prng(salt * 7919 + n)));
+    [PowerLoss::Keep, PowerLoss::Drop]
         .into_iter()
         .chain(mixes)
         .collect()
 }
 
 #[test]
-fn a_power_cut_at_any_operation_loses_nothing_reported() {
+fn a_power_loss_at_any_operation_loses_nothing_reported() {
     for n in 0..=operations_of_the_script() {
         let before = fixture_after(n);
-        for cut in cuts(n) {
+        for loss in losses(n) {
             let mut fixture = before.clone();
-            fixture.restart(Some(cut));
+            fixture.restart(Some(loss));
             fixture.recover_intact();
             fixture.check_still_works();
         }
@@ -44,10 +44,10 @@ fn a_power_cut_at_any_operation_loses_nothing_reported() {
 }
 
 #[test]
-fn a_second_power_cut_at_any_operation_of_recovery_is_survived() {
+fn a_second_power_loss_at_any_operation_of_recovery_is_survived() {
     for n in (0..=operations_of_the_script()).step_by(3) {
         let mut fixture = fixture_after(n);
-        fixture.restart(Some(PowerCut::Mix(Prng(n))));
+        fixture.restart(Some(PowerLoss::Mix(Prng(n))));
         let first = fixture.disk.executed;
         let mut whole = fixture.clone();
         whole.recover_intact();
@@ -56,7 +56,7 @@ fn a_second_power_cut_at_any_operation_of_recovery_is_survived() {
             fixture.limit = Some(m);
             assert_eq!(fixture.run(), RunEnd::Limit);
             fixture.limit = None;
-            fixture.restart(Some(PowerCut::Mix(Prng(n * 1000 + m))));
+            fixture.restart(Some(PowerLoss::Mix(Prng(n * 1000 + m))));
             fixture.recover_intact();
             if m % 5 == 0 {
                 fixture.check_still_works();
@@ -72,7 +72,7 @@ fn records_visible_after_a_process_crash_are_durable_once_recovered() {
         fixture.restart(None);
         fixture.recover_intact();
         let reported = fixture.state();
-        fixture.restart(Some(PowerCut::Drop));
+        fixture.restart(Some(PowerLoss::Drop));
         fixture.recover_intact();
         assert_eq!(
             fixture.state(),
@@ -99,7 +99,7 @@ fn recovery_starts_again_after_a_process_crash() {
             fixture.restart(None);
             fixture.recover_intact();
             let reported = fixture.state();
-            fixture.restart(Some(PowerCut::Drop));
+            fixture.restart(Some(PowerLoss::Drop));
             fixture.recover_intact();
             assert_eq!(fixture.state(), reported);
         }
@@ -107,7 +107,7 @@ fn recovery_starts_again_after_a_process_crash() {
 }
 
 #[test]
-fn repeated_power_cuts_lose_nothing() {
+fn repeated_power_losses_lose_nothing() {
     for seed in 0..150 {
         let mut chance = Prng(seed);
         let mut fixture = StoreFixture::new(seed);
@@ -116,13 +116,13 @@ fn repeated_power_cuts_lose_nothing() {
             fixture.limit = Some(fixture.disk.executed + chance.below(90));
             fixture.run_script(&SCRIPT[chance.below(SCRIPT.len() as u64) as usize..]);
             fixture.limit = None;
-            let cut = (chance.below(3) > 0).then(|| PowerCut::Mix(Prng(chance.next())));
-            fixture.restart(cut);
+            let loss = (chance.below(3) > 0).then(|| PowerLoss::Mix(Prng(chance.next())));
+            fixture.restart(loss);
             if chance.below(3) == 0 {
                 fixture.limit = Some(fixture.disk.executed + chance.below(40));
                 fixture.run();
                 fixture.limit = None;
-                fixture.restart(Some(PowerCut::Mix(Prng(chance.next()))));
+                fixture.restart(Some(PowerLoss::Mix(Prng(chance.next()))));
             }
             fixture.recover_intact();
         }

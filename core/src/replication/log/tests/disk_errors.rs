@@ -2,7 +2,7 @@
 
 use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture};
 use crate::base::event::DiskCondition;
-use crate::replication::log::testdisk::{Fault, PowerCut, Prng};
+use crate::replication::log::testdisk::{Fault, PowerLoss, Prng};
 use crate::replication::log::{LogEvent, StoreEvent};
 
 fn operations_of_the_script() -> u64 {
@@ -22,13 +22,13 @@ fn run_with_fault(n: u64, fault: Fault) -> (StoreFixture, RunEnd) {
     (fixture, end)
 }
 
-/// Restarts without a power loss, then cuts the power, to check that recovery made durable
+/// Restarts without a power loss and then with one, to check that recovery made durable
 /// everything it reported.
 fn recover_and_hold(fixture: &mut StoreFixture) {
     fixture.restart(None);
     fixture.recover_intact();
     let reported = fixture.state();
-    fixture.restart(Some(PowerCut::Drop));
+    fixture.restart(Some(PowerLoss::Drop));
     fixture.recover();
     assert_eq!(
         fixture.state(),
@@ -70,12 +70,12 @@ fn a_failed_operation_stops_the_store_or_is_harmless() {
 }
 
 #[test]
-fn a_failed_operation_and_a_power_cut_lose_nothing_reported() {
+fn a_failed_operation_and_a_power_loss_lose_nothing_reported() {
     for n in 0..operations_of_the_script() {
         let (run_with_fault, _) = run_with_fault(n, Fault::Io);
-        for cut in [PowerCut::Keep, PowerCut::Drop, PowerCut::Mix(Prng(n))] {
+        for loss in [PowerLoss::Keep, PowerLoss::Drop, PowerLoss::Mix(Prng(n))] {
             let mut fixture = run_with_fault.clone();
-            fixture.restart(Some(cut));
+            fixture.restart(Some(loss));
             fixture.recover_intact();
             fixture.check_still_works();
         }
@@ -166,7 +166,7 @@ fn a_sync_that_failed_on_a_full_disk_is_not_trusted_later() {
 }
 
 #[test]
-fn a_power_cut_on_a_full_disk_loses_nothing_reported() {
+fn a_power_loss_on_a_full_disk_loses_nothing_reported() {
     for n in 0..operations_of_the_script() {
         let mut fixture = StoreFixture::unopened(1);
         fixture.full_between = Some((n, u64::MAX));
@@ -176,7 +176,7 @@ fn a_power_cut_on_a_full_disk_loses_nothing_reported() {
         }
         fixture.limit = None;
         fixture.full_between = None;
-        fixture.restart(Some(PowerCut::Mix(Prng(n))));
+        fixture.restart(Some(PowerLoss::Mix(Prng(n))));
         fixture.recover_intact();
         fixture.check_still_works();
     }
@@ -187,7 +187,7 @@ fn a_recovery_on_a_full_disk_waits_for_space() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(SCRIPT);
     let state = fixture.state();
-    fixture.restart(Some(PowerCut::Drop));
+    fixture.restart(Some(PowerLoss::Drop));
     fixture.full_between = Some((0, u64::MAX));
     assert_eq!(fixture.recover(), DiskCondition::Intact);
     assert!(fixture.events.contains(&LogEvent::Full(true).into()));

@@ -8,7 +8,7 @@ use crate::base::disk::{DiskDone, DiskLane, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{Epoch, Incarnation, Zxid};
 use crate::base::time::Mono;
-use crate::replication::log::testdisk::{PowerCut, Prng, TestDisk};
+use crate::replication::log::testdisk::{PowerLoss, Prng, TestDisk};
 use crate::replication::log::{
     Entry, EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig,
     StoreEvent, StoreOut,
@@ -508,9 +508,10 @@ impl StoreFixture {
                 self.durable_commands = self.durable_commands.max(at + 1);
             }
             LogEvent::Truncated { last } => {
-                let cut = |(_, c): &(usize, &GivenCommand)| matches!(c, GivenCommand::Truncate(_));
-                let mut cuts = self.commands.iter().enumerate().filter(cut);
-                let (at, command) = cuts
+                let is_truncate =
+                    |(_, c): &(usize, &GivenCommand)| matches!(c, GivenCommand::Truncate(_));
+                let mut truncates = self.commands.iter().enumerate().filter(is_truncate);
+                let (at, command) = truncates
                     .nth(self.truncates_reported)
                     .expect("a truncation was requested");
                 assert!(matches!(command, GivenCommand::Truncate(z) if z == last));
@@ -547,10 +548,10 @@ impl StoreFixture {
         }
     }
 
-    /// Restarts the process, after a power loss if `cut` is given.
-    pub fn restart(&mut self, cut: Option<PowerCut>) {
-        if let Some(cut) = cut {
-            self.disk.power_cut(cut);
+    /// Restarts the process, after a power loss if `loss` is given.
+    pub fn restart(&mut self, loss: Option<PowerLoss>) {
+        if let Some(loss) = loss {
+            self.disk.lose_power(loss);
         }
         let mut out = StoreOut::default();
         self.store = Store::open(self.config, &mut out);
@@ -663,7 +664,7 @@ impl StoreFixture {
     pub fn check_still_works(&mut self) {
         assert_eq!(self.run_script(SCRIPT_AFTER_RECOVERY), RunEnd::Quiet);
         assert!(self.all_durable(), "some commands never became durable");
-        self.restart(Some(PowerCut::Drop));
+        self.restart(Some(PowerLoss::Drop));
         let before = self.state();
         let condition = self.recover();
         assert_eq!(self.state(), before);

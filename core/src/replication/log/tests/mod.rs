@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `fixture` | a store, its disk, and a model of what the log must contain |
-//! | `crash` | power cuts and process crashes at every operation |
+//! | `crash` | power losses and process crashes at every operation |
 //! | `disk_errors` | errors and full disks at every operation |
 //! | `corruption` | corruption of durable data, byte by byte |
 //! | `commands` | commands, events and file retention |

@@ -2,7 +2,7 @@
 # Runs other systems in the simulator (docs/HARNESS.md). The sweeps must find their known bugs, and
 # must find no violation once those bugs are fixed.
 #
-#   ci/steps/guests.sh [COUNT [FIRST]]     default: 200 seeds, starting at 0
+#   ci/steps/examples.sh [COUNT [FIRST]]     default: 200 seeds, starting at 0
 #
 # Exit code: 0 if all checks passed.
 set -euo pipefail
@@ -21,7 +21,7 @@ expect_bug() {
     cargo run --quiet --release --locked --features openraft,redb --bin "$1" -- \
         sweep --seeds "$seeds" --out "$runs/$1" || code=$?
     if [ $code -ne 1 ] || ! grep -q "\"verdict\":\"invalid\".*$2" "$runs/$1/results.jsonl"; then
-        echo "guests.sh: the known bug in $1 was not found: no violation says \"$2\" (exit code $code)" >&2
+        echo "examples.sh: the known bug in $1 was not found: no violation says \"$2\" (exit code $code)" >&2
         exit 1
     fi
 }

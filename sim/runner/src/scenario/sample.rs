@@ -7,7 +7,7 @@ use gamekeeper_world::random::{RandomStream, fork};
 
 impl<S> Scenario<S> {
     /// Generates the network, disks, clocks and phases. The fault plan is left empty.
-    pub fn draw(seed: u64, cluster: Cluster, settings: S) -> Scenario<S> {
+    pub fn sample(seed: u64, cluster: Cluster, settings: S) -> Scenario<S> {
         Scenario {
             seed,
             intensity_permille: INTENSITY_NORMAL,

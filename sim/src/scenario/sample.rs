@@ -22,7 +22,7 @@ pub(crate) const VOTERS_MIN: u16 = 3;
 pub(super) const EPOCH_TXNS_MAX: u64 = u32::MAX as u64 - 1;
 
 /// Generates everything except the fault plan and the operator plan, which depend on the rest.
-pub(crate) fn draw(seed: u64) -> Scenario {
+pub(crate) fn sample(seed: u64) -> Scenario {
     let cluster = cluster(&mut fork(seed, "cluster"));
     let settings = Settings {
         profile: Vec::new(),
@@ -32,7 +32,7 @@ pub(crate) fn draw(seed: u64) -> Scenario {
         workloads: workloads(seed),
         operator: operator::generate_files(seed),
     };
-    Scenario::draw(seed, cluster, settings)
+    Scenario::sample(seed, cluster, settings)
 }
 
 /// Generates the operator's plan. A file that sets faults or the cluster gets one only if it has an

@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Night {
+pub struct NightlyRun {
     pub name: String,
     /// Whether all runs completed. If not, a failure may be absent by chance.
     pub complete: bool,
@@ -30,17 +30,17 @@ pub struct Seen {
 
 impl Seen {
     /// Returns `None` if no nightly run had the failure.
-    pub fn of(signature: &str, nights: &[Night]) -> Option<Seen> {
+    pub fn of(signature: &str, runs: &[NightlyRun]) -> Option<Seen> {
         let mut seen: Option<Seen> = None;
-        for night in nights {
-            let has = night.failures.iter().any(|failure| failure == signature);
+        for run in runs {
+            let has = run.failures.iter().any(|failure| failure == signature);
             match &mut seen {
                 Some(open) if open.until.is_none() => {
-                    let is_gone = !has && night.complete;
-                    open.until = is_gone.then(|| night.name.clone());
+                    let is_gone = !has && run.complete;
+                    open.until = is_gone.then(|| run.name.clone());
                 }
                 _ if has => {
-                    let since = night.name.clone();
+                    let since = run.name.clone();
                     seen = Some(Seen { since, until: None });
                 }
                 _ => {}
@@ -62,7 +62,7 @@ impl fmt::Display for Seen {
 
 /// Adds a nightly run to the file and returns the earlier runs. An existing entry with the same
 /// name is replaced.
-pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
+pub fn record(path: &Path, run: NightlyRun) -> Result<Vec<NightlyRun>, Error> {
     let file_error = |error| Error::file(path, error);
     let text = read_or_empty(path)?;
     let parse = |(at, line)| {
@@ -76,14 +76,14 @@ pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
         .lines()
         .enumerate()
         .filter(|(_, line)| !line.is_empty());
-    let nights: Result<Vec<Night>, Error> = lines.map(parse).collect();
-    let mut nights = nights?;
-    let is_same = |other: &Night| other.name == night.name;
-    let at = nights.iter().position(is_same).unwrap_or(nights.len());
-    let later = nights.split_off(at);
-    let lines = nights.iter().chain([&night]).chain(later.iter().skip(1));
-    let lines = lines.map(|night| {
-        let line = serde_json::to_string(night).expect("a nightly run always serializes");
+    let runs: Result<Vec<NightlyRun>, Error> = lines.map(parse).collect();
+    let mut runs = runs?;
+    let is_same = |other: &NightlyRun| other.name == run.name;
+    let at = runs.iter().position(is_same).unwrap_or(runs.len());
+    let later = runs.split_off(at);
+    let lines = runs.iter().chain([&run]).chain(later.iter().skip(1));
+    let lines = lines.map(|run| {
+        let line = serde_json::to_string(run).expect("a nightly run always serializes");
         line + "\n"
     });
     // Write and rename, so that an interrupted process leaves either the old file or the new one.
@@ -93,7 +93,7 @@ pub fn record(path: &Path, night: Night) -> Result<Vec<Night>, Error> {
     }
     fs::write(&new, lines.collect::<String>()).map_err(|error| Error::file(&new, error))?;
     fs::rename(&new, path).map_err(file_error)?;
-    Ok(nights)
+    Ok(runs)
 }
 
 /// Reads the list of known failures: one signature per line, with `#` starting a comment line. A
@@ -117,8 +117,8 @@ mod tests {
     use super::*;
     use crate::testing::Directory;
 
-    fn night(name: &str, complete: bool, failures: &[&str]) -> Night {
-        Night {
+    fn nightly_run(name: &str, complete: bool, failures: &[&str]) -> NightlyRun {
+        NightlyRun {
             name: name.into(),
             complete,
             failures: failures.iter().map(|name| name.to_string()).collect(),
@@ -127,14 +127,14 @@ mod tests {
 
     #[test]
     fn failure_is_gone_after_a_complete_nightly_run_without_it() {
-        let nights = [
-            night("8", true, &["a", "b"]),
-            night("9", true, &["b"]),
-            night("10", false, &[]),
-            night("11", true, &["a"]),
-            night("12", true, &["a", "b"]),
+        let runs = [
+            nightly_run("8", true, &["a", "b"]),
+            nightly_run("9", true, &["b"]),
+            nightly_run("10", false, &[]),
+            nightly_run("11", true, &["a"]),
+            nightly_run("12", true, &["a", "b"]),
         ];
-        let seen = |signature, until| Seen::of(signature, &nights[..until]).map(|s| s.to_string());
+        let seen = |signature, until| Seen::of(signature, &runs[..until]).map(|s| s.to_string());
         assert_eq!(seen("a", 3).unwrap(), "since 8, gone in 9");
         assert_eq!(seen("a", 5).unwrap(), "since 11");
         assert_eq!(seen("b", 3).unwrap(), "since 8");
@@ -144,15 +144,16 @@ mod tests {
 
     #[test]
     fn nightly_run_keeps_its_position_when_merged_again() {
-        let dir = Directory::new("nights");
+        let dir = Directory::new("nightly");
         let path = dir.path().join("new directory/nights.jsonl");
-        let record = |name, failures: &[&str]| record(&path, night(name, true, failures)).unwrap();
+        let record =
+            |name, failures: &[&str]| record(&path, nightly_run(name, true, failures)).unwrap();
         assert_eq!(record("9", &["a"]), []);
         assert_eq!(record("10", &["b"]).len(), 1);
         assert_eq!(record("9", &["c"]), []);
-        assert_eq!(record("10", &[]), [night("9", true, &["c"])]);
+        assert_eq!(record("10", &[]), [nightly_run("9", true, &["c"])]);
         fs::write(&path, "\n{}\n").unwrap();
-        let wrong = super::record(&path, night("11", true, &[])).unwrap_err();
+        let wrong = super::record(&path, nightly_run("11", true, &[])).unwrap_err();
         assert!(wrong.to_string().contains("line 2"), "{wrong}");
         assert_eq!(fs::read(&path).unwrap(), b"\n{}\n");
     }
