@@ -12,11 +12,11 @@ here=$(dirname "$(realpath "$0")")
 built=${1:-$here/../target/dist}
 root=${DESTDIR:-}
 
-for program in gamekeeper zkcli; do
-  [ -e "$built/$program" ] || { echo "$built/$program not found: build it first, as described at the top of $0" >&2; exit 2; }
+for binary in gamekeeper zkcli; do
+  [ -e "$built/$binary" ] || { echo "$built/$binary not found: build it first, as described at the top of $0" >&2; exit 2; }
 done
-for program in gamekeeper zkcli sim zkcheck report; do
-  [ ! -e "$built/$program" ] || install -D -m 755 "$built/$program" "$root/usr/local/bin/$program"
+for binary in gamekeeper zkcli sim zkcheck report; do
+  [ ! -e "$built/$binary" ] || install -D -m 755 "$built/$binary" "$root/usr/local/bin/$binary"
 done
 install -d -m 700 "$root/var/lib/gamekeeper"
 # The file may contain a password hash.

@@ -20,7 +20,7 @@ import org.apache.curator.framework.recipes.nodes.PersistentTtlNode;
 import org.apache.curator.retry.ExponentialBackoffRetry;
 import org.apache.zookeeper.CreateMode;
 
-/** Curator's recipes, used by several clients at once. Arguments: servers, rounds. */
+/** Curator's recipes, used by several clients concurrently. Arguments: servers, rounds. */
 public class Recipes {
     static final int CLIENTS = 4;
 

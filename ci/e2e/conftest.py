@@ -16,6 +16,6 @@ def pytest_configure(config):
 
 
 @pytest.fixture
-def program():
+def binary():
     """The absolute path of the server binary."""
     return pathlib.Path(os.environ["GAMEKEEPER"]).resolve()

@@ -16,7 +16,7 @@ async function connect() {
   await once(client, 'connected');
   // Calls a method and returns the values that its callback gets.
   const ask = (method, ...values) => new Promise((resolve, reject) => {
-    client[method](...values, (error, ...answer) => (error ? reject(error) : resolve(answer)));
+    client[method](...values, (error, ...response) => (error ? reject(error) : resolve(response)));
   });
   return [client, ask];
 }

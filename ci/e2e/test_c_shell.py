@@ -86,5 +86,5 @@ class CShell(KazooTestCase):
             next(line for line in shell.stderr if "CONNECTED_STATE" in line)
             shell.stdin.write(COMMANDS)
             shell.stdin.flush()
-            told = takewhile(lambda line: not line.startswith("/end:"), shell.stderr)
-            assert "".join(line for line in told if not NOISE.match(line)) == EXPECTED
+            printed = takewhile(lambda line: not line.startswith("/end:"), shell.stderr)
+            assert "".join(line for line in printed if not NOISE.match(line)) == EXPECTED

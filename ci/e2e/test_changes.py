@@ -37,18 +37,18 @@ TABLE = re.compile(r"^## Maintenance\n.*?\n\| Task \| Procedure \|\n.*?\n(.*?)\n
 class Server:
     """One server, with its own binary and files, as if on a separate machine."""
 
-    def __init__(self, directory, number, program):
+    def __init__(self, directory, number, binary):
         self.number, self.directory, self.process = number, directory / str(number), None
         self.data = self.directory / "data"
-        self.program = self.directory / "gamekeeper"
+        self.binary = self.directory / "gamekeeper"
         self.data.mkdir(parents=True)
-        self.install(program)
+        self.install(binary)
         self.write("myid", number)
 
-    def install(self, program):
+    def install(self, binary):
         new = self.directory / "new"
-        shutil.copy(program, new)
-        new.replace(self.program)
+        shutil.copy(binary, new)
+        new.replace(self.binary)
 
     def write(self, name, text=""):
         (self.data / name).write_text(f"{text}")
@@ -68,7 +68,7 @@ class Server:
 
     def start(self):
         with open(self.directory / "log", "a") as log:
-            self.process = subprocess.Popen([self.program, self.directory / "zoo.cfg"], stderr=log)
+            self.process = subprocess.Popen([self.binary, self.directory / "zoo.cfg"], stderr=log)
 
     def stop(self):
         self.process.terminate()
@@ -100,22 +100,22 @@ def member(number, kind="participant"):
 class Ensemble:
     """A running ensemble. Voters have the lowest server ids, followed by observers."""
 
-    def __init__(self, program, voters, observers):
+    def __init__(self, binary, voters, observers):
         self.directory = pathlib.Path(tempfile.mkdtemp(prefix="changes."))
-        self.program, self.servers, self.voters = program, {}, voters
+        self.binary, self.servers, self.voters = binary, {}, voters
         kinds = {n: "participant" for n in range(1, voters + 1)}
         kinds |= {n: "observer" for n in range(voters + 1, voters + observers + 1)}
-        self.founding = [f"server.{member(n, kind)}" for n, kind in kinds.items()]
+        self.initial_members = [f"server.{member(n, kind)}" for n, kind in kinds.items()]
         for number in kinds:
-            self.servers[number] = Server(self.directory, number, self.program)
+            self.servers[number] = Server(self.directory, number, self.binary)
             # A standalone server has no `server.N` lines.
-            self.servers[number].configure(self.founding if len(kinds) > 1 else [])
+            self.servers[number].configure(self.initial_members if len(kinds) > 1 else [])
         self.start(self.servers.values())
 
     def add(self, number):
         """Starts an empty server whose zoo.cfg lists the initial members and itself."""
-        new = self.servers[number] = Server(self.directory, number, self.program)
-        new.configure([*self.founding, f"server.{member(number)}"])
+        new = self.servers[number] = Server(self.directory, number, self.binary)
+        new.configure([*self.initial_members, f"server.{member(number)}"])
         new.start()
         return new
 
@@ -196,7 +196,7 @@ class Writer:
 
 def install_another_version(ensemble):
     def install(server):
-        server.install(ensemble.program)
+        server.install(ensemble.binary)
 
     ensemble.restart(*ensemble.leader_last(), change=install)
 
@@ -212,8 +212,8 @@ def replace_a_disk(ensemble):
 
 def go_from_one_to_three(ensemble):
     first = ensemble.servers[1]
-    ensemble.founding = [f"server.{member(1)}"]
-    first.configure(ensemble.founding, ["standaloneEnabled=false"])
+    ensemble.initial_members = [f"server.{member(1)}"]
+    first.configure(ensemble.initial_members, ["standaloneEnabled=false"])
     first.stop()
     ensemble.start([first])
     new = [ensemble.add(2), ensemble.add(3)]
@@ -249,7 +249,7 @@ def remove_a_server(ensemble):
 
 def see_what_a_log_holds(ensemble):
     file = max((ensemble.servers[1].data / "gamekeeper").glob("log.*"))
-    subprocess.run([ensemble.program, "dump", file], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run([ensemble.binary, "dump", file], check=True, stdout=subprocess.DEVNULL)
 
 
 # The procedure for each row, and the ensemble sizes (voters, observers) on which it runs.
@@ -265,8 +265,8 @@ ROWS = {
 }
 
 
-def run_procedure(change, program, size):
-    ensemble = Ensemble(program, *size)
+def run_procedure(change, binary, size):
+    ensemble = Ensemble(binary, *size)
     try:
         writer = Writer()
         time.sleep(1)
@@ -283,7 +283,7 @@ def test_every_documented_procedure_is_tested():
 
 
 @pytest.mark.parametrize("task, size", [(task, size) for task, (_, sizes) in ROWS.items() for size in sizes], ids=str)
-def test_procedure(program, task, size):
-    pause, lost = run_procedure(ROWS[task][0], program, size)
+def test_procedure(binary, task, size):
+    pause, lost = run_procedure(ROWS[task][0], binary, size)
     print(f"{task:44}voters: {size[0]}, longest pause: {pause:.2f} s, writes lost: {lost}", flush=True)
     assert pause <= PAUSE_MAX and lost == 0

@@ -9,7 +9,7 @@ import pytest
 
 PORT = int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + 50
 JARS = ["curator-client", "curator-framework", "curator-recipes", "guava", "zookeeper", "slf4j-nop"]
-PROGRAM = pathlib.Path(__file__).with_name("Recipes.java")
+SOURCE = pathlib.Path(__file__).with_name("Recipes.java")
 ROUNDS = 150
 
 
@@ -33,7 +33,7 @@ def test_recipes_work_while_servers_are_killed(tmp_path):
     jars = ":".join(f"/usr/share/java/{jar}.jar" for jar in JARS)
     hosts = ",".join(f"127.0.0.1:{PORT + 10 + number}" for number in (1, 2, 3))
     # Not the `java` in PATH, which starts the servers of the other tests.
-    java = ["/usr/bin/java", "-Xmx256m", "-cp", jars, PROGRAM, hosts, str(ROUNDS)]
+    java = ["/usr/bin/java", "-Xmx256m", "-cp", jars, SOURCE, hosts, str(ROUNDS)]
     recipes = subprocess.Popen(java, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     kills = 0
     try:

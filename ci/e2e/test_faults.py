@@ -87,8 +87,8 @@ class Network:
 class Server:
     """A server in its own network namespace, with a TUN device for peers and a veth pair for clients."""
 
-    def __init__(self, program, server_id, members):
-        self.program, self.id, self.name = program, server_id, f"zk{server_id}"
+    def __init__(self, binary, server_id, members):
+        self.binary, self.id, self.name = binary, server_id, f"zk{server_id}"
         self.address, self.process = f"10.2.0.{server_id}", None
         self.directory = pathlib.Path(self.name).absolute()
         self.directory.mkdir()
@@ -110,7 +110,7 @@ class Server:
 
     def start(self):
         shim = {"LD_PRELOAD": os.path.abspath("slow_fsync.so"), "FSYNC_DELAY_FILE": self.directory / "fsync-delay"}
-        command = ["ip", "netns", "exec", self.name, self.program, self.directory / "zoo.cfg"]
+        command = ["ip", "netns", "exec", self.name, self.binary, self.directory / "zoo.cfg"]
         with open(self.directory / "log", "a") as log:
             self.process = subprocess.Popen(command, stderr=log, env=os.environ | shim)
 
@@ -142,7 +142,7 @@ class Server:
 class Ensemble:
     """Running servers that know each other by host name. The observers have the highest ids."""
 
-    def __init__(self, program, voters=3, observers=0):
+    def __init__(self, binary, voters=3, observers=0):
         roles = dict(enumerate(["participant"] * voters + ["observer"] * observers, 1))
         members = [f"server.{n}=zk{n}:2888:3888:{role}" for n, role in roles.items()]
         # These files are mounted over those in /etc, so later writes to them change name resolution.
@@ -156,7 +156,7 @@ class Ensemble:
             run(f"mount --bind {name} /etc/{name}")
         run("mkdir -p /run/netns", "mount -t tmpfs tmpfs /run/netns")
         run("ip link add clients up type bridge", f"ip address add {TEST_ADDRESS}/24 dev clients")
-        self.program, self.servers = program, [Server(program, n, members) for n in roles]
+        self.binary, self.servers = binary, [Server(binary, n, members) for n in roles]
         self.network = Network(self.servers)
         for server in self.servers:
             server.start()
@@ -224,7 +224,7 @@ def history(ensemble):
     hosts = ",".join(f"{server.address}:2181" for server in ensemble.servers)
     flags = f"--hosts {hosts} --out history.jsonl --service gamekeeper --clients 2 --seconds 3600 --seed {seed}"
     with open("recorder.log", "w") as log:
-        command = [ensemble.program.with_name("zkcli"), "record", *flags.split()]
+        command = [ensemble.binary.with_name("zkcli"), "record", *flags.split()]
         recorder = subprocess.Popen(command, stdout=log, stderr=log)
     slowdowns = [(0, 0), (0.2, 0), (0, 0.2)]
     schedule = [(*slowdown, fault) for slowdown in slowdowns for fault in ("kill", "isolate")]
@@ -250,7 +250,7 @@ def history(ensemble):
     assert recorder.poll() is None, "zkcli record ended before the fault schedule; see recorder.log"
     recorder.terminate()
     assert recorder.wait(HANG_GUARD) == 0, "zkcli record failed; see recorder.log"
-    command = [ensemble.program.with_name("zkcheck"), "history.jsonl"]
+    command = [ensemble.binary.with_name("zkcheck"), "history.jsonl"]
     verdict = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert verdict.returncode == 0, f"zkcheck did not accept the history of seed {seed}: {verdict.stdout}"
     return verdict.stdout.splitlines()[0]
@@ -378,12 +378,12 @@ CASES = {
 }
 
 
-def run_case(program, name):
+def run_case(binary, name):
     """Run one case as the init process of a PID namespace, whose other processes end when this one exits."""
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
     test, size = CASES[name]
     try:
-        ensemble = Ensemble(pathlib.Path(program), **size)
+        ensemble = Ensemble(pathlib.Path(binary), **size)
         note = test(ensemble)
         for server in ensemble.servers:
             if server.process:
@@ -396,9 +396,9 @@ def run_case(program, name):
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_case(program, name):
-    script, program = pathlib.Path(__file__).absolute(), str(program)
-    missing = [tool for tool in (program, "ip", "unshare", "cc") if not shutil.which(tool)]
+def test_case(binary, name):
+    script, binary = pathlib.Path(__file__).absolute(), str(binary)
+    missing = [tool for tool in (binary, "ip", "unshare", "cc") if not shutil.which(tool)]
     if not os.access("/dev/net/tun", os.W_OK):
         missing.append("access to /dev/net/tun")
     if "unshare" not in missing and subprocess.run([*UNSHARE, "true"], capture_output=True).returncode != 0:
@@ -407,7 +407,7 @@ def test_case(program, name):
     with tempfile.TemporaryDirectory(prefix="faults.") as directory:
         compiler = ["cc", "-shared", "-fPIC", "-o", "slow_fsync.so", script.with_name("slow_fsync.c")]
         subprocess.run(compiler, cwd=directory, check=True)
-        code = subprocess.run([*UNSHARE, sys.executable, script, program, name], cwd=directory).returncode
+        code = subprocess.run([*UNSHARE, sys.executable, script, binary, name], cwd=directory).returncode
         if code != 0 and (keep := os.environ.get("KEEP")):
             shutil.copytree(directory, pathlib.Path(keep, name.replace(":", "-")), dirs_exist_ok=True)
     assert code == 0, f"{name} failed; its output has the reason"

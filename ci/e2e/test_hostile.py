@@ -25,47 +25,47 @@ OPERATIONS = [*range(-1, 23), *range(100, 108), -10, -11]
 GROWTH = 100
 
 
-def request(draw):
-    header = struct.pack(">ii", draw.choice([1, 2, -1, -2, -4, -8]), draw.choice(OPERATIONS))
-    length = struct.pack(">i", draw.choice([-1, 0, 2, 1_000_000, 2**31 - 1]))
-    body = header + draw.choice([length + b"/a", b""]) + draw.randbytes(draw.randrange(60))
+def request(rng):
+    header = struct.pack(">ii", rng.choice([1, 2, -1, -2, -4, -8]), rng.choice(OPERATIONS))
+    length = struct.pack(">i", rng.choice([-1, 0, 2, 1_000_000, 2**31 - 1]))
+    body = header + rng.choice([length + b"/a", b""]) + rng.randbytes(rng.randrange(60))
     return struct.pack(">i", len(body)) + body
 
 
-def for_clients(draw, noise):
-    requests = b"".join(request(draw) for _ in range(draw.randrange(1, 40)))
-    return draw.choice([noise, CONNECT + noise, CONNECT + requests, CONNECT + requests])
+def for_clients(rng, noise):
+    requests = b"".join(request(rng) for _ in range(rng.randrange(1, 40)))
+    return rng.choice([noise, CONNECT + noise, CONNECT + requests, CONNECT + requests])
 
 
-def for_servers(draw, noise):
-    return draw.choice([noise, HELLO + noise, HELLO + bytes([1, 1, 2, 1]) + noise])
+def for_servers(rng, noise):
+    return rng.choice([noise, HELLO + noise, HELLO + bytes([1, 1, 2, 1]) + noise])
 
 
-def for_operators(draw, noise):
+def for_operators(rng, noise):
     get = b"GET /commands/" + noise[:30] + b" HTTP/1.1\r\n\r\n"
     post = b"POST / HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n"
-    return draw.choice([noise, get, b"GET /metrics HTTP/1.1\r\n\r\n" * 50, post + noise])
+    return rng.choice([noise, get, b"GET /metrics HTTP/1.1\r\n\r\n" * 50, post + noise])
 
 
-def for_tls(draw, noise):
-    return draw.choice([noise, TLS + noise, TLS + b"\2\0\1\0\1\xfc\3\3" + noise])
+def for_tls(rng, noise):
+    return rng.choice([noise, TLS + noise, TLS + b"\2\0\1\0\1\xfc\3\3" + noise])
 
 
 def attack(port, bytes_for, end):
-    draw, held = random.Random(port), []
+    rng, held = random.Random(port), []
     while time.monotonic() < end:
-        noise = draw.randbytes(draw.choice([1, 4, 40, 200, 3000, 70000]))
+        noise = rng.randbytes(rng.choice([1, 4, 40, 200, 3000, 70000]))
         try:
             connection = socket.create_connection(("127.0.0.1", port), 2)
             connection.settimeout(0.05)
-            connection.sendall(bytes_for(draw, noise))
-            if draw.random() < 0.5:
+            connection.sendall(bytes_for(rng, noise))
+            if rng.random() < 0.5:
                 connection.recv(100_000)
         except OSError:
             pass
         # Some connections stay open and idle.
         held.append(connection)
-        if draw.random() < 0.9 or len(held) > 200:
+        if rng.random() < 0.9 or len(held) > 200:
             held.pop(0).close()
 
 

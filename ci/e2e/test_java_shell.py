@@ -157,9 +157,9 @@ class JavaShell(KazooTestCase):
         shells = [[os.environ["ZKCLI"]], ZKCLI_SH]
         ran = [subprocess.run([*sh, "-server", hosts], input=lines, **options) for sh in shells]
         # The two shells print different banners.
-        told = [shell.stdout[shell.stdout.index("Created /a\n") :] for shell in ran]
-        told = [NEW_OPTIONS.sub("", text) for text in told]
-        assert NUMBERS.sub("N", told[0]) == NUMBERS.sub("N", told[1])
+        printed = [shell.stdout[shell.stdout.index("Created /a\n") :] for shell in ran]
+        printed = [NEW_OPTIONS.sub("", text) for text in printed]
+        assert NUMBERS.sub("N", printed[0]) == NUMBERS.sub("N", printed[1])
 
     def test_both_print_the_same(self):
         self.same(self.hosts, LINES)

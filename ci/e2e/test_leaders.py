@@ -155,8 +155,8 @@ def insert_while_leaders_die(ensemble, rounds):
 
 
 @pytest.fixture
-def ensemble(program):
-    ensemble = Ensemble(program, 3, 0)
+def ensemble(binary):
+    ensemble = Ensemble(binary, 3, 0)
     yield ensemble
     ensemble.delete()
 

@@ -32,10 +32,10 @@ class Server:
         self.process.wait()
 
 
-def config(folder, name, more=""):
-    file = folder / f"{name}.cfg"
+def config(directory, name, more=""):
+    file = directory / f"{name}.cfg"
     file.write_text(
-        f"dataDir={folder / name}\nclientPort={PORT}\nclientPortAddress=127.0.0.1\n"
+        f"dataDir={directory / name}\nclientPort={PORT}\nclientPortAddress=127.0.0.1\n"
         f"admin.enableServer=false\ntickTime=2000\n{more}"
     )
     return file

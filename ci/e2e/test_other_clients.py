@@ -10,7 +10,7 @@ from kazoo.testing import KazooTestCase
 
 HERE = pathlib.Path(__file__).parent
 BUILT = pathlib.Path(sys.prefix)
-PROGRAMS = {
+COMMANDS = {
     "go": [BUILT / "session-go"],
     "node": ["node", HERE / "session.js"],
     "rust": [BUILT / "rust/debug/session"],
@@ -22,10 +22,10 @@ class OtherClients(KazooTestCase):
         pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         environment = dict(os.environ, NODE_PATH=BUILT / "node_modules")
         running = {}
-        for name, program in PROGRAMS.items():
+        for name, prefix in COMMANDS.items():
             self.client.create(f"/{name}")
             path = f"{self.client.chroot}/{name}"
-            command = [*program, self.servers, path]
+            command = [*prefix, self.servers, path]
             running[name] = subprocess.Popen(command, env=environment, **pipes)
         try:
             for name, process in running.items():

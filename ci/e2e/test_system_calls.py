@@ -33,12 +33,12 @@ def test_responses_renames_and_deletions_wait_for_fsync(tmp_path):
     os.killpg(server.pid, signal.SIGTERM)
     server.wait()
 
-    folder = str(tmp_path / "gamekeeper")
+    directory = str(tmp_path / "gamekeeper")
     # Files with unsynced data, and kinds of files with unsynced directory entries.
     unsynced, syncing, responses, deleted = set(), {}, 0, 0
 
     def synced(file):
-        unsynced.difference_update({"log", "snap"} if file == folder else {file})
+        unsynced.difference_update({"log", "snap"} if file == directory else {file})
 
     for line in trace.read_text().splitlines():
         found = LINE.match(line)

@@ -18,37 +18,37 @@ pytestmark = pytest.mark.skipif(
 )
 
 
-def openssl(folder, name, key, certificate, *options):
+def openssl(directory, name, key, certificate, *options):
     curve = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
     files = ["-subj", f"/O=An, Org/CN={name}", "-keyout", key, "-out", certificate]
     subprocess.run(
         ["openssl", "req", "-x509", *curve, *files, *options],
-        cwd=folder,
+        cwd=directory,
         check=True,
         stderr=subprocess.DEVNULL,
     )
 
 
-def certificate(folder, name, signer):
+def certificate(directory, name, signer):
     """Writes NAME.pem: a key and a certificate signed by SIGNER."""
     signed = ["-CA", f"{signer}.crt", "-CAkey", f"{signer}.key"]
     says = ["-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1"]
-    openssl(folder, name, f"{name}.pem", "own", *signed, *says)
-    with open(folder / f"{name}.pem", "a") as keys:
-        keys.write((folder / "own").read_text())
+    openssl(directory, name, f"{name}.pem", "own", *signed, *says)
+    with open(directory / f"{name}.pem", "a") as keys:
+        keys.write((directory / "own").read_text())
 
 
-def authority(folder, name):
+def create_ca(directory, name):
     """Creates the CA NAME.crt and a certificate of the same name."""
-    openssl(folder, name, f"{name}.key", f"{name}.crt")
-    certificate(folder, name, name)
+    openssl(directory, name, f"{name}.key", f"{name}.crt")
+    certificate(directory, name, name)
 
 
 @pytest.fixture
 def ensemble(tmp_path):
     """Starts servers; each call takes a server id and the CA of its certificate."""
-    authority(tmp_path, "good")
-    authority(tmp_path, "bad")
+    create_ca(tmp_path, "good")
+    create_ca(tmp_path, "bad")
     started = []
 
     def start(number, keys, others=(1, 2, 3), settings=()):
@@ -86,13 +86,13 @@ def ensemble(tmp_path):
         process.wait()
 
 
-def client(folder, port, keys):
+def client(directory, port, keys):
     return KazooClient(
         f"127.0.0.1:{PORT + port}",
         use_ssl=True,
-        ca=str(folder / "good.crt"),
-        certfile=str(folder / f"{keys}.pem"),
-        keyfile=str(folder / f"{keys}.pem"),
+        ca=str(directory / "good.crt"),
+        certfile=str(directory / f"{keys}.pem"),
+        keyfile=str(directory / f"{keys}.pem"),
         verify_certs=False,
     )
 

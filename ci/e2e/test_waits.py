@@ -178,7 +178,7 @@ def role(number):
         return ""
 
 
-def start(program, directory, size):
+def start(binary, directory, size):
     numbers = range(1, size + 1)
     members = [f"server.{n}=127.0.0.1:{PORT + 100 + n}:{PORT + 200 + n};{PORT + n}" for n in numbers]
     servers = []
@@ -189,15 +189,15 @@ def start(program, directory, size):
         lines = [f"dataDir={data}", "tickTime=2000", f"clientPort={PORT + 1}", "clientPortAddress=127.0.0.1"]
         (data / "zoo.cfg").write_text("\n".join(lines + members * (size > 1)))
         with open(data / "log", "w") as log:
-            servers.append(subprocess.Popen([program, data / "zoo.cfg"], stderr=log))
+            servers.append(subprocess.Popen([binary, data / "zoo.cfg"], stderr=log))
     while not all(map(role, numbers)):
         time.sleep(0.1)
     return servers, next(PORT + n for n in numbers if role(n) in ("leader", "standalone"))
 
 
-def measure(program, size, kind, seconds):
+def measure(binary, size, kind, seconds):
     with tempfile.TemporaryDirectory() as directory:
-        servers, port = start(program, directory, size)
+        servers, port = start(binary, directory, size)
         prepared = Connection(port)
         prepared.ask(request(1, create_body("/big")))
         for i in range(10):
@@ -224,5 +224,5 @@ def measure(program, size, kind, seconds):
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("size", [1, 3])
-def test_latency_is_bounded(program, size, kind):
-    assert measure(program, size, kind, SECONDS) <= (ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX)
+def test_latency_is_bounded(binary, size, kind):
+    assert measure(binary, size, kind, SECONDS) <= (ONE_STEP_MS_MAX if kind in ONE_STEP else WAIT_MS_MAX)

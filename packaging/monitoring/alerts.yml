@@ -31,7 +31,7 @@ groups:
         for: 5m
         annotations:
           summary: "p99 fsync latency on {{ $labels.instance }} is {{ $value }} ms"
-      - alert: GamekeeperRefusesClients
+      - alert: GamekeeperRejectsClients
         expr: increase(connection_rejected{job="gamekeeper"}[5m]) > 0
         for: 5m
         annotations:

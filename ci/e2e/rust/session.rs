@@ -16,16 +16,16 @@ async fn connect(hosts: &str) -> Client {
 }
 
 async fn expect(watcher: OneshotWatcher, event: EventType, path: &str) {
-    let told = watcher.changed().await;
-    assert_eq!((told.event_type, &*told.path), (event, path));
+    let got = watcher.changed().await;
+    assert_eq!((got.event_type, &*got.path), (event, path));
 }
 
 /// The next event of a node; what happens to the connection is reported too.
 async fn next(watcher: &mut PersistentWatcher) -> (EventType, String) {
     loop {
-        let told = watcher.changed().await;
-        if told.event_type != EventType::Session {
-            return (told.event_type, told.path);
+        let got = watcher.changed().await;
+        if got.event_type != EventType::Session {
+            return (got.event_type, got.path);
         }
     }
 }
@@ -105,8 +105,8 @@ async fn run(hosts: &str, root: &str) -> Result<(), Error> {
     writer.add_set_data(&a, b"lost", None)?;
     writer.add_delete(&b, None)?;
     let (index, source) = (1, Error::NoNode);
-    let refused = MultiWriteError::OperationFailed { index, source };
-    assert_eq!(writer.commit().await.unwrap_err(), refused);
+    let rejected = MultiWriteError::OperationFailed { index, source };
+    assert_eq!(writer.commit().await.unwrap_err(), rejected);
     let mut reader = client.new_multi_reader();
     reader.add_get_data(&a)?;
     reader.add_get_children(&a)?;

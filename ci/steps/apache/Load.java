@@ -46,7 +46,7 @@ public class Load {
     }
 
     final String hosts;
-    final Random draw;
+    final Random rng;
     final boolean also;
     final String me;
     Leavable zk;
@@ -54,14 +54,14 @@ public class Load {
     Load(String hosts, long seed, boolean also) {
         this.hosts = hosts;
         this.also = also;
-        draw = new Random(seed);
+        rng = new Random(seed);
         me = "/java/own-" + seed;
     }
 
     static final List<ACL> OPEN = ZooDefs.Ids.OPEN_ACL_UNSAFE;
 
     byte[] value() {
-        return Integer.toString(draw.nextInt(1 << 30)).getBytes();
+        return Integer.toString(rng.nextInt(1 << 30)).getBytes();
     }
 
     void increment() throws KeeperException, InterruptedException {
@@ -76,7 +76,7 @@ public class Load {
     }
 
     void movings() throws KeeperException, InterruptedException {
-        String from = "/java/m" + draw.nextInt(4), to = "/java/m" + draw.nextInt(4);
+        String from = "/java/m" + rng.nextInt(4), to = "/java/m" + rng.nextInt(4);
         zk.multi(List.of(Op.delete(from, -1), Op.create(to, value(), OPEN, CreateMode.PERSISTENT)));
     }
 
@@ -95,15 +95,15 @@ public class Load {
             left.countDown();
         };
         for (int i = 0; i < 10; i++) {
-            zk.setData("/java/p" + draw.nextInt(3), value(), -1, set, null);
-            zk.getData("/java/p" + draw.nextInt(3), draw.nextBoolean(), get, null);
+            zk.setData("/java/p" + rng.nextInt(3), value(), -1, set, null);
+            zk.getData("/java/p" + rng.nextInt(3), rng.nextBoolean(), get, null);
         }
         left.await(30, TimeUnit.SECONDS);
     }
 
     void mine() throws KeeperException, InterruptedException {
         zk.create(me, value(), ZooDefs.Ids.CREATOR_ALL_ACL, CreateMode.PERSISTENT);
-        zk.getData(me, event -> count("told", event.getType().toString()), null);
+        zk.getData(me, event -> count("notified", event.getType().toString()), null);
         zk.getACL(me, null);
         zk.setData(me, value(), 0);
         zk.delete(me, 1);
@@ -114,18 +114,18 @@ public class Load {
             CreateMode.PERSISTENT, CreateMode.EPHEMERAL,
             CreateMode.PERSISTENT_SEQUENTIAL, CreateMode.EPHEMERAL_SEQUENTIAL
         };
-        CreateMode mode = modes[draw.nextInt(4)];
-        String path = "/java/n" + draw.nextInt(6) + (mode.isSequential() ? "-" : "");
-        switch (draw.nextInt(2)) {
+        CreateMode mode = modes[rng.nextInt(4)];
+        String path = "/java/n" + rng.nextInt(6) + (mode.isSequential() ? "-" : "");
+        switch (rng.nextInt(2)) {
             case 0 -> zk.create(path, value(), OPEN, mode);
-            default -> zk.create(path, draw.nextInt(9) == 0 ? null : value(), OPEN, mode, new Stat());
+            default -> zk.create(path, rng.nextInt(9) == 0 ? null : value(), OPEN, mode, new Stat());
         }
     }
 
     /** Takes a few of the older children away, so that the tree stays small. */
     void sweep() throws KeeperException, InterruptedException {
         List<String> names = zk.getChildren("/java", false);
-        Collections.shuffle(names, draw);
+        Collections.shuffle(names, rng);
         for (String name : names.subList(0, Math.min(3, names.size()))) {
             if (name.startsWith("n") || name.startsWith("c") || name.startsWith("t")) {
                 zk.delete("/java/" + name, -1);
@@ -134,9 +134,9 @@ public class Load {
     }
 
     void watched() throws KeeperException, InterruptedException {
-        Watcher watcher = event -> count("told", event.getType().toString());
-        String path = "/java/" + List.of("counter", "left", "p0", "p1", "m0", "n1", "none").get(draw.nextInt(7));
-        switch (draw.nextInt(4)) {
+        Watcher watcher = event -> count("notified", event.getType().toString());
+        String path = "/java/" + List.of("counter", "left", "p0", "p1", "m0", "n1", "none").get(rng.nextInt(7));
+        switch (rng.nextInt(4)) {
             case 0 -> zk.exists(path, watcher);
             case 1 -> zk.getData(path, watcher, null);
             case 2 -> zk.getChildren(path, watcher, new Stat());
@@ -145,13 +145,13 @@ public class Load {
     }
 
     void persistent() throws KeeperException, InterruptedException {
-        Watcher watcher = event -> count("told persistently", event.getType().toString());
-        zk.addWatch("/java", watcher, draw.nextBoolean() ? AddWatchMode.PERSISTENT : AddWatchMode.PERSISTENT_RECURSIVE);
+        Watcher watcher = event -> count("notified persistently", event.getType().toString());
+        zk.addWatch("/java", watcher, rng.nextBoolean() ? AddWatchMode.PERSISTENT : AddWatchMode.PERSISTENT_RECURSIVE);
     }
 
     void unwatched() throws KeeperException, InterruptedException {
-        Watcher one = event -> count("told", event.getType().toString());
-        Watcher two = event -> count("told twice", event.getType().toString());
+        Watcher one = event -> count("notified", event.getType().toString());
+        Watcher two = event -> count("notified twice", event.getType().toString());
         zk.getData("/java/left", one, null);
         zk.getData("/java/left", two, null);
         // The first of two watchers is removed with checkWatches, and the last with removeWatches.
@@ -161,13 +161,13 @@ public class Load {
 
     /** Nodes that the servers remove by themselves. */
     void passing() throws KeeperException, InterruptedException {
-        String container = "/java/c" + draw.nextInt(3), shortly = "/java/t" + draw.nextInt(3);
-        long ttl = 300 + draw.nextInt(1200);
-        switch (draw.nextInt(9)) {
+        String container = "/java/c" + rng.nextInt(3), shortly = "/java/t" + rng.nextInt(3);
+        long ttl = 300 + rng.nextInt(1200);
+        switch (rng.nextInt(9)) {
             case 0 -> zk.create(container, value(), OPEN, CreateMode.CONTAINER);
             case 1 -> zk.create(container + "/n-", value(), OPEN, CreateMode.PERSISTENT_SEQUENTIAL);
             case 2, 3 -> {
-                for (String child : zk.getChildren(container, draw.nextBoolean())) {
+                for (String child : zk.getChildren(container, rng.nextBoolean())) {
                     zk.delete(container + "/" + child, -1);
                 }
             }
@@ -178,8 +178,8 @@ public class Load {
                 Op.create(container, value(), OPEN, CreateMode.CONTAINER),
                 Op.create(container + "/t", value(), OPEN, CreateMode.PERSISTENT_WITH_TTL, ttl)));
             default -> {
-                zk.exists(container, draw.nextBoolean());
-                zk.getData(shortly, draw.nextBoolean(), new Stat());
+                zk.exists(container, rng.nextBoolean());
+                zk.getData(shortly, rng.nextBoolean(), new Stat());
             }
         }
     }
@@ -189,12 +189,12 @@ public class Load {
     }
 
     void looks() throws KeeperException, InterruptedException {
-        switch (draw.nextInt(6)) {
+        switch (rng.nextInt(6)) {
             case 0 -> zk.getEphemerals();
             case 1 -> zk.getEphemerals("/java/n");
             case 2 -> zk.getAllChildrenNumber("/java");
             case 3 -> zk.whoAmI();
-            case 4 -> zk.getConfig(draw.nextBoolean(), null);
+            case 4 -> zk.getConfig(rng.nextBoolean(), null);
             default -> several();
         }
     }
@@ -208,7 +208,7 @@ public class Load {
     }
 
     void step() throws InterruptedException {
-        switch (draw.nextInt(also ? 17 : 16)) {
+        switch (rng.nextInt(also ? 17 : 16)) {
             case 0 -> counted("increment", this::increment);
             case 1 -> counted("pair", this::pair);
             case 2 -> counted("move", this::movings);
@@ -243,12 +243,12 @@ public class Load {
         for (String node : List.of("/java", "/java/counter", "/java/left", "/java/right", "/java/p0", "/java/p1", "/java/p2", "/java/m0")) {
             counted("ensure", () -> zk.create(node, "0".getBytes(), OPEN, CreateMode.PERSISTENT));
         }
-        long until = Math.min(end, System.nanoTime() + (long) (draw.nextDouble(3, 15) * 1e9));
+        long until = Math.min(end, System.nanoTime() + (long) (rng.nextDouble(3, 15) * 1e9));
         while (System.nanoTime() < until && zk.getState().isAlive()) {
             step();
-            Thread.sleep(draw.nextInt(60));
+            Thread.sleep(rng.nextInt(60));
         }
-        if (draw.nextInt(4) == 0) {
+        if (rng.nextInt(4) == 0) {
             zk.leave();
         } else {
             zk.close();

@@ -14,9 +14,9 @@
 #include <unistd.h>
 #include <zookeeper/zookeeper.h>
 
-static long done, failed, told;
+static long done, failed, notified;
 
-static int draw(int below) { return rand() % below; }
+static int sample(int below) { return rand() % below; }
 
 static void count(int code) {
     if (code == ZOK) __sync_fetch_and_add(&done, 1);
@@ -24,7 +24,7 @@ static void count(int code) {
 }
 
 static void watcher(zhandle_t *zh, int type, int state, const char *path, void *context) {
-    if (type != ZOO_SESSION_EVENT) __sync_fetch_and_add(&told, 1);
+    if (type != ZOO_SESSION_EVENT) __sync_fetch_and_add(&notified, 1);
 }
 
 static void data_done(int code, const char *value, int length, const struct Stat *stat, const void *context) {
@@ -60,7 +60,7 @@ static void pair(zhandle_t *zh) {
     zoo_op_t ops[3];
     zoo_op_result_t results[3];
     struct Stat stats[2];
-    zoo_check_op_init(&ops[0], "/counter", draw(9) ? -1 : 7);
+    zoo_check_op_init(&ops[0], "/counter", sample(9) ? -1 : 7);
     zoo_set_op_init(&ops[1], "/left", value, length, -1, &stats[0]);
     zoo_set_op_init(&ops[2], "/right", value, length, -1, &stats[1]);
     count(zoo_multi(zh, 3, ops, results));
@@ -68,11 +68,11 @@ static void pair(zhandle_t *zh) {
 
 static void birth(zhandle_t *zh) {
     int modes[] = {0, ZOO_EPHEMERAL, ZOO_PERSISTENT_SEQUENTIAL, ZOO_EPHEMERAL_SEQUENTIAL};
-    int mode = modes[draw(4)];
+    int mode = modes[sample(4)];
     char path[64], made[128], value[64];
     struct Stat stat;
-    snprintf(path, sizeof path, "/n%d%s", draw(6), mode > 1 ? "-" : "");
-    if (draw(2)) count(zoo_create(zh, path, value, fill(value), &ZOO_OPEN_ACL_UNSAFE, mode, made, sizeof made));
+    snprintf(path, sizeof path, "/n%d%s", sample(6), mode > 1 ? "-" : "");
+    if (sample(2)) count(zoo_create(zh, path, value, fill(value), &ZOO_OPEN_ACL_UNSAFE, mode, made, sizeof made));
     else count(zoo_create2(zh, path, NULL, -1, &ZOO_OPEN_ACL_UNSAFE, mode, made, sizeof made, &stat));
 }
 
@@ -83,7 +83,7 @@ static void sweep(zhandle_t *zh) {
     if (code != ZOK) return;
     for (int i = 0; i < names.count; i++) {
         char path[256];
-        if (names.data[i][0] != 'n' || draw(4)) continue;
+        if (names.data[i][0] != 'n' || sample(4)) continue;
         snprintf(path, sizeof path, "/%s", names.data[i]);
         count(zoo_delete(zh, path, -1));
     }
@@ -105,7 +105,7 @@ static void own(zhandle_t *zh, int seed) {
 static void pipeline(zhandle_t *zh) {
     char value[64];
     for (int i = 0; i < 10; i++) {
-        const char *path = draw(2) ? "/left" : "/right";
+        const char *path = sample(2) ? "/left" : "/right";
         zoo_aset(zh, path, value, fill(value), -1, stat_done, NULL);
         zoo_awget(zh, path, watcher, NULL, data_done, NULL);
     }
@@ -115,8 +115,8 @@ static void pipeline(zhandle_t *zh) {
 static void look(zhandle_t *zh) {
     struct Stat stat;
     struct String_vector names;
-    switch (draw(3)) {
-    case 0: count(zoo_wexists(zh, draw(2) ? "/n1" : "/none", watcher, NULL, &stat)); break;
+    switch (sample(3)) {
+    case 0: count(zoo_wexists(zh, sample(2) ? "/n1" : "/none", watcher, NULL, &stat)); break;
     case 1: count(zoo_exists(zh, "/counter", 1, &stat)); break;
     default:
         if (zoo_get_children2(zh, "/", 1, &names, &stat) == ZOK) deallocate_String_vector(&names);
@@ -138,10 +138,10 @@ static void live(const char *hosts, int seed, double seconds) {
     zoo_add_auth(zh, "digest", "c:secret", 8, NULL, NULL);
     const char *nodes[] = {"/", "/counter", "/left", "/right"};
     for (int i = 0; i < 4; i++) count(zoo_create(zh, nodes[i], "0", 1, &ZOO_OPEN_ACL_UNSAFE, 0, NULL, 0));
-    double life = 3 + draw(12);
+    double life = 3 + sample(12);
     if (life > seconds) life = seconds;
-    for (time_t end = time(NULL) + (int)life; time(NULL) < end && !is_unrecoverable(zh); nap(draw(60))) {
-        switch (draw(7)) {
+    for (time_t end = time(NULL) + (int)life; time(NULL) < end && !is_unrecoverable(zh); nap(sample(60))) {
+        switch (sample(7)) {
         case 0: increment(zh); break;
         case 1: pair(zh); break;
         case 2: birth(zh); break;
@@ -151,7 +151,7 @@ static void live(const char *hosts, int seed, double seconds) {
         default: look(zh);
         }
     }
-    if (draw(4)) zookeeper_close(zh);
+    if (sample(4)) zookeeper_close(zh);
 }
 
 int main(int count_of_arguments, char **arguments) {
@@ -165,7 +165,7 @@ int main(int count_of_arguments, char **arguments) {
             seed++, alive++;
             if (fork() == 0) {
                 live(arguments[1], seed, (double)(end - time(NULL)));
-                printf("session %d: %ld succeeded, %ld rejected or lost, %ld notifications\n", seed, done, failed, told);
+                printf("session %d: %ld succeeded, %ld rejected or lost, %ld notifications\n", seed, done, failed, notified);
                 fflush(stdout);
                 _exit(0);
             }

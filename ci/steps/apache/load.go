@@ -36,16 +36,16 @@ type quiet struct{}
 
 func (quiet) Printf(string, ...interface{}) {}
 
-func told(events <-chan zk.Event, err error) {
+func countEvent(events <-chan zk.Event, err error) {
 	if err == nil {
-		go func() { count("told "+(<-events).Type.String(), nil) }()
+		go func() { count("notified "+(<-events).Type.String(), nil) }()
 	}
 }
 
-func step(c *zk.Conn, draw *rand.Rand, seed int64) {
-	value := []byte(strconv.Itoa(draw.Intn(1 << 30)))
+func step(c *zk.Conn, rng *rand.Rand, seed int64) {
+	value := []byte(strconv.Itoa(rng.Intn(1 << 30)))
 	open := zk.WorldACL(zk.PermAll)
-	switch draw.Intn(8) {
+	switch rng.Intn(8) {
 	case 0:
 		data, stat, err := c.Get("/go/counter")
 		count("get", err)
@@ -60,8 +60,8 @@ func step(c *zk.Conn, draw *rand.Rand, seed int64) {
 			&zk.SetDataRequest{Path: "/go/right", Data: value, Version: -1})
 		count("pair", err)
 	case 2:
-		flags := draw.Int31n(4)
-		path := fmt.Sprintf("/go/n%d", draw.Intn(6))
+		flags := rng.Int31n(4)
+		path := fmt.Sprintf("/go/n%d", rng.Intn(6))
 		if flags&zk.FlagSequence != 0 {
 			path += "-"
 		}
@@ -70,23 +70,23 @@ func step(c *zk.Conn, draw *rand.Rand, seed int64) {
 	case 3:
 		names, _, events, err := c.ChildrenW("/go")
 		count("children", err)
-		told(events, err)
+		countEvent(events, err)
 		for _, name := range names {
-			if strings.HasPrefix(name, "n") && draw.Intn(4) == 0 {
+			if strings.HasPrefix(name, "n") && rng.Intn(4) == 0 {
 				count("delete", c.Delete("/go/"+name, -1))
 			}
 		}
 	case 4:
-		_, _, events, err := c.ExistsW(fmt.Sprintf("/go/n%d", draw.Intn(6)))
+		_, _, events, err := c.ExistsW(fmt.Sprintf("/go/n%d", rng.Intn(6)))
 		count("exists", err)
-		told(events, err)
+		countEvent(events, err)
 	case 5:
 		path := fmt.Sprintf("/go/own-%d", seed)
 		_, err := c.Create(path, value, 0, zk.AuthACL(zk.PermAll))
 		count("own", err)
 		_, _, events, err := c.GetW(path)
 		count("own get", err)
-		told(events, err)
+		countEvent(events, err)
 		_, err = c.SetACL(path, zk.DigestACL(zk.PermAll, "go", "secret"), -1)
 		count("own acl", err)
 		count("own delete", c.Delete(path, -1))
@@ -115,7 +115,7 @@ func step(c *zk.Conn, draw *rand.Rand, seed int64) {
 }
 
 // Runs one session.
-func live(hosts []string, end time.Time, draw *rand.Rand, seed int64) {
+func live(hosts []string, end time.Time, rng *rand.Rand, seed int64) {
 	c, _, err := zk.Connect(hosts, 4*time.Second)
 	if err != nil {
 		count("connect", err)
@@ -127,10 +127,10 @@ func live(hosts []string, end time.Time, draw *rand.Rand, seed int64) {
 		_, err := c.Create(node, []byte("0"), 0, zk.WorldACL(zk.PermAll))
 		count("ensure", err)
 	}
-	until := time.Now().Add(time.Duration(3000+draw.Intn(12000)) * time.Millisecond)
+	until := time.Now().Add(time.Duration(3000+rng.Intn(12000)) * time.Millisecond)
 	for time.Now().Before(until) && time.Now().Before(end) {
-		step(c, draw, seed)
-		time.Sleep(time.Duration(draw.Intn(60)) * time.Millisecond)
+		step(c, rng, seed)
+		time.Sleep(time.Duration(rng.Intn(60)) * time.Millisecond)
 	}
 	c.Close()
 }
@@ -145,9 +145,9 @@ func main() {
 		group.Add(1)
 		go func(seed int64) {
 			defer group.Done()
-			draw := rand.New(rand.NewSource(seed))
+			rng := rand.New(rand.NewSource(seed))
 			for time.Now().Before(end) {
-				live(hosts, end, draw, seed)
+				live(hosts, end, rng, seed)
 			}
 		}(seed*10 + i)
 	}

@@ -10,7 +10,7 @@ const end = Date.now() + seconds * 1000;
 const counts = new Map();
 
 let state = seed >>> 0;
-function draw(below) { // xorshift, so that the seed determines the requests
+function sample(below) { // xorshift, so that the seed determines the requests
   state = state || 1;
   state ^= state << 13; state >>>= 0;
   state ^= state >>> 17;
@@ -26,11 +26,11 @@ const nap = (time) => new Promise((resolve) => setTimeout(resolve, time));
 // A request that gets no response, because its session is gone, times out.
 const ask = (name, call) => new Promise((resolve) => {
   const timer = setTimeout(() => { count(name, new Error('no response')); resolve([]); }, 15000);
-  const done = (error, ...answer) => { clearTimeout(timer); count(name, error); resolve(error ? [] : answer); };
+  const done = (error, ...response) => { clearTimeout(timer); count(name, error); resolve(error ? [] : response); };
   try { call(done); } catch (error) { done(error); }
 });
-const told = (event) => count(`told ${event.getName()}`);
-const value = () => Buffer.from(String(draw(1 << 30)));
+const watcher = (event) => count(`notified ${event.getName()}`);
+const value = () => Buffer.from(String(sample(1 << 30)));
 const { PERSISTENT, EPHEMERAL, PERSISTENT_SEQUENTIAL, EPHEMERAL_SEQUENTIAL } = zookeeper.CreateMode;
 const mine = [new zookeeper.ACL(zookeeper.Permission.ALL, zookeeper.Id.AUTH_IDS)];
 
@@ -47,16 +47,16 @@ const steps = [
     return ask('pair', (done) => zk.transaction().check('/node', -1)
       .setData('/node/left', same, -1).setData('/node/right', same, -1).commit(done));
   },
-  (zk) => ask('create', (done) => zk.create(`/node/n${draw(6)}`, value(), [PERSISTENT, EPHEMERAL][draw(2)], done)),
-  (zk) => ask('create', (done) => zk.create('/node/n-', value(), [PERSISTENT_SEQUENTIAL, EPHEMERAL_SEQUENTIAL][draw(2)], done)),
+  (zk) => ask('create', (done) => zk.create(`/node/n${sample(6)}`, value(), [PERSISTENT, EPHEMERAL][sample(2)], done)),
+  (zk) => ask('create', (done) => zk.create('/node/n-', value(), [PERSISTENT_SEQUENTIAL, EPHEMERAL_SEQUENTIAL][sample(2)], done)),
   async (zk) => {
-    const [names] = await ask('children', (done) => zk.getChildren('/node', told, done));
+    const [names] = await ask('children', (done) => zk.getChildren('/node', watcher, done));
     for (const name of (names || []).filter((name) => name.startsWith('n')).slice(0, 2)) {
       await ask('remove', (done) => zk.remove(`/node/${name}`, -1, done));
     }
   },
-  (zk) => ask('exists', (done) => zk.exists(`/node/n${draw(6)}`, told, done)),
-  (zk) => ask('watch', (done) => zk.getData(['/node/left', '/node/counter'][draw(2)], told, done)),
+  (zk) => ask('exists', (done) => zk.exists(`/node/n${sample(6)}`, watcher, done)),
+  (zk) => ask('watch', (done) => zk.getData(['/node/left', '/node/counter'][sample(2)], watcher, done)),
   async (zk) => {
     const path = `/node/own-${seed}`;
     await ask('own', (done) => zk.create(path, value(), mine, PERSISTENT, done));
@@ -78,10 +78,10 @@ async function live() {
   for (const node of ['/node', '/node/counter', '/node/left', '/node/right']) {
     await ask('ensure', (done) => zk.create(node, Buffer.from('0'), done));
   }
-  const until = Math.min(end, Date.now() + 3000 + draw(12000));
+  const until = Math.min(end, Date.now() + 3000 + sample(12000));
   while (Date.now() < until && zk.getState() !== zookeeper.State.EXPIRED) {
-    await steps[draw(steps.length)](zk);
-    await nap(draw(60));
+    await steps[sample(steps.length)](zk);
+    await nap(sample(60));
   }
   zk.close();
 }

@@ -14,7 +14,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import make_digest_acl
 
 hosts, seconds, seed = sys.argv[1], float(sys.argv[2]), int(sys.argv[3])
-draw = random.Random(seed)
+rng = random.Random(seed)
 end = time.monotonic() + seconds
 counts = {}
 
@@ -34,7 +34,7 @@ def increment(client):
 
 
 def pair(client):
-    value = b"%d-%d" % (seed, draw.randrange(1 << 30))
+    value = b"%d-%d" % (seed, rng.randrange(1 << 30))
     transaction = client.transaction()
     transaction.set_data("/kazoo/left", value)
     transaction.set_data("/kazoo/right", value)
@@ -58,7 +58,7 @@ def steps(client):
         ("watch", lambda: client.get("/kazoo/counter", watch=lambda event: None)),
         ("exists", lambda: client.exists("/kazoo/own-%d" % (seed % 3), watch=lambda event: None)),
         ("own", lambda: mine(client)),
-        ("remove", lambda: client.delete("/kazoo/left" if draw.random() < 0.1 else "/kazoo/none")),
+        ("remove", lambda: client.delete("/kazoo/left" if rng.random() < 0.1 else "/kazoo/none")),
     ]
 
 
@@ -70,10 +70,10 @@ while time.monotonic() < end:
         continue
     for node, value in (("", b""), ("/counter", b"0"), ("/left", b""), ("/right", b"")):
         counted("ensure", lambda: client.create("/kazoo" + node, value))
-    until = min(end, time.monotonic() + draw.uniform(3, 15))
+    until = min(end, time.monotonic() + rng.uniform(3, 15))
     while time.monotonic() < until:
-        counted(*draw.choice(steps(client)))
-        time.sleep(draw.uniform(0.0, 0.1))
+        counted(*rng.choice(steps(client)))
+        time.sleep(rng.uniform(0.0, 0.1))
     client.stop()
     client.close()
 

@@ -24,7 +24,7 @@ import (
 type request struct {
 	f          string
 	arg1, arg2 any
-	answered   bool
+	completed  bool
 }
 
 // step is the register model. An unknown outcome is consistent with any state.
@@ -32,13 +32,13 @@ func step(state, input, output any) (bool, any) {
 	asked := input.(*request)
 	switch {
 	case asked.f == "r":
-		return !asked.answered || output == state, state
+		return !asked.completed || output == state, state
 	case asked.f == "w":
 		return true, asked.arg1
 	case state == asked.arg1:
-		return !asked.answered || output == "1", asked.arg2
+		return !asked.completed || output == "1", asked.arg2
 	default:
-		return !asked.answered || output == "0", state
+		return !asked.completed || output == "0", state
 	}
 }
 
@@ -78,7 +78,7 @@ func read() []porcupine.Operation {
 			fail(number, "found a second key; only a single register is supported")
 		}
 		asked := &request{fields[3], box(fields[5]), box(fields[6]), ret >= 0}
-		if !asked.answered {
+		if !asked.completed {
 			ret = math.MaxInt64
 		}
 		history = append(history, porcupine.Operation{
