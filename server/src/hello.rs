@@ -243,8 +243,8 @@ mod tests {
             Err(HelloError::Tls)
         );
         let mut later = hello().encode();
-        later[5] = 9;
-        assert_eq!(Hello::decode(&later), Err(HelloError::Version(9)));
+        later[5] += 1;
+        assert_eq!(Hello::decode(&later), Err(HelloError::Version(PEER_WIRE_VERSION + 1)));
     }
 
     #[test]
