@@ -93,7 +93,7 @@ scenarios() {
 zab() {
     ZAB_SEEDS=$first..$((first + 10000 * scale / 100 + 1)) \
         part zab cargo test --release --quiet --locked -p gamekeeper-core --lib -- \
-        --include-ignored random_runs bootstrap_and_one_crash
+        --include-ignored random_runs every_order_test
 }
 
 determinism() { part determinism ci/steps/determinism.sh $((200 * scale / 100 + 1)) $((first + 90000)); }

@@ -384,6 +384,7 @@ fn a_server_that_needs_a_snapshot_returns_and_one_crashes() {
 
 /// The others admit the server's new incarnation. The crash restores its old disk.
 #[test]
+#[ignore = "long; part of ci/nightly.sh"]
 fn a_server_with_a_new_disk_returns_and_one_crashes() {
     let mut cluster = serving(8);
     cluster.crash(IDS[0], 0, 0);
@@ -448,11 +449,13 @@ fn search_reconfiguration(cluster: TestCluster, ids: &[u16], proposals: u8) {
 }
 
 #[test]
+#[ignore = "long; part of ci/nightly.sh"]
 fn a_follower_is_removed_and_one_crashes() {
     search_reconfiguration(serving(8), &[2, 3], 0);
 }
 
 #[test]
+#[ignore = "long; part of ci/nightly.sh"]
 fn the_leader_removes_itself_and_one_crashes() {
     search_reconfiguration(serving(8), &[1, 2], 0);
 }
@@ -469,6 +472,7 @@ fn the_leader_of_two_removes_itself_during_a_transaction_and_one_crashes() {
 }
 
 #[test]
+#[ignore = "long; part of ci/nightly.sh"]
 fn a_sole_voter_is_replaced_by_two_others_and_one_crashes() {
     let mut cluster = serving(8);
     reconfigure(&mut cluster, &[3]);
