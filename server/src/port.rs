@@ -1,4 +1,4 @@
-//! A listening socket that moves when a reconfiguration changes this server's line.
+//! A listening socket that is rebound when a reconfiguration changes this server's `server.N` line.
 
 use crate::shared::{IoEvent, Shared};
 use gamekeeper_core::members::{Member, join_host};
@@ -35,7 +35,7 @@ impl<R: Runtime> Port<R> {
         }
     }
 
-    /// The next connection, or `None` once the driver has ended.
+    /// Returns the next connection, or `None` once the server's event loop (the driver) has ended.
     pub(crate) async fn accept(
         &mut self,
         shared: &Shared<R>,
@@ -69,7 +69,7 @@ impl<R: Runtime> Port<R> {
         }
     }
 
-    /// Moves to the address in `line`. Open connections stay open.
+    /// Rebinds the listener to the address in `line`. Open connections stay open.
     async fn follow(&mut self, runtime: &R, line: &Member) -> io::Result<()> {
         let old = self.listener.local_addr()?;
         let new = match (self.kind, &line.client) {

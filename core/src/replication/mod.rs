@@ -41,7 +41,7 @@ pub enum ReplicationError {
 struct IncomingSnapshot {
     zxid: Zxid,
     body: BytesMut,
-    /// The length of the body, which is released once it is loaded.
+    /// The length of `body`. It is kept separately because `body` is handed to the service.
     len: usize,
     /// Set once the service has loaded the snapshot.
     loaded: Option<Loaded>,
@@ -67,7 +67,7 @@ pub struct Replication {
     pub diffs_sent: u64,
     store_out: StoreOut,
     outputs: Vec<ZabOutput>,
-    /// Outputs that are executed before those in `outputs`, in reverse order.
+    /// Outputs that are executed before those in `outputs`. The next one is at the end.
     queue: Vec<ZabOutput>,
 }
 
@@ -231,7 +231,7 @@ impl Replication {
     /// service. Returns `None` when no work is left.
     ///
     /// # Errors
-    /// Why this server has to stop.
+    /// Fails if the store has failed or Zab has halted. The server must then stop.
     pub fn next(&mut self, now: Now, out: &mut Outbox) -> Result<Option<Update>, ReplicationError> {
         while let Some(output) = self.next_output(now, out)? {
             match output {
@@ -257,8 +257,8 @@ impl Replication {
         Ok(self.own_snapshot())
     }
 
-    /// Returns Zab's next output. Once its pending outputs are drained, the store's events are
-    /// passed to it.
+    /// Returns Zab's next output. If there is none, passes the store's events to Zab, which may
+    /// produce more outputs.
     fn next_output(&mut self, now: Now, out: &mut Outbox) -> Result<Option<ZabOutput>, StoreError> {
         loop {
             out.extend(self.store_out.disk.drain(..).map(Output::Disk));
@@ -282,9 +282,10 @@ impl Replication {
         }
     }
 
-    /// Starts a snapshot when one is due. It then requests at most one chunk per step, and none
-    /// while more than one chunk waits for the disk. Requests therefore never wait for a snapshot,
-    /// and memory stays bounded. Disk completions drive the following steps.
+    /// Starts a local snapshot when one is due, or asks the service for its next chunk. At most one
+    /// chunk is requested per step, and none while more than one chunk waits for the disk. Client
+    /// requests therefore never wait for a whole snapshot, and memory stays bounded. Each disk
+    /// completion triggers another step.
     fn own_snapshot(&mut self) -> Option<Update> {
         let reader = SnapshotReader::Disk;
         let had_its_chunk = take(&mut self.chunk_asked);

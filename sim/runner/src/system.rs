@@ -18,18 +18,18 @@ pub trait System: Sync + Sized {
     /// Generates a scenario from a seed, without the fault plan.
     fn sample(&self, seed: u64) -> Scenario<Self::Settings>;
 
-    /// The smallest ensemble that can be generated. Files are validated against it, so that their
-    /// validity does not depend on the seed.
+    /// The smallest ensemble that can be generated. Scenario files are validated against it, so
+    /// that their validity does not depend on the seed.
     fn smallest_cluster(&self) -> Cluster;
 
-    /// Adjusts generated values to be consistent with those that a file sets.
+    /// Adjusts generated values to be consistent with those that a scenario file sets.
     fn adjust(&self, _scenario: &mut Scenario<Self::Settings>, _is_set: &dyn Fn(&str) -> bool) {}
 
     /// Reports every setting that is out of range or does not fit this ensemble.
     fn check(&self, scenario: &Scenario<Self::Settings>, cluster: Cluster, problems: &mut Problems);
 
-    /// Reports values with which even a correct system would fail. Scenarios in older run
-    /// directories may contain such values.
+    /// Reports values with which even a correct system would fail. This check is skipped for a
+    /// scenario from a run directory, which may predate these rules.
     fn check_sense(&self, _: &Scenario<Self::Settings>, _: Cluster, _: &mut Problems) {}
 
     fn subject(&self, scenario: &Scenario<Self::Settings>) -> Subject;
@@ -86,17 +86,17 @@ pub struct Subject {
     pub leader_timeout_ms: u64,
     /// The time without a message from the leader after which its followers start an election.
     pub election_timeout_ms: u64,
-    /// If true, most machine faults are power losses. They hit crash points, several times in a
-    /// row, and in half of the runs they hit all servers at the end. No other fault can interrupt a
-    /// process that uses blocking I/O in the middle of its work.
+    /// If true, most machine faults are power losses. They occur at crash points, possibly several
+    /// times in a row, and in half of the runs all servers also lose power at the end. This is for
+    /// systems that use blocking I/O, which no other fault can interrupt between two operations.
     pub loses_power_often: bool,
     /// The points at which a server can be killed.
     pub crash_points: &'static [CrashPoint],
-    /// Selects the faults that may be generated. A file may also plan the other faults.
+    /// Selects the faults that may be generated. A scenario file may contain other faults too.
     pub may_generate: fn(&Fault) -> bool,
 }
 
-/// Names of rare code paths and of messages.
+/// Coverage goals: the rare code paths (probes) and the message types that a sweep should reach.
 #[derive(Clone, Debug, Default)]
 pub struct Milestones {
     pub probes: Vec<String>,

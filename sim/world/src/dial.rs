@@ -1,8 +1,8 @@
 //! Listeners, and how connections are established.
 //!
 //! Whether a connection is accepted is decided when the request arrives, not when it is sent.
-//! Requests are numbered for each route, so the random choices for a connection do not depend on
-//! other hosts.
+//! Requests are numbered separately for each pair of source and destination host, so the random
+//! choices for a connection do not depend on other hosts.
 
 use super::conn::{Conn, ConnRef, Env, Half, Net};
 use super::host_id::HostId;

@@ -95,8 +95,9 @@ impl ClientConnections {
         self.forward(request, 0, out);
     }
 
-    /// Completes a handshake in read-only mode. Without a leader it is unknown whether a session
-    /// has expired, so its client may continue to read. A new session is local to this server.
+    /// Completes a handshake in read-only mode. Without a leader this server cannot know whether a
+    /// session has expired, so it lets the client continue to read. A new session is local to this
+    /// server.
     fn read_only_handshake(
         &mut self,
         conn: ConnId,
@@ -175,7 +176,8 @@ impl ClientConnections {
         c.stage = ConnectionStage::Open;
         c.connect = None;
         c.paused = false;
-        // The session's transaction follows everything that was committed when it was requested.
+        // This server has applied the session's transaction, so it has also applied everything that
+        // was committed before the client's connect request.
         let applied = out.database.last_zxid();
         self.freshness
             .confirm(c.lease.renewed_at(), applied, applied);

@@ -1,9 +1,9 @@
-//! Writes point-in-time snapshots of the tree, node by node while transactions continue, and loads
-//! them.
+//! Writes and loads point-in-time snapshots of the tree. A snapshot is written node by node while
+//! transactions continue.
 //!
-//! Snapshots are copy-on-write, and several may be open. Before a node that an open snapshot has
-//! not reached yet is changed, a copy of it is saved for that snapshot. Snapshots share these
-//! copies.
+//! Snapshots are copy-on-write, and several may be open. Before a transaction changes a node, the
+//! tree saves a copy of the node for each open snapshot that has not written it yet. Snapshots
+//! share these copies.
 //!
 //! Invariants: a snapshot is the tree at the moment it was opened; one step visits a limited number
 //! of nodes; [`TreeLoader`] accepts only nodes that form a tree with the expected digest.
@@ -60,7 +60,8 @@ pub(super) struct OpenSnapshots {
 }
 
 impl OpenSnapshots {
-    /// Must be called before a node is changed, created (`None`) or deleted.
+    /// Saves the node in slot `n` for the open snapshots that still need it. Must be called before
+    /// a node is changed, deleted or created; for a new node, `node` is `None`.
     pub fn before_write(&mut self, n: u32, node: Option<&Node>) {
         let mut copy = None;
         for open in self.open.values_mut() {
@@ -87,8 +88,8 @@ impl DataTree {
         assert!(before.is_none(), "snapshot {id:?} is open already");
     }
 
-    /// Writes the next nodes, each wrapped by `frame`, until `out` has `bytes_max` bytes or enough
-    /// nodes were visited. Returns true when there are no more.
+    /// Writes the next nodes, each wrapped by `frame`, until `out` has `bytes_max` bytes or
+    /// `SNAPSHOT_VISITS_MAX` slots were visited. Returns true when the snapshot is complete.
     ///
     /// # Panics
     /// When the snapshot is not open.
@@ -141,7 +142,8 @@ impl DataTree {
         Ok(tree)
     }
 
-    /// Indexes all nodes and links each to its parent. The parents' metadata already counts them.
+    /// Indexes all nodes and links each to its parent. A parent's stat is not updated, because it
+    /// was loaded with its final values.
     pub(super) fn complete(mut self) -> Result<DataTree, LoadError> {
         if let Some(node) = self.nodes.index() {
             return Err(misplaced("the node exists", node.path()));
@@ -264,7 +266,7 @@ impl TreeLoader {
 enum ReadAcl {
     /// One of the numbered ACLs.
     Known(usize),
-    /// An ACL without a number.
+    /// An ACL that is written in full for each node, because the table of numbered ACLs is full.
     Once(Vec<Acl>),
 }
 use ReadAcl::{Known, Once};

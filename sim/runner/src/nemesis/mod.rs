@@ -4,10 +4,12 @@
 //! and [`Nemesis::step`] performs it. The caller reports the roles, recoveries, halts and crash
 //! points of the servers.
 //!
-//! The nemesis consults the corruption budget before it corrupts a disk. A fault that cannot be
-//! injected is counted as skipped, with the reason. The random choices of a fault depend only on
-//! the seed, its time and its kind, so removing one fault from a plan does not change the others.
-//! After [`Nemesis::heal`] no fault is active.
+//! Before it corrupts a disk, the nemesis consults the corruption budget, which limits how many
+//! voters may be corrupt at the same time. A fault that cannot be injected is counted as skipped,
+//! with the reason.
+//!
+//! The random choices of a fault depend only on the seed, its time and its kind, so removing one
+//! fault from a plan does not change the others. After [`Nemesis::heal`] no fault is active.
 
 mod corruption_budget;
 mod fault_injector;
@@ -44,7 +46,7 @@ pub struct Health {
     pub links: BTreeSet<(u16, LinkFault)>,
     /// No client is partitioned from the server.
     pub reaches_clients: bool,
-    /// The number of times that its connections were broken.
+    /// The number of times that the server's connections were broken.
     pub breaks: u64,
 }
 
@@ -151,7 +153,8 @@ enum Action {
 }
 
 impl Nemesis {
-    /// Creates a nemesis. The times of the plan are relative to `chaos_ns`.
+    /// Creates a nemesis. The times of the plan are relative to `chaos_ns`, the virtual time at
+    /// which fault injection begins.
     pub fn new<S>(
         scenario: &Scenario<S>,
         subject: &Subject,
@@ -280,8 +283,8 @@ impl Nemesis {
     }
 
     /// Records the role of a running server. `leading` is the epoch in which it leads, if any.
-    /// `is_whole` is true if it has regained all data lost to corruption and, if it is a voter, its
-    /// vote.
+    /// `is_whole` is true if the server has recovered from any corruption: it has its data again
+    /// and, if it is a voter, it can vote again.
     pub fn observe_role(
         &mut self,
         server: u16,
@@ -306,7 +309,7 @@ impl Nemesis {
             return;
         }
         self.mark_down(server, injector);
-        // The process has ended, but its host still has its connections.
+        // The process has exited, but its connections stay open until the injector kills it.
         injector.kill(server, Death::Crash, 0);
         self.schedule_action(now_ns + self.restart_ns, Action::Start(server));
     }
@@ -341,8 +344,9 @@ impl Nemesis {
         }
     }
 
-    /// Ends all faults and restarts either all servers, or all except as many voters as the
-    /// ensemble can tolerate losing. Returns the servers that must be available from now on.
+    /// Ends all faults and restarts the servers that are down. With `heal_core_only`, it instead
+    /// leaves down, or kills, up to as many voters as the ensemble can tolerate losing. Returns the
+    /// servers that must be available from now on.
     pub fn heal(&mut self, injector: &mut dyn FaultInjector) -> Vec<u16> {
         self.end_faults(self.heal_core_only, injector)
     }
@@ -397,7 +401,7 @@ impl Nemesis {
     /// Chooses the voters that stay down. Half of the time it prefers servers that are already
     /// down. Otherwise it prefers running servers, so that the survivors, which may be far behind,
     /// must recover from their own data. It never chooses a corrupt server, because dead and
-    /// corrupt voters together must not exceed f.
+    /// corrupt voters together must not exceed [`Subject::tolerated`].
     fn choose_dead(&self, rng: &mut RandomStream, injector: &dyn FaultInjector) -> Vec<u16> {
         let mut voters = self.voters.clone();
         rng.shuffle(&mut voters);

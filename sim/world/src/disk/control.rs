@@ -1,7 +1,9 @@
 //! Disk faults, and disk inspection for tests.
 //!
 //! All methods apply to the first directory that a host opened. Corruption changes durable bytes
-//! immediately, whereas I/O errors are armed and hit the next matching operation.
+//! immediately, whereas an I/O error is armed: it makes the next matching operation fail.
+//!
+//! "Row D7" and similar references are to the fault model in `docs/SIMULATION.md`.
 
 use super::{Armed, Directory, DiskFault};
 use crate::conn::Env;
@@ -55,7 +57,7 @@ impl DiskControl {
         (env.trace).text(env.now_ns, host.0, TraceKind::DiskFault, what);
     }
 
-    /// Makes the next matching operation fail on a file whose name starts with `prefix`.
+    /// Injects `fault` into the next matching operation on a file whose name starts with `prefix`.
     pub fn arm(&self, fault: DiskFault, prefix: &str) {
         self.with(|directory, env| {
             Self::trace(env, self.host, format_args!("{fault:?} on {prefix}*"));
