@@ -98,7 +98,12 @@ async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Su
         .flat_map(|seats| seats.keys())
         .filter(|id| **id != cfg.me)
     {
-        let unknown = || Err("zoo.cfg has no address for it".to_string());
+        let unknown = || {
+            Err(
+                "NOT CHECKED, because zoo.cfg has no address for it; make sure that it is stopped"
+                    .into(),
+            )
+        };
         survey.entry(*server).or_insert_with(unknown);
     }
     survey
@@ -189,8 +194,9 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     };
     match statuses().find(claims) {
         Some(status) => Err(format!(
-            "server {} leads an ensemble that lists this server: move this server's data away and start it, so \
-             that it joins",
+            "server {} leads an ensemble that lists this server. If that ensemble has the data that you want, \
+             move this server's data away and start it, so that it joins. If it belongs to another deployment, \
+             correct its address in zoo.cfg. Nothing was changed",
             status.replica.server
         )),
         None => Ok(()),

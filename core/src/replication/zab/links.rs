@@ -309,9 +309,11 @@ impl Links {
         out: &mut Vec<ZabOutput>,
     ) {
         let is_other_ensemble = status.is_outside_of(self.ensemble);
+        // A retirement is always believed, because two live ensembles are worse than a stopped one.
+        let retires = (self.ensemble).is_some_and(|own| status.retired.contains(&own));
         // A server sends its first status before it knows who has dialled it.
         let is_undecided =
-            !self.shares_address(&status) && !status.recognised.contains(&self.process);
+            !retires && !self.shares_address(&status) && !status.recognised.contains(&self.process);
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
         let has_data = status.ensemble.is_some();

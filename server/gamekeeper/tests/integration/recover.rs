@@ -97,6 +97,24 @@ fn empty_servers_join_a_recovered_server_and_an_old_server_stops() {
 }
 
 #[test]
+fn old_servers_stop_although_they_have_no_address_in_common_with_the_recovered_one() {
+    let (all, replacements) = (hosts::<3>(), hosts::<3>());
+    bootstrap(&all, "");
+    kill_all(&all);
+    let own = all[0].line().replacen("127.0.0.1", "localhost", 1);
+    assert_ne!(own, all[0].line());
+    let lines = [own, replacements[1].line(), replacements[2].line()];
+    all[0].configure(&lines.join("\n"), "");
+    recover(&all[0], &["--accept-loss"], 0, "is retired");
+    all[0].start();
+    all[0].wait_unready("is the only voter of its ensemble");
+    for old in &all[1..] {
+        old.start();
+        assert_eq!(old.wait_exit(), Some(1));
+    }
+}
+
+#[test]
 fn a_shrink_to_one_server_needs_a_recovery() {
     let all = hosts::<3>();
     bootstrap(&all, "");
