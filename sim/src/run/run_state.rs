@@ -45,6 +45,8 @@ pub struct ServerStatus {
     /// Number of the process, from 1; 0 before the first.
     pub incarnation: u32,
     pub role: Option<Role>,
+    /// A process has served clients with the present disk.
+    pub has_served: bool,
     /// The last leader that this process chose.
     pub chosen: Option<ServerId>,
     /// The last applied transaction, and the digest after it if it is known.
@@ -217,6 +219,7 @@ impl RunStateHandle {
             incarnation: status.incarnation + 1,
             snapshots_installed: status.snapshots_installed,
             halted: status.halted.take(),
+            has_served: status.has_served,
             ..ServerStatus::default()
         };
         status.incarnation
@@ -235,6 +238,7 @@ impl RunStateHandle {
         let mut state = self.lock();
         state.invariants.disk_replaced(server);
         state.deployment.disk_replaced(server);
+        state.status(server).has_served = false;
         // Without `server.N` lines an empty server cannot know its ensemble, a documented limit.
         if state.deployment.files[&server].lines.is_empty() {
             state.invariants.allow_bootstrap(server, true);
@@ -448,7 +452,7 @@ impl RunState {
                     status.chosen = Some(*leader);
                 }
                 if role.serves() {
-                    status.halted = None;
+                    (status.halted, status.has_served) = (None, true);
                 }
                 Some(Signal::Role(by.server, *role))
             }

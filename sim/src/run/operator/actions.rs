@@ -365,7 +365,10 @@ impl Situation<'_> {
         if self.current.voters.len() < 2 {
             return Err(WRONG_SIZE);
         }
-        let wipe = wipe && self.can_lose(&[server]);
+        // A voter that is still empty would join this server's ensemble if it reached no other
+        // server with data, which is a documented limit.
+        let has_data = |id: &ServerId| self.state.statuses[id].has_served;
+        let wipe = wipe && self.can_lose(&[server]) && self.current.voters.iter().all(has_data);
         let mistake = ServerFile {
             standalone_enabled: true,
             is_hidden: true,
