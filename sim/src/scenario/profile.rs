@@ -305,6 +305,9 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         let (bytes, depth) = (rng.range(4_000, 8_000), rng.range(100, 400));
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 40, bytes, depth));
         (settings.workloads).push(one(WorkloadKind::Mix, chaos_ms / 6, 64, depth));
+        // These bursts fit into the request queue, but their responses exceed the buffer.
+        let depth = settings.sizes.conn_requests_max.min(150);
+        (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 20, 3 * bytes, depth));
     } else if settings.has(Feature::LargeValues) {
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 16, 1_000_000, 2));
     }
