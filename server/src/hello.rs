@@ -244,7 +244,10 @@ mod tests {
         );
         let mut later = hello().encode();
         later[5] += 1;
-        assert_eq!(Hello::decode(&later), Err(HelloError::Version(PEER_WIRE_VERSION + 1)));
+        assert_eq!(
+            Hello::decode(&later),
+            Err(HelloError::Version(PEER_WIRE_VERSION + 1))
+        );
     }
 
     #[test]
