@@ -176,7 +176,11 @@ impl Summary {
             text.push('\n');
         }
         if !self.timeline.is_empty() {
-            text += "\nbefore the violation (! marks events cited by the verdict)\n";
+            text += if self.timeline.iter().any(|moment| moment.evidence) {
+                "\nbefore the violation (! marks events cited by the verdict)\n"
+            } else {
+                "\nbefore the violation\n"
+            };
             text += &timeline::lines(&self.timeline);
         }
         text

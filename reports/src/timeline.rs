@@ -96,17 +96,26 @@ impl Moment {
         if let Some(server) = self.server {
             write!(place, " at s{server}").expect("writing to a String cannot fail");
         }
-        for (index, (to, _)) in self.to.iter().enumerate() {
+        for (index, (to, _)) in self.receivers().enumerate() {
             let arrow = if index == 0 { " -> " } else { "," };
             write!(place, "{arrow}s{to}").expect("writing to a String cannot fail");
         }
         place
     }
 
+    /// Each receiver with its first arrival. A message may be sent on several links to one server.
+    fn receivers(&self) -> impl Iterator<Item = (u16, Option<u64>)> {
+        let servers: BTreeSet<u16> = self.to.iter().map(|(to, _)| *to).collect();
+        servers.into_iter().map(|server| {
+            let copies = self.to.iter().filter(|(to, _)| *to == server);
+            (server, copies.filter_map(|(_, at)| *at).min())
+        })
+    }
+
     /// Describes a delayed or lost message. Returns an empty string otherwise.
     pub fn arrival(&self) -> String {
         let mut text = String::new();
-        for (to, arrived) in &self.to {
+        for (to, arrived) in self.receivers() {
             let late_ns = arrived.map(|at| at - self.time);
             match late_ns {
                 None => write!(text, "  (not received by s{to})"),

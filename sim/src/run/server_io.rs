@@ -8,6 +8,7 @@ use bytes::Bytes;
 use gamekeeper_core::base::{
     DiskDone, DiskError, DiskOp, DiskRequest, DiskToken, LinkId, ServerId, Zxid,
 };
+use gamekeeper_core::proto::ErrorCode;
 use gamekeeper_core::replication::zab::message::Message;
 use gamekeeper_core::replication::zab::status::PeerState;
 use gamekeeper_core::replication::zab::wire;
@@ -232,7 +233,10 @@ fn describe_txn(txn: &Txn) -> String {
             let paths = paths.iter().flatten().map(|path| format!(" {path}"));
             format!("close session, delete{}", paths.collect::<String>())
         }
-        Txn::Error { code } => format!("error {code}"),
+        Txn::Error { code } => match ErrorCode::from_wire(*code) {
+            Some(known) => format!("error {known:?}"),
+            None => format!("error {code}"),
+        },
         Txn::Create(create) => format!("create {}", create.path),
         Txn::Delete { path } | Txn::DeleteContainer { path } => format!("delete {path}"),
         Txn::SetData { path, version, .. } => format!("set {path} to version {version}"),
