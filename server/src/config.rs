@@ -41,6 +41,9 @@ pub struct HostConfig {
     pub links_accepted_max: usize,
     /// Timeout for connecting to a peer, ms (`cnxTimeout`).
     pub connect_ms_max: u64,
+    /// Timeout for looking up a peer's name, ms. The default allows for two unresponsive name
+    /// servers, for each of which glibc waits 5 s.
+    pub lookup_ms_max: u64,
     /// Timeout for a peer's hello, ms.
     pub hello_ms_max: u64,
     /// How long a closed connection with unsent bytes lingers while the other side reads nothing,
@@ -74,6 +77,7 @@ impl HostConfig {
             clients_per_addr_max: usize::MAX,
             links_accepted_max: limits::LINKS_ACCEPTED_MAX,
             connect_ms_max: 5_000,
+            lookup_ms_max: 15_000,
             hello_ms_max: 5_000,
             linger_ms_max: 10_000,
         }

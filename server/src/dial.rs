@@ -164,12 +164,23 @@ impl KnownAddresses {
     }
 }
 
+async fn look_up<R: Runtime>(
+    runtime: &R,
+    config: &HostConfig,
+    name: &str,
+) -> Result<Vec<SocketAddr>, LinkError> {
+    let resolve = async { Ok(runtime.resolve(name).await?) };
+    match within(runtime, config.lookup_ms_max, resolve).await {
+        Err(LinkError::Timeout(ms)) => Err(LinkError::LookupTimeout(ms)),
+        result => result,
+    }
+}
+
 /// Replaces the known address of a peer if its name now resolves to others. With slow DNS every dial
 /// uses the known address, where a server of another deployment may be listening by now.
 async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, name: Arc<str>) {
     let (runtime, known) = (&shared.runtime, &shared.known_addresses);
-    let resolve = async { Ok(runtime.resolve(&name).await?) };
-    let addrs = within(runtime, shared.config.connect_ms_max, resolve).await;
+    let addrs = look_up(runtime, &shared.config, &name).await;
     let addrs = addrs.unwrap_or_default();
     let is_outdated = known
         .get(peer, &name)
@@ -190,8 +201,7 @@ async fn connect<R: Runtime>(
     name: &Arc<str>,
     refresh: impl FnOnce(),
 ) -> Result<(R::Read, R::Write), (String, LinkError)> {
-    let resolve = async { Ok(runtime.resolve(name).await?) };
-    let mut resolve = pin!(within(runtime, config.connect_ms_max, resolve));
+    let mut resolve = pin!(look_up(runtime, config, name));
     let mut resolved = None;
     if let Some(addr) = known.get(hello.to, name) {
         let wait = runtime.sleep_until(runtime.now().mono.plus_ms(RESOLVE_WAIT_MS));

@@ -67,6 +67,8 @@ pub(crate) enum LinkError {
     Closed,
     #[error("timed out after {0} ms")]
     Timeout(u64),
+    #[error("the DNS lookup timed out after {0} ms")]
+    LookupTimeout(u64),
     /// The peer's hello was rejected.
     #[error("{0}")]
     Hello(#[from] HelloError),
@@ -95,7 +97,7 @@ impl LinkError {
     /// Whether the error indicates misconfiguration. Timeouts and closed connections are routine.
     pub(crate) fn is_misconfiguration(&self) -> bool {
         match self {
-            LinkError::Timeout(_) | LinkError::Closed => false,
+            LinkError::Timeout(_) | LinkError::LookupTimeout(_) | LinkError::Closed => false,
             // A TLS error, such as a rejected certificate.
             LinkError::Io(error) => error.kind() == io::ErrorKind::InvalidData,
             LinkError::Hello(_) | LinkError::Certificate { .. } => true,

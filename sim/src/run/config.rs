@@ -186,6 +186,7 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
     config.client_backlog_bytes_max = sizes.client_backlog_bytes_max as usize;
     let tick_ms = scenario.settings.timing.tick_ms;
     config.connect_ms_max = tick_ms * scenario.settings.timing.sync_limit;
+    config.lookup_ms_max = config.connect_ms_max;
     config.hello_ms_max = tick_ms * scenario.settings.timing.sync_limit;
     config
 }
