@@ -12,6 +12,8 @@ cd "$(dirname "$0")/.."
 
 # The steps reuse the binaries that `cargo test` builds (see ci/steps/build.sh).
 export PROFILE=test
+# Everything is built once, so the incremental cache would only cost time.
+export CARGO_INCREMENTAL=0
 
 step() { printf '\n== %s (after %d s)\n' "$*" $SECONDS; }
 
