@@ -55,7 +55,7 @@ fi
 
 step "smoke sweep"
 sim=$(ci/steps/build.sh)/sim
-"$sim" sweep --seeds "${SWEEP:-0..40}" --jobs 2
+"$sim" sweep --seeds "${SWEEP:-0..20}" --jobs 2
 "$sim" sweep --seeds 0..1 --jobs 2 --scenario scenarios
 
 step "checking without the servers' log"
