@@ -48,6 +48,10 @@ const CLIENT_MS_PER_ROUND: u64 = 5;
 const TIME_SLICE_BYTES: usize = 64 << 10;
 const TIME_SLICE_MS: u64 = 1;
 
+/// How many waiting link events are handled before clients are served again, however often the
+/// driver yields. With fewer, a busy client could delay the heartbeats of peers.
+const LINK_EVENTS_PER_ROUND: usize = 256;
+
 /// Maximum number of rounds in one poll before yielding to other tasks.
 const ROUNDS_MAX: usize = 16;
 
@@ -118,8 +122,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     blocked: Vec<SocketId>,
     /// The round-robin queue of clients with requests to handle.
     ready_clients: VecDeque<ConnId>,
-    /// When clients are served next even if link events are waiting.
-    clients_due: Mono,
+    /// How many link events were handled since clients were last served, at most.
+    link_events_taken: usize,
     /// Clients that wait for memory for a large response, in FIFO order.
     awaiting_capacity: VecDeque<ConnId>,
     /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
@@ -166,7 +170,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             staged: Vec::new(),
             blocked: Vec::new(),
             ready_clients: VecDeque::new(),
-            clients_due: Mono(0),
+            link_events_taken: 0,
             awaiting_capacity: VecDeque::new(),
             resumed: Vec::new(),
             reports: Vec::new(),
@@ -209,11 +213,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             more |= self.take_completions(self.shared.runtime.now(), cx);
             more |= self.check_timer(cx);
             more |= self.take_client_events(cx);
-            // Peers get as much time as clients, or a busy client would delay their heartbeats.
-            now = self.shared.runtime.now();
-            if !has_link_events || self.clients_due <= now.mono {
-                more |= self.serve_clients(now);
-                self.clients_due = self.shared.runtime.now().mono.plus_ms(CLIENT_MS_PER_ROUND);
+            self.link_events_taken += self.shared.config.drain_max;
+            if !has_link_events || self.link_events_taken >= LINK_EVENTS_PER_ROUND {
+                self.link_events_taken = 0;
+                more |= self.serve_clients(self.shared.runtime.now());
             }
             more |= self.grant_capacity();
             more |= self.run_query(self.shared.runtime.now(), cx);
