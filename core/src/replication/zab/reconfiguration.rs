@@ -143,6 +143,7 @@ pub(super) fn refresh_addresses(
             ..line.clone()
         });
         let files = match own {
+            Some(report) if keeps_stored => with_first_file(&seat.files, report.fingerprints),
             Some(report) => report.fingerprints.to_vec(),
             None if (!is_trusted || keeps_stored) && line != seat.line => vec![UNKNOWN_FILE],
             None => seat.files.clone(),
@@ -156,6 +157,14 @@ pub(super) fn refresh_addresses(
             ..*seat
         };
     }
+}
+
+/// The reported fingerprints, preceded by the first recorded one unless the file was edited by hand. A container that
+/// restarts on a rewritten file may later be recreated with the file that it was first given.
+fn with_first_file(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
+    let is_unedited = recorded.iter().any(|file| reported.contains(file));
+    let first = (recorded.first()).filter(|first| is_unedited && !reported.contains(first));
+    first.into_iter().chain(reported).copied().collect()
 }
 
 /// The line of a member according to the files. The leader's file comes first, then the member's own. The stored
