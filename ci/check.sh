@@ -25,7 +25,7 @@ ci/steps/install-clients.sh &
 installing_clients=$!
 ci/steps/install-tools.sh &
 installing_tools=$!
-trap wait EXIT # a leftover install would block that of the next CI run
+trap wait EXIT # an installation left running would block the next CI run
 
 step "format"
 cargo fmt --all --check

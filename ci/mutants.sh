@@ -9,8 +9,8 @@
 #
 # A patch with a line "# search: NAME" is run against that test in every_order_test.rs instead.
 #
-# Exit code: 0 if every mutant produced an "invalid" verdict, 1 if a mutant survived or a patch no
-# longer applies, and 2 for a usage error. The copy and its target directory are kept under
+# Exit code: 0 if every mutant produced an "invalid" verdict, 1 if a mutant went undetected or a patch
+# no longer applies, and 2 for a usage error. The copy and its target directory are kept under
 # MUTANT_DIR (default: a subdirectory of TMPDIR), so that the next invocation builds incrementally.
 set -euo pipefail
 cd "$(dirname "$0")/.."

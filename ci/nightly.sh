@@ -3,14 +3,14 @@
 # that is too slow for ci/check.sh. Every part runs, even if an earlier part failed.
 #
 #   ci/nightly.sh              everything; three to four hours on two cores
-#   ci/nightly.sh sweeps …     only these parts; `known` below lists them
+#   ci/nightly.sh sweeps …     only these parts; the variable `known` below lists their names
 #
 #   FIRST=700000 ci/nightly.sh     start at this seed (default: a different range each day)
 #   SCALE=10 ci/nightly.sh         run this percentage of the seeds
 #   NIGHT=runs/mine ci/nightly.sh  write failures and reports here (default: runs/night-DATE)
 #
-# Writes report.txt with the sweep failures and their first appearance, the simulation speed, and
-# the result of each part. Exit code: 0 if everything passed except the failures in
+# Writes report.txt, which lists each sweep failure and when it first appeared, the simulation speed,
+# and the result of each part. Exit code: 0 if everything passed except the failures in
 # ci/known-failures.txt, 1 if a part failed (see its report), and 2 for a usage error.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -56,6 +56,7 @@ sweep() {
     shift
     part "$name" swept "$sim" sweep --out "$reports/sweeps/$name" "$@"
 }
+# COMMAND…: runs a sweep. Exit codes 1 and 3 are verdicts, which `summary` evaluates, not errors.
 swept() { "$@" || case $? in 1 | 3) ;; *) return 1 ;; esac; }
 
 # NAME COUNT [FLAG…]: sweeps the next COUNT seeds of this nightly run.
@@ -89,7 +90,7 @@ scenarios() {
     KEEP=$reports/negative part negative ci/steps/negative.sh 20 "$first"
 }
 
-# The Zab tests that CI runs with 120 seeds.
+# Runs the randomised Zab tests with far more seeds than ci/check.sh, and all exhaustive searches.
 zab() {
     ZAB_SEEDS=$first..$((first + 10000 * scale / 100 + 1)) \
         part zab cargo test --release --quiet --locked -p gamekeeper-core --lib -- \
@@ -141,7 +142,7 @@ leaders() {
     cat "$reports/leaders.txt"
 }
 
-# Real servers under partitions, network delay, slow disks and DNS outages. Fails without root.
+# Tests real servers under partitions, network delay, slow disks and DNS outages. Fails without root.
 faults() {
     if [ "$(id -u)" = 0 ] && ! command -v ip >/dev/null && command -v apt-get >/dev/null; then
         { apt-get update && apt-get install -y --no-install-recommends iproute2; } >/dev/null || true
@@ -160,13 +161,13 @@ fuzz() {
     done
 }
 
-# An hour of hostile connections to every port.
+# Sends malformed input to every port for an hour.
 hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/steps/clients.sh -k test_hostile; }
 
 # Checks that one client's expensive requests cannot delay other clients for long.
 waits() { part waits e2e waits; }
 
-# The HTML report of a failing run, in a browser.
+# Tests the HTML report of a failing run in a browser.
 page() { part page ci/steps/page.sh; }
 
 # Published Jepsen histories must get their known verdicts.
@@ -187,7 +188,7 @@ check_advisories() {
 }
 advisories() { part advisories check_advisories; }
 
-# Other systems in the simulator.
+# Runs the systems in examples/ in the simulator.
 examples() { part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"; }
 
 mutants() { part mutants ci/mutants.sh --first "$first" --seeds $((1000 * scale / 100 + 1)); }

@@ -1,10 +1,11 @@
 # docker build -f packaging/Dockerfile -t gamekeeper .
 # docker run -p 2181:2181 -v gamekeeper:/var/lib/gamekeeper gamekeeper
 #
-# The container runs as any user that can write to the volume. Group 0 can, as OpenShift requires.
+# The container runs as any user that can write to the volume. The volume is writable by group 0,
+# as OpenShift requires.
 #
 # The image also contains the simulator: docker run gamekeeper sim sweep --seeds 0..100 --out /tmp/runs
-# Pass --build-arg REVISION=$(git rev-parse --short=12 HEAD) to record the revision in its output.
+# Pass --build-arg REVISION=$(git rev-parse --short=12 HEAD) to record the revision in the simulator's output.
 #
 # Both stages use the same Debian release, so that the binaries find a matching C library.
 FROM rust:1.95-slim-trixie AS build

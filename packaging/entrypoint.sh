@@ -5,8 +5,8 @@
 #   ZOO_MY_ID=1  ZOO_SERVERS='server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 …'
 #
 # With reconfigEnabled the server rewrites zoo.cfg and writes zoo.cfg.dynamic.* beside it, so mount
-# a writable directory and not the file alone. A generated zoo.cfg needs no volume, because the
-# server also has the membership in its log.
+# a writable directory and not the file alone. A generated zoo.cfg does not have to survive the
+# container, because the server also stores the membership in its transaction log.
 set -efu
 usual=/etc/gamekeeper/zoo.cfg
 conf=${ZOO_CONF_DIR:-${usual%/*}} data=${ZOO_DATA_DIR:-/var/lib/gamekeeper}
@@ -20,7 +20,7 @@ setting() { # Prints KEY=VALUE unless the value is empty or ZOO_CFG_EXTRA sets t
 
 mkdir -p "$data" ${ZOO_DATA_LOG_DIR:+"$ZOO_DATA_LOG_DIR"}
 if [ ! -e "$conf/zoo.cfg" ]; then
-  [ -w "$conf" ] || conf=$data # Owned by another user, or on a read-only file system.
+  [ -w "$conf" ] || conf=$data # The directory belongs to another user, or is read-only.
   {
     setting dataDir "$data"
     setting dataLogDir "${ZOO_DATA_LOG_DIR:-}"

@@ -19,7 +19,7 @@ for binary in gamekeeper zkcli sim zkcheck report; do
   [ ! -e "$built/$binary" ] || install -D -m 755 "$built/$binary" "$root/usr/local/bin/$binary"
 done
 install -d -m 700 "$root/var/lib/gamekeeper"
-# The file may contain a password hash.
+# zoo.cfg is not world-readable, because it may contain a password hash.
 [ -e "$root/etc/gamekeeper/zoo.cfg" ] ||
   install -D -m 640 "$here/zoo.cfg" "$root/etc/gamekeeper/zoo.cfg"
 if [ -z "$root" ]; then

@@ -32,7 +32,8 @@ spec:
       containers:
         - name: sim
           image: gamekeeper
-          # Exit codes 1 and 3 are verdicts, not job failures. The report job evaluates them.
+          # Exit codes 1 (violation) and 3 (inconclusive) are results of the sweep, so they must not
+          # restart the pod. The report job summarises the results.
           command:
             - sh
             - -c

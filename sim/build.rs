@@ -18,19 +18,19 @@ fn main() {
     for file in files(&sources) {
         let text = fs::read_to_string(&file).expect("sources are readable");
         // Probes in tests do not count.
-        let service = text.split("#[cfg(test)]\nmod tests").next().unwrap_or("");
+        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or("");
         // Join the source into one line, so that the search does not depend on formatting.
-        let service: String = service.split_whitespace().collect::<Vec<&str>>().join(" ");
-        let service = service.replace("( ", "(").replace(" .", ".");
+        let code: String = code.split_whitespace().collect::<Vec<&str>>().join(" ");
+        let code = code.replace("( ", "(").replace(" .", ".");
         for mark in MARKS {
-            for after in service.split(mark).skip(1) {
+            for after in code.split(mark).skip(1) {
                 if let Some(name) = after.strip_prefix('"').and_then(|t| t.split('"').next()) {
                     names.push(name.to_string());
                 }
             }
         }
         for mark in LISTS {
-            for after in service.split(mark).skip(1) {
+            for after in code.split(mark).skip(1) {
                 let until = after.split(';').next().unwrap_or("");
                 names.extend(until.split('"').skip(1).step_by(2).map(str::to_string));
             }
@@ -46,12 +46,8 @@ fn main() {
 
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    let mut entries: Vec<PathBuf> = fs::read_dir(dir)
-        .expect("the core has sources")
-        .map(|entry| entry.expect("sources are readable").path())
-        .collect();
-    entries.sort();
-    for path in entries {
+    for entry in fs::read_dir(dir).expect("the core has sources") {
+        let path = entry.expect("sources are readable").path();
         if path.is_dir() {
             found.extend(files(&path));
         } else if path.extension().is_some_and(|e| e == "rs") {

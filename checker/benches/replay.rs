@@ -8,18 +8,18 @@
     reason = "criterion's macros generate undocumented items"
 )]
 
-#[path = "../tests/it/dice/mod.rs"]
-#[allow(dead_code, reason = "the tests use the rest")]
-mod dice;
 #[path = "../tests/it/reference_service/mod.rs"]
 #[allow(dead_code, reason = "the tests use the rest")]
 mod reference_service;
+#[path = "../tests/it/rng/mod.rs"]
+#[allow(dead_code, reason = "the tests use the rest")]
+mod rng;
 
 use criterion::{
     BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group, criterion_main,
 };
 use gamekeeper_checker::{Options, Verdict, check};
-use reference_service::{Shape, valid_history};
+use reference_service::{Workload, valid_history};
 use std::hint::black_box;
 
 fn replay(c: &mut Criterion) {
@@ -27,7 +27,7 @@ fn replay(c: &mut Criterion) {
         let mut group = c.benchmark_group(format!("replay/{name}"));
         group.sample_size(10).sampling_mode(SamplingMode::Flat);
         for steps in [10_000, 100_000] {
-            let shape = Shape {
+            let workload = Workload {
                 clients: 10,
                 steps,
                 paths,
@@ -35,9 +35,9 @@ fn replay(c: &mut Criterion) {
                 watches: 0,
                 acls: false,
                 sequential: false,
-                ..Shape::default()
+                ..Workload::default()
             };
-            let history = valid_history(1, shape);
+            let history = valid_history(1, workload);
             let options = Options::default();
             let verdict = check(&history, &options);
             assert!(matches!(verdict, Verdict::Valid(_)), "{name}: {verdict}");

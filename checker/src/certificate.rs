@@ -1,5 +1,6 @@
-//! The proof of a valid verdict: the total order of all writes. Each read saw the writes up to the
-//! zxid in its reply.
+//! The certificate of a valid verdict: a total order of all writes that explains every response.
+//! Reads are not listed, because the zxid in a read's response says which prefix of the order the
+//! read saw.
 //!
 //! A certificate refers to records of the history by index, so it can be verified without the
 //! checker; see [`crate::certify`].

@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 /// Why a certificate is not a proof.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rejection {
-    /// `form`, `W1` to `W3`, `R1` to `R4`.
+    /// The name of the rule in the table at the top of this module, such as `W1`.
     pub rule: &'static str,
     /// Index of the record that violates the rule.
     pub record: usize,
@@ -42,12 +42,15 @@ impl std::fmt::Display for Rejection {
     }
 }
 
-fn demand(holds: bool, rule: &'static str, record: usize, why: &str) -> Result<(), Rejection> {
-    let reason = || why.to_string();
-    holds.then_some(()).ok_or_else(|| Rejection {
+/// Rejects the certificate for violating `rule` at `record`, unless the condition `holds`.
+fn require(holds: bool, rule: &'static str, record: usize, why: &str) -> Result<(), Rejection> {
+    if holds {
+        return Ok(());
+    }
+    Err(Rejection {
         rule,
         record,
-        reason: reason(),
+        reason: why.into(),
     })
 }
 
@@ -56,29 +59,31 @@ fn demand(holds: bool, rule: &'static str, record: usize, why: &str) -> Result<(
 /// # Errors
 /// The first violated rule.
 pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
-    let asked = requests(history);
-    let numbers = asked.iter().enumerate();
-    let numbers: FxHashMap<usize, usize> = numbers.map(|(at, asked)| (asked.invoke, at)).collect();
-    let is_read = |asked: &Invocation<'_>| !asked.op.is_transaction() && asked.depends_on_tree();
-    let reads = (0..asked.len()).filter(|&number| is_read(&asked[number]));
+    let requests = pair_requests(history);
+    let numbers = requests.iter().enumerate();
+    let numbers: FxHashMap<usize, usize> =
+        numbers.map(|(at, request)| (request.invoke, at)).collect();
+    let is_read =
+        |request: &Invocation<'_>| !request.op.is_transaction() && request.depends_on_tree();
+    let reads = (0..requests.len()).filter(|&number| is_read(&requests[number]));
     let mut reads: Vec<usize> = reads.collect();
-    reads.sort_by_key(|&number| asked[number].zxid());
+    reads.sort_by_key(|&number| requests[number].zxid());
     let (mut check, mut reads) = (Check::new(history), reads.into_iter().peekable());
-    let mut placed = vec![false; asked.len()];
+    let mut placed = vec![false; requests.len()];
     for step in order {
-        while let Some(number) = reads.next_if(|&number| asked[number].zxid() < step.zxid) {
-            check.read(&asked[number], number)?;
+        while let Some(number) = reads.next_if(|&number| requests[number].zxid() < step.zxid) {
+            check.read(&requests[number], number)?;
         }
         match &step.effect {
             Effect::Request(record) => {
                 let number = numbers.get(record).copied().filter(|&number| {
-                    asked[number].op.is_transaction()
+                    requests[number].op.is_transaction()
                         && !std::mem::replace(&mut placed[number], true)
                 });
                 let why = "the request is not a write, or appears twice in the order";
-                demand(number.is_some(), "form", *record, why)?;
+                require(number.is_some(), "form", *record, why)?;
                 let number = number.unwrap_or_default();
-                check.write(&asked[number], number, step.zxid)?;
+                check.write(&requests[number], number, step.zxid)?;
             }
             Effect::End(session) => {
                 check.advance(step.zxid, 0)?;
@@ -87,31 +92,28 @@ pub fn certify(history: &History, order: &[Step]) -> Result<(), Rejection> {
             Effect::DeleteContainer(path) => {
                 check.advance(step.zxid, 0)?;
                 let node = check.tree.nodes.get(&**path);
-                let may_go =
+                let is_deletable =
                     node.is_some_and(|node| node.server_deletion.is_some() && node.children == 0);
-                demand(
-                    may_go,
-                    "form",
-                    0,
-                    "the servers cannot have deleted the node",
-                )?;
+                let why = "the servers cannot have deleted the node";
+                require(is_deletable, "form", 0, why)?;
                 check.tree.remove(path, step.zxid);
             }
         }
     }
-    reads.try_for_each(|number| check.read(&asked[number], number))?;
-    let mut missing = asked.iter().zip(placed);
-    let missing = missing
-        .find(|(asked, placed)| asked.op.is_transaction() && asked.depends_on_tree() && !placed);
-    let record = missing.map(|(asked, _)| asked.invoke);
+    reads.try_for_each(|number| check.read(&requests[number], number))?;
+    let mut missing = requests.iter().zip(placed);
+    let missing = missing.find(|(request, placed)| {
+        request.op.is_transaction() && request.depends_on_tree() && !placed
+    });
+    let record = missing.map(|(request, _)| request.invoke);
     let why = "the write completed but is missing from the order";
-    demand(record.is_none(), "form", record.unwrap_or_default(), why)
+    require(record.is_none(), "form", record.unwrap_or_default(), why)
 }
 
 /// A request and its reply.
 struct Invocation<'h> {
     invoke: usize,
-    /// 0 if it was sent without a session.
+    /// The session id, or 0 if the request was sent without a session.
     session: i64,
     call: u64,
     op: &'h Op,
@@ -132,7 +134,7 @@ impl Invocation<'_> {
             return false;
         };
         let decided = result.as_ref().err().is_none_or(is_decided_by_tree);
-        decided && (zxid > 0 || !self.op.arranges_watches())
+        decided && (zxid > 0 || !self.op.manages_watches())
     }
 }
 
@@ -155,29 +157,26 @@ struct Client {
     open: Vec<(i32, usize)>,
 }
 
-fn requests(history: &History) -> Vec<Invocation<'_>> {
+fn pair_requests(history: &History) -> Vec<Invocation<'_>> {
     let mut records: Vec<(usize, &Record)> = history.records.iter().enumerate().collect();
     records.sort_by_key(|(_, record)| record.time);
-    let mut asked: Vec<Invocation<'_>> = Vec::new();
+    let mut requests: Vec<Invocation<'_>> = Vec::new();
     let mut clients: FxHashMap<u32, Client> = FxHashMap::default();
     // The last completed sync of each session: its request number and the time it was sent.
     let mut syncs: FxHashMap<i64, (usize, u64)> = FxHashMap::default();
     for (invoke, record) in records {
         let client = clients.entry(record.process).or_default();
-        let mut close = |xid: i32| {
+        let mut complete = |xid: i32| {
             let at = client.open.iter().position(|(open, _)| *open == xid)?;
             Some(client.open.remove(at).1)
         };
         match &record.body {
             Body::Invoke { session, xid, op } => {
-                client.open.push((*xid, asked.len()));
-                asked.push(Invocation {
+                client.open.push((*xid, requests.len()));
+                let is_unknown = *session == 0;
+                requests.push(Invocation {
                     invoke,
-                    session: if *session == 0 {
-                        client.session
-                    } else {
-                        *session
-                    },
+                    session: if is_unknown { client.session } else { *session },
                     call: record.time,
                     op,
                     reply: None,
@@ -185,22 +184,24 @@ fn requests(history: &History) -> Vec<Invocation<'_>> {
                 });
             }
             Body::Return { xid, zxid, result } => {
-                let Some(number) = close(*xid) else { continue };
-                let asked = &mut asked[number];
-                asked.reply = Some((record.time, *zxid, result));
-                let sync = syncs.entry(asked.session).or_default();
+                let Some(number) = complete(*xid) else {
+                    continue;
+                };
+                let request = &mut requests[number];
+                request.reply = Some((record.time, *zxid, result));
+                let sync = syncs.entry(request.session).or_default();
                 if sync.0 < number {
-                    asked.synced = sync.1;
+                    request.synced = sync.1;
                 }
-                if matches!(asked.op, Op::Sync { .. }) && result.is_ok() {
-                    *sync = (*sync).max((number, asked.call));
+                if matches!(request.op, Op::Sync { .. }) && result.is_ok() {
+                    *sync = (*sync).max((number, request.call));
                 }
             }
-            Body::Lost { xid } => drop(close(*xid)),
+            Body::Lost { xid } => drop(complete(*xid)),
             Body::Session(SessionEvent::Connected { session, .. }) => {
                 client.session = *session;
                 for (_, number) in &client.open {
-                    let known = &mut asked[*number].session;
+                    let known = &mut requests[*number].session;
                     *known = if *known == 0 { *session } else { *known };
                 }
             }
@@ -210,25 +211,29 @@ fn requests(history: &History) -> Vec<Invocation<'_>> {
             Body::Session(_) | Body::Notify { .. } | Body::Ping { .. } | Body::Final => {}
         }
     }
-    asked
+    requests
 }
 
-/// The greatest request number up to the current position in the order, and before it.
+/// Checks that a session's reads, visited in zxid order, are also in the order in which they were
+/// sent. Reads at the same zxid may be visited in any order.
 #[derive(Default)]
-struct Track {
+struct ReadOrder {
+    /// The zxid of the last read visited.
     at: i64,
-    here: usize,
+    /// The greatest request number among all reads visited.
+    latest: usize,
+    /// The greatest request number among the reads with a zxid below `at`.
     before: usize,
 }
 
-impl Track {
-    /// Adds a request at a position that is not before the previous one. Returns false if a request
-    /// that was sent later has an earlier position.
+impl ReadOrder {
+    /// Adds read `number` at zxid `at`, which must not be below the previous read's zxid. Returns
+    /// false if a read that was sent later has a smaller zxid.
     fn follows(&mut self, at: i64, number: usize) -> bool {
         if at > self.at {
-            (self.at, self.before) = (at, self.before.max(self.here));
+            (self.at, self.before) = (at, self.before.max(self.latest));
         }
-        self.here = self.here.max(number);
+        self.latest = self.latest.max(number);
         number >= self.before
     }
 }
@@ -239,20 +244,21 @@ struct Session {
     /// The request number of the session's last write, plus one.
     written: usize,
     /// The session's reads, by zxid.
-    reads: Track,
+    reads: ReadOrder,
 }
 
 /// The state after a prefix of the order.
 struct Check {
     tree: Tree,
     sync: SyncPromise,
-    error: u64,
-    /// The latest call of any write so far.
-    begun: u64,
-    /// The latest sync before any read so far: when it was sent, and the record of the read.
+    /// The tolerance for comparing two times, in nanoseconds.
+    tolerance: u64,
+    /// The latest invocation time of the writes applied so far.
+    last_invoked: u64,
+    /// The send time of the latest sync that preceded one of the reads checked so far, and that
+    /// read's record. A write that completed before this time must already have been applied.
     synced: (u64, usize),
-    /// The zxid before the history, and the last one so far.
-    start: i64,
+    /// The zxid of the last write applied; initially the zxid of the start state.
     last: i64,
     sessions: FxHashMap<i64, Session>,
 }
@@ -261,31 +267,23 @@ impl Check {
     fn new(history: &History) -> Self {
         Check {
             tree: Tree {
-                miscounts: history.header.sync != SyncPromise::Quorum,
+                may_miscount_children: history.header.sync != SyncPromise::Quorum,
                 ..Tree::new(&history.header.start)
             },
             sync: history.header.sync,
-            error: history.header.clock_error_ns.saturating_mul(2),
-            begun: 0,
+            tolerance: history.header.clock_tolerance_ns(),
+            last_invoked: 0,
             synced: (0, 0),
-            last: i64::MIN,
-            start: match history.header.start {
-                Start::Fresh => 0,
-                Start::Nodes { zxid, .. } => zxid,
-            },
+            last: history.header.start.zxid(),
             sessions: FxHashMap::default(),
         }
     }
 
     /// Begins the next write.
     fn advance(&mut self, zxid: i64, record: usize) -> Result<(), Rejection> {
-        let follows = zxid > self.last.max(self.start) && zxid & 0xffff_ffff != 0;
-        demand(
-            follows,
-            "form",
-            record,
-            "the zxid is invalid at this position",
-        )?;
+        let follows = zxid > self.last && zxid & 0xffff_ffff != 0;
+        let why = "the zxid is invalid at this position";
+        require(follows, "form", record, why)?;
         self.last = zxid;
         self.tree.undo.clear();
         Ok(())
@@ -294,75 +292,76 @@ impl Check {
     fn end(&mut self, session: i64, zxid: i64) -> Result<(), Rejection> {
         let known = self.sessions.entry(session).or_default();
         let again = std::mem::replace(&mut known.ended, true);
-        demand(!again, "form", 0, "a session ends twice")?;
+        require(!again, "form", 0, "a session ends twice")?;
         self.tree.end(session, zxid);
         Ok(())
     }
 
-    fn write(&mut self, asked: &Invocation<'_>, number: usize, zxid: i64) -> Result<(), Rejection> {
-        let record = asked.invoke;
+    fn write(
+        &mut self,
+        request: &Invocation<'_>,
+        number: usize,
+        zxid: i64,
+    ) -> Result<(), Rejection> {
+        let record = request.invoke;
         self.advance(zxid, record)?;
-        let close = matches!(asked.op, Op::Close);
-        let session = self.sessions.entry(asked.session).or_default();
-        if asked.session != 0 {
+        let close = matches!(request.op, Op::Close);
+        let session = self.sessions.entry(request.session).or_default();
+        if request.session != 0 {
             let why = "the write is ordered before an earlier write of its session, or after the session's end";
             let follows = number >= session.written && (close || !session.ended);
-            demand(follows, "W2", record, why)?;
+            require(follows, "W2", record, why)?;
             session.written = number + 1;
         }
-        if let Some((ret, named, _)) = asked.reply {
-            demand(
-                named == zxid,
-                "form",
-                record,
-                "the reply has a different zxid",
-            )?;
-            let ret = ret.saturating_add(self.error);
+        if let Some((ret, reply_zxid, _)) = request.reply {
+            let why = "the reply has a different zxid";
+            require(reply_zxid == zxid, "form", record, why)?;
+            let ret = ret.saturating_add(self.tolerance);
             let why = "the write completed before a write ordered earlier was invoked";
-            demand(ret >= self.begun, "W1", record, why)?;
-            let seen = session.reads.here.max(session.reads.before);
+            require(ret >= self.last_invoked, "W1", record, why)?;
+            let seen = session.reads.latest.max(session.reads.before);
             let why = "a later read of the same session did not see the write";
-            demand(asked.session == 0 || number >= seen, "R2", record, why)?;
+            require(request.session == 0 || number >= seen, "R2", record, why)?;
             let (synced, read) = self.synced;
             let why = "the read missed a write that completed before an earlier sync";
-            demand(
-                self.sync != SyncPromise::Quorum || ret >= synced,
-                "R4",
-                read,
-                why,
-            )?;
+            let is_exempt = self.sync != SyncPromise::Quorum;
+            require(is_exempt || ret >= synced, "R4", read, why)?;
         }
-        self.begun = self.begun.max(asked.call);
-        let Some((.., result)) = asked.reply else {
+        self.last_invoked = self.last_invoked.max(request.call);
+        let Some((.., result)) = request.reply else {
             // An indeterminate write may have failed without effect.
-            let _ = self.tree.attempt(asked.op, asked.session, zxid);
+            let _ = self.tree.attempt(request.op, request.session, zxid);
             return Ok(());
         };
         if close && result.is_ok() {
             session.ended = true;
         }
-        let gives = self.tree.replies(asked.op, (asked.session, zxid), result);
-        demand(gives, "W3", record, "the model responds differently")
+        let is_match = self
+            .tree
+            .replies(request.op, (request.session, zxid), result);
+        require(is_match, "W3", record, "the model responds differently")
     }
 
-    fn read(&mut self, asked: &Invocation<'_>, number: usize) -> Result<(), Rejection> {
-        let record = asked.invoke;
-        let (ret, zxid, result) = asked.reply.unwrap_or((0, 0, &Ok(Reply::Done)));
+    fn read(&mut self, request: &Invocation<'_>, number: usize) -> Result<(), Rejection> {
+        let record = request.invoke;
+        let (ret, zxid, result) = request.reply.unwrap_or((0, 0, &Ok(Reply::Done)));
         let why = "the read completed before a write that it saw was invoked";
-        let begun = ret.saturating_add(self.error) >= self.begun;
-        demand(begun, "R3", record, why)?;
-        if asked.session != 0 {
-            let session = self.sessions.entry(asked.session).or_default();
+        let last_invoked = ret.saturating_add(self.tolerance) >= self.last_invoked;
+        require(last_invoked, "R3", record, why)?;
+        if request.session != 0 {
+            let session = self.sessions.entry(request.session).or_default();
             let follows = session.reads.follows(zxid, number);
             let why = "the read sees an older state than its session had read or written";
-            demand(follows && number >= session.written, "R2", record, why)?;
+            require(follows && number >= session.written, "R2", record, why)?;
         }
-        if !matches!(asked.op, Op::Sync { .. }) {
-            self.synced = self.synced.max((asked.synced, record));
+        if !matches!(request.op, Op::Sync { .. }) {
+            self.synced = self.synced.max((request.synced, record));
         }
         self.tree.undo.clear();
-        let gives = self.tree.replies(asked.op, (asked.session, zxid), result);
-        demand(gives, "R1", record, "the model responds differently")
+        let is_match = self
+            .tree
+            .replies(request.op, (request.session, zxid), result);
+        require(is_match, "R1", record, "the model responds differently")
     }
 }
 
@@ -398,13 +397,20 @@ struct Tree {
     /// The old nodes at the paths that the current write has changed.
     undo: Vec<(String, Option<Node>)>,
     /// Whether the service may reject any delete with NotEmpty (see `KnownBug`).
-    miscounts: bool,
+    may_miscount_children: bool,
 }
 
 /// The parent's path and the name; None for the root.
 fn split(path: &str) -> Option<(&str, &str)> {
-    let (above, name) = path.rsplit_once('/').filter(|_| path != "/")?;
-    Some((if above.is_empty() { "/" } else { above }, name))
+    let (parent_path, name) = path.rsplit_once('/').filter(|_| path != "/")?;
+    Some((
+        if parent_path.is_empty() {
+            "/"
+        } else {
+            parent_path
+        },
+        name,
+    ))
 }
 
 fn expect(wanted: i32, version: i32) -> Result<(), ErrorCode> {
@@ -432,10 +438,7 @@ impl Tree {
             };
             tree.put(path, Some(node));
         }
-        let Start::Nodes { nodes, .. } = start else {
-            return tree;
-        };
-        for given in nodes {
+        for given in start.nodes() {
             let stat = &given.stat;
             let time = |time: i64| (time != i64::MIN).then_some(time);
             let node = Node {
@@ -463,7 +466,7 @@ impl Tree {
 
     fn put(&mut self, path: &str, node: Option<Node>) {
         let owner = |node: &Option<Node>| node.as_ref().map_or(0, |node| node.owner);
-        let (is_there, owned) = (node.is_some(), owner(&node));
+        let (exists, owned) = (node.is_some(), owner(&node));
         let old = match node {
             Some(node) => self.nodes.insert(path.into(), node),
             None => self.nodes.remove(path),
@@ -473,11 +476,11 @@ impl Tree {
             self.ephemerals
                 .extend((owned != 0).then(|| (owned, path.into())));
         }
-        if old.is_some() != is_there
-            && let Some((above, name)) = split(path)
+        if old.is_some() != exists
+            && let Some((parent_path, name)) = split(path)
         {
-            let names = self.names.entry(above.into()).or_default();
-            if is_there {
+            let names = self.names.entry(parent_path.into()).or_default();
+            if exists {
                 names.insert(name.into())
             } else {
                 names.remove(name)
@@ -503,9 +506,12 @@ impl Tree {
     fn remove(&mut self, path: &str, zxid: i64) {
         if self.nodes.contains_key(path) {
             self.put(path, None);
-            self.change(split(path).map_or("/", |(above, _)| above), |parent| {
-                (parent.children, parent.pzxid) = (parent.children - 1, zxid);
-            });
+            self.change(
+                split(path).map_or("/", |(parent_path, _)| parent_path),
+                |parent| {
+                    (parent.children, parent.pzxid) = (parent.children - 1, zxid);
+                },
+            );
         }
     }
 
@@ -529,8 +535,8 @@ impl Tree {
                 sequential,
                 ..
             } => {
-                let (above, name) = split(path).ok_or(ErrorCode::NODE_EXISTS)?;
-                let parent = self.get(above)?;
+                let (parent_path, name) = split(path).ok_or(ErrorCode::NODE_EXISTS)?;
+                let parent = self.get(parent_path)?;
                 let path = if *sequential {
                     format!("{path}{:010}", parent.creates)
                 } else {
@@ -542,7 +548,7 @@ impl Tree {
                 if parent.owner != 0 {
                     return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
                 }
-                let made = Node {
+                let created = Node {
                     data: data.clone(),
                     czxid: zxid,
                     mzxid: zxid,
@@ -551,8 +557,8 @@ impl Tree {
                     server_deletion: *server_deletion,
                     ..Node::default()
                 };
-                self.put(&path, Some(made));
-                self.change(above, |parent| {
+                self.put(&path, Some(created));
+                self.change(parent_path, |parent| {
                     parent.creates = parent.creates.wrapping_add(1);
                     (parent.children, parent.pzxid) = (parent.children + 1, zxid);
                 });
@@ -604,7 +610,7 @@ impl Tree {
     fn replies(&mut self, op: &Op, by: (i64, i64), result: &SubReply) -> bool {
         match (op, result) {
             (_, Err(ErrorCode::NO_AUTH)) => true,
-            (Op::Delete { .. }, Err(ErrorCode::NOT_EMPTY)) if self.miscounts => true,
+            (Op::Delete { .. }, Err(ErrorCode::NOT_EMPTY)) if self.may_miscount_children => true,
             (Op::Multi { ops }, Ok(Reply::Multi(results))) => self.multi(ops, by, results),
             (Op::Multi { .. }, Err(code)) => self.attempt(op, by.0, by.1) == Err(*code),
             (op, result) => match (self.execute(op, by), result) {
@@ -629,22 +635,25 @@ impl Tree {
             std::cmp::Ordering::Greater => *result == Err(ErrorCode::RUNTIME_INCONSISTENCY),
         };
         let mut parts = ops.iter().zip(results).take(failed + 1);
-        let gives = ops.len() == results.len()
+        let is_match = ops.len() == results.len()
             && results.iter().enumerate().all(fits)
             && parts.all(|(op, result)| match result {
                 Err(code) if *code != ErrorCode::OK && !is_decided_by_tree(code) => true,
                 result => self.replies(op, by, result),
             });
         self.undo_write();
-        gives
+        is_match
     }
 
     /// True if the response agrees with the current node.
     fn shows(&mut self, path: &str, reply: &Reply) -> bool {
         match reply {
             Reply::Done => true,
-            Reply::Path(made) => **made == *path,
-            Reply::Created { path: made, stat } => **made == *path && self.has_stat(path, stat),
+            Reply::Path(created) => **created == *path,
+            Reply::Created {
+                path: created,
+                stat,
+            } => **created == *path && self.has_stat(path, stat),
             Reply::Stat(stat) | Reply::Acl { stat, .. } => self.has_stat(path, stat),
             Reply::Data { data, stat } => {
                 let same = |node: &Node| node.data == *data;
@@ -676,12 +685,10 @@ impl Tree {
             (&mut node.version, seen.version),
             (&mut node.aversion, seen.aversion),
         ] {
-            // Newer servers skip -1 when counting up from -2.
-            *version = if (*version, seen) == (-1, 0) {
-                0
-            } else {
-                *version
-            };
+            // Newer servers go from version -2 to 0, because -1 means "any version" in a request.
+            if (*version, seen) == (-1, 0) {
+                *version = 0;
+            }
         }
         let length = node.data.as_ref().map_or(0, |data| data.bytes().len());
         let kind = node.server_deletion.map_or(0, ServerDeletion::owner);

@@ -1,9 +1,9 @@
 //! Decides whether a recorded history is consistent with ZooKeeper's guarantees.
 //!
 //! The checker shares no code with the service that it checks. Its model of a znode tree was
-//! written from the documentation, so that a misunderstanding in one of them shows as a difference.
-//! It uses no clock, network or global state: the same history and options always give the same
-//! verdict.
+//! written from ZooKeeper's documentation, so a misreading in either the checker or the service
+//! shows up as a violation. The checker uses no clock, network or global state: the same history
+//! and options always give the same verdict.
 
 pub mod certificate;
 pub mod certify;

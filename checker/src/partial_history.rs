@@ -1,4 +1,4 @@
-//! Checks histories of which only some clients were recorded (`world = open`).
+//! Checks open histories (`world = open`), in which only some of the clients were recorded.
 //!
 //! There is no tree to replay, because any change may come from an unrecorded client. Instead, the
 //! Stats that clients saw for each path are compared in zxid order: some sequence of unrecorded
@@ -25,20 +25,22 @@ use rustc_hash::{FxHashMap, FxHashSet};
 /// Servers change nodes below this path without transactions.
 const SYSTEM: &str = "/zookeeper";
 
-/// A node as a client saw it; no Stat if it did not exist.
+/// A node as a response shows it.
 #[derive(Clone, Copy)]
 struct NodeSeen<'h> {
     path: &'h str,
+    /// None if the node did not exist.
     stat: Option<Stat>,
+    /// None if the response does not show the data; `Some(None)` if the data is null.
     data: Option<Option<&'h Value>>,
 }
 
-/// The last state of a path that a client saw.
+/// The last state of a path that a client saw, with the zxid and the request that show it.
+#[derive(Clone, Copy)]
 struct Seen<'h> {
     zxid: i64,
     by: RequestIndex,
-    stat: Option<Stat>,
-    data: Option<Option<&'h Value>>,
+    node: NodeSeen<'h>,
 }
 
 /// A list of children: zxid, request, names.
@@ -47,7 +49,7 @@ type Listing<'h> = (i64, RequestIndex, FxHashSet<&'h str>);
 /// The violated property, the other request involved, and the reason.
 type Finding = (Property, Option<RequestIndex>, String);
 
-struct Partial<'c, 'h> {
+struct PartialChecker<'c, 'h> {
     prepared: &'c PreparedHistory<'h>,
     seen: FxHashMap<&'h str, Seen<'h>>,
     listed: FxHashMap<&'h str, Listing<'h>>,
@@ -72,7 +74,7 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
     });
     let mut placed: Vec<(RequestIndex, &Request<'_>)> = placed.collect();
     placed.sort_by_key(|(_, request)| (request.zxid, request.role == Role::Read));
-    let mut world = Partial {
+    let mut checker = PartialChecker {
         prepared,
         seen: FxHashMap::default(),
         listed: FxHashMap::default(),
@@ -83,15 +85,14 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
         closed: FxHashMap::default(),
     };
     for &(number, request) in &placed {
-        let noted = match request.role {
-            Role::Transaction => world.record_write(number, request),
-            _ => Ok(()),
-        };
-        noted.map_err(|wrong| world.violation(number, wrong))?;
+        if request.role == Role::Transaction {
+            let recorded = checker.record_write(number, request);
+            recorded.map_err(|wrong| checker.violation(number, wrong))?;
+        }
     }
     for &(number, request) in &placed {
-        let looked = world.check_reply(number, request);
-        looked.map_err(|wrong| world.violation(number, wrong))?;
+        let checked = checker.check_reply(number, request);
+        checked.map_err(|wrong| checker.violation(number, wrong))?;
     }
     Ok(())
 }
@@ -110,11 +111,10 @@ fn parts<'h>(request: &Request<'h>) -> Vec<Part<'h>> {
     }
 }
 
+/// Returns the path that an operation affected, including the number of a sequential node.
 fn subject<'h>((op, result): Part<'h>) -> Option<&'h str> {
-    match result {
-        Ok(Reply::Path(path) | Reply::Created { path, .. }) => Some(path),
-        Ok(_) | Err(_) => op.path().map(|path| &**path),
-    }
+    let created = result.as_ref().ok().and_then(Reply::created_path);
+    created.or(op.path()).map(|path| &**path)
 }
 
 /// The mzxid in the response to a write.
@@ -130,8 +130,8 @@ fn parent(path: &str) -> Option<&str> {
     Some(&path[..end.max(1)])
 }
 
-/// True if all parts succeeded, or one failed, those before it have 0 and those after it -2.
-fn is_whole(results: &[SubReply], parts: usize) -> bool {
+/// True if the results of a multi show that it succeeded or failed as a whole; see [`SubReply`].
+fn is_atomic_result(results: &[SubReply], parts: usize) -> bool {
     let ok = |result: &SubReply| matches!(result, Err(ErrorCode::OK));
     let failed = results
         .iter()
@@ -144,16 +144,13 @@ fn is_whole(results: &[SubReply], parts: usize) -> bool {
                 && after.all(|result| *result == Err(ErrorCode::RUNTIME_INCONSISTENCY)))
 }
 
-impl<'h> Partial<'_, 'h> {
+impl<'h> PartialChecker<'_, 'h> {
     fn violation(
         &self,
         number: RequestIndex,
         (property, other, reason): Finding,
     ) -> Box<Violation> {
-        let of = |number: RequestIndex| {
-            let request = &self.prepared.requests[number as usize];
-            [request.invoke, request.done]
-        };
+        let of = |number| self.prepared.request(number).records();
         let mut indices: Vec<u32> = other.into_iter().flat_map(of).collect();
         indices.extend(of(number));
         self.prepared.violation(property, &indices, reason)
@@ -169,7 +166,7 @@ impl<'h> Partial<'_, 'h> {
             return Err((Property::ZxidSanity, None, reason));
         }
         if let (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) = (request.op, request.reply)
-            && !is_whole(results, ops.len())
+            && !is_atomic_result(results, ops.len())
         {
             let reason = "a multi was partially applied".to_string();
             return Err((Property::MultiAtomic, None, reason));
@@ -245,34 +242,27 @@ impl<'h> Partial<'_, 'h> {
             let names = names.iter().map(|name: &Path| &**name).collect();
             self.listed.insert(path, (zxid, number, names));
         }
-        let reported = nodes_shown_by(zxid, parts(request));
-        reported
+        let shown = nodes_shown_by(zxid, parts(request));
+        shown
             .into_iter()
-            .try_for_each(|reported| self.check_node(zxid, number, reported))
+            .try_for_each(|shown| self.check_node(zxid, number, shown))
     }
 
     fn check_node(
         &mut self,
         zxid: i64,
         by: RequestIndex,
-        reported: NodeSeen<'h>,
+        node: NodeSeen<'h>,
     ) -> Result<(), Finding> {
-        let NodeSeen { path, stat, data } = reported;
+        let NodeSeen { path, stat, data } = node;
         let wrong = |property, other, why: &str| {
             Err((property, other, format!("{path} at {zxid:#x}: {why}")))
         };
-        let before = self.seen.insert(
-            path,
-            Seen {
-                zxid,
-                by,
-                stat,
-                data,
-            },
-        );
+        let before = self.seen.insert(path, Seen { zxid, by, node });
         if let Some(before) = before.as_ref().filter(|before| before.zxid == zxid) {
-            let other_bytes = data.is_some() && before.data.is_some() && data != before.data;
-            if before.stat != stat || other_bytes {
+            let other_bytes =
+                data.is_some() && before.node.data.is_some() && data != before.node.data;
+            if before.node.stat != stat || other_bytes {
                 let why = "two clients saw different states at the same zxid";
                 return wrong(Property::ReplicasAgree, Some(before.by), why);
             }
@@ -286,11 +276,8 @@ impl<'h> Partial<'_, 'h> {
             return wrong(Property::ZxidSanity, None, why);
         }
         if stat.mzxid < stat.czxid || stat.mzxid > zxid || stat.pzxid > zxid {
-            return wrong(
-                Property::StatArithmetic,
-                None,
-                "its Stat has zxids that are impossible at that point",
-            );
+            let why = "its Stat has zxids that are impossible at that point";
+            return wrong(Property::StatArithmetic, None, why);
         }
         if let Some(&(close, by)) = self.closed.get(&stat.ephemeral_owner)
             && close <= zxid
@@ -323,7 +310,7 @@ impl<'h> Partial<'_, 'h> {
             return wrong(Property::Durability, Some(*other), why);
         }
         let Some(before) = before else { return Ok(()) };
-        let Some(old) = before.stat else {
+        let Some(old) = before.node.stat else {
             let why = "it was reported missing after its creation";
             return if stat.czxid <= before.zxid {
                 wrong(Property::Durability, Some(before.by), why)
@@ -387,8 +374,9 @@ fn nodes_shown_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
     let mut all: Vec<NodeSeen<'_>> = Vec::new();
     // Nodes created (1) and deleted (-1) by the parts after the current one.
     let mut later: Vec<(&str, i32)> = Vec::new();
-    // Nodes created without a Stat in the response: earlier parts do not count.
-    let mut made = Vec::new();
+    // Nodes that a later part created without returning a Stat. What earlier parts show of these
+    // paths belongs to a previous node, and is skipped.
+    let mut created = Vec::new();
     for part in parts.into_iter().rev() {
         let Some(path) = subject(part) else {
             continue;
@@ -398,38 +386,36 @@ fn nodes_shown_by(zxid: i64, parts: Vec<Part<'_>>) -> Vec<NodeSeen<'_>> {
             (Op::Delete { .. }, Ok(_)) => later.push((path, -1)),
             (_, _) => {}
         }
-        if path.starts_with(SYSTEM) || made.contains(&path) {
+        if path.starts_with(SYSTEM) || created.contains(&path) {
             continue;
         }
-        let reported = |stat, data| Some(NodeSeen { path, stat, data });
-        let there = |stat: &Stat, data| reported(Some(after(*stat, zxid, path, &later)), data);
-        let reported = match part {
-            (Op::Delete { .. }, Ok(_)) => reported(None, None),
+        let shown = |stat, data| Some(NodeSeen { path, stat, data });
+        let there = |stat: &Stat, data| shown(Some(after(*stat, zxid, path, &later)), data);
+        let shown = match part {
+            (Op::Delete { .. }, Ok(_)) => shown(None, None),
             (Op::Create { .. }, Err(_)) => None,
             (Op::Create { .. }, Ok(Reply::Path(_))) => {
-                made.push(path);
+                created.push(path);
                 None
             }
-            (_, Err(ErrorCode::NO_NODE)) => reported(None, None),
+            (_, Err(ErrorCode::NO_NODE)) => shown(None, None),
             (Op::Create { data, .. }, Ok(Reply::Created { stat, .. }))
             | (Op::Set { data, .. }, Ok(Reply::Stat(stat))) => there(stat, Some(data.as_ref())),
             (_, Ok(Reply::Data { data, stat })) => there(stat, Some(data.as_ref())),
-            (
-                _,
-                Ok(Reply::Stat(stat) | Reply::Acl { stat, .. } | Reply::NamesStat { stat, .. }),
-            ) => there(stat, None),
+            (_, Ok(Reply::Created { .. })) => None,
+            (_, Ok(reply)) => reply.stat().and_then(|stat| there(stat, None)),
             (_, _) => None,
         };
-        if let Some(reported) =
-            reported.filter(|reported| all.iter().all(|other| other.path != reported.path))
+        if let Some(shown) = shown.filter(|shown| all.iter().all(|other| other.path != shown.path))
         {
-            all.push(reported);
+            all.push(shown);
         }
     }
     all
 }
 
-/// The Stat of a node after these changes of its children at `zxid`.
+/// Updates the Stat of `path` for the children that `later` parts of the multi at `zxid` created or
+/// deleted.
 fn after(mut stat: Stat, zxid: i64, path: &str, later: &[(&str, i32)]) -> Stat {
     for (_, more) in later
         .iter()

@@ -23,7 +23,7 @@ macro_rules! properties {
                 match self { $(Property::$variant => $name,)* }
             }
 
-            /// What must hold, in a sentence.
+            /// Returns the definition of the property.
             pub fn demands(self) -> &'static str {
                 match self { $(Property::$variant => $demands,)* }
             }
@@ -138,8 +138,9 @@ pub struct Summary {
     pub sessions: usize,
     /// Violations that do not count, unless [`Options::strict`](crate::Options::strict) is set.
     pub known_bugs: Vec<KnownBug>,
-    /// Open if unrecorded clients may have written too. Then there is no complete order, and valid
-    /// means that their writes can explain everything that looks inconsistent.
+    /// `Open` if unrecorded clients may have written too. There is then no complete order of
+    /// writes, and a valid verdict means only that no response contradicts every possible set of
+    /// unrecorded writes.
     pub world: World,
 }
 
@@ -194,20 +195,20 @@ impl std::fmt::Display for Summary {
             ),
             (World::Closed, indeterminate, resolved) => write!(
                 f,
-                "{writes} transactions and {reads} reads of {sessions} sessions in one order; {indeterminate} indeterminate writes; {resolved} of them, or of unseen session ends, took effect"
+                "{writes} transactions and {reads} reads of {sessions} sessions in one order; {indeterminate} indeterminate writes; the order includes {resolved} changes without a response, such as these writes or session expiries"
             ),
         }?;
         for bug in &self.known_bugs {
-            let times = if bug.count == 1 { "once" } else { "times" };
-            let count = Some(bug.count).filter(|count| *count > 1);
-            let count = count.map_or(String::new(), |count| format!("{count} "));
-            let (code, record) = (bug.first.property.code(), bug.first.records.last());
+            let times = match bug.count {
+                1 => "once".to_string(),
+                count => format!("{count} times"),
+            };
+            let (code, cause) = (bug.first.property.code(), bug.cause);
             write!(
                 f,
-                "\n  known bug of Apache ZooKeeper, {count}{times}: {code}, {}",
-                bug.cause
+                "\n  known bug of Apache ZooKeeper, {times}: {code}, {cause}"
             )?;
-            if let Some((index, words)) = record {
+            if let Some((index, words)) = bug.first.records.last() {
                 write!(f, "\n    first at record {}: {words}", index + 1)?;
             }
         }
@@ -220,7 +221,7 @@ impl std::fmt::Display for Verdict {
         match self {
             Verdict::Valid(summary) => write!(f, "valid: {summary}"),
             Verdict::Invalid(violation) => write!(f, "invalid: {violation}"),
-            Verdict::Unknown(budget) => write!(f, "unknown: {budget}"),
+            Verdict::Unknown(reason) => write!(f, "unknown: {reason}"),
             Verdict::Malformed { record, reason } => {
                 write!(f, "malformed: record {}: {reason}", record + 1)
             }

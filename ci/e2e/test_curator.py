@@ -13,7 +13,7 @@ SOURCE = pathlib.Path(__file__).with_name("Recipes.java")
 ROUNDS = 150
 
 
-@pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "3", reason="once is enough")
+@pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "3", reason="runs in only one suite")
 def test_recipes_work_while_servers_are_killed(tmp_path):
     members = "".join(f"server.{n}=127.0.0.1:{PORT + n}:{PORT + n}\n" for n in (1, 2, 3))
 
@@ -32,7 +32,7 @@ def test_recipes_work_while_servers_are_killed(tmp_path):
     servers = {number: start(number) for number in (1, 2, 3)}
     jars = ":".join(f"/usr/share/java/{jar}.jar" for jar in JARS)
     hosts = ",".join(f"127.0.0.1:{PORT + 10 + number}" for number in (1, 2, 3))
-    # Not the `java` in PATH, which starts the servers of the other tests.
+    # The path is absolute because ci/steps/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
     java = ["/usr/bin/java", "-Xmx256m", "-cp", jars, SOURCE, hosts, str(ROUNDS)]
     recipes = subprocess.Popen(java, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     kills = 0

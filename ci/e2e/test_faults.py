@@ -1,8 +1,9 @@
 """Test real servers under partitions, network delay, slow disks and DNS outages.
 
 Each server has its own network namespace and the timing of ZooKeeper's sample configuration. Faults affect
-only the traffic between servers. The cases assert on events; the only time limit is a hang guard.
-SEED selects the workload and the fault order of `history`. KEEP names a directory for the files of failed cases.
+only the traffic between servers. The cases wait for events instead of measuring time, so that a slow machine
+does not fail them. The only time limit is HANG_GUARD.
+SEED selects the workload and the fault order of the case `history`. KEEP names a directory for the files of failed cases.
 
 Needs root, /dev/net/tun, ip, unshare, a C compiler and kazoo. zkcli and zkcheck must be beside the server binary.
 A missing prerequisite fails the tests, so that a nightly run cannot pass without running them.
@@ -211,7 +212,7 @@ def start_writers(servers):
 
 
 def assert_progress(clients, responses=10):
-    """Wait for that many further responses to each client. Fail if any client has ever been disconnected."""
+    """Wait until each client has `responses` more responses. Fail if any client has ever been disconnected."""
     for client, goal in [(client, len(client.responses) + responses) for client in clients]:
         wait_for(lambda: client.disconnects or len(client.responses) >= goal, f"responses from {client.server.name}")
     disconnected = [client.server.name for client in clients if client.disconnects]
@@ -219,7 +220,7 @@ def assert_progress(clients, responses=10):
 
 
 def history(ensemble):
-    """zkcheck accepts a history that is recorded under every pair of a slowdown and a leader fault."""
+    """zkcheck accepts a history in which the leader is killed and isolated, with and without slow links or disks."""
     seed, network = int(os.environ.get("SEED", "1")), ensemble.network
     hosts = ",".join(f"{server.address}:2181" for server in ensemble.servers)
     flags = f"--hosts {hosts} --out history.jsonl --service gamekeeper --clients 2 --seconds 3600 --seed {seed}"

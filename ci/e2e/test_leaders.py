@@ -25,7 +25,8 @@ from .test_changes import PORT, Ensemble
 pytestmark = pytest.mark.nightly
 
 ROUNDS = 3
-# A leader that is paused is suspected after half a tick, which is 1.5 s long unless zoo.cfg sets it.
+# The longest acceptable wait, in seconds. Followers detect a paused leader only after half a tick,
+# which is 1.5 s with the default tickTime.
 PAUSES_MAX = {signal.SIGKILL: 1.0, signal.SIGTERM: 1.0, signal.SIGSTOP: 3.0}
 TABLE = """create table t (d Date, k UInt64) engine = ReplicatedMergeTree('/clickhouse/t', '1')
            partition by toYYYYMM(d) order by k"""
@@ -92,7 +93,7 @@ def ask_clickhouse(query, data=b""):
 
 
 def start_clickhouse(directory, ensemble):
-    """Starts ClickHouse with the users of the installed configuration."""
+    """Starts ClickHouse with the ensemble as its ZooKeeper, and the user accounts of its Debian package."""
     nodes = "".join(
         f"<node><host>127.0.0.1</host><port>{PORT + 10 + number}</port></node>"
         for number in ensemble.servers

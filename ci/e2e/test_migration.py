@@ -11,7 +11,7 @@ from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 from kazoo.security import make_digest_acl
 
 JARS = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-nop.jar"
-# Not the `java` in PATH, which starts the servers of the other tests.
+# The path is absolute because ci/steps/clients.sh shadows `java` with a wrapper that starts Gamekeeper.
 APACHE = [
     "/usr/bin/java", "-Dzookeeper.snapCount=100", "-Dzookeeper.extendedTypesEnabled=true",
     "-cp", JARS, "org.apache.zookeeper.server.quorum.QuorumPeerMain",
@@ -62,7 +62,7 @@ def tree(client, path="/"):
     return nodes
 
 
-@pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="once is enough")
+@pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite")
 def test_migration_round_trip_preserves_everything(tmp_path):
     apache, new, back = (config(tmp_path, name) for name in ["apache", "new", "back"])
     forever = {"max_tries": -1}
@@ -102,9 +102,9 @@ def test_migration_round_trip_preserves_everything(tmp_path):
     with Server(GAMEKEEPER, config(tmp_path, "new", "gamekeeper.sessionPasswords=computed\n")):
         movable.start(timeout=60)
         moved = movable.client_id
-        # Each session that reconnects causes a transaction. Apache ZooKeeper would lack a
-        # transaction made after the export, and it rejects clients that have seen a newer zxid than
-        # its own.
+        # Wait for all sessions to reconnect before the export, because each reconnection logs a
+        # transaction. A client that had seen a zxid from after the export would be rejected by
+        # Apache ZooKeeper.
         for each in [client, guarded]:
             connected(each)
         assert guarded.client_id == secret

@@ -14,7 +14,7 @@ CALLS = "pwrite64,fdatasync,fsync,rename,unlink,sendto"
 LINE = re.compile(r"(?P<thread>\d+) +(<\.\.\. )?(?P<call>\w+)( resumed>.*|\((?P<arguments>.*))")
 
 
-@pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="once is enough")
+@pytest.mark.skipif(os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite")
 def test_responses_renames_and_deletions_wait_for_fsync(tmp_path):
     config, trace = tmp_path / "zoo.cfg", tmp_path / "trace"
     config.write_text(

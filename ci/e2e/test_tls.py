@@ -14,7 +14,7 @@ from kazoo.security import CREATOR_ALL_ACL, Id
 GAMEKEEPER = os.environ["GAMEKEEPER"]
 PORT = int(os.environ["ZOOKEEPER_PORT_OFFSET"]) + 70
 pytestmark = pytest.mark.skipif(
-    os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="once is enough"
+    os.environ["ZOOKEEPER_CLUSTER_SIZE"] != "1", reason="runs in only one suite"
 )
 
 
@@ -46,7 +46,7 @@ def create_ca(directory, name):
 
 @pytest.fixture
 def ensemble(tmp_path):
-    """Starts servers; each call takes a server id and the CA of its certificate."""
+    """Yields a function that starts a server, given its id and the name of its certificate."""
     create_ca(tmp_path, "good")
     create_ca(tmp_path, "bad")
     started = []
@@ -181,7 +181,7 @@ def test_an_acl_can_name_the_subject_of_a_certificate(ensemble, tmp_path):
 
 
 def test_a_server_without_a_valid_certificate_cannot_join(ensemble, tmp_path):
-    """Bootstrap needs all three voters."""
+    """Bootstrap needs all three voters, so no server may serve while one of them is rejected."""
     for number, keys in [(1, "good"), (2, "good"), (3, "bad")]:
         ensemble(number, keys)
     time.sleep(5)

@@ -1,8 +1,8 @@
 """Measures client latency while another client sends the most expensive requests possible.
 
-Prints a line for each kind of request, on a standalone server and on the leader of three: the maximum
-latency of a reading or writing client, and the peak memory of a server. A test fails if a latency
-exceeded 100 ms, or 300 ms for requests that must be processed in one step. Needs the
+Each kind of request is sent to a standalone server and to the leader of three servers. The test prints
+the maximum latency of two other clients, a reader and a writer, and the peak memory of a server. It fails
+if a latency exceeded 100 ms, or 300 ms for requests that must be processed in one step. Needs the
 loopback ports 25001 to 25203.
 """
 

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
 # Records client histories against a real Apache ZooKeeper ensemble while its servers are killed,
-# and checks them. The nightly run uses it with SERVER set. On Debian or Ubuntu it requires
+# and checks them. The nightly run sets SERVER to test Gamekeeper in the same way. On Debian or
+# Ubuntu the script requires
 #
 #   apt-get install zookeeper          # 3.8: /usr/share/java/zookeeper.jar, and a JRE
 #
 # and, optionally, the following for the third-party clients (ci/steps/apache/):
 #
-#   java      nothing else             # Apache's own
+#   java      nothing else             # Apache ZooKeeper's Java client
 #   c         apt-get install gcc libzookeeper-mt-dev
-#   kazoo     pip install kazoo        # PYTHON names its python
-#   node      npm install node-zookeeper-client      # NODE_PATH names its node_modules
+#   kazoo     pip install kazoo        # PYTHON selects the interpreter
+#   node      npm install node-zookeeper-client      # set NODE_PATH to its node_modules
 #   go        apt-get install golang-go golang-github-samuel-go-zookeeper-dev
 #
 # and the loopback ports 22181-3, 22881-3, 23881-3, 32181-3. Usage:
@@ -19,16 +20,16 @@
 # Three servers run on loopback. Every few seconds one is killed with SIGKILL (the leader every
 # other time) and restarted. Meanwhile, one `zkcli record` connects directly to the servers, and
 # another `zkcli record` and the third-party clients connect through `zkcli proxy`. Finally, zkcheck
-# checks the three histories, using the servers' transaction logs as a witness.
+# checks the three histories, using the servers' transaction logs as a hint for the order of writes.
 #
 # Environment:
 #   CLIENTS      the third-party clients to run (default: all that are available)
 #   WORKLOAD     the workloads of the first recorder
-#   SERVER       record this binary instead, e.g. target/release/gamekeeper; restarts are immediate
+#   SERVER       run this server binary instead, e.g. target/release/gamekeeper, and restart it without a delay
 #   ROUNDS=0     kill no server
 #   ALL=1        kill all three servers together in every third round
-#   EXCLUSIVE=   (empty) make the proxy record an open-world history
-#   ALSO=1       make the Java client send requests that a closed-world history cannot contain
+#   EXCLUSIVE=   (empty) make the proxy record an open history, which allows unrecorded writers
+#   ALSO=1       make the Java client send requests that a closed history cannot contain
 #   KEEP         the output directory (default: a new directory under /tmp)
 #
 # Exit code: the worst exit code of zkcheck.

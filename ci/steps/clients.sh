@@ -28,7 +28,7 @@ server=$(realpath "${SERVER:-$installed/gamekeeper}")
 
 # kazoo starts a server as `java -cp ... QuorumPeerMain path/to/zoo.cfg`. It passes read-only mode,
 # the super user and the SASL users file only as JVM options, so this wrapper copies them to
-# zoo.cfg. It disables TLS because TLS libraries reject the version of kazoo's certificates.
+# zoo.cfg. It also disables TLS, because TLS libraries reject the X.509 version of kazoo's certificates.
 cat > "$work/java" <<JAVA
 #!/bin/bash
 for option; do

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks simulator runs the way runs of a real cluster are checked: without the servers' log, so the
-# checker has to infer the outcome of requests without a response. Only the deletions of container
-# and TTL nodes are kept, because clients are not notified of them.
+# checker has to infer the outcome of requests without a response. The only log records that are kept
+# are the deletions of container and TTL nodes, because no client request causes them.
 #
 #   ci/steps/logless.sh [COUNT [FIRST [INTENSITY]]]     default: 20 seeds, starting at 0, intensity 1
 #

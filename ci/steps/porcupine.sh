@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# Benchmarks zkcheck against Porcupine on the same histories: one register, clients that are never
-# idle, and zxids ignored. It is part of the nightly run. It needs Go 1.18 or later, which
+# Benchmarks zkcheck against Porcupine on generated histories of one register, whose clients are
+# never idle. The script is part of the nightly run. It needs Go 1.18 or later, which
 # fetches Porcupine as a module, and 5 GB of memory with the default arguments.
 #
 #   ci/steps/porcupine.sh [CLIENTS [OPERATIONS [ROUNDS]]]     # 5 clients, 100000 operations, 3 rounds
 #
-# Each round uses one seed, once with few values and once with distinct values. Both checkers run as
-# separate processes on the same file. The output is the CPU time of each, and Porcupine's time as a
-# multiple of zkcheck's.
+# Each round generates two histories from one seed: one in which the writes reuse a few values, and
+# one in which every write has a distinct value. Both checkers run as separate processes on the same
+# file. The output is the CPU time of each, and Porcupine's time as a multiple of zkcheck's.
 #
 # VERSION selects the Porcupine version, SECONDS_MAX sets its timeout (default 600), and GENERATE
-# passes further arguments to the example `generate` (broken, indeterminate=20).
+# passes further arguments to the example `generate`, such as `broken` or `indeterminate=20`.
 #
 # Exit code: 0 if the verdicts agree, 1 if they conflict, and 2 if a dependency is missing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-export LC_ALL=C # a decimal point
+export LC_ALL=C # print times with a decimal point in every locale
 clients=${1:-5} operations=${2:-100000} rounds=${3:-3}
 version=${VERSION:-v1.3.1} limit=${SECONDS_MAX:-600}
 

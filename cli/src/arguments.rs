@@ -16,7 +16,7 @@ pub struct Arguments {
     pub command: Option<Command>,
 }
 
-/// Options of the shell. [`two_dashes`] also accepts ZooKeeper's single-dash spelling.
+/// Options of the shell. ZooKeeper's single-dash spellings work too: see [`accept_single_dashes`].
 #[derive(Args, Debug, Clone)]
 pub struct ShellOptions {
     /// Connect to host:port[,host:port][/chroot]. All paths are relative to the chroot.
@@ -40,11 +40,12 @@ pub struct ShellOptions {
     pub json: bool,
 }
 
-/// Adds the second dash to ZooKeeper's options before the command, as in `-server`.
-pub fn two_dashes(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
+/// Rewrites ZooKeeper's single-dash options, such as `-server`, to the `--server` form that the
+/// parser expects. Arguments after the command are not changed.
+pub fn accept_single_dashes(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let mut arguments: Vec<OsString> = arguments.collect();
-    let mut place = 1;
-    while let Some(argument) = arguments.get_mut(place) {
+    let mut index = 1;
+    while let Some(argument) = arguments.get_mut(index) {
         let text = argument.to_string_lossy().into_owned();
         if !text.starts_with('-') {
             break;
@@ -54,7 +55,7 @@ pub fn two_dashes(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
         if has_value || name == "waitforconnection" {
             *argument = format!("--{name}").into();
         }
-        place += 1 + usize::from(has_value);
+        index += 1 + usize::from(has_value);
     }
     arguments
 }
@@ -87,9 +88,10 @@ pub struct ServiceArguments {
 
 #[derive(ValueEnum, Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Service {
-    /// Sync is confirmed by a quorum; a write extends its session at the leader.
+    /// A quorum confirms each sync, and a write renews its session at the leader.
     Gamekeeper,
-    /// Sync is confirmed by the leader alone; followers report active sessions.
+    /// The leader alone confirms each sync, and it renews the sessions that followers report as
+    /// active.
     Zookeeper,
 }
 
@@ -120,14 +122,15 @@ impl ServiceArguments {
 /// Arguments of `zkcli record`.
 #[derive(Args, Debug, Clone)]
 pub struct RecordArguments {
-    /// Connect to these servers (host:port,host:port). The final reads cover all of them.
+    /// Connect to these servers (host:port,host:port). At the end of the run, the data is read back
+    /// from each of them.
     #[arg(long)]
     pub hosts: String,
     /// Write the history to this file.
     #[arg(long)]
     pub out: PathBuf,
     /// Run these workloads: any of mix, register, lock, sessions, watches, multi, acls.
-    #[arg(long, value_delimiter = ',', default_value = "mix,register,lock,sessions,watches,multi,acls", value_parser = kind)]
+    #[arg(long, value_delimiter = ',', default_value = "mix,register,lock,sessions,watches,multi,acls", value_parser = parse_workload)]
     pub workload: Vec<WorkloadKind>,
     /// Run this many clients per workload.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -176,7 +179,7 @@ pub struct ProxyArguments {
     pub service: ServiceArguments,
 }
 
-fn kind(name: &str) -> Result<WorkloadKind, String> {
+fn parse_workload(name: &str) -> Result<WorkloadKind, String> {
     let found = WorkloadKind::RECORDED
         .into_iter()
         .find(|kind| kind.name() == name);
@@ -188,13 +191,13 @@ fn kind(name: &str) -> Result<WorkloadKind, String> {
 
 /// Condenses the parser's error message to one line, without the usage text.
 pub fn parse_error_line(text: &str) -> String {
-    let complaint: Vec<&str> = text
+    let lines: Vec<&str> = text
         .lines()
         .map(str::trim)
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more"))
         .filter(|line| !line.is_empty())
         .collect();
-    let joined = complaint.join(" ").replace(" tip: ", "; ");
+    let joined = lines.join(" ").replace(" tip: ", "; ");
     let message = joined.strip_prefix("error: ").unwrap_or(&joined);
     format!("{message} (see --help)")
 }

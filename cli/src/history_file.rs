@@ -1,11 +1,10 @@
 //! A history file that is written incrementally during a recording.
 //!
 //! The file always ends with a complete line, even if the disk is full. The first line is the
-//! header. It can be rewritten in place to change the world from closed to open, which is necessary
-//! when an unrecorded write may have happened. After a write error nothing more is written, and the
-//! recording fails.
+//! header. It states whether the history is closed (it contains every write) or open, and it is
+//! rewritten in place as soon as an unrecorded write may have happened. After a write error nothing
+//! more is written, and the recording fails.
 
-use crate::usage_error::UsageError;
 use gamekeeper_checker::history::{Header, Record, World, Writer};
 use std::fmt;
 use std::fs::File;
@@ -25,7 +24,8 @@ struct Output {
 }
 
 impl Output {
-    /// On an error, the lines that were written completely stay in the file.
+    /// Writes the buffered lines. On an error, the lines that were written completely stay in the
+    /// file.
     fn write_lines(&mut self) -> io::Result<()> {
         let mut done = 0;
         while done < self.lines.len() {
@@ -88,7 +88,7 @@ pub struct HistoryFile {
     output: SharedOutput,
     writer: Writer<SharedOutput>,
     records: u64,
-    failed: Option<UsageError>,
+    failed: Option<String>,
 }
 
 impl HistoryFile {
@@ -98,8 +98,8 @@ impl HistoryFile {
     /// # Errors
     ///
     /// The file cannot be written.
-    pub fn check_writable(path: &Path) -> Result<(), UsageError> {
-        let error_at = |error: io::Error| UsageError::new(format!("{}: {error}", path.display()));
+    pub fn check_writable(path: &Path) -> Result<(), String> {
+        let error_at = |error: io::Error| format!("{}: {error}", path.display());
         match File::create_new(path) {
             Ok(_) => std::fs::remove_file(path).map_err(error_at),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -115,8 +115,8 @@ impl HistoryFile {
     /// # Errors
     ///
     /// The file cannot be written.
-    pub fn create(path: &Path, header: Header) -> Result<HistoryFile, UsageError> {
-        let error_at = |error: io::Error| UsageError::new(format!("{}: {error}", path.display()));
+    pub fn create(path: &Path, header: Header) -> Result<HistoryFile, String> {
+        let error_at = |error: io::Error| format!("{}: {error}", path.display());
         let file = File::create(path).map_err(error_at)?;
         let header_bytes = header_line(&header).map_err(error_at)?.len();
         let output = SharedOutput(Arc::new(Mutex::new(Output {
@@ -150,21 +150,21 @@ impl HistoryFile {
                 written = output.write_lines();
             }
             drop(output);
-            self.note(written);
+            self.keep_first_error(written);
         }
     }
 
-    /// Marks the history as incomplete: other clients may have written too.
-    pub fn open_world(&mut self) {
+    /// Marks the history as open: unrecorded clients may have written too.
+    pub fn mark_open(&mut self) {
         if self.header.world == World::Open {
             return;
         }
         self.header.world = World::Open;
-        let amended = self.amend();
-        self.note(amended);
+        let amended = self.rewrite_header();
+        self.keep_first_error(amended);
     }
 
-    fn amend(&mut self) -> io::Result<()> {
+    fn rewrite_header(&mut self) -> io::Result<()> {
         let mut line = header_line(&self.header)?;
         assert!(
             line.len() <= self.header_bytes,
@@ -179,13 +179,15 @@ impl HistoryFile {
         file.seek(SeekFrom::End(0)).map(|_| ())
     }
 
+    /// Writes the buffered records.
+    ///
     /// # Errors
     ///
     /// The file cannot be written, now or earlier.
-    pub fn flush(&mut self) -> Result<(), UsageError> {
+    pub fn flush(&mut self) -> Result<(), String> {
         if self.failed.is_none() {
             let written = self.output.lock().write_lines();
-            self.note(written);
+            self.keep_first_error(written);
         }
         self.failed.clone().map_or(Ok(()), Err)
     }
@@ -195,19 +197,18 @@ impl HistoryFile {
     /// # Errors
     ///
     /// The file cannot be written, now or earlier.
-    pub fn finish(mut self) -> Result<u64, UsageError> {
+    pub fn finish(mut self) -> Result<u64, String> {
         self.flush().map(|()| self.records)
     }
 
-    fn note(&mut self, written: io::Result<()>) {
+    fn keep_first_error(&mut self, written: io::Result<()>) {
         if let Err(error) = written
             && self.failed.is_none()
         {
-            let line = format!(
-                "{}: {error}; the file contains only the records before this error",
-                self.path.display()
-            );
-            self.failed = Some(UsageError::new(line));
+            let path = self.path.display();
+            self.failed = Some(format!(
+                "{path}: {error}; the file contains only the records before this error"
+            ));
         }
     }
 }
@@ -252,19 +253,19 @@ mod tests {
         assert_eq!(HistoryFile::check_writable(&old), Ok(()));
         assert_eq!(std::fs::read_to_string(&old).unwrap(), "kept");
         for bad in [dir.path().join("none/a.jsonl"), dir.path().into()] {
-            let error = HistoryFile::check_writable(&bad).unwrap_err().to_string();
+            let error = HistoryFile::check_writable(&bad).unwrap_err();
             assert!(error.starts_with(&*bad.to_string_lossy()), "{error}");
         }
     }
 
     #[test]
-    fn open_world_changes_the_header() {
+    fn mark_open_changes_the_header() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("history.jsonl");
         let mut file = HistoryFile::create(&path, Header::default()).unwrap();
         file.push(&final_mark());
-        file.open_world();
-        file.open_world();
+        file.mark_open();
+        file.mark_open();
         file.push(&final_mark());
         assert_eq!(file.finish(), Ok(2));
         let history = history::read(BufReader::new(File::open(&path).unwrap())).unwrap();
@@ -298,10 +299,7 @@ mod tests {
         file.output.lock().file = File::create("/dev/full").unwrap();
         file.push(&final_mark());
         let error = file.flush().unwrap_err();
-        assert!(
-            error.to_string().contains("history.jsonl: No space"),
-            "{error}"
-        );
+        assert!(error.contains("history.jsonl: No space"), "{error}");
         file.push(&final_mark());
         assert_eq!(file.finish(), Err(error));
         let history = history::read(BufReader::new(File::open(&path).unwrap())).unwrap();
@@ -310,11 +308,8 @@ mod tests {
 
     #[test]
     fn error_names_the_file() {
-        let error =
-            HistoryFile::create(Path::new("/nowhere/x.jsonl"), Header::default()).unwrap_err();
-        assert!(
-            error.to_string().starts_with("/nowhere/x.jsonl: "),
-            "{error}"
-        );
+        let path = Path::new("/nowhere/x.jsonl");
+        let error = HistoryFile::create(path, Header::default()).unwrap_err();
+        assert!(error.starts_with("/nowhere/x.jsonl: "), "{error}");
     }
 }

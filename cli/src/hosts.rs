@@ -1,7 +1,6 @@
 //! Resolves the servers of a connect string, `host:port,host:port`. Unlike in ZooKeeper's connect
 //! strings, the chroot is passed separately.
 
-use crate::usage_error::UsageError;
 use gamekeeper_workload::Server;
 use std::net::SocketAddr;
 use tokio::net::lookup_host;
@@ -13,21 +12,18 @@ pub const HOSTS_MAX: usize = 256;
 /// # Errors
 ///
 /// An entry is not `host:port` or cannot be resolved, or there are too many entries.
-pub async fn resolve(hosts: &str) -> Result<Vec<Server>, UsageError> {
+pub async fn resolve(hosts: &str) -> Result<Vec<Server>, String> {
     let names: Vec<&str> = hosts.split(',').map(str::trim).collect();
     if names.len() > HOSTS_MAX {
-        let line = format!(
+        return Err(format!(
             "--hosts: {} servers, at most {HOSTS_MAX} are allowed",
             names.len()
-        );
-        return Err(UsageError::new(line));
+        ));
     }
     let mut servers = Vec::with_capacity(names.len());
-    for (place, name) in names.into_iter().enumerate() {
-        servers.push(Server {
-            id: place as u32 + 1,
-            addr: address(name).await?,
-        });
+    for (id, name) in (1..).zip(names) {
+        let addr = address(name).await?;
+        servers.push(Server { id, addr });
     }
     Ok(servers)
 }
@@ -37,20 +33,18 @@ pub async fn resolve(hosts: &str) -> Result<Vec<Server>, UsageError> {
 /// # Errors
 ///
 /// The name is not `host:port`, or cannot be resolved.
-pub async fn address(name: &str) -> Result<SocketAddr, UsageError> {
+pub async fn address(name: &str) -> Result<SocketAddr, String> {
     let port = name.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
     if !matches!(port, Some(Ok(_))) {
-        let line = format!("{name:?} is not host:port, as in localhost:2181");
-        return Err(UsageError::new(line));
+        return Err(format!("{name:?} is not host:port, as in localhost:2181"));
     }
-    let found = match lookup_host(name).await {
-        Ok(found) => found.collect::<Vec<_>>(),
-        Err(error) => return Err(UsageError::new(format!("cannot resolve {name:?}: {error}"))),
-    };
+    let found = lookup_host(name).await;
+    let found = found.map_err(|error| format!("cannot resolve {name:?}: {error}"))?;
+    let found: Vec<SocketAddr> = found.collect();
     let first = found.iter().find(|addr| addr.is_ipv4()).or(found.first());
     first
         .copied()
-        .ok_or_else(|| UsageError::new(format!("{name:?} resolves to no address")))
+        .ok_or_else(|| format!("{name:?} resolves to no address"))
 }
 
 #[cfg(test)]
@@ -68,7 +62,7 @@ mod tests {
     async fn error_explains_the_format_of_an_address() {
         for bad in ["", "here", "here:", "here:port", "127.0.0.1:2181,,"] {
             let error = resolve(bad).await.expect_err(bad);
-            assert!(error.to_string().contains("host:port"), "{error}");
+            assert!(error.contains("host:port"), "{error}");
         }
     }
 }

@@ -19,6 +19,3 @@ pub mod record;
 pub mod shell;
 mod stop;
 pub mod third_party;
-mod usage_error;
-
-pub use usage_error::UsageError;

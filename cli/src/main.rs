@@ -5,23 +5,23 @@
 //! exit codes see [`shell::run`].
 
 use clap::Parser;
-use gamekeeper_cli::arguments::{Arguments, Command, parse_error_line, two_dashes};
+use gamekeeper_cli::arguments::{Arguments, Command, accept_single_dashes, parse_error_line};
 use gamekeeper_cli::{proxy, record, shell};
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let arguments = match Arguments::try_parse_from(two_dashes(std::env::args_os())) {
+    let arguments = match Arguments::try_parse_from(accept_single_dashes(std::env::args_os())) {
         Ok(arguments) => arguments,
         Err(error) if !error.use_stderr() => {
             // If printing fails, there is no way to report the failure either.
             let _ = error.print();
             return ExitCode::SUCCESS;
         }
-        Err(error) => return usage_error(&parse_error_line(&error.to_string())),
+        Err(error) => return fail(&parse_error_line(&error.to_string())),
     };
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
-        Err(error) => return usage_error(&format!("cannot start threads: {error}")),
+        Err(error) => return fail(&format!("cannot start threads: {error}")),
     };
     let outcome = match arguments.command {
         Some(Command::Proxy(arguments)) => {
@@ -40,11 +40,11 @@ fn main() -> ExitCode {
             println!("{message}");
             ExitCode::SUCCESS
         }
-        Err(error) => usage_error(&error.to_string()),
+        Err(error) => fail(&error),
     }
 }
 
-fn usage_error(what: &str) -> ExitCode {
-    eprintln!("zkcli: {what}");
+fn fail(message: &str) -> ExitCode {
+    eprintln!("zkcli: {message}");
     ExitCode::from(2)
 }

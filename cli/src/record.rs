@@ -1,21 +1,17 @@
 //! `zkcli record`: runs workloads against a live cluster and records what their clients observe.
 //!
 //! The run creates a root node with a random name, works below it, and deletes it at the end. Other
-//! data is not touched, and since no other client knows the name, the history is complete. Servers
-//! may be killed and restarted during the run.
+//! data is not touched, and because no other client knows the name, the history contains every
+//! write below that node. Servers may be killed and restarted during the run.
 
 use crate::arguments::{RecordArguments, ShellOptions};
 use crate::history_file::HistoryFile;
 use crate::hosts;
 use crate::shell::{Failure, session::Session};
 use crate::stop::until_stopped;
-use crate::usage_error::UsageError;
-use bytes::Bytes;
-use gamekeeper_checker::history::{Header, Start, StartNode, Value, World};
+use gamekeeper_checker::history::{Start, StartNode, Value, World};
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
-use gamekeeper_protocol::{
-    Acl, CreateOp, CreateRequest, ErrorCode, Request, Response, SetAclRequest, WriteRequest,
-};
+use gamekeeper_protocol::{Acl, CreateMode, ErrorCode, Request, Response};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_workload::{
@@ -35,8 +31,6 @@ const RETRY: Duration = Duration::from_millis(500);
 const WRITE_EVERY: Duration = Duration::from_millis(200);
 /// Timeout for the final reads of each server.
 const FINAL_READS_MS: u64 = 60_000;
-/// Backoff after a client has tried every server.
-const REST_MS: u32 = 100;
 /// Maximum number of attempts to delete the run's root node.
 const DELETE_TRIES: usize = 5;
 
@@ -44,7 +38,7 @@ const DELETE_TRIES: usize = 5;
 pub struct RecordSummary {
     pub records: u64,
     /// The run's root node and the error, if the node could not be deleted.
-    pub left: Option<(String, String)>,
+    pub not_deleted: Option<(String, String)>,
     pub stats: Stats,
     pub read: FinalReads,
 }
@@ -68,17 +62,19 @@ impl fmt::Display for RecordSummary {
             let missed: Vec<String> = self.read.missed.iter().map(u32::to_string).collect();
             write!(f, ", not read: {}", missed.join(", "))?;
         }
-        if let Some((root_path, reason)) = &self.left {
+        if let Some((root_path, reason)) = &self.not_deleted {
             write!(f, "; could not delete {root_path}: {reason}")?;
         }
         Ok(())
     }
 }
 
+/// Runs the workloads and writes their history.
+///
 /// # Errors
 ///
 /// The cluster does not respond, the chroot does not exist, or the file cannot be written.
-pub async fn run(arguments: RecordArguments) -> Result<RecordSummary, UsageError> {
+pub async fn run(arguments: RecordArguments) -> Result<RecordSummary, String> {
     let servers = hosts::resolve(&arguments.hosts).await?;
     let specs = specs(&arguments)?;
     let rt = TokioRuntime::new();
@@ -90,22 +86,16 @@ pub async fn run(arguments: RecordArguments) -> Result<RecordSummary, UsageError
     };
     let header = arguments.service.header(world, start);
     let mut file = HistoryFile::create(&arguments.out, header.clone())?;
-    let recorder = recorder(&rt, header);
+    let clock = rt.clone();
+    let recorder = Recorder::new(header, move || clock.now().mono.0);
     let stop = Stop::new();
     let work: Vec<_> = specs
         .into_iter()
         .map(|spec| {
             let key = key(arguments.seed, &spec);
             let (rt, root, servers) = (rt.clone(), root.clone(), servers.clone());
-            tokio::spawn(run_below(
-                rt,
-                spec,
-                root,
-                servers,
-                key,
-                recorder.clone(),
-                stop.clone(),
-            ))
+            let (recorder, stop) = (recorder.clone(), stop.clone());
+            tokio::spawn(run_below(rt, spec, root, servers, key, recorder, stop))
         })
         .collect();
     let whole = async {
@@ -123,13 +113,13 @@ pub async fn run(arguments: RecordArguments) -> Result<RecordSummary, UsageError
     let records = file.finish()?;
     Ok(RecordSummary {
         records,
-        left: delete_root(&arguments, root.path()).await,
+        not_deleted: delete_root(&arguments, root.path()).await,
         stats,
         read,
     })
 }
 
-fn specs(arguments: &RecordArguments) -> Result<Vec<WorkloadSpec>, UsageError> {
+fn specs(arguments: &RecordArguments) -> Result<Vec<WorkloadSpec>, String> {
     let mut specs = Vec::new();
     for &kind in &arguments.workload {
         let spec = WorkloadSpec {
@@ -137,28 +127,21 @@ fn specs(arguments: &RecordArguments) -> Result<Vec<WorkloadSpec>, UsageError> {
             timeout_ms: arguments.session_timeout_ms,
             ..WorkloadSpec::moderate(kind)
         };
-        spec.check().map_err(UsageError::new)?;
+        spec.check()?;
         if specs.contains(&spec) {
-            return Err(UsageError::new(format!(
-                "--workload: {kind:?} is listed twice"
-            )));
+            return Err(format!("--workload: {kind:?} is listed twice"));
         }
         specs.push(spec);
     }
     Ok(specs)
 }
 
-/// The key of a workload's random streams.
+/// Derives the seed of a workload's random number generators from the seed of the run.
 fn key(seed: u64, spec: &WorkloadSpec) -> [u8; 32] {
     let mut key = [0; 32];
     key[..8].copy_from_slice(&seed.to_le_bytes());
     key[8] = spec.kind as u8;
     key
-}
-
-fn recorder(rt: &TokioRuntime, header: Header) -> Recorder {
-    let clock = rt.clone();
-    Recorder::new(header, move || clock.now().mono.0)
 }
 
 /// Writes records to the file until `work` is done.
@@ -170,7 +153,7 @@ async fn record_until_done<T>(
     recorder: &Recorder,
     file: &mut HistoryFile,
     work: impl Future<Output = T>,
-) -> Result<T, UsageError> {
+) -> Result<T, String> {
     let mut work = std::pin::pin!(work);
     loop {
         let done = tokio::time::timeout(WRITE_EVERY, work.as_mut()).await;
@@ -189,36 +172,28 @@ async fn open_root(
     rt: &TokioRuntime,
     servers: &[Server],
     arguments: &RecordArguments,
-) -> Result<(Chroot, Start), UsageError> {
+) -> Result<(Chroot, Start), String> {
     let chroot = arguments.chroot.trim_end_matches('/');
     if !chroot.is_empty() && !chroot.starts_with('/') {
-        let line = format!("--chroot: {chroot:?} is not an absolute path, as in /tests");
-        return Err(UsageError::new(line));
+        return Err(format!(
+            "--chroot: {chroot:?} is not an absolute path, as in /tests"
+        ));
     }
-    // Checked first, so that a failure leaves no node behind.
+    // Check the file first, so that a failure leaves no node behind.
     HistoryFile::check_writable(&arguments.out)?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     let stamp = since.unwrap_or_default().as_millis();
     // Unique, because the checker assumes that no other client writes below it.
     let nonce = RandomState::new().build_hasher().finish();
     let root_path = format!("{chroot}/gamekeeper-{stamp:x}-{nonce:016x}");
-    let nodes = match tokio::time::timeout(
-        OPEN_WAIT,
-        create_root(rt, servers, chroot, &root_path, arguments),
-    )
-    .await
-    {
-        Ok(made) => made?,
-        Err(_) => {
-            let line = format!(
-                "--hosts: none of {} accepted a session and a write within {} s",
-                arguments.hosts,
-                OPEN_WAIT.as_secs()
-            );
-            return Err(UsageError::new(line));
-        }
+    let create = create_root(rt, servers, chroot, &root_path, arguments);
+    let Ok(start) = tokio::time::timeout(OPEN_WAIT, create).await else {
+        let (hosts, seconds) = (&arguments.hosts, OPEN_WAIT.as_secs());
+        return Err(format!(
+            "--hosts: none of {hosts} accepted a session and a write within {seconds} s"
+        ));
     };
-    Ok((Chroot::new(&root_path), nodes))
+    Ok((Chroot::new(&root_path), start?))
 }
 
 /// Retries until the node exists or a server rejects the create.
@@ -228,14 +203,10 @@ async fn create_root(
     chroot: &str,
     root_path: &str,
     arguments: &RecordArguments,
-) -> Result<Start, UsageError> {
+) -> Result<Start, String> {
     loop {
-        let config = ClientConfig {
-            servers: servers.iter().map(|server| server.addr).collect(),
-            timeout_ms: arguments.session_timeout_ms,
-            rest_ms: REST_MS,
-            read_only: false,
-        };
+        let addrs = servers.iter().map(|server| server.addr).collect();
+        let config = ClientConfig::new(addrs, arguments.session_timeout_ms);
         let (client, _) = Client::open(rt, config, ());
         match try_create_root(&client, chroot, root_path).await {
             Ok(start) => {
@@ -244,11 +215,10 @@ async fn create_root(
                 return Ok(start);
             }
             Err(ClientError::Server(code)) => {
-                let line = match code {
+                return Err(match code {
                     ErrorCode::NoNode => format!("--chroot: {chroot:?} does not exist"),
                     other => format!("--chroot: cannot create {root_path:?}: {other:?}"),
-                };
-                return Err(UsageError::new(line));
+                });
             }
             Err(_) => tokio::time::sleep(RETRY).await,
         }
@@ -263,20 +233,14 @@ async fn try_create_root(
     let State::Connected { .. } = client.ready().await else {
         return Err(ClientError::Closed);
     };
-    let create = Request::Write(WriteRequest::Create(CreateRequest {
-        op: CreateOp::Create,
-        path: root_path.into(),
-        data: Some(Bytes::new()),
-        acl: Some(Acl::open()),
-        flags: 0,
-    }));
-    match client.submit(create).await {
+    let created = client.create(root_path, "", CreateMode::default(), Acl::open());
+    match created.await {
         // Created by an earlier attempt whose response was lost.
         Ok(_) | Err(ClientError::Server(ErrorCode::NodeExists)) => {}
         Err(error) => return Err(error),
     }
     let mut nodes = Vec::new();
-    // For the parents only their existence matters.
+    // The checker needs to know only that the ancestors exist, so their data and ACLs are not read.
     for (end, _) in chroot.match_indices('/').skip(1) {
         nodes.push(read_node(client, &chroot[..end]).await?.1);
     }
@@ -308,18 +272,18 @@ async fn read_node(client: &Client, path: &str) -> Result<(i64, StartNode), Clie
 /// Deletes the run's root node. On failure, returns its path and the error.
 async fn delete_root(arguments: &RecordArguments, root_path: &str) -> Option<(String, String)> {
     let gone = Failure::of(ClientError::Server(ErrorCode::NoNode), root_path);
-    let mut left = None;
+    let mut not_deleted = None;
     for _ in 0..DELETE_TRIES {
         match try_delete(arguments, root_path).await {
             Ok(()) => return None,
             Err(error) if error == gone => return None,
-            Err(Failure::Rejected(reason) | Failure::Usage(reason)) => left = Some(reason),
+            Err(Failure::Rejected(reason) | Failure::Usage(reason)) => not_deleted = Some(reason),
         }
         // Retry: a session may still be expiring, and Apache ZooKeeper can check a delete against
         // an ACL that was just replaced.
         tokio::time::sleep(RETRY).await;
     }
-    left.map(|reason| (root_path.to_owned(), reason))
+    not_deleted.map(|reason| (root_path.to_owned(), reason))
 }
 
 async fn try_delete(arguments: &RecordArguments, root_path: &str) -> Result<(), Failure> {
@@ -334,22 +298,14 @@ async fn try_delete(arguments: &RecordArguments, root_path: &str) -> Result<(), 
     let session = Session::open(&options, Arc::new(|_| ())).await?;
     let deleted = async {
         for (user, password) in USERS {
-            let added = async {
-                session.connected().await?;
-                let secret = format!("{user}:{password}");
-                session.client.add_auth("digest", secret).await
-            };
-            let added: Result<(), ClientError> = added.await;
+            let added = session
+                .add_auth("digest", format!("{user}:{password}"))
+                .await;
             added.map_err(|error| Failure::of(error, root_path))?;
         }
         // A node's ACL may forbid deleting its children.
         for path in session.subtree(root_path, false).await? {
-            let request = SetAclRequest {
-                path: path.as_str().into(),
-                acl: Some(Acl::open()),
-                version: -1,
-            };
-            let request = Request::Write(WriteRequest::SetAcl(request));
+            let request = Request::set_acl(&path, Acl::open(), -1);
             session.ask(&path, request).await?;
         }
         session.delete_subtree(root_path).await

@@ -90,7 +90,11 @@ fn explain<M: Model>(
         named.push((source, "wrote the value that was read".into()));
     }
     // The evidence also lists in-flight operations, which a reduction may remove.
-    let needed = [Some(violation.operation), violation.left_by(), source];
+    let needed = [
+        Some(violation.operation),
+        violation.preceding_writer(),
+        source,
+    ];
     let is_required = |index: &usize| needed.contains(&Some(*index));
     let evidence: Vec<usize> = named.iter().map(|(index, _)| *index).collect();
     let required = evidence.iter().copied().filter(is_required);
@@ -125,9 +129,10 @@ fn explain<M: Model>(
     }
 }
 
-/// Reduces the history to fewer operations with the same violation: the same operation is the first
-/// to be unexplained, the same operation produced the preceding state, and no state is possible
-/// there that was impossible in the full history.
+/// Reduces the history to fewer operations with the same violation. A smaller history has the same
+/// violation if the same operation is the first that cannot be linearized, the same operation
+/// produced the state before it, and every state that is possible at that point was also possible
+/// in the full history.
 fn reduce<M: Model>(
     file: &File,
     input: &ModelHistory<M>,
@@ -150,7 +155,7 @@ fn reduce<M: Model>(
         let known = |state| violation.states.contains(state);
         let original = |index: usize| part.kept[index] as usize;
         let same = original(found.operation) == violation.operation
-            && found.left_by().map(original) == violation.left_by()
+            && found.preceding_writer().map(original) == violation.preceding_writer()
             && (!knows_states || found.states_left == 0 && found.states.iter().all(known));
         (same, steps)
     };
@@ -160,16 +165,16 @@ fn reduce<M: Model>(
     };
     let end = input.history[violation.operation].ret;
     let mut reducer = Reducer::new(whole, required, budget, fails)?;
-    reducer.leave_out_by(|index| end.is_none_or(|end| of(index).call > end).then_some(()));
-    reducer.leave_out_by(|index| Some(input.model.key(&of(index).op)));
+    reducer.remove_by(|index| end.is_none_or(|end| of(index).call > end).then_some(()));
+    reducer.remove_by(|index| Some(input.model.key(&of(index).op)));
     loop {
         let before = reducer.part.kept.len();
-        reducer.leave_out_by(|index| Some(of(index).client));
-        reducer.leave_out_by(|index| {
+        reducer.remove_by(|index| Some(of(index).client));
+        reducer.remove_by(|index| {
             let (op, outcome) = (&of(index).op, of(index).outcome.as_ref());
             input.model.related(op, outcome)
         });
-        reducer.leave_out_singles();
+        reducer.remove_singles();
         if reducer.spent().is_some() || reducer.part.kept.len() == before {
             break;
         }

@@ -14,7 +14,7 @@ use gamekeeper_protocol::ids::{SessionId, Zxid};
 use gamekeeper_protocol::{
     Acl, AddWatchMode, CheckRequest, CreateOp, CreateRequest, DeleteRequest, Id, MultiOp,
     MultiResult, ReadOp, ReadRequest, Request, Response, SetAclRequest, SetDataRequest, Stat,
-    WatchRequest, WatcherType, WriteRequest,
+    WatcherType, WriteRequest,
 };
 use gamekeeper_tokio::TokioRuntime;
 use rand::seq::IndexedRandom;
@@ -37,12 +37,8 @@ impl Server {
     async fn connect(addr: &str) -> Server {
         let mut sessions = Vec::new();
         for _ in 0..SESSIONS {
-            let config = ClientConfig {
-                servers: vec![addr.parse().expect("an address with a port")],
-                timeout_ms: 30_000,
-                rest_ms: 100,
-                read_only: false,
-            };
+            let config =
+                ClientConfig::new(vec![addr.parse().expect("an address with a port")], 30_000);
             let (client, events) = Client::open(&TokioRuntime::new(), config, ());
             client.ready().await;
             sessions.push((client, events));
@@ -84,7 +80,7 @@ fn id_of(client: &Client) -> SessionId {
 
 /// Normalises the fields that legitimately differ between two servers.
 fn normalise(response: &mut Response, sessions: &[SessionId]) {
-    let plain = |stat: &mut Stat| {
+    let normalise_stat = |stat: &mut Stat| {
         for zxid in [&mut stat.czxid, &mut stat.mzxid, &mut stat.pzxid] {
             *zxid = Zxid(zxid.counter().into());
         }
@@ -98,11 +94,11 @@ fn normalise(response: &mut Response, sessions: &[SessionId]) {
         | Response::GetData { stat, .. }
         | Response::SetData { stat }
         | Response::GetAcl { stat, .. }
-        | Response::SetAcl { stat } => plain(stat),
+        | Response::SetAcl { stat } => normalise_stat(stat),
         Response::GetChildren { children } => children.sort(),
         Response::GetChildren2 { children, stat } => {
             children.sort();
-            plain(stat);
+            normalise_stat(stat);
         }
         Response::GetEphemerals { paths } => paths.sort(),
         Response::Multi(results) => {
@@ -110,7 +106,7 @@ fn normalise(response: &mut Response, sessions: &[SessionId]) {
                 match result {
                     MultiResult::Create2 { stat, .. }
                     | MultiResult::SetData { stat }
-                    | MultiResult::GetData { stat, .. } => plain(stat),
+                    | MultiResult::GetData { stat, .. } => normalise_stat(stat),
                     MultiResult::GetChildren { children } => children.sort(),
                     _ => {}
                 }
@@ -129,7 +125,7 @@ impl Requests {
     }
 
     fn path(&mut self) -> std::sync::Arc<str> {
-        let odd = [
+        let special = [
             "/",
             "",
             "a",
@@ -141,7 +137,7 @@ impl Requests {
             "/zookeeper/quota",
         ];
         if self.0.random_ratio(1, 25) {
-            return self.one_of(&odd).into();
+            return self.one_of(&special).into();
         }
         let depth = self.one_of(&[1, 1, 2, 2, 2, 3]);
         let names = (0..depth).map(|_| format!("/{}", self.one_of(&["a", "b", "c"])));
@@ -258,10 +254,7 @@ impl Requests {
             3 => Request::Write(WriteRequest::Multi(
                 nodes.iter().rev().map(delete).collect(),
             )),
-            _ => Request::Read(ReadRequest::GetData(WatchRequest {
-                path: nodes[2].as_str().into(),
-                watch: self.0.random_ratio(1, 4),
-            })),
+            _ => Request::get_data(&nodes[2], self.0.random_ratio(1, 4)),
         }
     }
 
@@ -276,10 +269,10 @@ impl Requests {
             0..30 => Request::Write(WriteRequest::Create(self.create())),
             30..40 => Request::Write(WriteRequest::Delete(self.delete())),
             40..50 => Request::Write(WriteRequest::SetData(self.set())),
-            50..54 => Request::Read(ReadRequest::Exists(WatchRequest { path, watch })),
-            54..60 => Request::Read(ReadRequest::GetData(WatchRequest { path, watch })),
-            60..63 => Request::Read(ReadRequest::GetChildren(WatchRequest { path, watch })),
-            63..67 => Request::Read(ReadRequest::GetChildren2(WatchRequest { path, watch })),
+            50..54 => Request::exists(&path, watch),
+            54..60 => Request::get_data(&path, watch),
+            60..63 => Request::get_children(&path, watch),
+            63..67 => Request::get_children2(&path, watch),
             67..70 => Request::Read(ReadRequest::GetAcl { path }),
             70..74 => Request::Write(WriteRequest::SetAcl(SetAclRequest {
                 path,
@@ -329,17 +322,15 @@ async fn main() {
     for server in &servers {
         let secret = Bytes::from_static(b"ann:owl");
         let added = server.sessions[1].0.add_auth("digest", secret).await;
-        added.expect("any password is an identity");
+        added.expect("the digest scheme accepts any password");
     }
-    let mut earlier = Vec::new();
     let mut differences = 0;
     for step in 1..=number(requests) as usize {
         let session = generator.0.random_range(0..SESSIONS);
         let request = generator.next();
-        earlier.push(format!("{session}: {request:?}"));
         let responses = [
             servers[0].ask(session, request.clone()).await,
-            servers[1].ask(session, request).await,
+            servers[1].ask(session, request.clone()).await,
         ];
         let mut differs = responses[0] != responses[1];
         let mut shown = responses.to_vec();
@@ -350,7 +341,7 @@ async fn main() {
         }
         if differs {
             differences += 1;
-            println!("request {step}, session {}", earlier[step - 1]);
+            println!("request {step}, session {session}: {request:?}");
             println!("  {one}: {}\n  {other}: {}", shown[0], shown[1]);
             if std::env::var("KEEP_GOING").is_err() {
                 std::process::exit(1);

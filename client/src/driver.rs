@@ -2,13 +2,13 @@
 //!
 //! One task polls everything in a fixed order (dial, read, commands, timer, write) until there is
 //! no progress. `select!` would choose an order at random, which would make simulator runs
-//! irreproducible. The session makes all decisions; the driver passes each output to the tap and
-//! then executes it.
+//! irreproducible. The session makes all decisions; the driver passes each output to the session's
+//! observer, the [`Tap`], and then executes it.
 
 use crate::error::ClientError;
 use crate::frame::FrameDecoder;
 use crate::limits::{OUTSTANDING_MAX, READ_CHUNK_BYTES, READS_PER_WAKE_MAX};
-use crate::session::{ClientSession, Input, Outcome, Output, RequestId};
+use crate::session::{ClientConfig, ClientSession, Input, Outcome, Output, RequestId};
 use crate::shared::Shared;
 use crate::tap::Tap;
 use bytes::{Buf, Bytes, BytesMut};
@@ -80,8 +80,7 @@ pub(crate) struct Driver<R: Runtime, T: Tap> {
 impl<R: Runtime, T: Tap> Driver<R, T> {
     pub(crate) fn new(
         rt: R,
-        servers: Vec<SocketAddr>,
-        session: ClientSession,
+        config: ClientConfig,
         tap: T,
         commands: mpsc::Receiver<Command>,
         shared: Arc<Shared>,
@@ -89,8 +88,8 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
         Driver {
             timer: rt.timer(),
             rt,
-            servers,
-            session,
+            servers: config.servers.clone(),
+            session: ClientSession::new(config),
             tap,
             commands,
             shared,
@@ -109,15 +108,15 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
-            let mut moved = self.poll_dial(cx);
-            moved |= self.poll_read(cx);
-            moved |= self.poll_commands(cx);
-            moved |= self.poll_timer(cx);
-            moved |= self.poll_write(cx);
+            let mut progressed = self.poll_dial(cx);
+            progressed |= self.poll_read(cx);
+            progressed |= self.poll_commands(cx);
+            progressed |= self.poll_timer(cx);
+            progressed |= self.poll_write(cx);
             if self.session.is_over() {
                 return Poll::Ready(());
             }
-            if !moved {
+            if !progressed {
                 return Poll::Pending;
             }
         }
@@ -199,7 +198,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                     unsent: BytesMut::new(),
                     ended: false,
                 });
-                self.step(Input::Linked);
+                self.step(Input::Connected);
             }
             Err(error) => {
                 self.tap.on_error(&error);
@@ -211,23 +210,23 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
 
     /// Reads frames and passes them to the session while the event queue has capacity.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut moved = false;
+        let mut progressed = false;
         for _ in 0..READS_PER_WAKE_MAX {
-            moved |= self.feed_frames(cx);
+            progressed |= self.feed_frames(cx);
             let Some(connection) = &mut self.connection else {
-                return moved;
+                return progressed;
             };
             if connection.ended {
                 if self.shared.has_capacity(cx) {
                     self.step(Input::Disconnected);
                     return true;
                 }
-                return moved;
+                return progressed;
             }
             let mut chunk = [std::mem::MaybeUninit::uninit(); READ_CHUNK_BYTES];
             let mut chunk = ReadBuf::uninit(&mut chunk);
             match Pin::new(&mut connection.read).poll_read(cx, &mut chunk) {
-                Poll::Pending => return moved,
+                Poll::Pending => return progressed,
                 Poll::Ready(Ok(())) if !chunk.filled().is_empty() => {
                     connection.frame_decoder.feed(chunk.filled());
                 }
@@ -237,13 +236,13 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                     self.tap.on_error(&error);
                 }
             }
-            moved = true;
+            progressed = true;
         }
-        moved
+        progressed
     }
 
     fn feed_frames(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut moved = false;
+        let mut progressed = false;
         while self.shared.has_capacity(cx) {
             let Some(connection) = &mut self.connection else {
                 break;
@@ -253,22 +252,22 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                 Ok(None) => break,
                 Err(_) => self.step(Input::Disconnected),
             }
-            moved = true;
+            progressed = true;
         }
-        moved
+        progressed
     }
 
     /// Handles commands while the session is below its limit of outstanding requests.
     fn poll_commands(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut moved = false;
+        let mut progressed = false;
         while !self.session.is_over() && self.session.outstanding() < OUTSTANDING_MAX {
             let Poll::Ready(command) = self.commands.poll_recv(cx) else {
                 break;
             };
-            moved = true;
+            progressed = true;
             self.command(command);
         }
-        moved
+        progressed
     }
 
     fn command(&mut self, command: Option<Command>) {
@@ -306,7 +305,7 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut moved = false;
+        let mut progressed = false;
         while let Some(connection) = self
             .connection
             .as_mut()
@@ -317,12 +316,12 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
                 Poll::Ready(Ok(bytes)) if bytes > 0 => connection.unsent.advance(bytes),
                 Poll::Ready(Ok(_) | Err(_)) => self.step(Input::Disconnected),
             }
-            moved = true;
+            progressed = true;
         }
         if let Some(connection) = &mut self.connection {
             // The next read reports any failure.
             let _flushed = Pin::new(&mut connection.write).poll_flush(cx);
         }
-        moved
+        progressed
     }
 }

@@ -1,4 +1,4 @@
-//! The handles of a session, which applications use.
+//! [`Client`], the handle through which an application uses a session.
 //!
 //! A handle sends commands to the session's driver and waits for the results. It holds no state of
 //! the session and is cheap to clone. Requests are sent in the order in which [`Client::send`] (or
@@ -8,31 +8,16 @@
 use crate::driver::{Command, Driver};
 use crate::error::ClientError;
 use crate::limits::COMMANDS_MAX;
-use crate::session::{ClientSession, Outcome, SessionConfig, State};
+use crate::session::{ClientConfig, Outcome, State};
 use crate::shared::{Events, Shared};
 use crate::tap::Tap;
 use bytes::Bytes;
 use gamekeeper_protocol::{
-    Acl, CreateMode, CreateOp, CreateRequest, ErrorCode, MultiOp, MultiResult, ReadRequest,
-    Request, Response, Stat, WriteRequest,
+    Acl, CreateMode, CreateOp, CreateRequest, ErrorCode, Request, Response, Stat, WriteRequest,
 };
 use gamekeeper_runtime::Runtime;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClientConfig {
-    /// The servers, in the order in which they are tried. Shuffle them, or all clients connect to
-    /// the first.
-    pub servers: Vec<SocketAddr>,
-    /// The requested session timeout, in ms.
-    pub timeout_ms: u32,
-    /// Backoff after every server has been tried without success, in ms.
-    pub rest_ms: u32,
-    /// Allows connecting to a read-only server that has lost contact with the quorum.
-    pub read_only: bool,
-}
 
 /// A handle of a session. When the last clone is dropped, the session is left to expire;
 /// [`Client::close`] ends it immediately.
@@ -78,22 +63,9 @@ impl Client {
     ///
     /// When the configuration has no server.
     pub fn open<R: Runtime, T: Tap>(rt: &R, config: ClientConfig, tap: T) -> (Client, Events) {
-        let session = ClientSession::new(SessionConfig {
-            servers: config.servers.len(),
-            timeout_ms: config.timeout_ms,
-            rest_ms: config.rest_ms,
-            read_only: config.read_only,
-        });
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let shared = Shared::new();
-        let driver = Driver::new(
-            rt.clone(),
-            config.servers,
-            session,
-            tap,
-            receiver,
-            shared.clone(),
-        );
+        let driver = Driver::new(rt.clone(), config, tap, receiver, shared.clone());
         rt.spawn("client", driver.run());
         let events = Events {
             shared: shared.clone(),
@@ -146,8 +118,8 @@ impl Client {
         Ok(self.submit(request).await?.1)
     }
 
-    /// Adds a credential to this and every later connection of the session, and waits for the first
-    /// response.
+    /// Adds a credential and waits until a server has accepted it. The credential is sent again on
+    /// every later connection of the session.
     ///
     /// # Errors
     ///
@@ -166,10 +138,8 @@ impl Client {
             reply,
         };
         self.command(command).await?;
-        match receiver.await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(self.shared.state().request_error()),
-        }
+        let outcome = receiver.await;
+        outcome.unwrap_or_else(|_| Err(self.shared.state().request_error()))
     }
 
     /// Moves the session to the next server in the list. Pending requests are lost, as if the
@@ -197,7 +167,8 @@ impl Client {
     }
 }
 
-/// ZooKeeper's operations. All fail like [`Client::submit`].
+/// Common ZooKeeper operations, with the same errors as [`Client::submit`], which can send any
+/// other request.
 impl Client {
     /// Creates a node and returns its path, including any sequence number.
     pub async fn create(
@@ -207,24 +178,15 @@ impl Client {
         mode: CreateMode,
         acl: Vec<Acl>,
     ) -> Result<Arc<str>, ClientError> {
-        let request = create(CreateOp::Create, path, data.into(), mode, acl);
+        let request = WriteRequest::Create(CreateRequest {
+            op: CreateOp::Create,
+            path: path.into(),
+            data: Some(data.into()),
+            acl: Some(acl),
+            flags: mode.flags(),
+        });
         match self.ask(request).await? {
             Response::Create { path } => Ok(path),
-            other => mismatch(other),
-        }
-    }
-
-    /// Creates a node and returns its path, including any sequence number, and its stat.
-    pub async fn create2(
-        &self,
-        path: &str,
-        data: impl Into<Bytes>,
-        mode: CreateMode,
-        acl: Vec<Acl>,
-    ) -> Result<(Arc<str>, Stat), ClientError> {
-        let request = create(CreateOp::Create2, path, data.into(), mode, acl);
-        match self.ask(request).await? {
-            Response::Create2 { path, stat } => Ok((path, stat)),
             other => mismatch(other),
         }
     }
@@ -274,42 +236,11 @@ impl Client {
         }
     }
 
-    /// Returns the names of a node's children, in no particular order, and its stat.
-    pub async fn children2(
-        &self,
-        path: &str,
-        watch: bool,
-    ) -> Result<(Vec<String>, Stat), ClientError> {
-        let request = Request::get_children2(path, watch);
-        match self.ask(request).await? {
-            Response::GetChildren2 { children, stat } => Ok((children, stat)),
-            other => mismatch(other),
-        }
-    }
-
     /// Waits until the server has applied everything committed before the call. The path is
     /// ignored.
     pub async fn sync(&self, path: &str) -> Result<(), ClientError> {
         let path = path.into();
         self.ask(Request::Sync { path }).await.map(drop)
-    }
-
-    /// Executes several writes atomically. As in the protocol, a failed multi is an `Ok` whose
-    /// results are errors.
-    pub async fn multi(&self, ops: Vec<MultiOp>) -> Result<Vec<MultiResult>, ClientError> {
-        match self.ask(WriteRequest::Multi(ops)).await? {
-            Response::Multi(results) => Ok(results),
-            other => mismatch(other),
-        }
-    }
-
-    /// Returns a node's ACL and stat.
-    pub async fn get_acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
-        let path = path.into();
-        match self.ask(ReadRequest::GetAcl { path }).await? {
-            Response::GetAcl { acl, stat } => Ok((acl, stat)),
-            other => mismatch(other),
-        }
     }
 
     /// Replaces a node's ACL if the ACL has this version (-1: any).
@@ -325,14 +256,4 @@ impl Client {
             other => mismatch(other),
         }
     }
-}
-
-fn create(op: CreateOp, path: &str, data: Bytes, mode: CreateMode, acl: Vec<Acl>) -> Request {
-    Request::Write(WriteRequest::Create(CreateRequest {
-        op,
-        path: path.into(),
-        data: Some(data),
-        acl: Some(acl),
-        flags: mode.flags(),
-    }))
 }

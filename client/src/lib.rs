@@ -1,8 +1,9 @@
 //! ZooKeeper client sessions.
 //!
-//! There are two layers. [`ClientSession`] is the protocol as a pure state machine: inputs and the
-//! time in, outputs out. [`Client`] is what an application uses: a driver task connects the state
-//! machine to the runtime, and a [`Tap`] sees all its outputs in order.
+//! There are two layers. [`ClientSession`] is the protocol as a pure state machine: it takes an
+//! input and the current time, and returns outputs. [`Client`] is what an application uses: a
+//! driver task connects the state machine to the runtime, and a [`Tap`] sees all its outputs in
+//! order.
 //!
 //! ```text
 //!   Client (handles) ──commands──▶ driver ──Input──▶ ClientSession
@@ -24,9 +25,9 @@ mod shared;
 pub mod tap;
 
 pub use error::ClientError;
-pub use handle::{Client, ClientConfig, InFlight};
+pub use handle::{Client, InFlight};
 pub use session::{
-    ClientSession, Input, Outcome, Output, Reason, RequestId, Sent, SessionConfig, State,
+    ClientConfig, ClientSession, Input, Outcome, Output, Reason, RequestId, Sent, State,
     WatchLists, Watched,
 };
 pub use shared::Events;

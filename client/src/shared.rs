@@ -68,8 +68,7 @@ impl Shared {
             if inner.state.is_over() || wanted(inner.state) {
                 return Poll::Ready(inner.state);
             }
-            let known = inner.state_waiters.iter();
-            if !known.into_iter().any(|w| w.will_wake(cx.waker())) {
+            if !inner.state_waiters.iter().any(|w| w.will_wake(cx.waker())) {
                 inner.state_waiters.push(cx.waker().clone());
             }
             Poll::Pending
@@ -97,32 +96,6 @@ impl Shared {
         drop(inner);
         wake.into_iter().for_each(Waker::wake);
     }
-
-    /// The next event, `None` when the session has ended and the queue is empty.
-    pub(crate) fn poll_event(&self, cx: &Context<'_>) -> Poll<Option<Watched>> {
-        let mut inner = self.lock();
-        if let Some(event) = inner.events.pop_front() {
-            let wake = inner.event_writer.take();
-            drop(inner);
-            wake.into_iter().for_each(Waker::wake);
-            return Poll::Ready(Some(event));
-        }
-        if inner.state.is_over() {
-            return Poll::Ready(None);
-        }
-        inner.event_reader = Some(cx.waker().clone());
-        Poll::Pending
-    }
-
-    /// Discards all queued and future events, because the application has dropped the stream.
-    pub(crate) fn close_events(&self) {
-        let mut inner = self.lock();
-        inner.events_wanted = false;
-        inner.events.clear();
-        let wake = inner.event_writer.take();
-        drop(inner);
-        wake.into_iter().for_each(Waker::wake);
-    }
 }
 
 /// The watch events of one session, in the order in which the server sent them.
@@ -135,19 +108,36 @@ pub struct Events {
 }
 
 impl Events {
-    /// The next event; `None` once the session has ended.
+    /// Returns the next event, or `None` once the session has ended and the queue is empty.
     pub async fn next(&mut self) -> Option<Watched> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
     /// Polls for the next event.
     pub fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Option<Watched>> {
-        self.shared.poll_event(cx)
+        let mut inner = self.shared.lock();
+        if let Some(event) = inner.events.pop_front() {
+            let wake = inner.event_writer.take();
+            drop(inner);
+            wake.into_iter().for_each(Waker::wake);
+            return Poll::Ready(Some(event));
+        }
+        if inner.state.is_over() {
+            return Poll::Ready(None);
+        }
+        inner.event_reader = Some(cx.waker().clone());
+        Poll::Pending
     }
 }
 
 impl Drop for Events {
+    /// Discards all queued and future events.
     fn drop(&mut self) {
-        self.shared.close_events();
+        let mut inner = self.shared.lock();
+        inner.events_wanted = false;
+        inner.events.clear();
+        let wake = inner.event_writer.take();
+        drop(inner);
+        wake.into_iter().for_each(Waker::wake);
     }
 }

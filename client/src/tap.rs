@@ -1,7 +1,8 @@
-//! Observes a session: sees every output of the state machine, in order.
+//! The hook through which a recorder observes every output of a session's state machine, in order.
 //!
-//! The history of a session consists of exactly what its tap saw. The tap has its own clock. In the
-//! simulator that is the true time, not the drifting clock of the client's host.
+//! A session's recorded history consists of exactly these outputs. They carry no timestamps, so
+//! that a tap can use its own clock. In the simulator that clock is the true time, not the drifting
+//! clock of the client's host.
 
 use crate::session::Output;
 use std::io;
@@ -12,7 +13,7 @@ use std::io;
 pub trait Tap: Send + 'static {
     fn on_output(&mut self, output: &Output);
 
-    /// A server could not be reached, or its connection has failed.
+    /// Called when a server could not be reached, or its connection has failed.
     fn on_error(&mut self, _error: &io::Error) {}
 }
 

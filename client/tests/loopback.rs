@@ -11,7 +11,7 @@ use gamekeeper_protocol::ids::{SessionId, Zxid};
 use gamekeeper_protocol::jute::Record;
 use gamekeeper_protocol::{
     Acl, ConnectRequest, ConnectResponse, CreateMode, ErrorCode, EventType, ReadRequest,
-    ReplyHeader, Request, RequestHeader, Response, Stat, WatchRequest, WatcherEvent, WriteRequest,
+    ReplyHeader, Request, RequestHeader, Response, Stat, WatcherEvent, WriteRequest,
 };
 use gamekeeper_tokio::TokioRuntime;
 use std::net::SocketAddr;
@@ -32,19 +32,17 @@ async fn serve(listener: TcpListener) {
 async fn connection(mut stream: TcpStream) {
     let mut frame_decoder = FrameDecoder::default();
     let mut bytes = BytesMut::with_capacity(4096);
-    let (mut greeted, mut zxid) = (false, 10);
+    let (mut connected, mut zxid) = (false, 10);
     loop {
         while let Some(frame) = frame_decoder.next_frame().expect("a length") {
             zxid += 1;
-            let responses = if !greeted {
-                vec![greeting(&frame)]
+            let responses = if connected {
+                responses(&frame, zxid)
             } else {
-                match responses(&frame, zxid) {
-                    Some(responses) => responses,
-                    None => return,
-                }
+                Some(vec![connect_response(&frame)])
             };
-            greeted = true;
+            let Some(responses) = responses else { return };
+            connected = true;
             for response in responses {
                 let length = (response.len() as u32).to_be_bytes();
                 let whole = [&length[..], &response].concat();
@@ -63,7 +61,7 @@ async fn connection(mut stream: TcpStream) {
     }
 }
 
-fn greeting(frame: &[u8]) -> Bytes {
+fn connect_response(frame: &[u8]) -> Bytes {
     let request = ConnectRequest::from_slice(frame).expect("a handshake");
     assert!([SessionId::NONE, SESSION].contains(&request.session));
     let response = ConnectResponse {
@@ -133,12 +131,7 @@ async fn server() -> SocketAddr {
 }
 
 async fn config() -> ClientConfig {
-    ClientConfig {
-        servers: vec![server().await],
-        timeout_ms: 30_000,
-        rest_ms: 10,
-        read_only: false,
-    }
+    ClientConfig::new(vec![server().await], 30_000)
 }
 
 #[tokio::test]
@@ -147,7 +140,7 @@ async fn a_session_survives_a_lost_connection_and_ends_with_close() {
     let rt = TokioRuntime::new();
     let (client, mut events) = Client::open(&rt, config().await, log.clone());
     let State::Connected { reattached, .. } = client.ready().await else {
-        panic!("not attached");
+        panic!("not connected");
     };
     assert!(!reattached);
     let path = client
@@ -165,7 +158,7 @@ async fn a_session_survives_a_lost_connection_and_ends_with_close() {
     // Submitted while disconnected, and sent on the next connection.
     assert_eq!(client.delete("/a", -1).await, Ok(()));
     let State::Connected { reattached, .. } = client.state() else {
-        panic!("not attached");
+        panic!("not connected");
     };
     assert!(reattached);
 
@@ -184,16 +177,15 @@ async fn pipelined_requests_complete_in_order() {
     let rt = TokioRuntime::new();
     let (client, events) = Client::open(&rt, config().await, ());
     drop(events);
-    let mut flights = Vec::new();
+    let mut in_flight = Vec::new();
     for i in 0..3000 {
-        let path = format!("/{i}").into();
-        let request = Request::Read(ReadRequest::GetData(WatchRequest { path, watch: false }));
+        let request = Request::get_data(&format!("/{i}"), false);
         // This exceeds the limit of outstanding requests, so the handle has to wait.
-        flights.push(client.send(request).await.expect("submitted"));
+        in_flight.push(client.send(request).await.expect("submitted"));
     }
     let mut last = Zxid::ZERO;
-    for flight in flights {
-        let (zxid, _) = flight.outcome().await.expect("data");
+    for request in in_flight {
+        let (zxid, _) = request.outcome().await.expect("data");
         assert!(zxid > last);
         last = zxid;
     }
@@ -218,13 +210,13 @@ async fn dropping_all_handles_ends_the_driver() {
 async fn a_failed_connection_attempt_is_retried() {
     let rt = TokioRuntime::new();
     let closed = TcpListener::bind("127.0.0.1:0").await.expect("bind");
-    let nobody = closed.local_addr().expect("address");
+    let unreachable = closed.local_addr().expect("address");
     drop(closed);
     let mut config = config().await;
-    config.servers.insert(0, nobody);
+    config.servers.insert(0, unreachable);
     let (client, _events) = Client::open(&rt, config, ());
     let State::Connected { server, .. } = client.ready().await else {
-        panic!("not attached");
+        panic!("not connected");
     };
     assert_eq!(server, 1);
 }

@@ -5,8 +5,7 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::Writer;
 use gamekeeper_core::proto::{
-    Acl, CreateOp, CreateRequest, Request, RequestHeader, Response, SetDataRequest, Stat,
-    WriteRequest,
+    Acl, CreateOp, CreateRequest, Request, RequestHeader, Response, Stat, WriteRequest,
 };
 use gamekeeper_core::txn::{self, CreateTxn, Txn, TxnHeader};
 use std::hint::black_box;
@@ -27,11 +26,7 @@ fn requests(c: &mut Criterion) {
             acl: Some(Acl::open()),
             flags: 0,
         }));
-        let set = Request::Write(WriteRequest::SetData(SetDataRequest {
-            path: PATH.into(),
-            data: payload(bytes),
-            version: 3,
-        }));
+        let set = Request::set_data(PATH, vec![7; bytes].into(), 3);
         for (name, request) in [("create", create), ("setData", set)] {
             let frame = request.frame(1);
             group.throughput(Throughput::Bytes(frame.len() as u64));

@@ -11,9 +11,7 @@ mod testbed;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use gamekeeper_core::base::{ConnId, ServerId};
-use gamekeeper_core::proto::{
-    Acl, CreateOp, CreateRequest, MultiOp, Request, SetDataRequest, WriteRequest,
-};
+use gamekeeper_core::proto::{Acl, CreateOp, CreateRequest, MultiOp, Request, WriteRequest};
 use testbed::Cluster;
 
 const CLIENTS: usize = 32;
@@ -64,14 +62,12 @@ impl Ensemble {
             let creates = paths
                 .iter()
                 .map(|path| MultiOp::Create(create(path.clone())));
-            ensemble.ask(&WriteRequest::Multi(creates.collect()).into());
+            let multi = WriteRequest::Multi(creates.collect()).into();
+            ensemble
+                .cluster
+                .expect_ok(leader, ensemble.conns[0], 1, &multi);
         }
         ensemble
-    }
-
-    fn ask(&mut self, request: &Request) {
-        let (header, _) = self.cluster.ask(self.leader, self.conns[0], 1, request);
-        assert_eq!(header.err, 0);
     }
 
     /// Sends a burst and consumes the replies. `request` is called with a request counter and the
@@ -96,15 +92,8 @@ impl Ensemble {
 
 fn set(number: usize, nodes: usize) -> Request {
     // A large prime, so that consecutive requests do not write adjacent nodes.
-    let path = path(number * 7_368_787 % nodes).into();
-    let data = Some(vec![number as u8; VALUE_BYTES].into());
-    let version = -1;
-    WriteRequest::SetData(SetDataRequest {
-        path,
-        data,
-        version,
-    })
-    .into()
+    let path = path(number * 7_368_787 % nodes);
+    Request::set_data(&path, vec![number as u8; VALUE_BYTES].into(), -1)
 }
 
 /// Alternately creates and deletes a node, so that the number of nodes stays constant.

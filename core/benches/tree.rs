@@ -2,7 +2,7 @@
 //! snapshot.
 
 use bytes::Bytes;
-use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
+use criterion::{Criterion, criterion_group, criterion_main};
 use gamekeeper_core::base::{Epoch, SessionId, Zxid};
 use gamekeeper_core::proto::{Acl, CreateOp};
 use gamekeeper_core::service::database::Database;
@@ -20,17 +20,17 @@ struct TreeBench {
 impl TreeBench {
     /// Creates `nodes` nodes of 100 bytes under a hundred parents.
     fn new(nodes: usize) -> TreeBench {
-        let mut world = TreeBench {
+        let mut bench = TreeBench {
             database: Database::new(),
             versions: vec![0; nodes],
         };
         for group in 0..GROUPS {
-            world.apply(&create(format!("/group-{group:03}")));
+            bench.apply(&create(format!("/group-{group:03}")));
         }
         for i in 0..nodes {
-            world.apply(&create(path(i)));
+            bench.apply(&create(path(i)));
         }
-        world
+        bench
     }
 
     fn encode(&self, txn: &Txn) -> (Zxid, Bytes) {
@@ -78,31 +78,31 @@ fn create(path: String) -> Txn {
 fn apply(c: &mut Criterion) {
     for nodes in [1_000, 100_000] {
         let mut group = c.benchmark_group(format!("apply/{nodes}"));
-        let mut world = TreeBench::new(nodes);
+        let mut bench = TreeBench::new(nodes);
         let mut i = 0usize;
-        let mut steps = |world: &mut TreeBench, b: &mut criterion::Bencher<'_>| {
+        let mut steps = |bench: &mut TreeBench, b: &mut criterion::Bencher<'_>| {
             b.iter(|| {
                 i = i.wrapping_add(7919);
-                let (zxid, payload) = world.set(i);
-                black_box(world.database.apply(zxid, &payload).unwrap());
+                let (zxid, payload) = bench.set(i);
+                black_box(bench.database.apply(zxid, &payload).unwrap());
             });
         };
-        group.bench_function("setData", |b| steps(&mut world, b));
-        let snapshots: Vec<_> = (0..3).map(|_| world.database.snapshot_begin()).collect();
-        group.bench_function("setData/3-snapshots-open", |b| steps(&mut world, b));
+        group.bench_function("setData", |b| steps(&mut bench, b));
+        let snapshots: Vec<_> = (0..3).map(|_| bench.database.snapshot_begin()).collect();
+        group.bench_function("setData/3-snapshots-open", |b| steps(&mut bench, b));
         for id in snapshots {
-            world.database.snapshot_cancel(id);
+            bench.database.snapshot_cancel(id);
         }
         let mut n = 0u64;
         group.bench_function("create+delete", |b| {
             b.iter(|| {
                 n += 1;
                 let path = format!("/group-042/fresh-{n:010}");
-                world.apply(&create(path.clone()));
-                world.apply(&Txn::Delete { path: path.into() });
+                bench.apply(&create(path.clone()));
+                bench.apply(&Txn::Delete { path: path.into() });
             });
         });
-        let tree = world.database.tree();
+        let tree = bench.database.tree();
         let paths: Vec<String> = (0..nodes).map(path).collect();
         let mut i = 0usize;
         group.bench_function("get", |b| {
@@ -118,14 +118,14 @@ fn apply(c: &mut Criterion) {
 fn snapshot(c: &mut Criterion) {
     let mut group = c.benchmark_group("snapshot/100000");
     group.sample_size(10);
-    let mut world = TreeBench::new(100_000);
+    let mut bench = TreeBench::new(100_000);
     let mut body = Vec::new();
     group.bench_function("write", |b| {
         b.iter(|| {
             body.clear();
-            let id = world.database.snapshot_begin();
+            let id = bench.database.snapshot_begin();
             loop {
-                let (chunk, done) = world.database.snapshot_next(id, 64 * 1024);
+                let (chunk, done) = bench.database.snapshot_next(id, 64 * 1024);
                 body.extend_from_slice(&chunk);
                 if done {
                     break;
@@ -134,15 +134,11 @@ fn snapshot(c: &mut Criterion) {
         });
     });
     group.bench_function("one-step-64KiB", |b| {
-        b.iter_batched(
-            || (),
-            |()| {
-                let id = world.database.snapshot_begin();
-                black_box(world.database.snapshot_next(id, 64 * 1024));
-                world.database.snapshot_cancel(id);
-            },
-            BatchSize::SmallInput,
-        );
+        b.iter(|| {
+            let id = bench.database.snapshot_begin();
+            black_box(bench.database.snapshot_next(id, 64 * 1024));
+            bench.database.snapshot_cancel(id);
+        });
     });
     group.bench_function("load", |b| b.iter(|| Database::load(&body).unwrap()));
     group.finish();

@@ -50,7 +50,8 @@ impl Entry {
     }
 }
 
-/// What replication needs to know about the entries that a snapshot replaces.
+/// A summary of the log entries that a snapshot replaces. It is stored in the snapshot, because
+/// replication still needs it after those entries are deleted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Lineage {
     /// The last configuration, if there was one.
@@ -88,11 +89,12 @@ pub enum Update {
         epoch: Epoch,
         /// No leader of a later epoch was established before this time.
         elected_at: Mono,
-        /// A draft that has to be the first proposal; see [`Update::Configure`].
+        /// A draft configuration that must be the first proposal; see [`Update::Configure`].
         configuration: Option<Configuration>,
     },
-    /// Give this draft the next zxid and propose it. Drop it if another configuration was proposed after the
-    /// one that it replaces.
+    /// Propose this draft: a configuration that has no zxid of its own yet. The service assigns the
+    /// next zxid, or drops the draft if the configuration that it is based on is no longer the last
+    /// one.
     Configure(Configuration),
     /// This server is up to date and serves clients. Their writes go to this leader.
     Follow {
@@ -101,7 +103,8 @@ pub enum Update {
     },
     /// There is no leader. Requests that were already sent to a leader may still take effect.
     Stop,
-    /// Sent by [`Command::Send`] on another server: from the leader, or to it.
+    /// A message that the service on another server has sent with [`Command::Send`]. Either the
+    /// sender or the receiver is the leader.
     Message {
         from: ServerId,
         message: Bytes,
@@ -114,7 +117,8 @@ pub enum Update {
     /// This server has received a ping from the leader, or is the leader and has sent one. The
     /// service should now report which sessions are alive.
     Pinged,
-    /// A quorum still followed this leader at this time.
+    /// A quorum has acknowledged a ping that this leader sent at `at`, so it still led at that
+    /// time. `committed` is the current commit index.
     Followed {
         at: Mono,
         committed: Zxid,
@@ -145,8 +149,8 @@ pub enum Command {
     Propose(Entry),
     /// Ask a quorum whether it still follows this leader.
     Confirm,
-    /// Send a message to the leader, or to a server that follows this one. It arrives in order with the
-    /// entries, unless one of the two stops following the other.
+    /// Send a message to the leader, or to a server that follows this one. It arrives in order with
+    /// the log entries, or is lost if the learner's link to the leader ends first.
     Send { to: ServerId, message: Bytes },
     SnapshotChunk {
         reader: SnapshotReader,

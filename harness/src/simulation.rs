@@ -7,7 +7,7 @@ use gamekeeper_reports::rundir::{Cluster, Event, Role, ServerEvent, Verdict};
 use gamekeeper_runner::nemesis::{FaultCounts, Nemesis, WorldFaultInjector};
 use gamekeeper_runner::plan::{CrashPoint, Fault};
 use gamekeeper_runner::scenario::{NoSettings, Problems, Scenario};
-use gamekeeper_runner::{Keep, Run, Subject, System, cli, panicked};
+use gamekeeper_runner::{Keep, Run, System, SystemParams, cli, panicked};
 use gamekeeper_runtime::race;
 use gamekeeper_world::random::fork;
 use gamekeeper_world::{HostId, World, lock};
@@ -212,12 +212,12 @@ impl System for Simulation {
         }
     }
 
-    fn subject(&self, scenario: &Scenario<NoSettings>) -> Subject {
-        Subject {
+    fn params(&self, scenario: &Scenario<NoSettings>) -> SystemParams {
+        SystemParams {
             // Whoever plans to replace disks knows what his system survives.
             tolerated: self.servers,
             restart_ms: fork(scenario.seed, "restart").log_range(20, 1_500),
-            leader_timeout_ms: LEADER_TIMEOUT_MS,
+            step_down_ms: LEADER_TIMEOUT_MS,
             election_timeout_ms: SILENCE_MS,
             loses_power_often: true,
             crash_points: &[
@@ -376,7 +376,7 @@ impl Conductor {
         scenario.set_latencies(world, &servers, &near);
         let drifts = scenario.set_clocks(world, &servers);
         let chaos_ns = scenario.phases.warmup_ms * NS_PER_MS;
-        let subject = system.subject(scenario);
+        let subject = system.params(scenario);
         Conductor {
             world: world.clone(),
             nemesis: Nemesis::new(scenario, &subject, clients.len() as u32, chaos_ns),
@@ -435,9 +435,7 @@ impl Conductor {
                         Some(term) => Role::Leading { epoch: term as u32 },
                         None => Role::Running,
                     };
-                    let process = self
-                        .world
-                        .incarnation(self.servers[usize::from(server) - 1]);
+                    let process = self.world.pid(self.servers[usize::from(server) - 1]);
                     lock(&self.events).push(ServerEvent {
                         time: now_ns,
                         server,

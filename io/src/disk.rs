@@ -14,16 +14,18 @@
 //! | `Read`, `List` | the result reflects the state at the time of the operation |
 //!
 //! After an `Err` of `Sync` or `Write` the bytes on disk are unknown. The caller must not retry the
-//! sync and must not acknowledge the record (rows D5 and D6 of the fault model).
+//! sync and must not acknowledge the record (rows D5 and D6 of the fault model in
+//! `docs/SIMULATION.md`).
 
 use bytes::Bytes;
 use thiserror::Error;
 
+/// Identifies a request, so that its completion can be matched to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct DiskToken(pub u64);
 
-/// A queue of operations. There are several, so that neither a snapshot nor the high-water mark
-/// delays the log.
+/// An ordered queue of disk operations. The log has a lane of its own, so that neither a snapshot
+/// nor the high-water mark delays the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum DiskLane {
     /// The write-ahead log and the epoch files.

@@ -16,7 +16,7 @@ groups:
         expr: synced_followers{job="gamekeeper"} < quorum_size{job="gamekeeper"} - 1
         for: 5m
         annotations:
-          summary: "{{ $value }} voters follow leader {{ $labels.instance }}: one is missing or cannot vote yet"
+          summary: "{{ $value }} voters follow leader {{ $labels.instance }}: at least one other voter is down or cannot vote yet"
       - alert: GamekeeperMembershipProblem
         expr: membership_problems{job="gamekeeper"} > 0
         for: 15m

@@ -70,7 +70,7 @@ wire_enum! {
         SetWatches2 = 105,
         AddWatch = 106,
         WhoAmI = 107,
-        /// Only a transaction type.
+        /// A transaction type; never a request.
         CreateSession = -10,
         CloseSession = -11,
         /// A failed write in the log, or a failed operation in the results of a multi.

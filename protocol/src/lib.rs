@@ -10,8 +10,8 @@
 //!
 //! | operations | status |
 //! |---|---|
-//! | create, create2, createContainer, createTTL, delete, exists, getData, setData, getACL, setACL, getChildren, getChildren2, sync, ping, multi, multiRead, auth, setWatches, setWatches2, addWatch, checkWatches, removeWatches, getEphemerals, getAllChildrenNumber, whoAmI, closeSession | supported |
-//! | all others of ZooKeeper, and those that a client must not send | [`DecodeError::Unimplemented`] |
+//! | create, create2, createContainer, createTTL, delete, exists, getData, setData, getACL, setACL, getChildren, getChildren2, sync, ping, multi, multiRead, auth, setWatches, setWatches2, addWatch, checkWatches, removeWatches, getEphemerals, getAllChildrenNumber, whoAmI, reconfig, closeSession | supported |
+//! | sasl (which the server decodes itself), unknown operations, and those that a client must not send | [`DecodeError::Unimplemented`] |
 //!
 //! In ZooKeeper: `zookeeper.jute`, `ZooDefs`, `KeeperException`, `MultiOperationRecord` and
 //! `MultiResponse`.

@@ -5,7 +5,7 @@
 //!
 //! In ZooKeeper: `MultiOperationRecord`, `MultiResponse` and `MultiHeader`.
 
-use super::code::{ErrorCode, OpCode};
+use super::code::OpCode;
 use super::record::Stat;
 use super::request::{
     CheckRequest, CreateOp, CreateRequest, DecodeError, DeleteRequest, SetDataRequest, WatchRequest,
@@ -81,7 +81,7 @@ pub enum MultiResult {
     },
     /// A failed read with its own code, or an operation of a failed multi. In a multi, `err` is the
     /// error code for the operation that failed, 0 for those before it, and
-    /// [`ErrorCode::RuntimeInconsistency`] for those after it.
+    /// RuntimeInconsistency for those after it.
     Error {
         err: i32,
     },
@@ -90,27 +90,19 @@ pub enum MultiResult {
 struct MultiHeader {
     op: i32,
     done: bool,
-    err: i32,
 }
 
-impl Record for MultiHeader {
-    fn write(&self, out: &mut Writer) {
-        out.int(self.op);
-        out.bool(self.done);
-        out.int(self.err);
-    }
-
+impl MultiHeader {
     fn read(from: &mut Reader<'_>) -> Result<MultiHeader, JuteError> {
-        Ok(MultiHeader {
-            op: from.int()?,
-            done: from.bool()?,
-            err: from.int()?,
-        })
+        let (op, done, _err) = (from.int()?, from.bool()?, from.int()?);
+        Ok(MultiHeader { op, done })
     }
 }
 
 fn header(op: i32, done: bool, err: i32, out: &mut Writer) {
-    MultiHeader { op, done, err }.write(out);
+    out.int(op);
+    out.bool(done);
+    out.int(err);
 }
 
 pub(super) fn write_ops(ops: &[MultiOp], out: &mut Writer) {
@@ -261,17 +253,4 @@ pub(super) fn read_results(from: &mut Reader<'_>) -> Result<Vec<MultiResult>, Ju
 pub(super) fn read_names(from: &mut Reader<'_>) -> Result<Vec<String>, JuteError> {
     from.vector(|from| Ok(from.string()?.into_owned()))?
         .ok_or(JuteError::UnexpectedNull)
-}
-
-/// The results of a failed multi of `len` operations.
-pub fn failed_results(len: usize, failed: usize, code: ErrorCode) -> Vec<MultiResult> {
-    (0..len)
-        .map(|i| MultiResult::Error {
-            err: match i.cmp(&failed) {
-                std::cmp::Ordering::Less => ErrorCode::Ok.to_wire(),
-                std::cmp::Ordering::Equal => code.to_wire(),
-                std::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency.to_wire(),
-            },
-        })
-        .collect()
 }

@@ -62,8 +62,8 @@ impl Password {
 mod tests {
     use super::*;
 
-    /// `new java.util.Random(0L).nextInt()` is -1155484576, a value its documentation's
-    /// algorithm yields; the id that seeds with 0 is the constant itself.
+    /// This session id makes the seed 0, and `new java.util.Random(0L)` is known to yield
+    /// -1155484576 and then -723955400.
     #[test]
     fn the_computed_password_is_what_java_util_random_yields() {
         let bytes = Password::computed(SessionId(0xB341_5C00)).to_bytes();

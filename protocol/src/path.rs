@@ -59,8 +59,9 @@ fn allowed(c: char) -> bool {
     !matches!(c, '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
 }
 
-/// The text before the last slash, "/" if that is empty, `None` without a slash. The root is its
-/// own parent: the checks rely on it.
+/// Returns the text before the last slash, or `None` if there is no slash. The parent of a
+/// top-level node is `/`. So is the parent of `/` itself, which makes a request to create the root
+/// fail with NodeExists.
 pub fn parent(path: &str) -> Option<&str> {
     match path.rfind('/')? {
         0 => Some(ROOT),
@@ -72,12 +73,13 @@ pub fn name(path: &str) -> &str {
     path.rfind('/').map_or(path, |at| &path[at + 1..])
 }
 
-/// The check before the parent of a create or delete is looked up: there is a slash, and no NUL.
+/// True if the path contains a slash and no NUL. A create or delete checks only this before it
+/// looks up the parent.
 pub fn has_parent(path: &str) -> bool {
     path.contains('/') && !path.contains('\0')
 }
 
-/// Nodes that cannot be deleted.
+/// True for the nodes that cannot be deleted.
 pub fn is_protected(path: &str) -> bool {
     matches!(path, ROOT | ZOOKEEPER | QUOTA | CONFIG)
 }

@@ -32,8 +32,8 @@ pub struct Id {
 impl Id {
     pub fn new(scheme: impl AsRef<str>, id: impl AsRef<str>) -> Id {
         Id {
-            scheme: kept(scheme.as_ref().into()),
-            id: kept(id.as_ref().into()),
+            scheme: into_static(scheme.as_ref().into()),
+            id: into_static(id.as_ref().into()),
         }
     }
 
@@ -50,18 +50,18 @@ impl Record for Id {
 
     fn read(from: &mut Reader<'_>) -> Result<Id, JuteError> {
         Ok(Id {
-            scheme: kept(from.opt_string()?.unwrap_or_default()),
-            id: kept(from.opt_string()?.unwrap_or_default()),
+            scheme: into_static(from.opt_string()?.unwrap_or_default()),
+            id: into_static(from.opt_string()?.unwrap_or_default()),
         })
     }
 }
 
 /// Converts a string to an owned one. The most common values, such as "world" and "anyone", are not
 /// allocated.
-fn kept(text: Cow<'_, str>) -> Cow<'static, str> {
-    const USUAL: [&str; 3] = ["world", "anyone", "digest"];
-    match USUAL.iter().find(|usual| **usual == text) {
-        Some(usual) => Cow::Borrowed(usual),
+fn into_static(text: Cow<'_, str>) -> Cow<'static, str> {
+    const COMMON: [&str; 3] = ["world", "anyone", "digest"];
+    match COMMON.iter().find(|common| **common == text) {
+        Some(common) => Cow::Borrowed(common),
         None => Cow::Owned(text.into_owned()),
     }
 }
@@ -201,11 +201,7 @@ impl Record for ConnectRequest {
             timeout_ms: from.int()?,
             session: SessionId(from.long()?),
             password: from.buffer()?,
-            read_only: if from.left() > 0 {
-                Some(from.bool()?)
-            } else {
-                None
-            },
+            read_only: (from.left() > 0).then(|| from.bool()).transpose()?,
         })
     }
 }
@@ -254,16 +250,12 @@ impl Record for ConnectResponse {
             timeout_ms: from.int()?,
             session: SessionId(from.long()?),
             password: from.buffer()?.ok_or(JuteError::UnexpectedNull)?,
-            read_only: if from.left() > 0 {
-                Some(from.bool()?)
-            } else {
-                None
-            },
+            read_only: (from.left() > 0).then(|| from.bool()).transpose()?,
         })
     }
 }
 
-/// Precedes every request but the first.
+/// The header of every request except the connect request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RequestHeader {
     /// The client's id for the request, echoed in the reply.
@@ -295,7 +287,7 @@ impl Record for RequestHeader {
     }
 }
 
-/// Precedes every reply and notification but the response to the connect request.
+/// The header of every reply and notification except the connect response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReplyHeader {
     /// The request's xid, or one of [`super::xid`].
@@ -398,20 +390,14 @@ mod tests {
         let mut request = ConnectRequest {
             timeout_ms: 4000,
             password: Some(Bytes::from_static(&[0; 16])),
-            read_only: Some(false),
             ..ConnectRequest::default()
         };
-        assert_eq!(request.to_bytes().len(), 45);
-        assert_eq!(
-            ConnectRequest::from_slice(&request.to_bytes()),
-            Ok(request.clone())
-        );
-        request.read_only = None;
-        assert_eq!(request.to_bytes().len(), 44);
-        assert_eq!(
-            ConnectRequest::from_slice(&request.to_bytes()),
-            Ok(request.clone())
-        );
+        for (read_only, len) in [(Some(false), 45), (None, 44)] {
+            request.read_only = read_only;
+            let bytes = request.to_bytes();
+            assert_eq!(bytes.len(), len);
+            assert_eq!(ConnectRequest::from_slice(&bytes).as_ref(), Ok(&request));
+        }
     }
 
     #[test]

@@ -13,12 +13,13 @@ use std::sync::Arc;
 /// Why a request cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
-    /// The request is malformed. The server replies with -5 and keeps the connection open. A
-    /// malformed auth packet is the exception: the server closes the connection without a reply.
+    /// The request is malformed. The server replies with MarshallingError and keeps the connection
+    /// open. A malformed auth packet is the exception: the server closes the connection without a
+    /// reply.
     #[error("malformed request: {0}")]
     Marshalling(JuteError),
     /// The server does not support the operation, or clients must not send it. The server replies
-    /// with -6 and then closes the connection, unless ZooKeeper implements the operation.
+    /// with Unimplemented. It then closes the connection, unless the operation is SASL.
     #[error("operation {0} is not implemented")]
     Unimplemented(i32),
 }
@@ -565,7 +566,7 @@ impl Request {
                     ..watches
                 })
             }
-            // Not supported yet, or never sent by clients.
+            // The server decodes SASL itself, and clients never send the others.
             OpCode::Notification
             | OpCode::Check
             | OpCode::DeleteContainer

@@ -91,7 +91,7 @@ impl Response {
                 stat.write(out);
             }
             Response::Multi(results) => multi::write_results(results, out),
-            // An error code.
+            // ZooKeeper responds to addWatch with an error code, which is 0 on success.
             Response::AddWatch => out.int(0),
             Response::GetEphemerals { paths } => out.strings(paths),
             Response::GetAllChildrenNumber { number } => out.int(*number),

@@ -3,9 +3,8 @@
 use crate::read::Run;
 use crate::rundir::{Event, Role, ServerEvent, Zxid};
 use crate::system::RecordKind;
-use crate::timeline::{OF_ELECTIONS, Who, event_words, seconds};
+use crate::timeline::{Actor, OF_ELECTIONS, describe_event, seconds};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 /// How long a lost message is listed after it was sent.
 const LOST_NS: u64 = 1_000_000_000;
@@ -17,8 +16,9 @@ pub struct ServerState {
     role: Option<(Role, u64)>,
     accepted: u32,
     current: u32,
-    /// The last zxid of the log in memory. `written` is the last zxid written to disk.
+    /// The last zxid of the log in memory.
     memory: Zxid,
+    /// The last zxid written to disk.
     pub written: Zxid,
     acknowledged: Zxid,
     delivered: Zxid,
@@ -29,7 +29,8 @@ pub struct ServerState {
 }
 
 impl ServerState {
-    pub fn take(&mut self, event: &ServerEvent) {
+    /// Updates the state with the server's next event.
+    pub fn apply(&mut self, event: &ServerEvent) {
         match &event.event {
             Event::Recovered {
                 snapshot,
@@ -85,42 +86,36 @@ pub fn first_zxid(text: &str) -> Option<Zxid> {
     u64::from_str_radix(digits, 16).ok().map(Zxid)
 }
 
+/// Describes every server, and the messages between them, at `time` (in nanoseconds).
 pub fn text(run: &Run, time: u64) -> String {
     let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
     // Keyed by sender and receiver.
     let mut in_flight: BTreeMap<(u16, u16), Vec<&str>> = BTreeMap::new();
     for event in &run.events {
-        match &event.event {
+        let message = match &event.event {
             Event::Received {
                 from,
                 sent,
                 message,
-            } if *sent <= time && event.time > time => {
-                in_flight
-                    .entry((*from, event.server))
-                    .or_default()
-                    .push(message);
-            }
+            } if *sent <= time && event.time > time => Some(((*from, event.server), message)),
             Event::Lost { to, message } if event.time <= time && event.time + LOST_NS > time => {
-                in_flight
-                    .entry((event.server, *to))
-                    .or_default()
-                    .push(message);
+                Some(((event.server, *to), message))
             }
-            _ => {}
+            _ => None,
+        };
+        if let Some((route, message)) = message {
+            in_flight.entry(route).or_default().push(message);
         }
         if event.time <= time {
-            servers.entry(event.server).or_default().take(event);
+            servers.entry(event.server).or_default().apply(event);
         }
     }
     let mut out = format!("at {} s\n", seconds(time));
-    let mut line = |text: std::fmt::Arguments<'_>| {
-        writeln!(out, "{text}").expect("writing to a String cannot fail");
-    };
+    let mut line = |text: std::fmt::Arguments<'_>| out += &format!("{text}\n");
     for (id, state) in &servers {
         let role = state.role.map(|(role, since)| {
-            let words = event_words(&Event::Role(role)).unwrap_or_default();
-            format!("{words} since {} s", seconds(since))
+            let role = describe_event(&Event::Role(role)).unwrap_or_default();
+            format!("{role} since {} s", seconds(since))
         });
         line(format_args!("s{id}  {}", role.unwrap_or_default()));
         line(format_args!(
@@ -144,15 +139,12 @@ pub fn text(run: &Run, time: u64) -> String {
         line(format_args!("    sessions: {}", sessions(run, *id, time)));
     }
     for ((from, to), messages) in in_flight {
-        let more = messages.len().saturating_sub(LISTED_MAX);
-        let listed = messages[..messages.len() - more].join("; ");
-        let more = if more > 0 {
-            format!("; {more} more")
-        } else {
-            String::new()
-        };
+        let mut listed = messages[..messages.len().min(LISTED_MAX)].join("; ");
+        if messages.len() > LISTED_MAX {
+            listed += &format!("; {} more", messages.len() - LISTED_MAX);
+        }
         line(format_args!(
-            "s{from} -> s{to}  in flight or lost: {listed}{more}"
+            "s{from} -> s{to}  in flight or lost: {listed}"
         ));
     }
     out
@@ -175,7 +167,7 @@ fn sessions(run: &Run, server: u16, time: u64) -> String {
     }
     let names = connected
         .iter()
-        .map(|(process, id)| format!("{id:#x} ({})", Who::Client(*process)));
+        .map(|(process, id)| format!("{id:#x} ({})", Actor::Client(*process)));
     if connected.is_empty() {
         "none".into()
     } else {
@@ -190,7 +182,7 @@ mod tests {
 
     #[test]
     fn state_shows_entries_that_are_not_yet_on_disk() {
-        let run = Directory::new("at").read().unwrap();
+        let run = Directory::new().read().unwrap();
         let text = text(&run, 1_060_000_000);
         for part in [
             "s1  leads epoch 1 since 0.500000 s",

@@ -55,12 +55,10 @@ pub fn annotations(summary: &SweepSummary) -> String {
         let level = if failure.known { "notice" } else { "error" };
         line(level, &failure.signature, &failure.to_string())
     };
-    let missing = if summary.not_run.is_empty() {
-        String::new()
-    } else {
-        line("error", "runs are missing", &missing_runs(summary))
-    };
-    let mut lines = missing;
+    let mut lines = String::new();
+    if !summary.not_run.is_empty() {
+        lines += &line("error", "runs are missing", &missing_runs(summary));
+    }
     lines.extend(summary.failures.iter().map(of_failure));
     let absent = summary.absent.iter();
     lines.extend(absent.map(|absent| line("notice", "not seen", &absent.to_string())));
@@ -70,7 +68,7 @@ pub fn annotations(summary: &SweepSummary) -> String {
 fn missing_runs(summary: &SweepSummary) -> String {
     let left = summary.not_run.iter();
     let lines: Vec<String> = left
-        .map(|(command, n)| format!("{n} of: {command}"))
+        .map(|(command, n)| format!("{n} runs are missing; to continue: {command}"))
         .collect();
     lines.join("\n")
 }

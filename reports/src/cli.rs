@@ -2,7 +2,8 @@
 
 use crate::lanes::Lanes;
 use crate::read::read;
-use crate::summary::{Summary, seconds};
+use crate::rundir::seconds;
+use crate::summary::Summary;
 use crate::system::Interpreter;
 use crate::{at, html, perfetto, timeline};
 use clap::Args;
@@ -52,12 +53,10 @@ fn time(text: &str) -> Result<u64, String> {
 }
 
 impl RunArguments {
+    /// The time range whose events are printed, or `None` if the summary is printed instead.
     fn window(&self) -> Option<(u64, u64)> {
-        let RunArguments {
-            from, to, server, ..
-        } = self;
-        let is_asked = from.or(*to).is_some() || server.is_some();
-        is_asked.then_some((from.unwrap_or(0), to.unwrap_or(u64::MAX)))
+        let is_requested = self.from.or(self.to).is_some() || self.server.is_some();
+        is_requested.then_some((self.from.unwrap_or(0), self.to.unwrap_or(u64::MAX)))
     }
 
     fn check(&self, lanes: &Lanes) -> Result<(), String> {
@@ -75,7 +74,7 @@ impl RunArguments {
 
     /// Prints the report and writes the requested files.
     pub fn report(&self, interpreter: &dyn Interpreter) -> Result<(), String> {
-        let run = read(&self.dir, interpreter).map_err(|error| error.to_string())?;
+        let run = read(&self.dir, interpreter)?;
         if self.at.is_some() && run.scenario.timing.is_none() {
             return Err("these servers do not report their state: use --from and --to".into());
         }
@@ -101,10 +100,7 @@ impl RunArguments {
                 timeline::lines(&moments)
             }
             (None, None) if self.json => {
-                format!(
-                    "{}\n",
-                    serde_json::to_string(&summary).map_err(|error| error.to_string())?
-                )
+                serde_json::to_string(&summary).map_err(|error| error.to_string())? + "\n"
             }
             (None, None) => summary.text(),
         };

@@ -25,7 +25,7 @@ pub struct Difference {
 
 impl Difference {
     pub fn between(old_path: &Path, new_path: &Path) -> Result<Difference, Error> {
-        let course = |run: &SweepRun| {
+        let result_of = |run: &SweepRun| {
             let outcome = &run.outcome;
             (outcome.fingerprint.clone(), outcome.verdict.signature())
         };
@@ -33,13 +33,13 @@ impl Difference {
         let key = |run: &SweepRun| (run.outcome.seed, run.replay.clone());
         let mut before = BTreeMap::new();
         let old = merge(&[old_path], |run| {
-            before.insert(key(run), course(run));
+            before.insert(key(run), result_of(run));
         })?;
         let (mut in_both, mut changed) = (0, Vec::new());
         let mut new = merge(&[new_path], |run| {
             if let Some(before) = before.remove(&key(run)) {
                 in_both += 1;
-                changed.extend((before != course(run)).then(|| key(run)));
+                changed.extend((before != result_of(run)).then(|| key(run)));
             }
         })?;
         changed.sort();
@@ -91,7 +91,7 @@ mod tests {
     use crate::testing::{Directory, sweep_run};
 
     fn results(first: u64, failures: [&str; 3]) -> Directory {
-        let dir = Directory::new("diff");
+        let dir = Directory::new();
         let sweep = Sweep::new("sim sweep".into(), "abc", (first, first + 3), (0, 1));
         let mut writer = ResultsWriter::open(dir.path(), &sweep, false, |_| ()).unwrap();
         for (seed, property) in (first..).zip(failures) {

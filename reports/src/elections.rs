@@ -9,7 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Election {
     pub epoch: u32,
     pub leader: u16,
-    pub incarnation: u32,
+    /// The number of the leader's process on its server, from 1.
+    #[serde(rename = "incarnation")]
+    pub process: u32,
     /// When the leader was established, in nanoseconds.
     pub from: u64,
     /// When the leader stopped leading, in nanoseconds.
@@ -36,7 +38,7 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
                 found.push(Election {
                     epoch,
                     leader: event.server,
-                    incarnation: event.process,
+                    process: event.process,
                     from: event.time,
                     until,
                     gap: event.time.saturating_sub(before.unwrap_or(0)),
@@ -61,6 +63,7 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
     found
 }
 
+/// Returns when the leader that `event` established stopped leading.
 fn led_until(servers: &[ServerLane], event: &ServerEvent) -> u64 {
     let lane = servers.iter().find(|lane| lane.id == event.server);
     let span = lane.and_then(|lane| {
@@ -77,12 +80,11 @@ fn led_until(servers: &[ServerLane], event: &ServerEvent) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lanes::Lanes;
     use crate::testing::Directory;
 
     #[test]
     fn elections_have_learners_commits_and_gaps() {
-        let elections = Lanes::of(&Directory::new("elections").read().unwrap()).elections;
+        let elections = Directory::new().lanes().elections;
         assert_eq!(elections.len(), 2);
         assert_eq!(
             (elections[0].leader, elections[0].until),

@@ -1,7 +1,7 @@
 //! Finds the history records and times that a verdict's messages refer to, so that reports can
 //! highlight them. Messages in an unknown format are ignored.
 
-use crate::rundir::millionths;
+use crate::rundir::{millionths, parse_stall_record};
 use crate::system::ClientRecord;
 use std::collections::BTreeSet;
 
@@ -9,10 +9,12 @@ use std::collections::BTreeSet;
 pub struct Evidence {
     /// Indices of history records.
     pub records: BTreeSet<usize>,
-    /// Server and time in nanoseconds.
+    /// The server events that are mentioned, as server id and time in nanoseconds.
     pub moments: BTreeSet<(u16, u64)>,
     /// The earliest and latest time mentioned, in nanoseconds.
     pub times: Option<(u64, u64)>,
+    /// For a liveness failure, when the stall began, in nanoseconds.
+    pub stall_ns: Option<u64>,
 }
 
 impl Evidence {
@@ -23,23 +25,20 @@ impl Evidence {
         let mut times = Vec::new();
         for sentence in sentences {
             if let Some((process, micros, text)) = client_moment(sentence) {
-                let here = |record: &ClientRecord| {
-                    record.process == process && record.time / 1000 == micros
-                };
-                let near = records
-                    .iter()
-                    .enumerate()
-                    .filter(|(_, record)| here(record));
-                let near: Vec<usize> = near.map(|(index, _)| index).collect();
-                let same = near.iter().copied().filter(|i| records[*i].text == text);
-                let same: Vec<usize> = same.collect();
-                found
-                    .records
-                    .extend(if same.is_empty() { near } else { same });
+                let is_then =
+                    |i: &usize| records[*i].process == process && records[*i].time / 1000 == micros;
+                let mut matches: Vec<usize> = (0..records.len()).filter(is_then).collect();
+                // Several records can have the same time. Prefer those with the cited text.
+                if matches.iter().any(|i| records[*i].text == text) {
+                    matches.retain(|i| records[*i].text == text);
+                }
+                found.records.extend(matches);
                 times.push(micros.saturating_mul(1000));
             } else if let Some((server, micros)) = server_moment(sentence) {
                 found.moments.insert((server, micros.saturating_mul(1000)));
                 times.push(micros.saturating_mul(1000));
+            } else if let Some(stall_ns) = parse_stall_record(sentence) {
+                found.stall_ns = Some(stall_ns);
             }
         }
         found.times = times.iter().min().copied().zip(times.iter().max().copied());
@@ -67,7 +66,7 @@ mod tests {
 
     #[test]
     fn evidence_is_found_by_its_text() {
-        let run = Directory::new("evidence").read().unwrap();
+        let run = Directory::new().read().unwrap();
         let evidence = Evidence::of(run.outcome.records(), &run.history);
         assert_eq!(evidence.records, BTreeSet::from([7]));
         assert_eq!(evidence.times, Some((2_500_000_000, 2_500_000_000)));

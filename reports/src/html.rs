@@ -6,16 +6,18 @@
 use crate::lanes::{ClientLane, Lanes, ServerLane, State};
 use crate::read::Run;
 use crate::summary::Summary;
-use crate::timeline::{self, Moment, MomentKind, Who};
+use crate::timeline::{self, Actor, Moment, MomentKind, us};
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 const STYLE: &str = include_str!("../page/page.css");
 const SCRIPT: &str = include_str!("../page/picture.js");
 
 /// Maximum length of an event's text in the diagram.
 const TEXT_CHARS_MAX: usize = 240;
+
+const HEAD: &str = "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
+                    <meta name=\"viewport\" content=\"width=device-width\">\n";
 
 const CONTROLS: &str = r#"<div class="controls">
 <button data-key="v">violation (v)</button> <button data-key="0">whole run (0)</button>
@@ -30,17 +32,9 @@ const CONTROLS: &str = r#"<div class="controls">
 "#;
 
 pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {
-    let mut out = String::new();
     let title = format!("seed {}: {}", run.outcome.seed, run.outcome.verdict.name());
-    out.push_str("<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n");
-    out.push_str("<meta name=\"viewport\" content=\"width=device-width\">\n");
-    add(
-        &mut out,
-        format_args!(
-            "<title>{}</title>\n<style>{STYLE}</style>\n</head>\n<body>\n",
-            escape(&title)
-        ),
-    );
+    let mut out = format!("{HEAD}<title>{}</title>\n", escape(&title));
+    out += &format!("<style>{STYLE}</style>\n</head>\n<body>\n");
     verdict(&mut out, run, summary);
     picture(&mut out, run, lanes);
     let explanation = run.explanation.as_deref().unwrap_or_default();
@@ -49,36 +43,25 @@ pub fn page(run: &Run, lanes: &Lanes, summary: &Summary) -> String {
         ("The run", &summary.facts()),
     ] {
         if !text.is_empty() {
-            add(
-                &mut out,
-                format_args!("<h2>{title}</h2>\n<pre>{}</pre>\n", escape(text)),
-            );
+            out += &format!("<h2>{title}</h2>\n<pre>{}</pre>\n", escape(text));
         }
     }
     out.push_str("</body>\n</html>\n");
     out
 }
 
-fn add(out: &mut String, text: std::fmt::Arguments<'_>) {
-    out.write_fmt(text)
-        .expect("writing to a String cannot fail");
-}
-
 fn verdict(out: &mut String, run: &Run, summary: &Summary) {
     let outcome = &run.outcome;
     let name = outcome.verdict.name();
-    let words = escape(&outcome.verdict.to_string());
-    add(
-        out,
-        format_args!("<h1><span class=\"{name}\">{words}</span></h1>\n"),
-    );
+    let text = escape(&outcome.verdict.to_string());
+    *out += &format!("<h1><span class=\"{name}\">{text}</span></h1>\n");
     for (name, text) in summary.meaning() {
-        add(out, format_args!("<p>{name}: {}</p>\n", escape(text)));
+        *out += &format!("<p>{name}: {}</p>\n", escape(text));
     }
     if !outcome.records().is_empty() {
         out.push_str("<ul class=\"records\">\n");
         for record in outcome.records() {
-            add(out, format_args!("<li>{}</li>\n", escape(record)));
+            *out += &format!("<li>{}</li>\n", escape(record));
         }
         out.push_str("</ul>\n");
     }
@@ -88,21 +71,19 @@ fn verdict(out: &mut String, run: &Run, summary: &Summary) {
 fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
     out.push_str(CONTROLS);
     out.push_str("<div class=\"legend\">");
-    let results = if lanes.clients.is_empty() {
-        &[][..]
-    } else {
-        &["ok", "failed", "unknown"]
+    let mut legend = |name: &str, prefix: &str| {
+        *out += &format!("<span><i style=\"background: var(--{name})\"></i>{prefix}{name}</span>");
     };
-    let spans = || lanes.servers.iter().flat_map(|lane| &lane.spans);
-    let states = State::ALL.into_iter();
-    let states = states.filter(|state| spans().any(|span| span.state == *state));
-    for (name, of) in (states.map(|state| (state.name(), "")))
-        .chain(results.iter().map(|name| (*name, "operation ")))
-    {
-        add(
-            out,
-            format_args!("<span><i style=\"background: var(--{name})\"></i>{of}{name}</span>"),
-        );
+    for state in State::ALL {
+        let mut spans = lanes.servers.iter().flat_map(|lane| &lane.spans);
+        if spans.any(|span| span.state == state) {
+            legend(state.name(), "");
+        }
+    }
+    if !lanes.clients.is_empty() {
+        for result in ["ok", "failed", "unknown"] {
+            legend(result, "operation ");
+        }
     }
     out.push_str("</div>\n");
     let drawn = drawn(lanes);
@@ -118,15 +99,11 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
             } else {
                 ""
             };
-            let words = format!("{}{}", moment.text, moment.arrival());
-            add(
-                out,
-                format_args!(
-                    "<tr data-moment=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
-                    timeline::seconds(moment.time),
-                    escape(&moment.place()),
-                    escape(&words)
-                ),
+            *out += &format!(
+                "<tr data-moment=\"{index}\"{class}><td>{}</td><td>{}</td><td>{}</td></tr>\n",
+                timeline::seconds(moment.time),
+                escape(&moment.place()),
+                escape(&format!("{}{}", moment.text, moment.arrival()))
             );
         }
         out.push_str("</table>\n</div>\n");
@@ -135,12 +112,8 @@ fn picture(out: &mut String, run: &Run, lanes: &Lanes) {
         .expect("strings and numbers always serialize");
     // In JSON, `<` occurs only inside strings, where it can be escaped.
     let data = data.replace('<', "\\u003c");
-    add(
-        out,
-        format_args!(
-            "<script id=\"run\" type=\"application/json\">{data}</script>\n<script>\n{SCRIPT}</script>\n"
-        ),
-    );
+    *out += &format!("<script id=\"run\" type=\"application/json\">{data}</script>\n");
+    *out += &format!("<script>\n{SCRIPT}</script>\n");
 }
 
 /// The data that the script draws. Times are in microseconds.
@@ -149,7 +122,8 @@ struct Picture {
     end: f64,
     /// The initially visible time range.
     window: (f64, f64),
-    /// The planned faults. The outcome records only which kinds were injected.
+    /// The start, end and description of each planned fault. Skipped faults are included, because
+    /// the outcome records only how many faults of each kind were injected.
     faults: Vec<(f64, f64, String)>,
     servers: Vec<PictureServer>,
     /// Client names, starting with the clients that appear in the timeline.
@@ -176,17 +150,13 @@ fn drawn(lanes: &Lanes) -> Vec<usize> {
     shown.map(|(index, _)| index).collect()
 }
 
-fn us(ns: u64) -> f64 {
-    ns as f64 / 1000.0
-}
-
 impl Picture {
     fn of(run: &Run, lanes: &Lanes, drawn: &[usize]) -> Picture {
         let planned = run.scenario.plan.iter().map(|planned| {
             let (from, until) = planned.span(run.scenario.phases);
-            (us(from), us(until), planned.words())
+            (us(from), us(until), planned.describe())
         });
-        let name = |client: &ClientLane| Who::Client(client.process).to_string();
+        let name = |client: &ClientLane| Actor::Client(client.process).to_string();
         let operations = lanes.clients.iter().flat_map(|client| {
             let bars = client.operations.iter();
             bars.map(move |op| {
@@ -198,14 +168,14 @@ impl Picture {
                 )
             })
         });
-        let in_timeline: BTreeSet<Who> = (lanes.timeline.iter())
+        let in_timeline: BTreeSet<Actor> = (lanes.timeline.iter())
             .map(|index| lanes.moments[*index].who)
             .collect();
         let mut clients: Vec<&ClientLane> = lanes.clients.iter().collect();
-        clients.sort_by_key(|client| !in_timeline.contains(&Who::Client(client.process)));
+        clients.sort_by_key(|client| !in_timeline.contains(&Actor::Client(client.process)));
         let machines = lanes.moments.iter().map(|moment| moment.who);
-        let machines: BTreeSet<Who> = machines
-            .filter(|who| matches!(who, Who::Machine(_)))
+        let machines: BTreeSet<Actor> = machines
+            .filter(|who| matches!(who, Actor::Machine(_)))
             .collect();
         Picture {
             end: us(lanes.end),
@@ -213,7 +183,7 @@ impl Picture {
             faults: planned.collect(),
             servers: lanes.servers.iter().map(PictureServer::of).collect(),
             clients: (clients.into_iter().map(name))
-                .chain(machines.iter().map(Who::to_string))
+                .chain(machines.iter().map(Actor::to_string))
                 .collect(),
             operations: operations.collect(),
             moments: drawn
@@ -252,7 +222,7 @@ impl PictureServer {
             )
         });
         PictureServer {
-            name: Who::Server(lane.id).to_string(),
+            name: Actor::Server(lane.id).to_string(),
             spans: spans.collect(),
             pauses: lane
                 .pauses
@@ -267,7 +237,7 @@ fn picture_moment(moment: &Moment) -> PictureMoment {
     let to = moment
         .to
         .iter()
-        .map(|(to, at)| (Who::Server(*to).to_string(), at.map(us)));
+        .map(|(to, at)| (Actor::Server(*to).to_string(), at.map(us)));
     let kind = if moment.evidence {
         2
     } else {
@@ -315,7 +285,7 @@ mod tests {
 
     #[test]
     fn page_loads_no_other_file() {
-        let page = whole_page(&Directory::new("html-alone"));
+        let page = whole_page(&Directory::new());
         for outside in [
             "http:", "https:", "src=", "href=", "url(", "@import", "fetch(", "import(",
         ] {
@@ -326,19 +296,17 @@ mod tests {
 
     #[test]
     fn all_texts_are_escaped() {
-        let dir = Directory::new("html-hostile");
+        let dir = Directory::new();
         let quoted = serde_json::to_string(HOSTILE).unwrap();
-        let outcome = std::fs::read_to_string(dir.path().join("outcome.json")).unwrap();
-        let outcome = outcome
-            .replace("\"abc\"", &quoted)
-            .replace("\"P5 monotonic-reads\"", &quoted)
-            .replace("{\"kill\":1}", &format!("{{{quoted}:1}}"));
-        dir.put("outcome.json", &outcome);
-        let scenario = std::fs::read_to_string(dir.path().join("scenario.toml")).unwrap();
-        let scenario = scenario
-            .replace("\"isolate\"", &quoted)
-            .replace("\"mix\"", &quoted);
-        dir.put("scenario.toml", &scenario);
+        for (file, text) in [
+            ("outcome.json", "abc"),
+            ("outcome.json", "P5 monotonic-reads"),
+            ("outcome.json", "kill"),
+            ("scenario.toml", "isolate"),
+            ("scenario.toml", "mix"),
+        ] {
+            dir.replace(file, &format!("\"{text}\""), &quoted);
+        }
         let page = whole_page(&dir);
         assert!(!page.contains(HOSTILE), "{page}");
         let scripts = page.matches("<script").count();
@@ -351,22 +319,16 @@ mod tests {
 
     #[test]
     fn extreme_times_are_rendered() {
-        let dir = Directory::new("html-extreme");
-        let most = u64::MAX.to_string();
+        let dir = Directory::new();
+        let (max, toml_max) = (u64::MAX.to_string(), format!("at_ms = {}", i64::MAX));
         for (file, from, to) in [
-            ("outcome.json", "4000000000", most.as_str()),
-            ("events.jsonl", "3000000000", most.as_str()),
+            ("outcome.json", "4000000000", max.as_str()),
+            ("events.jsonl", "3000000000", max.as_str()),
             ("events.jsonl", "\"epoch\":2", "\"epoch\":4294967295"),
-            ("history.jsonl", "2100000000", most.as_str()),
-            (
-                "scenario.toml",
-                "at_ms = 1000",
-                "at_ms = 9223372036854775807",
-            ),
+            ("history.jsonl", "2100000000", max.as_str()),
+            ("scenario.toml", "at_ms = 1000", toml_max.as_str()),
         ] {
-            let text = std::fs::read_to_string(dir.path().join(file)).unwrap();
-            assert!(text.contains(from), "{file}");
-            dir.put(file, &text.replace(from, to));
+            dir.replace(file, from, to);
             assert!(whole_page(&dir).ends_with("</html>\n"));
         }
     }

@@ -1,6 +1,8 @@
-//! Groups the events of a run into one lane per server and client.
+//! Groups the events of a run by server and by client. Each has a *lane*, its row in a swimlane
+//! diagram.
 //!
-//! The spans of a server cover the whole run without gaps or overlaps.
+//! A server's lane consists of *spans*, the intervals in which its state did not change. They cover
+//! the whole run without gaps or overlaps.
 
 use crate::elections::{Election, elections};
 use crate::evidence::Evidence;
@@ -84,7 +86,7 @@ pub struct ServerLane {
     pub id: u16,
     pub observer: bool,
     /// The number of times that the server's process was started.
-    pub incarnations: u32,
+    pub processes: u32,
     pub spans: Vec<Span>,
     /// The intervals during which the process was paused.
     pub pauses: Vec<(u64, u64)>,
@@ -140,33 +142,35 @@ impl Lanes {
     }
 }
 
-struct Spans {
-    done: Vec<Span>,
-    current: Span,
-}
-
-impl Spans {
-    fn enter(&mut self, time: u64, state: State, leader: Option<u16>, epoch: Option<u32>) {
-        let next = Span {
+impl Span {
+    /// A span whose end is not known yet.
+    pub(crate) fn open(from: u64, state: State, leader: Option<u16>, epoch: Option<u32>) -> Span {
+        Span {
             state,
-            from: time,
-            until: time,
+            from,
+            until: from,
             epoch,
             leader,
-        };
-        let current = self.current;
-        if (current.state, current.epoch, current.leader) == (state, epoch, leader) {
-            return;
         }
-        self.close(time);
-        self.current = next;
     }
+}
 
-    fn close(&mut self, time: u64) {
-        self.current.until = time;
-        if self.current.until > self.current.from {
-            self.done.push(self.current);
-        }
+/// Ends the last span at `time`, and removes it if it is empty.
+fn close(spans: &mut Vec<Span>, time: u64) {
+    if let Some(last) = spans.pop().filter(|last| last.from < time) {
+        spans.push(Span {
+            until: time,
+            ..last
+        });
+    }
+}
+
+/// Begins `next`, unless it only continues the last span.
+fn enter(spans: &mut Vec<Span>, next: Span) {
+    let key = |span: &Span| (span.state, span.leader, span.epoch);
+    if spans.last().map(key) != Some(key(&next)) {
+        close(spans, next.from);
+        spans.push(next);
     }
 }
 
@@ -174,19 +178,10 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
     let mut lane = ServerLane {
         id,
         observer,
-        incarnations: 0,
-        spans: Vec::new(),
+        processes: 0,
+        spans: vec![Span::open(0, State::Down, None, None)],
         pauses: Vec::new(),
     };
-    let current = Span {
-        state: State::Down,
-        from: 0,
-        until: 0,
-        epoch: None,
-        leader: None,
-    };
-    let done = Vec::new();
-    let mut spans = Spans { done, current };
     let mut paused = None;
     let about_process = |event: &&TraceEvent| {
         use TraceKind::{Crash, Exit, Pause, PowerLoss, Resume, Start};
@@ -215,31 +210,30 @@ fn server_lane(run: &Run, id: u16, observer: bool, end: u64) -> ServerLane {
                 TraceKind::Resume => {}
                 TraceKind::Start => {
                     if let TraceDetail::Numbers([process, ..]) = event.detail {
-                        lane.incarnations = lane.incarnations.max(process as u32);
+                        lane.processes = lane.processes.max(process as u32);
                     }
                     let begins = match run.scenario.timing {
                         Some(_) => State::Recovering,
                         None => State::Running,
                     };
-                    spans.enter(time, begins, None, None);
+                    enter(&mut lane.spans, Span::open(time, begins, None, None));
                 }
-                _ => spans.enter(time, State::Down, None, None),
+                _ => enter(&mut lane.spans, Span::open(time, State::Down, None, None)),
             }
             lane.pauses.extend(paused.take().map(|from| (from, time)));
         } else if let Some(event) = events.next() {
-            lane.incarnations = lane.incarnations.max(event.process);
-            take_event(&mut spans, event);
+            lane.processes = lane.processes.max(event.process);
+            apply_event(&mut lane.spans, event);
         } else {
             break;
         }
     }
     lane.pauses.extend(paused.map(|from| (from, end)));
-    spans.close(end);
-    lane.spans = spans.done;
+    close(&mut lane.spans, end);
     lane
 }
 
-fn take_event(spans: &mut Spans, event: &ServerEvent) {
+fn apply_event(spans: &mut Vec<Span>, event: &ServerEvent) {
     let (state, leader, epoch) = match event.event {
         Event::Role(role) => match role {
             Role::Running => (State::Running, None, None),
@@ -253,7 +247,7 @@ fn take_event(spans: &mut Spans, event: &ServerEvent) {
         Event::Halted { .. } => (State::Halted, None, None),
         _ => return,
     };
-    spans.enter(event.time, state, leader, epoch);
+    enter(spans, Span::open(event.time, state, leader, epoch));
 }
 
 fn client_lanes(records: &[ClientRecord], end: u64) -> Vec<ClientLane> {
@@ -282,10 +276,7 @@ fn client_lanes(records: &[ClientRecord], end: u64) -> Vec<ClientLane> {
             RecordKind::Connected { .. } => lane.connections += 1,
             RecordKind::Expired => lane.expired += 1,
             RecordKind::Notified => lane.notified += 1,
-            RecordKind::Disconnected
-            | RecordKind::Abandoned
-            | RecordKind::Final
-            | RecordKind::Other => {}
+            _ => {}
         }
     }
     lanes.into_values().collect()
@@ -296,13 +287,9 @@ mod tests {
     use super::*;
     use crate::testing::Directory;
 
-    fn lanes(name: &str) -> Lanes {
-        Lanes::of(&Directory::new(name).read().unwrap())
-    }
-
     #[test]
     fn spans_cover_the_run_without_gap() {
-        for lane in lanes("lanes-cover").servers {
+        for lane in Directory::new().lanes().servers {
             let mut at = 0;
             for span in &lane.spans {
                 assert_eq!(span.from, at);
@@ -314,7 +301,7 @@ mod tests {
 
     #[test]
     fn killed_leader_is_down_and_recovers() {
-        let lanes = lanes("lanes-killed");
+        let lanes = Directory::new().lanes();
         let states: Vec<State> = lanes.servers[0].spans.iter().map(|s| s.state).collect();
         let expected = [
             State::Recovering,
@@ -324,12 +311,12 @@ mod tests {
             State::Recovering,
         ];
         assert_eq!(states, expected);
-        assert_eq!(lanes.servers[0].incarnations, 2);
+        assert_eq!(lanes.servers[0].processes, 2);
     }
 
     #[test]
     fn responses_are_matched_to_requests() {
-        let lanes = lanes("lanes-responses");
+        let lanes = Directory::new().lanes();
         let completions: Vec<Completion> = lanes.clients[1]
             .operations
             .iter()

@@ -1,8 +1,8 @@
 //! Reports on simulator runs, as text, JSON and HTML.
 //!
-//! [`rundir`] defines the files of a run directory. [`read`] loads them, [`lanes`] groups the events
-//! by server and client, [`summary`] summarises them and [`html`] renders them. The crate depends
-//! neither on the simulator nor on the system under test, which supplies a
+//! [`rundir`] defines the files of a run directory. [`read`] loads them, [`lanes`] groups the
+//! events by server and client, [`summary`] summarises them and [`html`] renders them. The crate
+//! depends neither on the simulator nor on the system under test, which supplies a
 //! [`system::Interpreter`]. The output is deterministic.
 //!
 //! [`results`] defines the results files of sweeps. [`sweep`] summarises any number of these files,

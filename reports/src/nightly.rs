@@ -14,13 +14,13 @@ use std::path::Path;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NightlyRun {
     pub name: String,
-    /// Whether all runs completed. If not, a failure may be absent by chance.
+    /// Whether every seed was run. If not, the absence of a failure does not show that it is fixed.
     pub complete: bool,
     /// The signatures of its failures.
     pub failures: Vec<String>,
 }
 
-/// The most recent streak of consecutive nightly runs that had a failure.
+/// When one failure occurred: the most recent streak of consecutive nightly runs that had it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Seen {
     pub since: String,
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn nightly_run_keeps_its_position_when_merged_again() {
-        let dir = Directory::new("nightly");
+        let dir = Directory::new();
         let path = dir.path().join("new directory/nights.jsonl");
         let record =
             |name, failures: &[&str]| record(&path, nightly_run(name, true, failures)).unwrap();

@@ -4,7 +4,7 @@
 //! Format: "Trace Event Format" of the Chromium project.
 
 use crate::lanes::Lanes;
-use crate::timeline::{Moment, Who};
+use crate::timeline::{Actor, Moment, us};
 use serde_json::{Value, json};
 
 const SERVERS: u32 = 1;
@@ -14,7 +14,7 @@ pub fn trace(lanes: &Lanes) -> Value {
     let mut events = vec![named(SERVERS, "servers"), named(CLIENTS, "clients")];
     for server in &lanes.servers {
         let track = (SERVERS, u32::from(server.id));
-        events.push(track_name(track, Who::Server(server.id)));
+        events.push(track_name(track, Actor::Server(server.id)));
         for span in &server.spans {
             let epoch = span
                 .epoch
@@ -25,7 +25,7 @@ pub fn trace(lanes: &Lanes) -> Value {
     }
     for client in &lanes.clients {
         let track = (CLIENTS, client.process);
-        events.push(track_name(track, Who::Client(client.process)));
+        events.push(track_name(track, Actor::Client(client.process)));
     }
     for (number, moment) in lanes.moments.iter().enumerate() {
         add(&mut events, number, moment);
@@ -37,8 +37,8 @@ fn add(events: &mut Vec<Value>, number: usize, moment: &Moment) {
     /// The duration of a message slice. A flow must begin and end at slices of nonzero length.
     const MESSAGE_NS: u64 = 1_000;
     let track = match moment.who {
-        Who::Server(id) => (SERVERS, u32::from(id)),
-        Who::Client(number) | Who::Machine(number) => (CLIENTS, number),
+        Actor::Server(id) => (SERVERS, u32::from(id)),
+        Actor::Client(number) | Actor::Machine(number) => (CLIENTS, number),
     };
     let name = moment.text.as_str();
     if moment.to.is_empty() {
@@ -63,10 +63,6 @@ fn add(events: &mut Vec<Value>, number: usize, moment: &Moment) {
     }
 }
 
-fn us(ns: u64) -> f64 {
-    ns as f64 / 1000.0
-}
-
 fn slice((pid, tid): (u32, u32), name: &str, from: u64, ns: u64) -> Value {
     json!({ "ph": "X", "name": name, "pid": pid, "tid": tid, "ts": us(from), "dur": us(ns) })
 }
@@ -75,7 +71,7 @@ fn named(pid: u32, name: &str) -> Value {
     json!({ "ph": "M", "name": "process_name", "pid": pid, "args": { "name": name } })
 }
 
-fn track_name((pid, tid): (u32, u32), who: Who) -> Value {
+fn track_name((pid, tid): (u32, u32), who: Actor) -> Value {
     let name = who.to_string();
     json!({ "ph": "M", "name": "thread_name", "pid": pid, "tid": tid, "args": { "name": name } })
 }
@@ -87,7 +83,7 @@ mod tests {
 
     #[test]
     fn each_message_that_arrived_is_a_flow() {
-        let lanes = Lanes::of(&Directory::new("perfetto").read().unwrap());
+        let lanes = Directory::new().lanes();
         let trace = trace(&lanes);
         let events = trace["traceEvents"].as_array().unwrap();
         let count = |ph: &str| events.iter().filter(|event| event["ph"] == ph).count();

@@ -37,7 +37,8 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
             .malformed(1, "the cluster has no voters"));
     }
     let (outcome, history) = (dir.outcome()?, dir.file(HISTORY)?);
-    // The interpreter may be Gamekeeper's even if the run is that of a system without a history.
+    // `report` always passes Gamekeeper's interpreter, which rejects an empty history. A run of
+    // another system (one without `timing`) may have no history, so skip the interpreter then.
     let history = if history.bytes.is_empty() && scenario.timing.is_none() {
         Vec::new()
     } else {
@@ -77,7 +78,7 @@ mod tests {
 
     #[test]
     fn whole_directory_is_read() {
-        let dir = Directory::new("read-whole");
+        let dir = Directory::new();
         let run = dir.read().unwrap();
         assert_eq!(run.scenario.cluster.servers(), 3);
         assert_eq!(run.outcome.verdict.name(), "invalid");
@@ -119,7 +120,7 @@ mod tests {
             ),
         ];
         for (name, bytes, expected) in cases {
-            let dir = Directory::new("read-corrupt");
+            let dir = Directory::new();
             match bytes {
                 Some(bytes) => dir.put(name, bytes),
                 None => dir.remove(name),
@@ -141,7 +142,7 @@ mod tests {
             "events.jsonl",
             "trace.log",
         ] {
-            let dir = Directory::new("read-truncated");
+            let dir = Directory::new();
             let whole = fs::read(dir.path().join(name)).unwrap();
             // A prime step truncates lines at varying positions.
             for end in (0..whole.len()).step_by(7) {

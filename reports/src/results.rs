@@ -7,7 +7,7 @@
 //! Files written by older versions remain readable because every new field has a default. Any other
 //! change requires a new [`VERSION`].
 
-use crate::rundir::{Error, Outcome, plain};
+use crate::rundir::{Error, Outcome, without_position};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -102,16 +102,17 @@ impl Sweep {
 
     fn check(&self) -> Result<(), String> {
         let (shard, shards) = self.shard;
-        match () {
-            () if self.version != VERSION => Err(format!(
+        if self.version != VERSION {
+            Err(format!(
                 "version {} is not supported; this binary reads version {VERSION}",
                 self.version
-            )),
-            () if shard >= shards || shards > SHARDS_MAX => {
-                Err(format!("there is no shard {shard} of {shards}"))
-            }
-            () if self.seeds.0 > self.seeds.1 => Err("`seeds` ends before it begins".into()),
-            () => Ok(()),
+            ))
+        } else if shard >= shards || shards > SHARDS_MAX {
+            Err(format!("there is no shard {shard} of {shards}"))
+        } else if self.seeds.0 > self.seeds.1 {
+            Err("`seeds` ends before it begins".into())
+        } else {
+            Ok(())
         }
     }
 }
@@ -137,13 +138,11 @@ impl Results {
             line: 0,
             bytes: 0,
         };
-        let not_one = |_| {
-            Error::file(
-                path,
-                "not a results file of `sim sweep`, or written by a newer version",
-            )
-        };
-        let Some(sweep) = lines.parse::<Sweep>().map_err(not_one)? else {
+        let reason = "not a results file of `sim sweep`, or written by a newer version";
+        let Some(sweep) = lines
+            .parse::<Sweep>()
+            .map_err(|_| Error::file(path, reason))?
+        else {
             return Ok(None);
         };
         sweep.check().map_err(|reason| lines.malformed(&reason))?;
@@ -185,7 +184,8 @@ impl Lines {
             return Ok(None);
         }
         self.line += 1;
-        let value = serde_json::from_slice(&line).map_err(|e| self.malformed(&plain(&e)))?;
+        let value =
+            serde_json::from_slice(&line).map_err(|e| self.malformed(&without_position(&e)))?;
         self.bytes += line.len() as u64;
         Ok(Some(value))
     }
@@ -227,12 +227,12 @@ impl ResultsWriter {
             let reason = "another sweep is writing to it; choose another directory with --out";
             return Err(Error::file(&path, reason));
         }
-        if !is_ours(&file).map_err(file_error)? {
+        if !is_results_file(&file).map_err(file_error)? {
             let reason = "is not the results file of a sweep; choose another directory with --out";
             return Err(Error::file(&path, reason));
         }
         let bytes = if resume {
-            resumed(&path, &file, sweep, known)?
+            read_existing(&path, &file, sweep, known)?
         } else {
             0
         };
@@ -266,7 +266,7 @@ impl ResultsWriter {
 
 /// Returns whether the file starts like a results file. An empty file or a truncated first line
 /// counts too.
-fn is_ours(mut file: &File) -> std::io::Result<bool> {
+fn is_results_file(mut file: &File) -> std::io::Result<bool> {
     const START: &[u8] = b"{\"version\":";
     let mut start = Vec::new();
     file.take(START.len() as u64).read_to_end(&mut start)?;
@@ -274,8 +274,9 @@ fn is_ours(mut file: &File) -> std::io::Result<bool> {
     Ok(START.starts_with(&start))
 }
 
-/// Validates the existing file and returns the length of its complete lines.
-fn resumed(
+/// Checks that the file belongs to `sweep`, passes its runs to `known`, and returns the length of
+/// its complete lines.
+fn read_existing(
     path: &Path,
     file: &File,
     sweep: &Sweep,
@@ -285,12 +286,11 @@ fn resumed(
     let Some(mut results) = Results::read(path, file)? else {
         return Ok(0);
     };
-    let [found, wanted] = [&results.sweep, sweep].map(|sweep| {
-        let Sweep {
-            command, revision, ..
-        } = sweep;
-        format!("`{command}` (binary and scenario files: {revision})")
-    });
+    let [found, wanted] = [&results.sweep, sweep].map(
+        |Sweep {
+             command, revision, ..
+         }| format!("`{command}` (binary and scenario files: {revision})"),
+    );
     if found != wanted {
         let reason = format!(
             "contains the runs of {found}, but this sweep is {wanted}: choose another --out, or omit --resume to \
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn resumed_file_loses_only_the_truncated_line() {
-        let dir = Directory::new("results");
+        let dir = Directory::new();
         let dir = dir.path();
         let (sweep, path) = (sweep((0, 9)), dir.join("results-1-of-2.jsonl"));
         assert!(resume(dir, &sweep, 1).unwrap().is_empty());
@@ -336,11 +336,8 @@ mod tests {
         // The first run is always intact, and any partial second run is ignored.
         for extra_bytes in [0, 1, 100] {
             assert_eq!(resume(dir, &sweep, 3).unwrap(), [1]);
-            fs::write(
-                &path,
-                &fs::read(&path).unwrap()[..whole.len() + extra_bytes],
-            )
-            .unwrap();
+            let bytes = fs::read(&path).unwrap();
+            fs::write(&path, &bytes[..whole.len() + extra_bytes]).unwrap();
         }
         let kept = SweepRun {
             dir: Some(dir.join("seed-5").display().to_string()),

@@ -43,7 +43,7 @@ impl PlannedFault {
             .unwrap_or("?")
     }
 
-    pub fn words(&self) -> String {
+    pub fn describe(&self) -> String {
         let mut text = self.kind().to_string();
         for (key, value) in self.fault.iter().filter(|(key, _)| *key != "kind") {
             let value = match value.as_str() {

@@ -3,15 +3,17 @@
 use crate::elections::Election;
 use crate::lanes::{ClientLane, Lanes, ServerLane, Span, State};
 use crate::read::Run;
-use crate::rundir::{Outcome, counts};
+use crate::rundir::{Outcome, counts, parse_stall_record, seconds};
 use crate::system::{ClientRecord, Completion, Meaning, RecordKind};
-use crate::timeline::{self, Moment, plain};
+use crate::timeline::{self, Moment, printable};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 /// Width of a server's timeline in the text.
 const STRIP_CHARS: u64 = 72;
+
+const TIMELINE_HEADING: &str = "\nbefore the violation (times in seconds; sN is a server and \
+                                process N a client; ! marks events cited by the verdict)\n";
 
 #[derive(Debug, Serialize)]
 pub struct Summary {
@@ -40,7 +42,9 @@ pub struct Summary {
 pub struct ServerSummary {
     pub id: u16,
     pub observer: bool,
-    pub incarnations: u32,
+    /// The number of times that the server was started.
+    #[serde(rename = "incarnations")]
+    pub processes: u32,
     /// Time in each state, in nanoseconds.
     pub states_ns: BTreeMap<&'static str, u64>,
     pub spans: Vec<Span>,
@@ -79,14 +83,13 @@ impl Summary {
     pub fn of(run: &Run, lanes: &Lanes) -> Summary {
         let timing = run.scenario.timing.map(|timing| {
             format!(
-                "tick {} ms, init limit {}, sync limit {}, sessions {} ms",
+                "tickTime {} ms, initLimit {}, syncLimit {}, session timeout {} ms",
                 timing.tick_ms, timing.init_limit, timing.sync_limit, timing.session_timeout_ms
             )
         });
         let workloads = run.scenario.workloads.iter();
-        let traffic: Vec<String> = workloads
-            .map(|workload| format!("{} {}", workload.clients, workload.kind))
-            .collect();
+        let traffic = workloads.map(|workload| format!("{} {}", workload.clients, workload.kind));
+        let servers = lanes.servers.iter();
         let explanation = run.explanation.as_deref().unwrap_or_default();
         let reduced = explanation.split_once("\n  reduced ");
         Summary {
@@ -96,11 +99,9 @@ impl Summary {
             voters: run.scenario.cluster.voters,
             observers: run.scenario.cluster.observers,
             ensemble: run.scenario.cluster.describe(),
-            traffic: traffic.join(", "),
+            traffic: traffic.collect::<Vec<_>>().join(", "),
             timing: timing.unwrap_or_default(),
-            servers: lanes
-                .servers
-                .iter()
+            servers: servers
                 .map(|lane| server_summary(lane, lanes.end))
                 .collect(),
             clients: lanes.clients.iter().map(client_summary).collect(),
@@ -109,7 +110,7 @@ impl Summary {
             timeline: lanes
                 .timeline
                 .iter()
-                .map(|index| lanes.moments[*index].clone())
+                .map(|i| lanes.moments[*i].clone())
                 .collect(),
         }
     }
@@ -123,29 +124,30 @@ impl Summary {
         let mut out = String::new();
         let mut line = |name: &str, text: String| {
             if !text.is_empty() {
-                writeln!(out, "{name:<11} {text}").expect("writing to a String cannot fail");
+                out += &format!("{name:<11} {text}\n");
             }
         };
         let outcome = &self.outcome;
-        line("verdict", plain(&outcome.verdict.to_string()));
+        line("verdict", printable(&outcome.verdict.to_string()));
         for (name, text) in self.meaning() {
             line(name, text.into());
         }
         for record in outcome.records() {
-            line("", format!("- {}", plain(record)));
+            line("", format!("- {}", printable(record)));
         }
         line("seed", outcome.seed.to_string());
-        line("fingerprint", plain(&outcome.fingerprint));
+        line("fingerprint", printable(&outcome.fingerprint));
         line("ensemble", self.ensemble.clone());
         line("timing", self.timing.clone());
-        line("traffic", plain(&self.traffic));
-        line("happened", self.happened());
-        line("faults", plain(&counts(&outcome.faults)));
+        line("workloads", printable(&self.traffic));
+        line("duration", seconds(outcome.virtual_ns) + " of virtual time");
+        line("totals", outcome.totals());
+        line("faults", printable(&counts(&outcome.faults)));
         if !outcome.actions.is_empty() {
-            line("operator", plain(&counts(&outcome.actions)));
+            line("operator", printable(&counts(&outcome.actions)));
         }
         if !outcome.skipped.is_empty() {
-            line("skipped", plain(&counts(&outcome.skipped)));
+            line("skipped", printable(&counts(&outcome.skipped)));
         }
         // Not every system has elections or recording clients.
         if !self.clients.is_empty() {
@@ -165,25 +167,23 @@ impl Summary {
     /// Formats the reduced history and the timeline. The result is empty if there is no violation.
     pub fn timeline_text(&self) -> String {
         let mut text = String::new();
-        for (at, line) in self
-            .reduced
-            .iter()
-            .flat_map(|text| text.lines())
-            .enumerate()
-        {
-            text += if at == 0 { "\nreduced     " } else { "" };
-            text += &plain(line);
-            text.push('\n');
+        if let Some(reduced) = &self.reduced {
+            let lines: Vec<String> = reduced.lines().map(printable).collect();
+            text += &format!("\nreduced     {}\n", lines.join("\n"));
         }
-        if !self.timeline.is_empty() {
-            text += if self.timeline.iter().any(|moment| moment.evidence) {
-                "\nbefore the violation (! marks events cited by the verdict)\n"
-            } else {
-                "\nbefore the violation\n"
-            };
-            text += &timeline::lines(&self.timeline);
+        if self.timeline.is_empty() {
+            return text;
         }
-        text
+        text += TIMELINE_HEADING;
+        let events = timeline::lines(&self.timeline);
+        let mut lines: Vec<String> = events.lines().map(String::from).collect();
+        for record in self.outcome.records() {
+            if let Some(stall_ns) = parse_stall_record(record) {
+                let at = self.timeline.partition_point(|m| m.time < stall_ns);
+                lines.insert(at, format!("  ---------- {record}"));
+            }
+        }
+        text + &lines.join("\n") + "\n"
     }
 
     /// Returns what the violated property requires, and the usual cause of a violation.
@@ -194,19 +194,13 @@ impl Summary {
         requires.into_iter().chain(cause).collect()
     }
 
-    pub fn happened(&self) -> String {
-        let outcome = &self.outcome;
-        let duration = seconds(outcome.virtual_ns);
-        format!("{duration} in virtual time: {}", outcome.happened())
-    }
-
     fn print_servers(&self, out: &mut String) {
         out.push_str(
             "\nservers     (. down  = running  r recovering  ? looking  f following  o observing  L leading  x halted)\n",
         );
         for server in &self.servers {
             let observer = if server.observer { " (observer)" } else { "" };
-            let processes = match server.incarnations {
+            let processes = match server.processes {
                 1 => "1 process".to_string(),
                 processes => format!("{processes} processes"),
             };
@@ -214,9 +208,8 @@ impl Summary {
             let states: Vec<String> = states
                 .map(|(name, ns)| format!("{name} {}", seconds(*ns)))
                 .collect();
-            writeln!(out, "  s{:<3} |{}|", server.id, server.strip)
-                .and_then(|()| writeln!(out, "       {processes}{observer}: {}", states.join(", ")))
-                .expect("writing to a String cannot fail");
+            *out += &format!("  s{:<3} |{}|\n", server.id, server.strip);
+            *out += &format!("       {processes}{observer}: {}\n", states.join(", "));
         }
     }
 
@@ -225,20 +218,18 @@ impl Summary {
             "\nelections\n  epoch  leader  established       led for   leaderless  commits  history up to  learners\n",
         );
         for election in &self.elections {
-            writeln!(
-                out,
-                "  {:>5}  s{:<2} #{:<3} {:>11}  {:>12} {:>12} {:>8}  {:<13}  {}",
+            *out += &format!(
+                "  {:>5}  s{:<2} #{:<3} {:>11}  {:>12} {:>12} {:>8}  {:<13}  {}\n",
                 election.epoch,
                 election.leader,
-                election.incarnation,
+                election.process,
                 seconds(election.from),
                 seconds(election.until - election.from),
                 seconds(election.gap),
                 election.commits,
                 election.last.to_string(),
                 learners(election),
-            )
-            .expect("writing to a String cannot fail");
+            );
         }
     }
 
@@ -247,9 +238,8 @@ impl Summary {
             "\nclients\n  process      ok  failed  unknown  connections  expired  notified\n",
         );
         for client in &self.clients {
-            writeln!(
-                out,
-                "  {:>7} {:>7} {:>7} {:>8} {:>12} {:>8} {:>9}",
+            *out += &format!(
+                "  {:>7} {:>7} {:>7} {:>8} {:>12} {:>8} {:>9}\n",
                 client.process,
                 client.ok,
                 client.failed,
@@ -257,8 +247,7 @@ impl Summary {
                 client.connections,
                 client.expired,
                 client.notified
-            )
-            .expect("writing to a String cannot fail");
+            );
         }
     }
 
@@ -267,9 +256,8 @@ impl Summary {
             "\nrequests (latency in milliseconds)\n               completed        p50        p99        max  unknown   longest wait\n",
         );
         for row in &self.requests {
-            writeln!(
-                out,
-                "  {:<13} {:>8} {:>10} {:>10} {:>10} {:>8} {:>14}",
+            *out += &format!(
+                "  {:<13} {:>8} {:>10} {:>10} {:>10} {:>8} {:>14}\n",
                 row.requests,
                 row.completed,
                 milliseconds(row.median_ns),
@@ -277,8 +265,7 @@ impl Summary {
                 milliseconds(row.max_ns),
                 row.unknown,
                 milliseconds(row.unknown_max_ns)
-            )
-            .expect("writing to a String cannot fail");
+            );
         }
     }
 }
@@ -288,21 +275,9 @@ fn milliseconds(ns: u64) -> String {
     format!("{}.{:03}", ns / 1_000_000, ns / 1000 % 1000)
 }
 
-pub fn seconds(ns: u64) -> String {
-    format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1000)
-}
-
-pub fn learners(election: &Election) -> String {
-    let ids: Vec<String> = election
-        .learners
-        .iter()
-        .map(|id| format!("s{id}"))
-        .collect();
-    if ids.is_empty() {
-        "none".into()
-    } else {
-        ids.join(" ")
-    }
+fn learners(election: &Election) -> String {
+    let ids = election.learners.iter().map(|id| format!("s{id}"));
+    ids.reduce(|a, b| a + " " + &b).unwrap_or("none".into())
 }
 
 fn server_summary(lane: &ServerLane, end: u64) -> ServerSummary {
@@ -313,7 +288,7 @@ fn server_summary(lane: &ServerLane, end: u64) -> ServerSummary {
     ServerSummary {
         id: lane.id,
         observer: lane.observer,
-        incarnations: lane.incarnations,
+        processes: lane.processes,
         states_ns,
         spans: lane.spans.clone(),
         strip: strip(&lane.spans, end),
@@ -417,16 +392,16 @@ mod tests {
     use super::*;
     use crate::testing::Directory;
 
-    fn summary(name: &str) -> Summary {
-        let run = Directory::new(name).read().unwrap();
+    fn summary(dir: &Directory) -> Summary {
+        let run = dir.read().unwrap();
         Summary::of(&run, &Lanes::of(&run))
     }
 
     #[test]
     fn summary_has_the_numbers_of_the_files() {
-        let summary = summary("summary-numbers");
+        let summary = summary(&Directory::new());
         let server = &summary.servers[0];
-        assert_eq!(server.incarnations, 2);
+        assert_eq!(server.processes, 2);
         assert_eq!(server.states_ns["leading"], 1_500_000_000);
         assert_eq!(server.states_ns["down"], 1_000_000_000);
         let expected = ClientSummary {
@@ -445,7 +420,7 @@ mod tests {
 
     #[test]
     fn request_latencies_are_grouped_by_kind_and_server() {
-        let requests = summary("summary-requests").requests;
+        let requests = summary(&Directory::new()).requests;
         let names: Vec<&str> = requests.iter().map(|row| row.requests.as_str()).collect();
         assert_eq!(
             names,
@@ -462,7 +437,7 @@ mod tests {
 
     #[test]
     fn text_has_verdict_records_and_leaders() {
-        let text = summary("summary-text").text();
+        let text = summary(&Directory::new()).text();
         for part in [
             "invalid: P5 monotonic-reads",
             "- went back",
@@ -477,13 +452,20 @@ mod tests {
     }
 
     #[test]
+    fn timeline_marks_the_start_of_a_stall() {
+        let dir = Directory::new();
+        let record = crate::rundir::stall_record(2_200_000_000);
+        dir.replace("outcome.json", "went back", &record);
+        let text = summary(&dir).timeline_text();
+        let (before, after) = text.split_once(&record).unwrap();
+        assert!(before.contains("in epoch 1") && after.contains("leads epoch 2"));
+    }
+
+    #[test]
     fn strip_shows_the_longest_state() {
         let span = |state, from, until| Span {
-            state,
-            from,
             until,
-            epoch: None,
-            leader: None,
+            ..Span::open(from, state, None, None)
         };
         let spans = [
             span(State::Down, 0, 36_400),

@@ -74,7 +74,8 @@ pub struct SweepSummary {
     /// Kinds of operator actions, with the number of runs that had them.
     #[serde(default)]
     pub actions: BTreeMap<String, u64>,
-    /// For each liveness check, the virtual time in which it was armed, over all runs.
+    /// For each liveness check, the virtual time during which its preconditions held, over all
+    /// runs.
     #[serde(default)]
     pub armed_ns: BTreeMap<String, u64>,
     /// Rare code paths, with the number of runs that executed them.
@@ -99,10 +100,12 @@ impl SweepSummary {
     /// vacuous or missing, and 0 otherwise.
     pub fn exit_code(&self) -> u8 {
         let mut open = self.failures.iter().filter(|failure| !failure.known);
-        match () {
-            () if open.clone().any(|failure| failure.verdict == "invalid") => 1,
-            () if open.next().is_some() || !self.not_run.is_empty() => 3,
-            () => 0,
+        if open.clone().any(|failure| failure.verdict == "invalid") {
+            1
+        } else if open.next().is_some() || !self.not_run.is_empty() {
+            3
+        } else {
+            0
         }
     }
 
@@ -202,14 +205,14 @@ impl Tally {
         self.failures.values().map(Vec::len).sum()
     }
 
-    /// Returns whether the directory of this run should be kept: the run failed, and is among the
-    /// first few with its signature.
+    /// Returns whether a run directory should be written for this run: the run failed, and is among
+    /// the first few with its signature.
     pub fn wants_directory(&self, run: &SweepRun) -> bool {
         let runs = self.failures.get(&run.outcome.verdict.signature());
         let before = runs
             .into_iter()
             .flatten()
-            .filter(|other| other.place() < run.place());
+            .filter(|other| other.sort_key() < run.sort_key());
         run.outcome.verdict != Verdict::Valid && before.count() < KEPT_PER_SIGNATURE
     }
 
@@ -231,15 +234,9 @@ impl Tally {
         add_all(&mut s.armed_ns, &outcome.armed_ns);
         add_all(&mut s.messages, &outcome.messages);
         s.operated_runs += u64::from(!outcome.actions.is_empty());
-        for kind in outcome.actions.keys() {
-            *s.actions.entry(kind.clone()).or_default() += 1;
-        }
-        for probe in outcome.probes.keys() {
-            *s.probes.entry(probe.clone()).or_default() += 1;
-        }
-        for name in &run.coverage {
-            *self.coverage.entry(name.clone()).or_default() += 1;
-        }
+        count_each(&mut s.actions, outcome.actions.keys());
+        count_each(&mut s.probes, outcome.probes.keys());
+        count_each(&mut self.coverage, &run.coverage);
         s.not_kept = run.not_kept.clone().or(s.not_kept.take());
         self.chaos_ns.push(outcome.chaos_ns);
         self.commits.push(outcome.commits);
@@ -256,26 +253,14 @@ impl Tally {
         s.coverage_permille = coverage.map(|(name, n)| (name, n * 1000 / runs)).collect();
         s.chaos_s_median = median(&mut self.chaos_ns) / 1_000_000_000;
         s.commits_median = median(&mut self.commits);
-        for part in &self.parts {
-            let missing =
-                |names: &[String], seen: &BTreeMap<String, u64>, list: &mut Vec<String>| {
-                    list.extend(
-                        names
-                            .iter()
-                            .filter(|name| !seen.contains_key(*name))
-                            .cloned(),
-                    );
-                    list.sort();
-                    list.dedup();
-                };
-            missing(&part.sweep.probes, &s.probes, &mut s.probes_not_reached);
-            missing(
-                &part.sweep.messages,
-                &s.messages,
-                &mut s.messages_not_delivered,
-            );
-            s.not_run.extend(part.not_run());
-        }
+        let missing = |goals: fn(&Sweep) -> &[String], reached: &BTreeMap<String, u64>| {
+            let goals = self.parts.iter().flat_map(|part| goals(&part.sweep));
+            let missing = goals.filter(|name| !reached.contains_key(*name));
+            Vec::from_iter(BTreeSet::from_iter(missing.cloned()))
+        };
+        s.probes_not_reached = missing(|sweep| &sweep.probes, &s.probes);
+        s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
+        s.not_run = self.parts.iter().flat_map(Part::not_run).collect();
         s.failures = self.failures.into_iter().map(failure).collect();
         s.failures.sort_by_key(|f| Reverse(f.count));
         s
@@ -284,7 +269,7 @@ impl Tally {
 
 impl SweepRun {
     /// Returns the sort key of the run, which is independent of the order of completion.
-    fn place(&self) -> (u64, &str) {
+    fn sort_key(&self) -> (u64, &str) {
         (self.outcome.seed, &self.replay)
     }
 }
@@ -319,7 +304,7 @@ impl Part {
 }
 
 fn failure((signature, mut runs): (String, Vec<SweepRun>)) -> Failure {
-    runs.sort_by(|a, b| a.place().cmp(&b.place()));
+    runs.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
     let mut seeds: Vec<u64> = runs.iter().map(|run| run.outcome.seed).collect();
     seeds.dedup();
     seeds.truncate(SEEDS_LISTED);
@@ -343,6 +328,12 @@ fn failure((signature, mut runs): (String, Vec<SweepRun>)) -> Failure {
 fn add_all(to: &mut BTreeMap<String, u64>, from: &BTreeMap<String, u64>) {
     for (name, n) in from {
         *to.entry(name.clone()).or_default() += n;
+    }
+}
+
+fn count_each<'n>(to: &mut BTreeMap<String, u64>, names: impl IntoIterator<Item = &'n String>) {
+    for name in names {
+        *to.entry(name.clone()).or_default() += 1;
     }
 }
 
@@ -436,7 +427,7 @@ impl fmt::Display for SweepSummary {
             writeln!(f, "{:<10} {absent}", "not seen")?;
         }
         if let Some(why) = &self.not_kept {
-            writeln!(f, "not kept   {why}")?;
+            writeln!(f, "not saved  {why}")?;
         }
         writeln!(f, "speed      {}", self.speed())
     }
@@ -448,7 +439,7 @@ impl fmt::Display for Failure {
         writeln!(f, "           seeds {:?}", self.seeds)?;
         write!(f, "           {}", self.replay)?;
         for dir in self.kept.iter().take(1) {
-            write!(f, "\n           kept {dir}")?;
+            write!(f, "\n           run directory {dir}")?;
         }
         if let Some(seen) = &self.seen {
             write!(f, "\n           {seen}")?;
@@ -485,11 +476,7 @@ impl SweepSummary {
             0 => String::new(),
             commits => format!(", {commits} commits"),
         };
-        writeln!(
-            f,
-            "median     {} s with faults{commits}",
-            self.chaos_s_median
-        )?;
+        writeln!(f, "median run {} s of faults{commits}", self.chaos_s_median)?;
         writeln!(f, "faults     {}", counts(&self.faults))?;
         writeln!(f, "skipped    {}", counts(&self.skipped))?;
         if self.operated_runs > 0 {

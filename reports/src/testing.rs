@@ -1,13 +1,14 @@
 //! Test fixtures: a sweep run, and a small run directory with three servers, two clients and one
 //! violation. The directory is deleted when dropped.
 
+use crate::lanes::Lanes;
 use crate::read::{Run, read};
 use crate::results::SweepRun;
 use crate::rundir::{Error, File, Outcome, Verdict};
 use crate::system::{ClientRecord, Generic, Interpreter, Meaning};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::path::Path;
+use tempfile::TempDir;
 
 /// A string that injects a script into a page unless it is escaped.
 pub const HOSTILE: &str = "<script>alert('x')&\"";
@@ -110,15 +111,11 @@ impl Interpreter for Records {
     }
 }
 
-pub struct Directory(PathBuf);
+pub struct Directory(TempDir);
 
 impl Directory {
-    pub fn new(name: &str) -> Directory {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let directory = format!("gamekeeper-report-{}-{name}-{number}", std::process::id());
-        let dir = Directory(std::env::temp_dir().join(directory));
-        fs::create_dir_all(&dir.0).unwrap();
+    pub fn new() -> Directory {
+        let dir = Directory(TempDir::new().unwrap());
         let quoted = serde_json::to_string(HOSTILE).unwrap();
         let hostile = &quoted[1..quoted.len() - 1];
         for (file, text) in [
@@ -135,25 +132,29 @@ impl Directory {
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        self.0.path()
     }
 
     pub fn read(&self) -> Result<Run, Error> {
-        read(&self.0, &Records)
+        read(self.path(), &Records)
+    }
+
+    pub fn lanes(&self) -> Lanes {
+        Lanes::of(&self.read().unwrap())
+    }
+
+    /// Replaces every occurrence of `from` in a file, which must contain it.
+    pub fn replace(&self, name: &str, from: &str, to: &str) {
+        let text = fs::read_to_string(self.path().join(name)).unwrap();
+        assert!(text.contains(from), "{from} is not in {name}");
+        self.put(name, &text.replace(from, to));
     }
 
     pub fn put(&self, name: &str, text: &str) {
-        fs::write(self.0.join(name), text).unwrap();
+        fs::write(self.path().join(name), text).unwrap();
     }
 
     pub fn remove(&self, name: &str) {
-        fs::remove_file(self.0.join(name)).unwrap();
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        // The directory is temporary, so a failure to remove it is harmless.
-        let _ = fs::remove_dir_all(&self.0);
+        fs::remove_file(self.path().join(name)).unwrap();
     }
 }

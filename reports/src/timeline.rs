@@ -6,17 +6,23 @@
 use crate::at::{ServerState, first_zxid};
 use crate::evidence::Evidence;
 use crate::read::Run;
-use crate::rundir::{Event, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind, Verdict, Zxid};
+use crate::rundir::{
+    self, Event, OPERATOR_STOP, Role, ServerEvent, TraceDetail, TraceEvent, TraceKind, Verdict,
+    Zxid,
+};
 use crate::system::{ClientRecord, RecordKind};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 /// Maximum number of events in a timeline. A third is reserved for events that mention a zxid,
 /// session or path from the verdict.
 const MOMENTS_MAX: usize = 32;
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
+/// For a liveness failure, the number of additional events shown on each side of the start of the
+/// stall.
+const AROUND_STALL: usize = 8;
 /// A message with a higher latency than this is shown with its delay.
 const LATENCY_NS: u64 = 20_000_000;
 
@@ -39,7 +45,7 @@ const AFTER_ELECTIONS: [&str; 3] = ["UpToDate", "Begin", "Begun"];
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Who {
+pub enum Actor {
     Server(u16),
     /// A client, identified by its process number in the history.
     Client(u32),
@@ -47,22 +53,22 @@ pub enum Who {
     Machine(u32),
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Who::Server(id) => write!(f, "s{id}"),
-            Who::Client(process) => write!(f, "process {process}"),
-            Who::Machine(number) => write!(f, "c{number}"),
+            Actor::Server(id) => write!(f, "s{id}"),
+            Actor::Client(process) => write!(f, "process {process}"),
+            Actor::Machine(number) => write!(f, "c{number}"),
         }
     }
 }
 
-/// An event at one server or client.
+/// One line of a timeline: an event at a server or a client.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Moment {
     /// Nanoseconds since the start of the run.
     pub time: u64,
-    pub who: Who,
+    pub who: Actor,
     /// For a client, the server that it is connected to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<u16>,
@@ -78,6 +84,7 @@ pub struct Moment {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MomentKind {
+    /// An infrequent event, such as a fault or a role change. Preferred in the timeline.
     Rare,
     /// A log line. Included in the timeline if space remains.
     Logged,
@@ -91,14 +98,27 @@ pub enum MomentKind {
 }
 
 impl Moment {
+    fn new(time: u64, who: Actor, text: String, kind: MomentKind) -> Moment {
+        Moment {
+            time,
+            who,
+            server: None,
+            to: Vec::new(),
+            text,
+            evidence: false,
+            kind,
+        }
+    }
+
+    /// Formats where the event occurred: `s1`, `s1 -> s2,s3` or `process 4 at s1`.
     pub fn place(&self) -> String {
         let mut place = self.who.to_string();
         if let Some(server) = self.server {
-            write!(place, " at s{server}").expect("writing to a String cannot fail");
+            place += &format!(" at s{server}");
         }
         for (index, (to, _)) in self.receivers().enumerate() {
             let arrow = if index == 0 { " -> " } else { "," };
-            write!(place, "{arrow}s{to}").expect("writing to a String cannot fail");
+            place += &format!("{arrow}s{to}");
         }
         place
     }
@@ -114,26 +134,21 @@ impl Moment {
 
     /// Describes a delayed or lost message. Returns an empty string otherwise.
     pub fn arrival(&self) -> String {
-        let mut text = String::new();
-        for (to, arrived) in self.receivers() {
-            let late_ns = arrived.map(|at| at - self.time);
-            match late_ns {
-                None => write!(text, "  (not received by s{to})"),
-                Some(ns) if ns > LATENCY_NS => {
-                    write!(text, "  (reaches s{to} {} ms later)", ns / 1_000_000)
-                }
-                Some(_) => Ok(()),
+        let describe = |(to, arrived): (u16, Option<u64>)| match arrived.map(|at| at - self.time) {
+            None => format!("  (not received by s{to})"),
+            Some(ns) if ns > LATENCY_NS => {
+                format!("  (reaches s{to} {} later)", rundir::seconds(ns))
             }
-            .expect("writing to a String cannot fail");
-        }
-        text
+            Some(_) => String::new(),
+        };
+        self.receivers().map(describe).collect()
     }
 
     /// Returns the servers involved: the sender and receivers, or the server of a client.
     pub fn servers(&self) -> impl Iterator<Item = u16> {
         let own = match self.who {
-            Who::Server(id) => Some(id),
-            Who::Client(_) | Who::Machine(_) => self.server,
+            Actor::Server(id) => Some(id),
+            Actor::Client(_) | Actor::Machine(_) => self.server,
         };
         own.into_iter().chain(self.to.iter().map(|(to, _)| *to))
     }
@@ -141,11 +156,11 @@ impl Moment {
     fn concerns(&self, servers: &BTreeSet<u16>, clients: &BTreeSet<u32>) -> bool {
         match self.who {
             // A fault on one server affects the other servers too.
-            Who::Server(_) => {
+            Actor::Server(_) => {
                 self.text.starts_with("fault: ") || self.servers().any(|id| servers.contains(&id))
             }
-            Who::Client(process) => clients.contains(&process),
-            Who::Machine(_) => true,
+            Actor::Client(process) => clients.contains(&process),
+            Actor::Machine(_) => true,
         }
     }
 }
@@ -155,7 +170,7 @@ pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
     let mut servers: BTreeMap<u16, ServerState> = BTreeMap::new();
     let mut all = Vec::new();
     for event in &run.events {
-        servers.entry(event.server).or_default().take(event);
+        servers.entry(event.server).or_default().apply(event);
         if let Some(mut moment) = of_server(event) {
             if let Event::Received { from, message, .. } = &event.event {
                 let written = servers.get(from).map(|state| state.written);
@@ -165,11 +180,17 @@ pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
         }
     }
     let servers = run.scenario.cluster.servers();
-    all.extend(
-        run.trace
-            .iter()
-            .filter_map(|event| of_world(event, servers)),
-    );
+    // The world records a stop by the operator as a crash, after the line that explains it.
+    let mut last_stop = None;
+    for event in &run.trace {
+        let place = Some((event.time, &event.host));
+        if matches!(&event.detail, TraceDetail::Text(text) if text == OPERATOR_STOP) {
+            last_stop = place;
+        }
+        if event.kind != TraceKind::Crash || last_stop != place {
+            all.extend(of_world(event, servers));
+        }
+    }
     for (index, record) in run.history.iter().enumerate() {
         let mut moment = of_client(record);
         moment.evidence = evidence.records.contains(&index);
@@ -177,22 +198,21 @@ pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
     }
     let names = names_of(run);
     for moment in &mut all {
-        if let Who::Server(id) = moment.who {
+        if let Actor::Server(id) = moment.who {
             // Verdict times have microsecond resolution, so several events can match.
             let is_evident = |id, time| evidence.moments.contains(&(id, time / 1000 * 1000));
-            // A server's action is caused by the message that it receives at the same time.
+            // A message that arrives at the cited time is what caused the cited event.
             let causes = |(to, arrived): &(u16, Option<u64>)| {
                 arrived.is_some_and(|arrived| is_evident(*to, arrived))
             };
-            moment.evidence = moment.kind != MomentKind::Repetition
-                && match names.is_empty() {
-                    true if moment.to.is_empty() => is_evident(id, moment.time),
-                    true => moment.to.iter().any(causes),
-                    false => {
-                        is_evident(id, moment.time)
-                            && names_in(&moment.text).any(|name| names.contains(name))
-                    }
-                };
+            let is_cited = if !names.is_empty() {
+                is_evident(id, moment.time) && names_in(&moment.text).any(|n| names.contains(n))
+            } else if moment.to.is_empty() {
+                is_evident(id, moment.time)
+            } else {
+                moment.to.iter().any(causes)
+            };
+            moment.evidence = is_cited && moment.kind != MomentKind::Repetition;
         }
     }
     all.extend(panic(run));
@@ -225,22 +245,18 @@ fn traffic(run: &Run) -> Vec<Moment> {
         let mut others = ends[conn].iter().filter(|host| **host != event.host);
         let to = others.next()?.strip_prefix('s')?.parse().ok()?;
         let arrival = Some(*arrival).filter(|arrival| *arrival <= run.outcome.virtual_ns);
+        let text = format!("sends {bytes} bytes");
         Some(Moment {
-            time: event.time,
-            who: who(event)?,
-            server: None,
             to: vec![(to, arrival)],
-            text: format!("sends {bytes} bytes"),
-            evidence: false,
-            kind: MomentKind::Traffic,
+            ..Moment::new(event.time, who(event)?, text, MomentKind::Traffic)
         })
     });
     sent.collect()
 }
 
-fn who(event: &TraceEvent) -> Option<Who> {
-    let server = event.server().map(Who::Server);
-    server.or(event.client().map(Who::Machine))
+fn who(event: &TraceEvent) -> Option<Actor> {
+    let server = event.server().map(Actor::Server);
+    server.or(event.client().map(Actor::Machine))
 }
 
 /// Returns the panic that ended the run, if it occurred on a server or client machine.
@@ -256,18 +272,15 @@ fn panic(run: &Run) -> Option<Moment> {
     let (location, task) = place.split_once(" (")?;
     let host = task.trim_end_matches(')').rsplit(" of ").next()?;
     let (kind, number) = host.split_at_checked(1)?;
+    let who = match kind {
+        "s" => Actor::Server(number.parse().ok()?),
+        "c" => Actor::Machine(number.parse().ok()?),
+        _ => return None,
+    };
+    let text = format!("panics at {location}: {}", records.first()?);
     Some(Moment {
-        time: run.outcome.virtual_ns,
-        who: match kind {
-            "s" => Who::Server(number.parse().ok()?),
-            "c" => Who::Machine(number.parse().ok()?),
-            _ => return None,
-        },
-        server: None,
-        to: Vec::new(),
-        text: format!("panics at {location}: {}", records.first()?),
         evidence: true,
-        kind: MomentKind::Rare,
+        ..Moment::new(run.outcome.virtual_ns, who, text, MomentKind::Rare)
     })
 }
 
@@ -314,16 +327,11 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
         return Vec::new();
     }
     let last = all.iter().rposition(|moment| moment.evidence);
-    let end = last.map_or_else(
-        || {
-            // No recorded event matches the verdict, but its time may still be known.
-            let end = evidence
-                .times
-                .map_or(u64::MAX, |(_, last)| last.saturating_add(999));
-            all.partition_point(|moment| moment.time <= end)
-        },
-        |last| last + 1,
-    );
+    // If no recorded event matches the verdict, the verdict's time may still be known.
+    let cited_ns = evidence
+        .times
+        .map_or(u64::MAX, |(_, ns)| ns.saturating_add(999));
+    let end = last.map_or_else(|| all.partition_point(|m| m.time <= cited_ns), |i| i + 1);
     let all = &all[..end];
     let mut servers: BTreeSet<u16> = evidence.moments.iter().map(|(server, _)| *server).collect();
     let mut clients = BTreeSet::new();
@@ -332,16 +340,7 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
         clients.insert(record.process);
         servers.extend(record.server.and_then(|server| u16::try_from(server).ok()));
     }
-    if let Verdict::Invalid {
-        place: Some(place), ..
-    } = &run.outcome.verdict
-    {
-        // A panic in a task `… of s3`.
-        let server = place
-            .rsplit_once(" of s")
-            .and_then(|(_, id)| id.trim_end_matches(')').parse::<u16>().ok());
-        servers.extend(server);
-    }
+    servers.extend(panic(run).iter().flat_map(Moment::servers));
     if servers.is_empty() {
         servers.extend(1..=run.scenario.cluster.servers());
     }
@@ -355,11 +354,8 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
             moment.kind != MomentKind::Repetition && names_in(&moment.text).any(|n| n == *name)
         };
         let named = (0..all.len()).filter(|index| about(&all[*index]));
-        take_ends(
-            &mut chosen,
-            named.collect(),
-            (MOMENTS_MAX / 3 / names.len()).max(2),
-        );
+        let share = (MOMENTS_MAX / 3 / names.len()).max(2);
+        take_ends(&mut chosen, named.collect(), share);
     }
     // Keep only the last occurrence of a repeated log line.
     let mut logged = BTreeSet::new();
@@ -391,7 +387,7 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
         })
     };
     // A client that cannot reach a server retries repeatedly, so show each of its events once.
-    let mut said = BTreeSet::new();
+    let mut shown = BTreeSet::new();
     for kind in [MomentKind::Rare, MomentKind::Logged] {
         for index in (0..all.len()).rev() {
             if chosen.len() >= MOMENTS_MAX {
@@ -399,7 +395,7 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
             }
             let moment = &all[index];
             let again =
-                matches!(moment.who, Who::Client(_)) && !said.insert((moment.who, &moment.text));
+                matches!(moment.who, Actor::Client(_)) && !shown.insert((moment.who, &moment.text));
             if moment.kind == kind
                 && !again
                 && !logged_again.contains(&index)
@@ -409,6 +405,14 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
                 chosen.insert(index);
             }
         }
+    }
+    // A stall is reported long after it began, so its cause is rarely among the last events.
+    if let Some(stall_ns) = evidence.stall_ns {
+        let start = all.partition_point(|moment| moment.time < stall_ns);
+        let is_shown =
+            |i: &usize| all[*i].kind == MomentKind::Rare && all[*i].concerns(&servers, &clients);
+        chosen.extend((0..start).rev().filter(is_shown).take(AROUND_STALL));
+        chosen.extend((start..all.len()).filter(is_shown).take(AROUND_STALL));
     }
     chosen.into_iter().collect()
 }
@@ -453,18 +457,18 @@ fn names_in(text: &str) -> impl Iterator<Item = &str> {
 
 /// Formats one line per event.
 pub fn lines(moments: &[Moment]) -> String {
-    let width = moments
-        .iter()
-        .map(|moment| moment.place().len())
-        .max()
-        .unwrap_or(0);
+    let widths = moments.iter().map(|moment| moment.place().len());
+    let width = widths.max().unwrap_or(0);
     let mut out = String::new();
     for moment in moments {
         let mark = if moment.evidence { '!' } else { ' ' };
-        let (time, place, text) = (seconds(moment.time), moment.place(), plain(&moment.text));
+        let (time, place, text) = (
+            seconds(moment.time),
+            moment.place(),
+            printable(&moment.text),
+        );
         let arrival = moment.arrival();
-        writeln!(out, "{mark} {time:>10}  {place:<width$}  {text}{arrival}")
-            .expect("writing to a String cannot fail");
+        out += &format!("{mark} {time:>10}  {place:<width$}  {text}{arrival}\n");
     }
     out
 }
@@ -474,23 +478,21 @@ pub fn seconds(ns: u64) -> String {
     format!("{}.{:06}", ns / 1_000_000_000, ns / 1000 % 1_000_000)
 }
 
+/// Converts nanoseconds to microseconds, the unit of the diagram and of Perfetto traces.
+pub(crate) fn us(ns: u64) -> f64 {
+    ns as f64 / 1000.0
+}
+
 fn of_server(event: &ServerEvent) -> Option<Moment> {
-    let mut moment = Moment {
-        time: event.time,
-        who: Who::Server(event.server),
-        server: None,
-        to: Vec::new(),
-        text: event_words(&event.event)?,
-        evidence: false,
-        kind: MomentKind::Rare,
-    };
+    let (who, text) = (Actor::Server(event.server), describe_event(&event.event)?);
+    let mut moment = Moment::new(event.time, who, text, MomentKind::Rare);
     moment.kind = match &event.event {
         Event::Received {
             from,
             sent,
             message,
         } => {
-            moment.who = Who::Server(*from);
+            moment.who = Actor::Server(*from);
             moment.time = *sent;
             moment.to = vec![(event.server, Some(event.time))];
             kind_of(message)
@@ -517,8 +519,8 @@ fn of_server(event: &ServerEvent) -> Option<Moment> {
 
 fn kind_of(message: &str) -> MomentKind {
     match message.split(' ').next().unwrap_or_default() {
-        // Each server sends many votes.
-        "Propose" | "Commit" | "Request" | "Reply" | "Notification" => MomentKind::Routine,
+        // A server without a leader resends its `Status` every tick.
+        "Propose" | "Commit" | "Request" | "Reply" | "Status" => MomentKind::Routine,
         // Redundant with the server's own `Acked` event.
         "Ack" => MomentKind::Repetition,
         _ => MomentKind::Rare,
@@ -526,12 +528,12 @@ fn kind_of(message: &str) -> MomentKind {
 }
 
 /// Replaces control characters, which a terminal could interpret.
-pub fn plain(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
 /// Describes an event. Returns `None` for an unknown kind of event.
-pub fn event_words(event: &Event) -> Option<String> {
+pub fn describe_event(event: &Event) -> Option<String> {
     Some(match event {
         Event::Recovered {
             snapshot,
@@ -539,12 +541,9 @@ pub fn event_words(event: &Event) -> Option<String> {
             accepted,
             current,
             condition,
-        } => {
-            let condition = condition.to_string().replace('_', " ");
-            format!(
-                "recovered: disk {condition}, log up to {last}, snapshot at {snapshot}, accepted epoch {accepted}, current epoch {current}"
-            )
-        }
+        } => format!(
+            "recovered: disk {condition}, log up to {last}, snapshot at {snapshot}, accepted epoch {accepted}, current epoch {current}"
+        ),
         Event::Role(role) => match role {
             Role::Running => "runs".into(),
             Role::Recovering => "recovers from disk".into(),
@@ -561,12 +560,8 @@ pub fn event_words(event: &Event) -> Option<String> {
         },
         Event::EpochAccepted { epoch } => format!("has accepted epoch {epoch} on disk"),
         Event::Members { since, majorities } => {
-            let sets = majorities.iter().map(|voters| {
-                let voters: Vec<String> = voters.iter().map(u16::to_string).collect();
-                format!("a majority of {}", voters.join(", "))
-            });
-            let sets: Vec<String> = sets.collect();
-            format!("since {since} a quorum is {}", sets.join(" and "))
+            let sets: Vec<String> = majorities.iter().map(|ids| format!("{ids:?}")).collect();
+            format!("has configuration {since}, voters {}", sets.join(" and "))
         }
         Event::EpochCurrent { epoch } => format!("has current epoch {epoch} on disk"),
         Event::Established { epoch, last } => {
@@ -592,35 +587,32 @@ pub fn event_words(event: &Event) -> Option<String> {
 }
 
 /// Describes a disk fault, given its text in the simulator's trace.
-fn disk_words(text: &str) -> String {
+fn describe_disk_fault(text: &str) -> String {
     let on = |what: &str, file: &str| match file {
         "*" => format!("the next {what}"),
         file => format!("the next {what} of {file}"),
     };
-    match text.split_once(" on ") {
-        Some(("SyncError", file)) => format!("{} fails", on("sync", file)),
-        Some(("WriteError", file)) => format!("{} fails", on("write", file)),
-        Some(("ShortWrite", file)) => format!("{} fails after a partial write", on("write", file)),
-        Some(_) | None => match text.strip_prefix("space Some(") {
-            Some(bytes) => format!("the disk is full at {} bytes", bytes.trim_end_matches(')')),
-            None => match text
-                .strip_prefix("slow by ")
-                .and_then(|text| text.strip_suffix(" ns"))
-            {
-                Some("0") => "disk latency is back to normal".into(),
-                Some(ns) => {
-                    let ms = ns.parse::<u64>().unwrap_or(0) / 1_000_000;
-                    format!("every disk operation is delayed by up to {ms} ms")
-                }
-                None if text.starts_with("restored ") => {
-                    "the disk is rolled back to an earlier state".into()
-                }
-                None => (text.replace("space None", "the disk has free space again"))
-                    .replace("wiped", "the disk is wiped")
-                    .replace("stuck true", "the disk hangs")
-                    .replace("stuck false", "the disk responds again"),
-            },
-        },
+    if let Some(bytes) = text.strip_prefix("space Some(") {
+        return format!("the disk is full at {} bytes", bytes.trim_end_matches(')'));
+    }
+    match text.split(' ').collect::<Vec<_>>()[..] {
+        ["SyncError", "on", file] => format!("{} fails", on("sync", file)),
+        ["WriteError", "on", file] => format!("{} fails", on("write", file)),
+        ["ShortWrite", "on", file] => format!("{} fails after a partial write", on("write", file)),
+        [pattern, "in", file, bytes] => {
+            format!("bytes {bytes} of {file} are corrupted ({pattern})")
+        }
+        ["space", "None"] => "the disk has free space again".into(),
+        ["slow", "by", "0", "ns"] => "disk latency is back to normal".into(),
+        ["slow", "by", ns, "ns"] => {
+            let delay = rundir::seconds(ns.parse().unwrap_or(0));
+            format!("every disk operation is delayed by up to {delay}")
+        }
+        ["restored", ..] => "the disk is rolled back to an earlier state".into(),
+        ["wiped"] => "the disk is wiped".into(),
+        ["stuck", "true"] => "the disk hangs".into(),
+        ["stuck", "false"] => "the disk responds again".into(),
+        _ => text.into(),
     }
 }
 
@@ -635,10 +627,8 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
         (TraceKind::Pause, _) => "is paused".into(),
         (TraceKind::Resume, _) => "resumes".into(),
         (TraceKind::Note, TraceDetail::Text(text)) => {
-            if !["fault: ", "loses ", "ERROR"]
-                .iter()
-                .any(|start| text.starts_with(start))
-            {
+            let rare = ["fault: ", "loses ", "ERROR", OPERATOR_STOP];
+            if !rare.iter().any(|start| text.starts_with(start)) {
                 kind = MomentKind::Logged;
             }
             text.clone()
@@ -647,7 +637,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
             if ENDS.contains(&text.as_str()) || text.starts_with("drift") {
                 kind = MomentKind::Repetition;
             }
-            format!("fault: {}", disk_words(text))
+            format!("fault: {}", describe_disk_fault(text))
         }
         // In `cut 1 to 2`, hosts are numbered with the servers first. The event is redundant
         // because the nemesis logs its own description of the fault.
@@ -661,41 +651,32 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
         _ => return None,
     };
     Some(Moment {
-        time: event.time,
-        who: who(event)?,
-        server: None,
         to,
-        text,
-        evidence: false,
-        kind,
+        ..Moment::new(event.time, who(event)?, text, kind)
     })
 }
 
 fn of_client(record: &ClientRecord) -> Moment {
+    let kind = match record.kind {
+        RecordKind::Connected { .. } | RecordKind::Disconnected | RecordKind::Expired => {
+            MomentKind::Rare
+        }
+        _ => MomentKind::Routine,
+    };
+    let who = Actor::Client(record.process);
     Moment {
-        time: record.time,
-        who: Who::Client(record.process),
         server: record.server.and_then(|server| u16::try_from(server).ok()),
-        to: Vec::new(),
-        text: record.text.clone(),
-        evidence: false,
-        kind: match record.kind {
-            RecordKind::Connected { .. } | RecordKind::Disconnected | RecordKind::Expired => {
-                MomentKind::Rare
-            }
-            _ => MomentKind::Routine,
-        },
+        ..Moment::new(record.time, who, record.text.clone(), kind)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lanes::Lanes;
     use crate::testing::Directory;
 
     fn timeline(dir: &Directory) -> String {
-        let lanes = Lanes::of(&dir.read().unwrap());
+        let lanes = dir.lanes();
         let timeline: Vec<Moment> = (lanes.timeline.iter())
             .map(|index| lanes.moments[*index].clone())
             .collect();
@@ -704,7 +685,7 @@ mod tests {
 
     #[test]
     fn timeline_ends_with_the_violation() {
-        let text = timeline(&Directory::new("timeline-end"));
+        let text = timeline(&Directory::new());
         let last = text.lines().last().unwrap();
         assert!(last.starts_with("!   2.500000  process 1"), "{text}");
         assert!(text.contains("leads epoch 2"), "{text}");
@@ -716,7 +697,7 @@ mod tests {
 
     #[test]
     fn message_received_at_the_violation_is_marked() {
-        let dir = Directory::new("timeline-cause");
+        let dir = Directory::new();
         let outcome = r#"{"seed":5,"verdict":"invalid","property":"Protocol","records":["at 0.003000 s server 2 (process 1) steps down"],"fingerprint":"abc","commits":0,"events":4,"virtual_ns":4000000,"chaos_ns":1,"elections":0,"crashes":0,"recoveries":0,"faults":{},"skipped":{},"ops":{"ok":0,"failed":0,"unknown":0},"probes":{}}"#;
         dir.put("outcome.json", outcome);
         let event = |rest| format!(r#"{{"time":3000000,"server":2,"process":1,"event":{rest}}}"#);
@@ -742,12 +723,8 @@ mod tests {
 
     #[test]
     fn broadcast_message_is_one_event() {
-        let lanes = Lanes::of(&Directory::new("timeline-merged").read().unwrap());
-        let proposals = lanes
-            .moments
-            .iter()
-            .filter(|moment| moment.text.starts_with("Propose"));
-        let proposals: Vec<&Moment> = proposals.collect();
+        let mut proposals = Directory::new().lanes().moments;
+        proposals.retain(|moment| moment.text.starts_with("Propose"));
         assert_eq!(proposals.len(), 1);
         assert_eq!(proposals[0].to, [(2, Some(1_055_000_000)), (3, None)]);
         assert_eq!(proposals[0].arrival(), "  (not received by s3)");

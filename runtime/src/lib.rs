@@ -19,8 +19,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// The tasks, clocks, network and disk available to one process.
 pub trait Runtime: Clone + Send + Sync + 'static {
     type Read: AsyncRead + Unpin + Send + 'static;
-    /// Dropping both halves closes the connection. The other side receives all flushed bytes, then
-    /// the end of the stream.
+    /// The write half of a connection. Dropping both halves closes the connection. The other side
+    /// receives all flushed bytes, then the end of the stream.
     type Write: AsyncWrite + Unpin + Send + 'static;
     type Listener: Listener<Read = Self::Read, Write = Self::Write>;
     type Timer: Timer;
@@ -71,14 +71,14 @@ pub trait Runtime: Clone + Send + Sync + 'static {
     /// enabled. Call this after the first read from the connection.
     ///
     /// # Errors
-    /// The hosts that the certificate names instead.
+    /// The certificate names none of them. The error lists the hosts that it does name.
     fn check_host(connection: &Self::Write, wanted: &[&str]) -> Result<(), String> {
         let _ = (connection, wanted);
         Ok(())
     }
 
-    /// Opens a server's directory and creates it if necessary. With `log_dir` the log is stored
-    /// there.
+    /// Opens a server's directory and creates it if necessary. If `log_dir` is given, the
+    /// transaction log is stored there instead.
     ///
     /// # Errors
     /// [`io::ErrorKind::ResourceBusy`] while another server uses the directory. Other errors are
@@ -100,9 +100,9 @@ pub trait Listener: Send + 'static {
 
 /// A timer that is cheap to set and poll repeatedly.
 pub trait Timer: Send + Unpin + 'static {
-    /// Makes the timer fire no later than `at`. An armed timer keeps an earlier time, because
-    /// deadlines mostly move later and one early wake-up is cheaper than resetting the timer for
-    /// each.
+    /// Makes the timer fire no later than `at`. If the timer is already set to an earlier time, it
+    /// keeps that time. Deadlines mostly move later, and one early wake-up is cheaper than
+    /// resetting the timer whenever a deadline moves.
     fn arm(&mut self, at: Mono);
 
     /// Ready once when the armed time is reached. The timer is then disarmed.

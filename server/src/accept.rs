@@ -1,12 +1,12 @@
 //! Accepts connections from clients and servers, and reads from them.
 //!
-//! Only `accept` itself waits without a timeout. Every task ends with the driver, because the
-//! driver's channels close.
+//! Only `accept` itself waits without a timeout. Every task ends when the server's event loop (the
+//! driver) does, because the driver's channels close.
 
 use crate::client_slots::ClientSlots;
 use crate::dial::{check_certificate, within};
 use crate::hello::{HELLO_BYTES, Hello, LinkError};
-use crate::log::Repeated;
+use crate::log::RateLimiter;
 use crate::pending_links::PendingLinks;
 use crate::port::Port;
 use crate::read_control::permit;
@@ -30,13 +30,13 @@ pub static CONNECTIONS_REJECTED: AtomicU64 = AtomicU64::new(0);
 /// Accepts clients until the driver has ended.
 pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>) {
     let mut slots = ClientSlots::default();
-    let mut repeated = Repeated::default();
+    let mut limiter = RateLimiter::default();
     let mut accepted = 0;
     while let Some((read, write, addr)) = port.accept(&shared).await {
         let slot = match slots.take(addr.ip(), &shared.config) {
             Ok(slot) => slot,
             Err(reason) => {
-                repeated.rejected(shared.runtime.now(), addr, &reason);
+                limiter.rejected(shared.runtime.now(), addr, &reason);
                 CONNECTIONS_REJECTED.fetch_add(1, Ordering::Relaxed);
                 continue;
             }
@@ -74,13 +74,13 @@ pub(crate) async fn links<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R>)
         pending.resolve_members(&shared);
         let closed = pending.add(addr.ip());
         let slots = free_slots.clone();
-        let task = introduce(shared.clone(), link, read, write, addr, closed, slots);
+        let task = handle_link(shared.clone(), link, read, write, addr, closed, slots);
         shared.runtime.spawn("link", task);
     }
 }
 
 /// Handles an accepted link: exchanges hellos, then reads messages until the link closes.
-async fn introduce<R: Runtime>(
+async fn handle_link<R: Runtime>(
     shared: Arc<Shared<R>>,
     link: LinkId,
     mut read: R::Read,
@@ -94,15 +94,15 @@ async fn introduce<R: Runtime>(
         shared.link_log().rejected(now, addr, error);
     };
     let (peer, kind) = {
-        let greeted = within(
+        let handshake = within(
             &shared.runtime,
             shared.config.hello_ms_max,
-            greet(&shared, &mut read, &mut write),
+            exchange_hellos(&shared, &mut read, &mut write),
         );
         // `closed` also fires for every pending link when the driver has ended.
-        match race(closed, greeted).await {
+        match race(closed, handshake).await {
             Either::First(_) => return,
-            Either::Second(Ok(introduced)) => introduced,
+            Either::Second(Ok(identity)) => identity,
             // A port scan or a health check.
             Either::Second(Err(error)) if !error.is_misconfiguration() => {
                 debug!(%addr, %error, "quorum port connection ended before the hello");
@@ -128,7 +128,7 @@ async fn introduce<R: Runtime>(
     }
 }
 
-async fn greet<R: Runtime>(
+async fn exchange_hellos<R: Runtime>(
     shared: &Shared<R>,
     read: &mut R::Read,
     write: &mut R::Write,

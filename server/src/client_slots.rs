@@ -1,8 +1,9 @@
 //! Limits on client connections and on the memory that holds their unread responses.
 //!
-//! A slot is held until its socket and its unread bytes are gone, even after the state machine has
-//! closed the connection. No client address can use all the memory: an address gets no large
-//! responses while its unread bytes exceed the memory that is still free.
+//! Each connection occupies a slot. The slot is released only when the socket and its buffered
+//! responses are gone, which may be after the state machine has closed the connection. No client
+//! address can use all the memory: an address gets no large responses while its unread bytes exceed
+//! the memory that is still free.
 
 use crate::config::HostConfig;
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ pub(crate) struct ClientSlot {
     of_all: Unread,
 }
 
+/// The number of slots that share a counter. The table holds the one other reference.
 fn taken(slots: &Unread) -> usize {
     Arc::strong_count(slots) - 1
 }

@@ -1,4 +1,4 @@
-//! The driver's state for a client connection: its socket and its queued requests.
+//! The event loop's state for a client connection: its socket and its queued requests.
 
 use crate::shared::ReadEnd;
 use crate::wire::take_client_frame;
@@ -10,7 +10,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use tokio::io::AsyncWrite;
 
-/// Bytes that a client with blocked requests must read per session timeout to count as alive.
+/// A client whose requests are blocked cannot renew its session with them. It counts as alive if it
+/// reads this many bytes of responses per session timeout.
 const READ_BYTES_MIN: usize = 64 << 10;
 
 /// Complete frames, with their headers, as they were read.
@@ -24,7 +25,8 @@ struct Batch {
 pub(crate) struct ClientSocket<W> {
     pub(crate) buffer: WriteBuffer<W>,
     pub(crate) addr: SocketAddr,
-    /// True after the first complete frame: later bytes are not a four-letter word.
+    /// True once the client has sent a complete frame. After that, its bytes cannot be a
+    /// four-letter command.
     pub(crate) sent_frame: bool,
     /// The state machine has paused this connection and accepts no requests from it.
     pub(crate) paused: bool,
@@ -89,19 +91,19 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
     }
 
     /// Whether another frame of this length fits within the backlog limit.
-    pub(crate) fn takes(&mut self, frame_bytes: usize) -> bool {
+    pub(crate) fn admits_frame(&mut self, frame_bytes: usize) -> bool {
         let backlog_bytes_max = if self.buffer.has_capacity() {
             self.backlog_bytes_max
         } else {
             0
         };
-        self.buffer.takes(frame_bytes, backlog_bytes_max)
+        self.buffer.admits_frame(frame_bytes, backlog_bytes_max)
     }
 
-    /// Records that the client has read `bytes`. Returns true if the state machine must be notified
-    /// of this progress, because the client's requests are blocked and cannot show that it is
-    /// alive.
-    pub(crate) fn has_read(&mut self, bytes: usize) -> bool {
+    /// Records that the client has read `bytes`. Returns true if the state machine must be
+    /// notified. That is the case when the client's requests are blocked, because reading is then
+    /// the only sign that the client is alive.
+    pub(crate) fn record_progress(&mut self, bytes: usize) -> bool {
         if self.waiting.is_empty() || self.is_ready() {
             return false;
         }

@@ -15,8 +15,9 @@ pub struct HostConfig {
     /// Timeout for acquiring the data directory lock, ms. A killed server holds the lock until the
     /// kernel has freed its memory.
     pub lock_ms_max: u64,
-    /// Maximum number of batches, and of disk completions, handled before yielding to other tasks;
-    /// at least 1. The simulator varies it, because it injects crashes at those yield points.
+    /// Maximum number of socket events, and of disk completions, that the event loop handles before
+    /// yielding to other tasks; at least 1. The simulator varies it, because it injects crashes at
+    /// those yield points.
     pub drain_max: usize,
     /// Largest client frame, bytes (`jute.maxbuffer`).
     pub client_frame_bytes_max: usize,
@@ -46,8 +47,8 @@ pub struct HostConfig {
     pub lookup_ms_max: u64,
     /// Timeout for a peer's hello, ms.
     pub hello_ms_max: u64,
-    /// How long a closed connection with unsent bytes lingers while the other side reads nothing,
-    /// ms.
+    /// Linger timeout, ms: a closed connection with unsent bytes is dropped once the other side has
+    /// read nothing for this long.
     pub linger_ms_max: u64,
 }
 

@@ -68,23 +68,13 @@ pub(crate) async fn dial<R: Runtime>(
         let task = refresh_address(shared.clone(), peer, name.clone());
         shared.runtime.spawn("resolve", task);
     };
-    let (read, write) = match race(
-        permit.closed(),
-        connect(
-            &shared.runtime,
-            &shared.config,
-            &shared.known_addresses,
-            hello,
-            &name,
-            refresh,
-        ),
-    )
-    .await
-    {
+    let (runtime, known) = (&shared.runtime, &shared.known_addresses);
+    let connecting = connect(runtime, &shared.config, known, hello, &name, refresh);
+    let (read, write) = match race(permit.closed(), connecting).await {
         Either::First(()) => return,
         Either::Second(Ok(halves)) => halves,
-        Either::Second(Err((place, error))) => {
-            shared.link_log().failed(peer, &place, &error);
+        Either::Second(Err((addr, error))) => {
+            shared.link_log().failed(peer, &addr, &error);
             let _ = shared.link_events.send(IoEvent::LinkGone { link }).await;
             return;
         }
@@ -119,15 +109,8 @@ pub async fn probe<R: Runtime>(
         to,
         kind: LinkKind::Election,
     };
-    let connected = connect(
-        runtime,
-        config,
-        &KnownAddresses::default(),
-        hello,
-        address,
-        || (),
-    )
-    .await;
+    let known = KnownAddresses::default();
+    let connected = connect(runtime, config, &known, hello, address, || ()).await;
     let (mut read, _write) = connected.map_err(|(_, error)| error.to_string())?;
     let first_message = async {
         let mut frame = vec![0; PEER_HEADER_BYTES];
@@ -176,8 +159,9 @@ async fn look_up<R: Runtime>(
     }
 }
 
-/// Replaces the known address of a peer if its name now resolves to others. With slow DNS every dial
-/// uses the known address, where a server of another deployment may be listening by now.
+/// Updates the cached address of a peer if its name no longer resolves to that address. Without
+/// this, slow DNS would make every dial use the cached address, at which a server of another
+/// deployment may be listening by now.
 async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, name: Arc<str>) {
     let (runtime, known) = (&shared.runtime, &shared.known_addresses);
     let addrs = look_up(runtime, &shared.config, &name).await;
@@ -236,6 +220,7 @@ async fn connect<R: Runtime>(
     Err(last)
 }
 
+/// Connects to one address, verifies the certificate and exchanges hellos.
 async fn introduce<R: Runtime>(
     runtime: &R,
     config: &HostConfig,
@@ -246,13 +231,13 @@ async fn introduce<R: Runtime>(
     let connect = async { Ok(runtime.connect(addr).await?) };
     let (mut read, mut write) = within(runtime, config.connect_ms_max, connect).await?;
     check_certificate::<R>(&write, hello.to, std::slice::from_ref(name))?;
-    let introduce = async {
+    let exchange_hellos = async {
         write.write_all(&hello.encode()).await?;
         write.flush().await?;
         let mut bytes = [0; HELLO_BYTES];
         read.read_exact(&mut bytes).await?;
         Ok(hello.check_reply(&Hello::decode(&bytes)?)?)
     };
-    within(runtime, config.hello_ms_max, introduce).await?;
+    within(runtime, config.hello_ms_max, exchange_hellos).await?;
     Ok((read, write))
 }

@@ -1,9 +1,10 @@
 //! The event loop that drives the state machine.
 //!
 //! Every wake-up handles the same sources in the same order: unsent bytes, peers, disk completions,
-//! the timer, clients. The driver then writes once to every connection that has output. Frames are
-//! batched, so no single frame costs a task or a channel message. Client load delays the other
-//! sources by at most [`CLIENT_BYTES_PER_ROUND`] or [`CLIENT_MS_PER_ROUND`].
+//! the timer, clients. The driver then writes once to every connection that has output. One such
+//! pass is a round. Frames arrive in batches, so the cost of a channel message is shared among
+//! them. Client load delays the other sources by at most [`CLIENT_BYTES_PER_ROUND`] or
+//! [`CLIENT_MS_PER_ROUND`].
 //!
 //! Clients with queued requests are served round-robin, in time slices of at most [`TIME_SLICE_MS`]. One
 //! client therefore delays another by at most one time slice, or by one request if that takes
@@ -20,7 +21,7 @@
 use crate::client_socket::ClientSocket;
 use crate::dial;
 use crate::hello::Hello;
-use crate::log::{self, Repeated};
+use crate::log::{self, RateLimiter};
 use crate::monitor::{Flow, Monitor};
 use crate::read_control::{ReadControl, permit};
 use crate::shared::{IoEvent, ReadEnd, Shared};
@@ -48,8 +49,9 @@ const CLIENT_MS_PER_ROUND: u64 = 5;
 const TIME_SLICE_BYTES: usize = 64 << 10;
 const TIME_SLICE_MS: u64 = 1;
 
-/// How many waiting link events are handled before clients are served again, however often the
-/// driver yields. With fewer, a busy client could delay the heartbeats of peers.
+/// While link events are waiting, the driver handles this many of them before it serves clients
+/// again, even if it yields in between. With a smaller number, a busy client could delay the
+/// heartbeats of peers.
 const LINK_EVENTS_PER_ROUND: usize = 256;
 
 /// Maximum number of rounds in one poll before yielding to other tasks.
@@ -94,7 +96,7 @@ pub struct Halted {
 
 enum DriverEnd {
     Halted(Halted),
-    Died,
+    Crashed,
 }
 
 /// Runs the state machine and executes its outputs.
@@ -107,7 +109,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     stepped: bool,
     machine: M,
     monitor: H,
-    repeated: Repeated,
+    limiter: RateLimiter,
     /// Events of links between servers.
     link_events: mpsc::Receiver<IoEvent<R::Write>>,
     client_events: mpsc::Receiver<IoEvent<R::Write>>,
@@ -122,7 +124,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     blocked: Vec<SocketId>,
     /// The round-robin queue of clients with requests to handle.
     ready_clients: VecDeque<ConnId>,
-    /// How many link events were handled since clients were last served, at most.
+    /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
     /// Clients that wait for memory for a large response, in FIFO order.
     awaiting_capacity: VecDeque<ConnId>,
@@ -159,7 +161,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             stepped: true,
             machine,
             monitor,
-            repeated: Repeated::default(),
+            limiter: RateLimiter::default(),
             link_events,
             client_events,
             clients: BTreeMap::new(),
@@ -194,7 +196,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
         match &self.end {
             Some(DriverEnd::Halted(halted)) => Poll::Ready(halted.clone()),
-            Some(DriverEnd::Died) | None => Poll::Pending,
+            Some(DriverEnd::Crashed) | None => Poll::Pending,
         }
     }
 
@@ -228,10 +230,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             if more || now.mono >= ends {
                 break;
             }
-            // A channel wakes the driver only after it was found empty.
-            let nothing_came = before == (self.steps, self.io_events);
+            // A channel registers the waker only when it is polled while empty, so the driver may
+            // sleep only after a round without any event.
+            let was_idle = before == (self.steps, self.io_events);
             let waiting = self.ready_clients.len() + self.resumed.len() + self.reports.len();
-            if nothing_came && waiting == 0 {
+            if was_idle && waiting == 0 {
                 return;
             }
         }
@@ -281,7 +284,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn handle_io_events(&mut self, mut events: Vec<IoEvent<R::Write>>) {
-        // Read after the events have arrived: a leader must not date a heartbeat before it was sent.
+        // Read the clock after the events have arrived. Otherwise a leader could give a received
+        // heartbeat a time before that heartbeat was sent.
         let now = self.shared.runtime.now();
         for event in events.drain(..) {
             self.io_events += 1;
@@ -316,14 +320,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 break;
             };
             bytes += frame.len();
-            self.step(
-                *now,
-                Input::ClientFrame {
-                    conn,
-                    frame,
-                    received,
-                },
-            );
+            let input = Input::ClientFrame {
+                conn,
+                frame,
+                received,
+            };
+            self.step(*now, input);
             *now = self.shared.runtime.now();
         }
         if let Some(client) = self.clients.get_mut(&conn) {
@@ -381,28 +383,24 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if !self.clients.get(&conn).is_some_and(ClientSocket::has_ended) {
             return;
         }
-        let mut client = self.clients.remove(&conn).expect("just seen");
-        match client.end.take().expect("just seen") {
+        let mut client = self.clients.remove(&conn).expect("checked above");
+        match client.end.take().expect("reading has ended") {
             ReadEnd::Wire(error) => self.handle_frame_error(now, &mut client, error),
             // A TLS error.
             ReadEnd::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-                self.repeated.rejected(now, client.addr, &error);
+                self.limiter.rejected(now, client.addr, &error);
             }
-            ReadEnd::Ours | ReadEnd::Eof | ReadEnd::Io(_) => {}
+            ReadEnd::ClosedLocally | ReadEnd::Eof | ReadEnd::Io(_) => {}
         }
         self.close_after_flush(now, client.buffer);
         self.step(now, Input::ClientClosed { conn });
     }
 
     fn run_query(&mut self, now: Now, cx: &mut Context<'_>) -> bool {
-        let Poll::Ready(question) = self.monitor.poll_question(cx) else {
+        let Poll::Ready(query) = self.monitor.poll_query(cx) else {
             return false;
         };
-        let input = self
-            .machine
-            .server()
-            .and_then(|server| question(server, now));
-        if let Some(input) = input {
+        if let Some(input) = self.machine.server().and_then(|server| query(server, now)) {
             self.step(now, input);
         }
         true
@@ -457,10 +455,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 let buffer = WriteBuffer::new(control, write, Some(slot));
                 let client =
                     ClientSocket::new(buffer, addr, self.shared.config.client_backlog_bytes_max);
-                assert!(
-                    self.clients.insert(conn, client).is_none(),
-                    "{conn:?} twice"
-                );
+                let previous = self.clients.insert(conn, client);
+                assert!(previous.is_none(), "{conn:?} was opened twice");
                 self.step(now, Input::ClientOpened { conn, addr });
             }
             IoEvent::ClientFrames {
@@ -490,17 +486,16 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     buffer: WriteBuffer::new(control, write, None),
                     sequence: 0,
                 };
-                assert!(self.links.insert(link, up).is_none(), "{link:?} twice");
+                let previous = self.links.insert(link, up);
+                assert!(previous.is_none(), "{link:?} was opened twice");
                 debug!(%peer, ?link, ?kind, "peer link established");
-                self.step(
-                    now,
-                    Input::LinkUp {
-                        link,
-                        peer,
-                        kind,
-                        source,
-                    },
-                );
+                let input = Input::LinkUp {
+                    link,
+                    peer,
+                    kind,
+                    source,
+                };
+                self.step(now, input);
             }
             IoEvent::LinkFrames { link, frames } => self.link_frames(now, link, frames),
             IoEvent::LinkGone { link } => {
@@ -540,7 +535,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 self.step(now, input);
             }
         } else {
-            self.repeated.rejected(now, client.addr, &error);
+            self.limiter.rejected(now, client.addr, &error);
         }
     }
 
@@ -587,8 +582,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
 
     fn execute_all(&mut self, now: Now, mut outbox: Outbox) {
         for output in outbox.drain(..) {
-            if self.monitor.before(now, &output) == Flow::Die {
-                self.end = Some(DriverEnd::Died);
+            if self.monitor.before(now, &output) == Flow::Crash {
+                self.end = Some(DriverEnd::Crashed);
             }
             if self.end.is_some() {
                 break;
@@ -603,7 +598,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             Output::ClientSend { conn, frame } => self.send_client(conn, &frame),
             Output::ClientClose { conn } => {
                 self.reports
-                    .retain(|loss| *loss != Input::ClientClosed { conn });
+                    .retain(|report| *report != Input::ClientClosed { conn });
                 if let Some(client) = self.clients.remove(&conn) {
                     self.close_after_flush(now, client.buffer);
                 }
@@ -643,7 +638,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             Output::LinkClose { link } => {
                 // The state machine closes the link itself, so it needs no `LinkDown`.
                 self.reports
-                    .retain(|loss| *loss != Input::LinkDown { link });
+                    .retain(|report| *report != Input::LinkDown { link });
                 self.dialling.remove(&link);
                 if let Some(link) = self.links.remove(&link) {
                     self.close_after_flush(now, link.buffer);
@@ -656,7 +651,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     port_move.rewrite = Some(event);
                     return;
                 }
-                log::log(now, &event, &mut self.repeated);
+                log::log(now, &event, &mut self.limiter);
                 self.monitor.event(now, &event);
             }
             Output::Halt { reason } => {
@@ -669,7 +664,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let Some(client) = self.clients.get_mut(&conn) else {
             return;
         };
-        if !client.takes(frame.len()) {
+        if !client.admits_frame(frame.len()) {
             self.abort_connection(SocketId::Client(conn), &"send backlog limit exceeded");
         } else if client.buffer.stage(|out| put_client_frame(out, frame)) {
             self.staged.push(SocketId::Client(conn));
@@ -686,7 +681,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let Some(up) = self.links.get_mut(&link) else {
             return;
         };
-        if !(up.buffer).takes(message.len(), config.link_backlog_bytes_max) {
+        if !(up.buffer).admits_frame(message.len(), config.link_backlog_bytes_max) {
             self.abort_connection(SocketId::Link(link), &"send backlog limit exceeded");
             return;
         }
@@ -737,21 +732,19 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     /// Closes a failed connection. The state machine is notified in the next round.
-    fn abort_connection(&mut self, id: SocketId, why: &dyn std::fmt::Display) {
-        if let SocketId::Client(conn) = id
-            && let Some(client) = self.clients.get(&conn)
-        {
-            debug!(addr = %client.addr, reason = %why, "closed a client connection");
-        }
-        let (known, loss) = match id {
-            SocketId::Client(conn) => (
-                self.clients.remove(&conn).is_some(),
-                Input::ClientClosed { conn },
-            ),
-            SocketId::Link(link) => (self.links.remove(&link).is_some(), Input::LinkDown { link }),
+    fn abort_connection(&mut self, id: SocketId, reason: &dyn std::fmt::Display) {
+        let report = match id {
+            SocketId::Client(conn) => {
+                let client = self.clients.remove(&conn).expect("the connection is open");
+                debug!(addr = %client.addr, %reason, "closed a client connection");
+                Input::ClientClosed { conn }
+            }
+            SocketId::Link(link) => {
+                self.links.remove(&link).expect("the link is open");
+                Input::LinkDown { link }
+            }
         };
-        assert!(known, "{id:?} is already closed");
-        self.reports.push(loss);
+        self.reports.push(report);
     }
 
     /// Retries writes to sockets that were full.
@@ -791,7 +784,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                     && self
                         .clients
                         .get_mut(&conn)
-                        .is_some_and(|client| client.has_read(read))
+                        .is_some_and(|client| client.record_progress(read))
                 {
                     let has_capacity = false;
                     self.reports.push(Input::ClientReads { conn, has_capacity });

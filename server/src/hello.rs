@@ -14,7 +14,7 @@ use thiserror::Error;
 pub const HELLO_MAGIC: u32 = u32::from_be_bytes(*b"GKPW");
 
 /// The first three bytes of a TLS connection: a handshake, in the format of TLS 1.0.
-const TLS_BEGIN: u32 = 0x16_03_01;
+const TLS_PREFIX: u32 = 0x16_03_01;
 
 /// Version of the peer protocol. Servers with different versions do not connect.
 pub const PEER_WIRE_VERSION: u16 = 9;
@@ -48,7 +48,7 @@ pub enum HelloError {
     Kind(u8),
     /// The `dialled` flag is wrong.
     #[error("the peer's hello has the wrong direction flag")]
-    Side,
+    Direction,
     #[error("the peer's hello is addressed to server {to}, but this is server {me}")]
     Addressee { to: ServerId, me: ServerId },
     /// The sender has this server's own id, or is not the server that was dialled.
@@ -127,24 +127,24 @@ impl Hello {
         let mut input = &bytes[..];
         match input.get_u32() {
             HELLO_MAGIC => {}
-            begin if begin >> 8 == TLS_BEGIN => return Err(HelloError::Tls),
+            begin if begin >> 8 == TLS_PREFIX => return Err(HelloError::Tls),
             _ => return Err(HelloError::Magic),
         }
         let version = input.get_u16();
         if version != PEER_WIRE_VERSION {
             return Err(HelloError::Version(version));
         }
-        let (kind, side) = (input.get_u8(), input.get_u8());
+        let (kind, direction) = (input.get_u8(), input.get_u8());
         let (from, to) = (ServerId(input.get_u16()), ServerId(input.get_u16()));
         let _reserved = input.get_u64();
         if input.get_u32() != crc32fast::hash(&bytes[..HELLO_BYTES - 4]) {
             return Err(HelloError::Checksum);
         }
-        if side > 1 {
-            return Err(HelloError::Side);
+        if direction > 1 {
+            return Err(HelloError::Direction);
         }
         Ok(Hello {
-            dialled: side == 1,
+            dialled: direction == 1,
             from,
             to,
             kind: kind_of(kind)?,
@@ -154,7 +154,7 @@ impl Hello {
     /// Checks the hello of a server that has dialled this one. That server need not be a member.
     pub fn check_dialled(&self, me: ServerId) -> Result<(), HelloError> {
         if !self.dialled {
-            Err(HelloError::Side)
+            Err(HelloError::Direction)
         } else if self.to != me {
             Err(HelloError::Addressee { to: self.to, me })
         } else if self.from == me {
@@ -177,7 +177,7 @@ impl Hello {
     pub fn check_reply(&self, reply: &Hello) -> Result<(), HelloError> {
         let wanted = self.reply();
         if reply.dialled {
-            Err(HelloError::Side)
+            Err(HelloError::Direction)
         } else if reply.from != wanted.from {
             Err(HelloError::UnexpectedPeer(reply.from))
         } else if reply.to != wanted.to {
@@ -256,9 +256,9 @@ mod tests {
     fn only_another_server_that_addresses_this_one_is_accepted() {
         let check = |hello: Hello| hello.check_dialled(ME);
         let (to, me) = (ServerId(3), ME);
-        for (said, expected) in [
+        for (received, expected) in [
             (hello(), Ok(())),
-            (hello().reply(), Err(HelloError::Side)),
+            (hello().reply(), Err(HelloError::Direction)),
             (
                 Hello { to, ..hello() },
                 Err(HelloError::Addressee { to, me }),
@@ -271,7 +271,7 @@ mod tests {
                 Err(HelloError::UnexpectedPeer(ME)),
             ),
         ] {
-            assert_eq!(check(said), expected, "{said:?}");
+            assert_eq!(check(received), expected, "{received:?}");
         }
     }
 

@@ -1,8 +1,9 @@
 //! Runs a [`Machine`](gamekeeper_core::server::Machine) on sockets, disk and clock.
 //!
 //! The crate is generic over the runtime, so the simulator runs it unchanged. [`serve()`] starts a
-//! server and executes the state machine's outputs in order. This crate handles framing, flow
-//! control and connection identity; it does not interpret frames.
+//! server and executes the state machine's outputs in order. The event loop that does this is
+//! called the driver. This crate handles framing, flow control and connection identity; it does not
+//! interpret frames.
 //!
 //! ```text
 //!  client socket ── reader task ─┐
@@ -50,6 +51,6 @@ pub use accept::CONNECTIONS_REJECTED;
 pub use config::HostConfig;
 pub use dial::probe;
 pub use driver::Halted;
-pub use monitor::{Flow, Monitor, Question};
+pub use monitor::{Flow, Monitor, Query};
 pub use port::quorum_addr;
 pub use serve::{ServeError, serve};

@@ -14,7 +14,7 @@ use tracing::{debug, error, info, warn};
 
 /// Maximum messages of one kind per minute, so that clients can neither fill the disk nor drown out
 /// other messages.
-const REPEATED_MAX: u32 = 10;
+const MESSAGES_PER_MINUTE_MAX: u32 = 10;
 
 /// Maximum number of distinct connection errors logged per unreachable peer.
 const FAILURES_MAX: usize = 10;
@@ -22,9 +22,9 @@ const FAILURES_MAX: usize = 10;
 /// A rate limiter. For each kind of message it holds the start of the current window and the
 /// message count.
 #[derive(Debug, Default)]
-pub(crate) struct Repeated(BTreeMap<&'static str, (Mono, u32)>);
+pub(crate) struct RateLimiter(BTreeMap<&'static str, (Mono, u32)>);
 
-impl Repeated {
+impl RateLimiter {
     pub(crate) fn rejected(&mut self, now: Now, addr: SocketAddr, reason: &dyn Display) {
         if self.allow(now, "rejected_client") {
             info!(%addr, %reason, "rejected a client");
@@ -34,21 +34,21 @@ impl Repeated {
     fn allow(&mut self, now: Now, kind: &'static str) -> bool {
         let (since, lines) = self.0.entry(kind).or_default();
         if now.mono.ms_since(*since) >= 60_000 {
-            if *lines > REPEATED_MAX {
-                let count = *lines - REPEATED_MAX;
+            if *lines > MESSAGES_PER_MINUTE_MAX {
+                let count = *lines - MESSAGES_PER_MINUTE_MAX;
                 info!(%kind, count, "suppressed repeated log messages");
             }
             (*since, *lines) = (now.mono, 0);
         }
         *lines += 1;
-        *lines <= REPEATED_MAX
+        *lines <= MESSAGES_PER_MINUTE_MAX
     }
 }
 
 /// Logs connection failures between peers.
 #[derive(Debug, Default)]
 pub(crate) struct LinkLog {
-    rejected: Repeated,
+    rejected: RateLimiter,
     /// The errors logged for each peer since the last successful connection to it.
     failed: BTreeMap<ServerId, BTreeSet<String>>,
 }
@@ -70,10 +70,9 @@ impl LinkLog {
     }
 
     /// Logs a failed connection to a peer. Repeats of the same error are logged at `debug`.
-    pub(crate) fn failed(&mut self, server: ServerId, place: &str, error: &LinkError) {
-        let text = format!("{place}: {error}");
-        let (peer, addr) = (server, place);
-        match (self.is_new(server, &text), error.is_misconfiguration()) {
+    pub(crate) fn failed(&mut self, peer: ServerId, addr: &str, error: &LinkError) {
+        let text = format!("{addr}: {error}");
+        match (self.is_new(peer, &text), error.is_misconfiguration()) {
             (false, _) => debug!(%peer, %addr, %error, "cannot connect to a peer"),
             (true, false) => info!(%peer, %addr, %error, "cannot connect to a peer"),
             (true, true) => warn!(%peer, %addr, %error, "cannot connect to a peer"),
@@ -91,10 +90,10 @@ impl LinkLog {
 }
 
 /// Logs an event. Events that matter to an operator are logged at `info` or above.
-pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
+pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
     match event {
         Event::Notice(Notice::ClientRejected { addr, reason }) => {
-            repeated.rejected(now, *addr, reason)
+            limiter.rejected(now, *addr, reason)
         }
         Event::Notice(Notice::Problem(
             problem @ (Problem::BootstrapWaits(_) | Problem::BootstrapListens),
@@ -110,7 +109,7 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
             epoch,
             known,
         }) => {
-            if repeated.allow(now, "rejected_epoch") {
+            if limiter.allow(now, "rejected_epoch") {
                 error!(
                     peer = %server,
                     %epoch,
@@ -121,12 +120,12 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
             }
         }
         Event::Notice(Notice::QuotaExceeded(path)) => {
-            if repeated.allow(now, "quota_exceeded") {
+            if limiter.allow(now, "quota_exceeded") {
                 warn!(%path, "quota exceeded");
             }
         }
         Event::Notice(Notice::WatchRejected(session)) => {
-            if repeated.allow(now, "rejected_watch") {
+            if limiter.allow(now, "rejected_watch") {
                 warn!(
                     %session,
                     "rejected a watch: the client or its address is at the watch memory limit \
@@ -176,7 +175,7 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
             Role::Halted => {}
         },
         Event::SessionExpiring(session) => {
-            if repeated.allow(now, "session_expired") {
+            if limiter.allow(now, "session_expired") {
                 info!(%session, "session expired");
             }
         }
@@ -189,18 +188,12 @@ pub(crate) fn log(now: Now, event: &Event, repeated: &mut Repeated) {
         Event::Probe(name) => debug!(probe = *name, "reached a probe"),
         Event::Configuration(configuration) => {
             let voters = |seats: &Seats| {
-                id_list(
-                    seats
-                        .iter()
-                        .filter_map(|(id, seat)| seat.incarnation.map(|_| id)),
-                )
+                let seats = seats.iter();
+                id_list(seats.filter_map(|(id, seat)| seat.incarnation.map(|_| id)))
             };
             let (zxid, ensemble) = (configuration.zxid, configuration.ensemble);
-            let (new, old) = (
-                voters(&configuration.members),
-                configuration.outgoing.as_ref(),
-            );
-            match old.map(voters) {
+            let new = voters(&configuration.members);
+            match configuration.outgoing.as_ref().map(voters) {
                 Some(old) => info!(%zxid, %ensemble, %old, %new, "entering joint configuration"),
                 None => info!(%zxid, %ensemble, voters = %new, "using configuration"),
             }

@@ -1,7 +1,8 @@
 //! A monitor observes the state machine and can crash the server between two outputs.
 //!
-//! In production it collects metrics. In the simulator it checks invariants, writes the trace and
-//! crashes servers at chosen points ("between append and sync").
+//! In production the monitor writes the audit log and responds to the operator's commands. In the
+//! simulator it checks invariants, writes the trace and crashes servers at chosen points ("between
+//! append and sync").
 
 use gamekeeper_core::base::{Event, Now};
 use gamekeeper_core::server::{Input, Output, Server};
@@ -10,7 +11,7 @@ use std::task::{Context, Poll};
 
 /// A closure from another task that inspects the server between two steps. An input that it returns
 /// is passed to the state machine.
-pub type Question = Box<dyn FnOnce(&Server, Now) -> Option<Input> + Send>;
+pub type Query = Box<dyn FnOnce(&Server, Now) -> Option<Input> + Send>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
@@ -18,10 +19,10 @@ pub enum Flow {
     /// Stop forever at this point, as if the process had crashed. Earlier outputs have reached
     /// disk and network; this one and all later ones are dropped. The future of `serve` stays
     /// pending and keeps its sockets until it is dropped.
-    Die,
+    Crash,
 }
 
-/// Observes one server. Its methods run on the driver's task, so they must be fast.
+/// Observes one server. Its methods run in the server's event loop, so they must be fast.
 pub trait Monitor: Send + 'static {
     /// Called once the ports are bound. `peer` is `None` if there is no quorum port.
     fn listening(&mut self, client: SocketAddr, peer: Option<SocketAddr>) {
@@ -38,7 +39,7 @@ pub trait Monitor: Send + 'static {
     }
 
     /// Polls for the next query from another task.
-    fn poll_question(&mut self, cx: &mut Context<'_>) -> Poll<Question> {
+    fn poll_query(&mut self, cx: &mut Context<'_>) -> Poll<Query> {
         let _ = cx;
         Poll::Pending
     }
@@ -55,7 +56,7 @@ pub trait Monitor: Send + 'static {
         None
     }
 
-    /// `count` inputs were handled since the last call.
+    /// Called with the number of inputs that the state machine has handled since the last call.
     fn stepped(&mut self, count: u64) {
         let _ = count;
     }

@@ -1,9 +1,9 @@
 //! Connections to the quorum port that have not completed the hello.
 //!
-//! Any host can open these, so they must not lock out a member. A new connection is therefore
-//! always admitted, and an old one is evicted if a limit is exceeded: the oldest from the same
-//! address for the per-address limit, and otherwise the oldest from an address that belongs to no
-//! member.
+//! Any host can open such connections, and a flood of them must not lock out a member. A new
+//! connection is therefore always admitted, and an old one is evicted if a limit is exceeded. For
+//! the per-address limit, that is the oldest connection from the same address. For the total limit,
+//! it is the oldest from an address that belongs to no member.
 
 use crate::shared::Shared;
 use gamekeeper_core::base::{Mono, ServerId};
@@ -48,8 +48,8 @@ impl PendingLinks {
                 let mut members = members.values().flatten();
                 members.any(|member| member.ip().to_canonical() == *addr)
             };
-            let stranger = self.links.iter().position(|(addr, _)| !is_member(addr));
-            stranger.or(Some(0))
+            let non_member = self.links.iter().position(|(addr, _)| !is_member(addr));
+            non_member.or(Some(0))
         } else {
             None
         };
@@ -99,13 +99,13 @@ mod tests {
         let mut pending = PendingLinks::default();
         let member = SocketAddr::from(([10, 0, 0, 1], 2888));
         lock(&pending.members).insert(ServerId(1), vec![member]);
-        let mut theirs = pending.add(member.ip());
-        let mut strangers: Vec<_> = (0..10_000_u32)
+        let mut from_member = pending.add(member.ip());
+        let mut non_members: Vec<_> = (0..10_000_u32)
             .map(|n| pending.add(IpAddr::from(n.to_be_bytes())))
             .collect();
         let open = |link: &mut oneshot::Receiver<_>| link.try_recv() == Err(TryRecvError::Empty);
-        assert!(open(&mut theirs));
-        let still_open = strangers.iter_mut().map(open).filter(|open| *open);
+        assert!(open(&mut from_member));
+        let still_open = non_members.iter_mut().map(open).filter(|open| *open);
         assert_eq!(still_open.count(), PENDING_MAX - 1);
     }
 }

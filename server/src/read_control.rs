@@ -1,4 +1,5 @@
-//! Lets the driver end the task that reads a connection, and limits how far that task reads ahead.
+//! Lets the server's event loop (the driver) end the task that reads a connection, and limits how
+//! far that task reads ahead.
 //!
 //! The driver holds the [`ReadControl`], the reader the [`ReadPermit`]. Dropping the control ends
 //! the reader, so no reader outlives the connection's entry in the driver's tables.
@@ -31,7 +32,7 @@ pub(crate) fn permit() -> (ReadControl, ReadPermit) {
 }
 
 impl ReadControl {
-    /// The driver has handled a batch of this length.
+    /// Records that the driver has handled a batch of this length.
     pub(crate) fn handled(&self, bytes: usize) {
         let mut state = lock(&self.0);
         let was_full = state.ahead >= READ_AHEAD_BYTES;
@@ -60,13 +61,13 @@ impl ReadPermit {
 
     /// Pending while the read-ahead limit is reached. Otherwise true if the reader may read, and
     /// false if it must end.
-    pub(crate) fn poll_pass(&self, cx: &mut Context<'_>) -> Poll<bool> {
+    pub(crate) fn poll_may_read(&self, cx: &mut Context<'_>) -> Poll<bool> {
         let mut state = lock(&self.0);
         register(&mut state, cx);
-        match state.closed {
-            true => Poll::Ready(false),
-            false if state.ahead >= READ_AHEAD_BYTES => Poll::Pending,
-            false => Poll::Ready(true),
+        if !state.closed && state.ahead >= READ_AHEAD_BYTES {
+            Poll::Pending
+        } else {
+            Poll::Ready(!state.closed)
         }
     }
 
@@ -108,7 +109,7 @@ mod tests {
     use super::*;
 
     fn pass(permit: &ReadPermit) -> Poll<bool> {
-        permit.poll_pass(&mut Context::from_waker(Waker::noop()))
+        permit.poll_may_read(&mut Context::from_waker(Waker::noop()))
     }
 
     #[test]

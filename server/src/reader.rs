@@ -91,8 +91,8 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
     async fn fill(&mut self) -> Result<usize, ReadEnd> {
         let (permit, read, buffer) = (&self.permit, &mut self.read, &mut self.buffer);
         let count = poll_fn(|cx| {
-            if !ready!(permit.poll_pass(cx)) {
-                return Poll::Ready(Err(ReadEnd::Ours));
+            if !ready!(permit.poll_may_read(cx)) {
+                return Poll::Ready(Err(ReadEnd::ClosedLocally));
             }
             let count = ready!(pin!(read.read_buf(buffer)).poll(cx));
             Poll::Ready(count.map_err(ReadEnd::Io))
@@ -147,7 +147,7 @@ pub(crate) async fn read_link<R: Runtime>(
             ReadEnd::Wire(error) => {
                 warn!(%peer, %error, "closed a peer link after an invalid frame");
             }
-            ReadEnd::Ours | ReadEnd::Eof | ReadEnd::Io(_) => {
+            ReadEnd::ClosedLocally | ReadEnd::Eof | ReadEnd::Io(_) => {
                 debug!(%peer, ?link, reason = %end, "peer link closed");
             }
         }
@@ -165,7 +165,7 @@ async fn read_all<R: AsyncRead + Unpin, W, F: Framing>(
     loop {
         match reader.batch().await {
             Ok(frames) => events.send(batch(frames)).await.ok()?,
-            Err(ReadEnd::Ours) => return None,
+            Err(ReadEnd::ClosedLocally) => return None,
             Err(end) => return Some(end),
         }
     }

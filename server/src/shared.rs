@@ -52,7 +52,8 @@ pub(crate) enum IoEvent<W> {
     LinkFrames { link: LinkId, frames: Bytes },
     /// Reading from a link has ended, or it could not be dialled.
     LinkGone { link: LinkId },
-    /// One of the ports listens at the address in this line.
+    /// After a reconfiguration, one of the ports now listens at the address in this `server.N`
+    /// line.
     PortMoved { line: Member },
 }
 
@@ -61,7 +62,7 @@ pub(crate) enum IoEvent<W> {
 pub(crate) enum ReadEnd {
     /// The driver has closed the connection, or has ended itself.
     #[error("closed by this server")]
-    Ours,
+    ClosedLocally,
     #[error("closed by the other side")]
     Eof,
     #[error("{0}")]
@@ -85,7 +86,8 @@ pub(crate) struct Shared<R: Runtime> {
     /// (A `watch` channel wakes its receivers in a random order, which the simulator cannot
     /// replay.)
     pub(crate) ports: Mutex<Vec<mpsc::UnboundedSender<Member>>>,
-    /// `serve` returns when this is dropped, with the last reference.
+    /// Dropped when the last task of the server has ended. `serve` waits for that before it
+    /// returns.
     pub(crate) _alive: mpsc::Sender<Infallible>,
 }
 

@@ -98,9 +98,10 @@ pub fn put_client_frame(out: &mut Vec<u8>, payload: &[u8]) {
     out.put_slice(payload);
 }
 
-/// Frames between servers: length, its complement, checksum and payload. The complement reveals a
-/// corrupt length before the payload has arrived. Without it, later frames would be read as the
-/// rest of this one and would keep the link alive.
+/// Frames between servers: the length, its bitwise complement, a checksum and the payload. The
+/// complement reveals a corrupt length immediately. Without it, the receiver would keep waiting for
+/// the rest of an overlong frame, and would take the bytes of later frames as a sign that the link
+/// is healthy.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerFraming {
     /// Largest payload, bytes.
@@ -186,13 +187,14 @@ mod tests {
         ClientFraming { bytes_max: 10 }.find_frames(bytes)
     }
 
+    const NEW_LINK: PeerFraming = PeerFraming {
+        bytes_max: 10,
+        sequence: 0,
+    };
+
     fn peer(bytes: &[u8]) -> WholeFrames {
-        let (bytes_max, sequence) = (10, 0);
-        PeerFraming {
-            bytes_max,
-            sequence,
-        }
-        .find_frames(bytes)
+        let mut framing = NEW_LINK;
+        framing.find_frames(bytes)
     }
 
     fn too_long(length: i64) -> Result<usize, FrameError> {
@@ -232,15 +234,11 @@ mod tests {
     #[test]
     fn stream_split_at_any_offset_yields_the_same_frames() {
         let mut stream = Vec::new();
-        for (sequence, said) in [&b"a"[..], b"", b"ten bytes."].iter().enumerate() {
-            put_peer_frame(&mut stream, sequence as u64, said);
+        for (sequence, payload) in [&b"a"[..], b"", b"ten bytes."].iter().enumerate() {
+            put_peer_frame(&mut stream, sequence as u64, payload);
         }
         for at in 0..=stream.len() {
-            let (bytes_max, sequence) = (10, 0);
-            let mut framing = PeerFraming {
-                bytes_max,
-                sequence,
-            };
+            let mut framing = NEW_LINK;
             let first = framing.find_frames(&stream[..at]);
             let second = framing.find_frames(&stream[first.whole..]);
             assert_eq!(first.whole + second.whole, stream.len(), "split at {at}");
@@ -268,16 +266,11 @@ mod tests {
 
     #[test]
     fn lost_duplicated_and_reordered_frames_are_detected() {
-        let said = [&b"same"[..], b"same", b"same"];
-        let frames: Vec<Vec<u8>> = said
-            .iter()
-            .zip(0..)
-            .map(|(said, n)| {
-                let mut frame = Vec::new();
-                put_peer_frame(&mut frame, n, said);
-                frame
-            })
-            .collect();
+        let frames = [0, 1, 2].map(|sequence| {
+            let mut frame = Vec::new();
+            put_peer_frame(&mut frame, sequence, b"same");
+            frame
+        });
         for (order, good) in [
             ([0, 1, 2], 3),
             ([0, 2, 1], 1),

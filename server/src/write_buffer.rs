@@ -1,4 +1,5 @@
-//! The writing side of one connection. The driver collects output and writes it once per wake-up.
+//! The writing side of one connection. The event loop (the driver) collects output and writes it
+//! once per wake-up.
 
 use crate::client_slots::ClientSlot;
 use crate::read_control::ReadControl;
@@ -24,11 +25,11 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     /// Writes what the socket accepts. Ready when nothing is left, or the connection has failed.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = self.poll_write_all(cx);
-        self.count();
+        self.update_slot();
         done
     }
 
-    fn count(&self) {
+    fn update_slot(&self) {
         if let Some(slot) = &self.slot {
             slot.set_unread(self.staged.len());
         }
@@ -37,12 +38,11 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     fn poll_write_all(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.written < self.staged.len() {
             let rest = &self.staged[self.written..];
-            match Pin::new(&mut self.write).poll_write(cx, rest) {
-                Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                Poll::Ready(Ok(count)) => self.written += count,
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
+            match Pin::new(&mut self.write).poll_write(cx, rest)? {
+                Poll::Ready(0) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                Poll::Ready(count) => self.written += count,
                 Poll::Pending => {
-                    self.forget_written();
+                    self.compact();
                     return Poll::Pending;
                 }
             }
@@ -61,7 +61,7 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     }
 
     /// Removes the sent bytes once they are more than half of the buffer.
-    fn forget_written(&mut self) {
+    fn compact(&mut self) {
         if self.written > self.staged.len() / 2 {
             self.staged.drain(..self.written);
             self.written = 0;
@@ -69,19 +69,13 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum WriteState {
-    Idle,
-    /// In one of the driver's lists: will be written at the end of this round, or when the socket
-    /// accepts more.
-    Listed,
-}
-
 /// A connection in the driver's tables. Dropping it closes both directions.
 pub(crate) struct WriteBuffer<W> {
     control: ReadControl,
     outgoing: Outgoing<W>,
-    writing: WriteState,
+    /// The connection is in one of the driver's lists of pending writes, so it will be written at
+    /// the end of this round or when the socket accepts more.
+    is_listed: bool,
     /// Length of the largest frame since the buffer was last empty.
     longest: usize,
 }
@@ -100,7 +94,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
                 written: 0,
                 slot,
             },
-            writing: WriteState::Idle,
+            is_listed: false,
             longest: 0,
         }
     }
@@ -119,16 +113,16 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
         self.outgoing.backlog()
     }
 
-    /// Whether another frame of this length may be buffered. The backlog may exceed the largest
-    /// frame by at most `backlog_bytes_max`.
-    pub(crate) fn takes(&mut self, frame_bytes: usize, backlog_bytes_max: usize) -> bool {
+    /// Whether another frame of this length may be buffered. The largest buffered frame does not
+    /// count toward `backlog_bytes_max`, so a single large response never exceeds the limit.
+    pub(crate) fn admits_frame(&mut self, frame_bytes: usize, backlog_bytes_max: usize) -> bool {
         let backlog = self.backlog();
         if backlog == 0 {
             self.longest = 0;
         }
-        let takes = backlog <= self.longest + backlog_bytes_max;
+        let fits = backlog <= self.longest + backlog_bytes_max;
         self.longest = self.longest.max(frame_bytes);
-        takes
+        fits
     }
 
     /// Whether there is memory for a large response.
@@ -143,11 +137,9 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
     pub(crate) fn stage(&mut self, put: impl FnOnce(&mut Vec<u8>)) -> bool {
         put(&mut self.outgoing.staged);
         if self.outgoing.staged.len() > STAGED_KEPT_BYTES {
-            self.outgoing.count();
+            self.outgoing.update_slot();
         }
-        let was_idle = self.writing == WriteState::Idle;
-        self.writing = WriteState::Listed;
-        was_idle
+        !std::mem::replace(&mut self.is_listed, true)
     }
 
     /// Writes what the socket accepts. When this is pending, the driver must write again at the
@@ -155,7 +147,7 @@ impl<W: AsyncWrite + Unpin> WriteBuffer<W> {
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let done = self.outgoing.poll_write(cx);
         if done.is_ready() {
-            self.writing = WriteState::Idle;
+            self.is_listed = false;
         }
         done
     }

@@ -91,7 +91,7 @@ async fn use_lock<R: Runtime>(task: ClientTask<R>, protected: Arc<Protected>) ->
         let config = ClientConfig {
             servers: servers.iter().map(|server| server.addr).collect(),
             timeout_ms: task.spec.timeout_ms,
-            rest_ms: 100,
+            backoff_ms: 100,
             read_only: false,
         };
         // Record this client's history, so that the checker verifies it too.

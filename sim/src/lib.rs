@@ -4,10 +4,10 @@
 //! settings of servers and clients, [`run`] executes it, and [`invariants`] and the checker verify
 //! the run. `docs/SIMULATION.md` is the manual.
 
+mod coverage_goals;
 mod interpreter;
 pub mod invariants;
 mod meaning;
-mod milestones;
 pub mod run;
 pub mod scenario;
 mod system;

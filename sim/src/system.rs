@@ -1,6 +1,6 @@
 //! Gamekeeper as a system under test for the runner.
 
-use crate::milestones::milestones;
+use crate::coverage_goals::coverage_goals;
 use crate::run::{self, ClientMain, explain_history};
 use crate::scenario::{self, Scenario, Settings};
 use gamekeeper_core::base::limits::LEADER_TIMEOUT_MS_MIN;
@@ -9,7 +9,7 @@ use gamekeeper_reports::system::Interpreter;
 use gamekeeper_runner::plan::PlannedFault;
 use gamekeeper_runner::scenario::{Problems, binary_name};
 use gamekeeper_runner::shrink::Shrinker;
-use gamekeeper_runner::{Explanation, Keep, Milestones, Run, Subject, System};
+use gamekeeper_runner::{CoverageGoals, Explanation, Keep, Run, System, SystemParams};
 use gamekeeper_workload::{ClientTask, Stats, run_client};
 use gamekeeper_world::SimRuntime;
 use std::sync::Arc;
@@ -63,25 +63,25 @@ impl System for Gamekeeper {
     }
 
     fn plan(&self, scenario: &Scenario) -> Vec<PlannedFault> {
-        scenario::profile::plan(scenario, &self.subject(scenario))
+        scenario::profile::plan(scenario, &self.params(scenario))
     }
 
     fn check(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
         scenario::check(scenario, cluster, problems);
     }
 
-    fn check_sense(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
-        scenario::check_sense(scenario, cluster, problems);
+    fn check_constraints(&self, scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
+        scenario::check_constraints(scenario, cluster, problems);
     }
 
-    fn subject(&self, scenario: &Scenario) -> Subject {
+    fn params(&self, scenario: &Scenario) -> SystemParams {
         let timing = scenario.settings.timing;
-        Subject {
-            // The limit depends on the configurations in force; `FileFaults::is_spared` enforces
-            // it.
+        SystemParams {
+            // No fixed limit, because the number of voters changes during a run.
+            // `FileFaults::can_lose` checks the configurations in force instead.
             tolerated: scenario.cluster.servers(),
             restart_ms: timing.restart_ms,
-            leader_timeout_ms: timing.tick_ms * timing.sync_limit,
+            step_down_ms: timing.tick_ms * timing.sync_limit,
             election_timeout_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
             loses_power_often: false,
             crash_points: &run::CRASH_POINTS,
@@ -113,14 +113,14 @@ impl System for Gamekeeper {
     }
 
     fn shrink(&self, shrinker: &mut Shrinker<'_, Gamekeeper>) {
-        scenario::drop_work(shrinker);
+        scenario::shrink_settings(shrinker);
     }
 
-    fn milestones(&self) -> Milestones {
+    fn coverage_goals(&self) -> CoverageGoals {
         match self.clients {
             // The requests of custom clients are unknown.
-            Some(_) => Milestones::default(),
-            None => milestones(),
+            Some(_) => CoverageGoals::default(),
+            None => coverage_goals(),
         }
     }
 }

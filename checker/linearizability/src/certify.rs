@@ -28,10 +28,8 @@ pub(super) fn certify<M: Model>(
         }
         latest_call = latest_call.max(operation.call);
         if operation.ret.is_some_and(|ret| ret < latest_call) {
-            return Err((
-                *index,
-                "returned before an operation ordered ahead of it was called",
-            ));
+            let reason = "returned before an operation ordered ahead of it was called";
+            return Err((*index, reason));
         }
         if !model.apply(&mut state, &operation.op, operation.outcome.as_ref()) {
             return Err((*index, "has an outcome that the model does not allow"));

@@ -1,7 +1,7 @@
 //! The result of a search: the order that it found, or the reason why there is none.
 
 use super::search::Search;
-use super::verdict::{LEFT_STATE, Violation};
+use super::verdict::{PRECEDING_WRITER, Violation};
 use super::{Class, Model};
 
 /// Maximum number of states that a violation stores, and that its reason lists.
@@ -16,8 +16,7 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
     /// placed at the last position where it does not change the state, or directly before an
     /// overwrite.
     pub(super) fn order(&mut self, key: &M::Key) -> Vec<u32> {
-        let best = self.live.iter().next().expect("a configuration remains");
-        let steps = self.chains.read(best.chain);
+        let steps = self.chains.read(self.best().chain);
         let seen = steps.iter().filter(|step| !step.hidden);
         let seen: Vec<u32> = seen.map(|step| step.op).collect();
         if seen.len() == steps.len() {
@@ -27,7 +26,8 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
         for (at, op) in seen.iter().enumerate() {
             states.push(self.states.step(states[at], *op, self.class(*op)));
         }
-        // The unseen operations before each visible step: first those that change nothing there.
+        // The hidden operations to insert before each visible step. The first list has those that
+        // leave the state unchanged there, and the second has overwrites.
         let mut gaps: Vec<[Vec<u32>; 2]> = vec![Default::default(); seen.len() + 1];
         let mut ahead = 0;
         for step in &steps {
@@ -76,11 +76,7 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
             },
         );
         // The last update in one of the remaining orders produced the current state.
-        let best = self
-            .live
-            .iter()
-            .next()
-            .expect("a configuration remained before this return");
+        let best = self.best();
         let steps = self.chains.read(best.chain).into_iter().rev();
         let mut changes =
             steps.filter(|step| !step.hidden && self.class(step.op) != Class::ReadOnly);
@@ -90,7 +86,7 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
             *other != op && Some(*other) != last && self.class(*other) != Class::ReadOnly
         });
         let others = others.take(OTHERS_NAMED_MAX - last.iter().len());
-        let last = last.map(|last| (last as usize, LEFT_STATE.to_owned()));
+        let last = last.map(|last| (last as usize, PRECEDING_WRITER.to_owned()));
         let others =
             others.map(|op| (op as usize, "in flight, but does not explain it".to_owned()));
         Violation {

@@ -18,13 +18,13 @@
 //! |---|---|
 //! | `certify` | the definition: replays an order |
 //! | `distinct` | histories whose values are all different, decided by sorting |
-//! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | all others: just-in-time linearization |
-//! | [`models`] | registers, texts, sets, queues, locks |
+//! | `search`, with `pareto`, `states`, `chain`, `slots`, `evidence` | the search for all other histories |
+//! | [`models`] | registers, strings, sets, queues, locks, counters |
 //! | [`formats`] | files: Jepsen's and Knossos' events, tab-separated lines |
 //!
-//! Spec: Herlihy and Wing, *Linearizability* (1990), whose locality theorem allows
-//! [`Model::key`]; Gibbons and Korach, *Testing shared memories* (1997), zones;
-//! Lowe, *Testing for linearizability* (2017), just-in-time linearization.
+//! References: Herlihy and Wing, *Linearizability* (1990), whose locality theorem justifies
+//! checking each [`Model::key`] separately; Gibbons and Korach, *Testing shared memories* (1997),
+//! for the sorting of registers; Lowe, *Testing for linearizability* (2017), for the search.
 
 mod certify;
 mod chain;
@@ -240,7 +240,8 @@ impl Default for Budget {
 }
 
 /// Maximum number of configurations that the search may visit to explain a violation found by
-/// sorting: for states that are plain values, and for states that are collections.
+/// sorting. The first limit is for states that are plain values. The second is for collections,
+/// which are far more expensive to copy.
 const EXPLAINED_CONFIGURATIONS_MAX: [u64; 2] = [5_000_000, 10_000];
 
 /// Checks `history` against `model` within the default [`Budget`].
@@ -293,10 +294,8 @@ pub fn check_within<M: Model>(
         }
     }
     let visited = order.visited;
-    (
-        unknown.map_or(Verdict::Valid(order), Verdict::Unknown),
-        visited,
-    )
+    let verdict = unknown.map_or(Verdict::Valid(order), Verdict::Unknown);
+    (verdict, visited)
 }
 
 /// Checks the operations on one object, by sorting if possible and by a search otherwise.
@@ -309,11 +308,13 @@ fn check_object<M: Model>(
     let (verdict, visited) = match distinct::decide(model, history) {
         Decision::Linearization(operations) => {
             let visited = 0;
-            let order = Linearization {
-                operations,
+            (
+                Verdict::Valid(Linearization {
+                    operations,
+                    visited,
+                }),
                 visited,
-            };
-            (Verdict::Valid(order), visited)
+            )
         }
         Decision::NotApplicable => search::search(model, key, history, budget),
         Decision::Violation(operations, reason) => {

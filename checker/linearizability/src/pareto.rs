@@ -1,14 +1,14 @@
-//! The Pareto front of the search's configurations. Dominated configurations are dropped.
+//! The Pareto front of the search's configurations, which omits those that another one dominates.
 //!
 //! A configuration is a state and the set of in-flight operations that have been applied. It can
 //! also mark a completed update as *either*: the update has already taken effect unobserved, or is
 //! still to be applied, whichever a later return needs. Here, *completed* means that the operation
-//! returns somewhere in the history. One configuration dominates another if it permits every
-//! continuation that the other permits:
+//! returns somewhere in the history. Configuration A dominates B if A permits every continuation
+//! that B permits, which is the case if they have the same state and:
+//! * A has applied every read that B has applied;
+//! * on every completed update, A agrees with B or marks the update as *either*;
+//! * A has applied no indeterminate operation that B has not.
 //!
-//! * it has applied every read that the other has;
-//! * it agrees with the other, or says *either*, on every completed update;
-//! * it has used no indeterminate operation that the other has not.
 
 use super::slots::Slots;
 use rustc_hash::FxHashSet;

@@ -24,12 +24,12 @@
 use super::chain::{Chains, ROOT};
 use super::pareto::{Configuration, Kinds, ParetoFront};
 use super::slots::Slots;
-use super::states::{NOWHERE, States};
+use super::states::{ILLEGAL, States};
 use super::verdict::{Linearization, Verdict};
 use super::{Budget, Class, Model, OperationOf};
 
-/// Examining this many words of slots counts as visiting one configuration.
-const WORDS_A_VISIT: usize = 256;
+/// Examining this many 64-bit words of slot sets is charged to the budget as one configuration.
+const WORDS_PER_VISIT: usize = 256;
 
 /// A call or a return: time, whether it is a return, and the operation. Intervals are closed, so
 /// calls come first at equal times.
@@ -69,7 +69,7 @@ pub(super) fn search<M: Model>(
         257..=1024 => Search::<M, 16>::run(model, key, history, &events, width, budget),
         1025..=4096 => Search::<M, 64>::run(model, key, history, &events, width, budget),
         _ => {
-            let reason = format!("{width} concurrent operations");
+            let reason = format!("the search cannot handle {width} concurrent operations");
             (Verdict::Unknown(reason), 0)
         }
     }
@@ -94,14 +94,15 @@ pub(super) struct Search<'a, M: Model, const W: usize> {
     work: ParetoFront<W>,
     /// During a return: configurations that have applied the returning operation.
     next: ParetoFront<W>,
-    /// By slot; valid only for `occupied` slots.
+    /// The operation in each slot; valid only for `occupied` slots.
     pub(super) pending: Vec<Pending>,
-    /// By slot: equal in-flight operations that must be applied first (rule 6).
+    /// For each slot, the equal in-flight operations that must be applied first (rule 6).
     first: Vec<Slots<W>>,
     pub(super) occupied: Slots<W>,
     kinds: Kinds<W>,
-    /// In-flight overwrites: only the completed ones, and all of them.
+    /// The in-flight overwrites that return later in the history.
     overwrites: Slots<W>,
+    /// All in-flight overwrites, including the indeterminate ones.
     all_overwrites: Slots<W>,
     /// Number of visited configurations.
     visited: u64,
@@ -179,6 +180,11 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         (Verdict::Valid(order), search.visited)
     }
 
+    /// Returns one of the configurations that explain all outcomes so far.
+    pub(super) fn best(&self) -> &Configuration<W> {
+        self.live.iter().next().expect("a configuration remains")
+    }
+
     pub(super) fn class(&self, op: u32) -> Class {
         let operation = &self.history[op as usize];
         self.model.class(&operation.op, operation.outcome.as_ref())
@@ -186,10 +192,10 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
 
     /// Charges examined slots to the budget. With hundreds of in-flight operations they dominate
     /// the running time.
-    fn look(&mut self, times: usize) {
+    fn charge(&mut self, times: usize) {
         self.words += times * W;
-        self.visited += (self.words / WORDS_A_VISIT) as u64;
-        self.words %= WORDS_A_VISIT;
+        self.visited += (self.words / WORDS_PER_VISIT) as u64;
+        self.words %= WORDS_PER_VISIT;
     }
 
     fn call(&mut self, op: u32) {
@@ -211,7 +217,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             Class::Overwrite => self.overwrites = self.overwrites.with(slot),
             Class::Update => {}
         }
-        // Rule 1.
+        // Rule 1: apply the operation now wherever it leaves the state unchanged.
         for entry in self.live.iter_mut() {
             if self.states.step(entry.state, op, class) != entry.state {
                 continue;
@@ -232,16 +238,11 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         if class == Class::ReadOnly {
             return first;
         }
-        let some = self
-            .live
-            .iter()
-            .next()
-            .expect("a configuration remains")
-            .state;
+        let some = self.best().state;
         let history = self.history;
         let called = &history[op as usize];
         // Operations that never return come last, in the order of their calls.
-        let turn = |op: u32| match history[op as usize].ret {
+        let rank = |op: u32| match history[op as usize].ret {
             Some(ret) => (false, ret, op),
             None => (true, history[op as usize].call, op),
         };
@@ -255,7 +256,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
                 (_, Class::Overwrite) | (Class::Overwrite, _) => false,
                 _ => one.op == called.op && one.outcome == called.outcome,
             };
-            if equal && turn(other.op) < turn(op) {
+            if equal && rank(other.op) < rank(op) {
                 first = first.with(at);
             } else if equal {
                 self.first[at] = self.first[at].with(slot);
@@ -330,11 +331,12 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
                 continue;
             }
             self.apply(&entry, goal, goal);
-            for other in self.helpers(&entry).without(goal.slot).iter() {
+            for other in self.applicable(&entry).without(goal.slot).iter() {
                 self.apply(&entry, self.pending[other], goal);
             }
             if self.visited > budget.configurations {
-                return Err(format!("{} configurations", budget.configurations));
+                let limit = budget.configurations;
+                return Err(format!("the search exceeded {limit} configurations"));
             }
             if at % 1024 == 0 {
                 self.check_bytes(budget)?;
@@ -346,17 +348,17 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
     fn check_bytes(&self, budget: &Budget) -> Result<(), String> {
         let fronts = self.live.bytes() + self.work.bytes() + self.next.bytes();
         if self.states.bytes() + self.chains.bytes() + fronts > budget.bytes {
-            Err(format!("{} MiB of configurations", budget.bytes >> 20))
+            Err(format!("the search exceeded {} MiB", budget.bytes >> 20))
         } else {
             Ok(())
         }
     }
 
     /// The operations that may be applied to `entry` before a return.
-    fn helpers(&self, entry: &Configuration<W>) -> Slots<W> {
+    fn applicable(&self, entry: &Configuration<W>) -> Slots<W> {
         let open = self.occupied.minus(entry.applied).minus(self.kinds.reads);
         if entry.unseen {
-            // Rule 4.
+            // Rule 4: no overwrite directly after an unobserved overwrite.
             open.minus(self.all_overwrites)
         } else {
             open
@@ -365,22 +367,23 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
 
     /// Applies `one` to `entry` before `goal`, unless a rule forbids it.
     fn apply(&mut self, entry: &Configuration<W>, one: Pending, goal: Pending) {
-        self.look(1);
+        self.charge(1);
         let overwrites = one.class == Class::Overwrite;
         let is_goal = one.slot == goal.slot;
-        // Rule 4.
+        // Rule 4: no overwrite directly after an unobserved overwrite.
         if overwrites && entry.unseen {
             return;
         }
-        // Rule 6. An overwrite can take the place of an equal one that may have been hidden,
-        // because it can then be hidden at this point itself. Any other operation cannot: it may
-        // not have been in flight at the point where the equal one was hidden.
+        // Rule 6: equal operations that return earlier must be applied first. For an operation
+        // other than an overwrite, it suffices that they are marked `either`: they may already have
+        // taken effect at a point where this operation was not yet in flight. An overwrite needs no
+        // such exception, because applying the earlier overwrite here can hide this one.
         let first = self.first[one.slot].minus(entry.applied);
         if !first.is_empty() && (overwrites || !first.minus(entry.either).is_empty()) {
             return;
         }
         let state = self.states.step(entry.state, one.op, one.class);
-        if state == NOWHERE {
+        if state == ILLEGAL {
             return;
         }
         // A step that leaves the state unchanged is useful only for the returning operation, or if
@@ -398,10 +401,10 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         after.either = after.either.without(one.slot);
         let before = after;
         if overwrites {
-            // Rule 3.
+            // Rule 3: this overwrite may hide the other in-flight overwrites.
             after.either = after.either.or(self.overwrites.minus(after.applied));
         }
-        self.take_fitting(&mut after);
+        self.apply_no_ops(&mut after);
         let applied = after.applied.differ(before.applied);
         let used = applied.or(after.either.differ(before.either));
         after.unseen = overwrites && used.minus(self.overwrites).is_empty();
@@ -412,7 +415,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
             after.unseen = false;
         } else if after.unseen
             && goal.class != Class::Update
-            && self.helpers(&after).without(goal.slot).is_empty()
+            && self.applicable(&after).without(goal.slot).is_empty()
         {
             // Only an `Update` could still make use of this configuration.
             return;
@@ -420,7 +423,7 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         let front = if done { &mut self.next } else { &mut self.work };
         let added = front.insert(after, &self.kinds);
         let compared = front.compared;
-        self.look(compared);
+        self.charge(compared);
         if !added {
             return;
         }
@@ -435,13 +438,13 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
 
     /// Rule 1: takes every in-flight operation whose outcome the state yields without being
     /// changed.
-    fn take_fitting(&mut self, entry: &mut Configuration<W>) {
+    fn apply_no_ops(&mut self, entry: &mut Configuration<W>) {
         let open = (self.occupied.minus(entry.applied))
             .minus(entry.either)
             .minus(self.kinds.optional);
-        let mut asked = 0;
+        let mut examined = 0;
         for slot in open.iter() {
-            asked += 1;
+            examined += 1;
             let one = self.pending[slot];
             if self.states.step(entry.state, one.op, one.class) != entry.state {
                 continue;
@@ -452,6 +455,6 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
                 entry.either = entry.either.with(slot);
             }
         }
-        self.look(asked);
+        self.charge(examined);
     }
 }

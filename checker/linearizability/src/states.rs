@@ -8,7 +8,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
 
 /// The result of an illegal step.
-pub(super) const NOWHERE: u32 = u32::MAX;
+pub(super) const ILLEGAL: u32 = u32::MAX;
 
 /// Not computed yet.
 const NOT_COMPUTED: u32 = u32::MAX - 1;
@@ -76,12 +76,12 @@ impl<'a, M: Model> States<'a, M> {
         &self.states[number as usize]
     }
 
-    /// The state after operation `op` in `state`, or [`NOWHERE`].
+    /// The state after operation `op` in `state`, or [`ILLEGAL`].
     pub(super) fn step(&mut self, state: u32, op: u32, class: Class) -> u32 {
         match class {
-            Class::ReadOnly => match self.ask(state, op) {
+            Class::ReadOnly => match self.call_model(state, op) {
                 Some(_) => state,
-                None => NOWHERE,
+                None => ILLEGAL,
             },
             Class::Overwrite => {
                 if self.overwrites[op as usize] == NOT_COMPUTED {
@@ -104,17 +104,17 @@ impl<'a, M: Model> States<'a, M> {
         }
     }
 
-    fn ask(&self, state: u32, op: u32) -> Option<M::State> {
+    fn call_model(&self, state: u32, op: u32) -> Option<M::State> {
         let operation = &self.history[op as usize];
         let outcome = operation.outcome.as_ref();
         (self.model).step(&self.states[state as usize], &operation.op, outcome)
     }
 
     fn after(&mut self, state: u32, op: u32) -> u32 {
-        match self.ask(state, op) {
+        match self.call_model(state, op) {
             Some(after) if after == self.states[state as usize] => state,
             Some(after) => self.number(after),
-            None => NOWHERE,
+            None => ILLEGAL,
         }
     }
 

@@ -7,7 +7,7 @@ pub enum Verdict {
     Invalid(Box<Violation>),
     /// The check was inconclusive, for this reason.
     Unknown(String),
-    /// An operation contradicts itself.
+    /// The operation at `index` returns before it is called.
     Malformed {
         index: usize,
         reason: String,
@@ -52,13 +52,13 @@ pub struct Violation {
 }
 
 /// The role of the operation that produced the state preceding a violation.
-pub(super) const LEFT_STATE: &str = "produced the preceding state";
+pub(super) const PRECEDING_WRITER: &str = "produced the preceding state";
 
 impl Violation {
     /// Returns the operation that produced the preceding state, if a search found one.
-    pub fn left_by(&self) -> Option<usize> {
+    pub fn preceding_writer(&self) -> Option<usize> {
         let mut with = self.with.iter();
-        let left = with.find(|(_, part)| part == LEFT_STATE);
+        let left = with.find(|(_, part)| part == PRECEDING_WRITER);
         left.map(|(operation, _)| *operation)
     }
 

@@ -15,12 +15,8 @@ const PARTS_SHOWN_MAX: usize = 6;
 
 /// Describes a record: `process 4 at 2.500000 s: session 0x11 sends get /a (xid 7)`.
 pub fn record(record: &Record) -> String {
-    format!(
-        "process {} at {}: {}",
-        record.process,
-        time(record.time),
-        body(&record.body)
-    )
+    let (time, body) = (time(record.time), body(&record.body));
+    format!("process {} at {time}: {body}", record.process)
 }
 
 /// Describes a record without its process and time.
@@ -30,10 +26,8 @@ pub fn body(body: &Body) -> String {
             format!("session {session:#x} sends {} (xid {xid})", self::op(op))
         }
         Body::Return { xid, zxid, result } => {
-            format!(
-                "response to xid {xid} at zxid {zxid:#x}: {}",
-                outcome(result)
-            )
+            let outcome = outcome(result);
+            format!("response to xid {xid} at zxid {zxid:#x}: {outcome}")
         }
         Body::Lost { xid } => format!("xid {xid} is abandoned, outcome unknown"),
         Body::Notify { zxid, event, path } => {
@@ -51,11 +45,8 @@ pub fn body(body: &Body) -> String {
 
 /// Formats nanoseconds as seconds with six decimal places: `2.500000 s`.
 pub fn time(time: u64) -> String {
-    format!(
-        "{}.{:06} s",
-        time / 1_000_000_000,
-        time % 1_000_000_000 / 1000
-    )
+    let (seconds, micros) = (time / 1_000_000_000, time % 1_000_000_000 / 1000);
+    format!("{seconds}.{micros:06} s")
 }
 
 /// Describes a request: `set /a to "x", expecting version 3`.
@@ -139,16 +130,10 @@ pub fn reply(reply: &Reply) -> String {
 
 /// Describes a Stat, omitting fields that have their usual value of zero.
 pub fn stat(stat: &Stat) -> String {
-    let Stat {
-        version,
-        czxid,
-        mzxid,
-        pzxid,
-        cversion,
-        ..
-    } = stat;
+    let (version, czxid, mzxid) = (stat.version, stat.czxid, stat.mzxid);
+    let (cversion, pzxid) = (stat.cversion, stat.pzxid);
     let mut words = format!("version {version}, czxid {czxid:#x}, mzxid {mzxid:#x}");
-    if stat.num_children != 0 || *cversion != 0 {
+    if stat.num_children != 0 || cversion != 0 {
         let children = count(stat.num_children, "child", "children");
         words += &format!(", {children}, cversion {cversion}, pzxid {pzxid:#x}");
     }
@@ -189,7 +174,8 @@ pub fn plain(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }
 
-fn value(data: &Option<crate::history::Value>) -> String {
+/// Describes the data of a node.
+pub(crate) fn value(data: &Option<crate::history::Value>) -> String {
     match data {
         Some(data) => format!("{data:?}"),
         None => "null".into(),
@@ -225,7 +211,8 @@ fn list<T>(items: &[T], between: &str, each: impl Fn(&T) -> String) -> String {
     words.join(between)
 }
 
-fn count(number: i32, one: &str, many: &str) -> String {
+/// Formats a number with the singular or plural form of a noun.
+pub(crate) fn count(number: i32, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
 }
 
@@ -294,7 +281,7 @@ mod tests {
     use super::*;
     use crate::history::Value;
 
-    fn asked(op: Op) -> String {
+    fn describe_request(op: Op) -> String {
         let body = Body::Invoke {
             session: 0x11,
             xid: 7,
@@ -316,7 +303,7 @@ mod tests {
             version: 3,
         };
         assert_eq!(
-            asked(set),
+            describe_request(set),
             "process 4 at 2.500000 s: session 0x11 sends set /a to \"x\", expecting version 3 (xid 7)"
         );
     }
@@ -324,13 +311,13 @@ mod tests {
     #[test]
     fn hostile_paths_and_values_are_escaped_and_truncated() {
         for hostile in ["/\u{1b}[31m", "/a\nb", "", "/\u{0}", &"/x".repeat(10_000)] {
-            let reported = asked(Op::Set {
+            let text = describe_request(Op::Set {
                 path: hostile.into(),
                 data: Some(Value::from(hostile)),
                 version: -1,
             });
-            assert!(!reported.chars().any(char::is_control), "{reported}");
-            assert!(reported.len() < 1000, "{} bytes", reported.len());
+            assert!(!text.chars().any(char::is_control), "{text}");
+            assert!(text.len() < 1000, "{} bytes", text.len());
         }
     }
 }

@@ -33,20 +33,21 @@ pub struct Effect {
     pub session: i64,
     /// The server of the connection, if known.
     pub server: Option<u32>,
-    /// Start time in nanoseconds; for a third-party history, the number given in the file.
+    /// When the request was sent or the event occurred, in nanoseconds. For a third-party history,
+    /// this is the number given in the file.
     pub from: u64,
     /// When the request completed or was abandoned.
     pub until: Option<u64>,
     pub zxid: Option<i64>,
-    /// `set /a to "x", expecting version 3`
+    /// The request or event, such as `set /a to "x", expecting version 3`.
     pub what: String,
-    /// `version 4, czxid …`; empty for notifications and events.
+    /// The response, such as `version 4, czxid …`; empty for notifications and events.
     #[serde(rename = "answer")]
     pub reply: String,
-    /// Its records, counted from 1.
+    /// The numbers of the effect's records in the history, counted from 1.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub records: Vec<usize>,
-    /// Its line in a third-party history, counted from 1.
+    /// The effect's line in a third-party history, counted from 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line: Option<u32>,
 }
@@ -66,18 +67,14 @@ impl Effect {
     pub(super) fn of(history: &History, unit: &Unit) -> Effect {
         let record = &history.records[unit.first as usize];
         let reply = unit.second.map(|second| &history.records[second as usize]);
-        let (kind, what, reported) = match (&record.body, reply.map(|reply| &reply.body)) {
+        let (kind, what, response) = match (&record.body, reply.map(|reply| &reply.body)) {
             (Body::Invoke { op, .. }, Some(Body::Return { result, .. })) => {
-                let kind = if result.is_ok() {
-                    Kind::Ok
-                } else {
-                    Kind::Failed
-                };
+                let kind = result.as_ref().map_or(Kind::Failed, |_| Kind::Ok);
                 (kind, describe::op(op), describe::outcome(result))
             }
             (Body::Invoke { op, .. }, reply) => {
-                let reported = reply.map_or("no response", |_| "abandoned, outcome unknown");
-                (Kind::Indeterminate, describe::op(op), reported.into())
+                let response = reply.map_or("no response", |_| "abandoned, outcome unknown");
+                (Kind::Indeterminate, describe::op(op), response.into())
             }
             (body @ Body::Notify { .. }, _) => {
                 (Kind::Notified, describe::body(body), String::new())
@@ -93,13 +90,13 @@ impl Effect {
             until: reply.map(|reply| reply.time),
             zxid: unit.zxid,
             what,
-            reply: reported,
+            reply: response,
             records: unit.records().map(|record| record as usize + 1).collect(),
             line: None,
         }
     }
 
-    /// `client 4, session 0x11, at server 2`
+    /// Describes the client: `client 4, session 0x11, at server 2`.
     pub fn who(&self) -> String {
         let mut who = format!("client {}", self.process);
         if self.session != 0 {
@@ -118,7 +115,7 @@ impl Effect {
         }
     }
 
-    /// `2.500000 s to 2.500812 s, zxid 0x5`
+    /// Describes the time and the zxid: `2.500000 s to 2.500812 s, zxid 0x5`.
     pub fn when(&self) -> String {
         let mut when = self.time(self.from);
         match self.until {
@@ -134,7 +131,7 @@ impl Effect {
         when
     }
 
-    /// `records 3 and 8`, `line 5`
+    /// Describes the location in the file: `records 3 and 8` or `line 5`.
     pub fn place(&self) -> String {
         match (self.line, self.records.as_slice()) {
             (Some(line), _) => format!("line {line}"),
@@ -148,7 +145,7 @@ impl Effect {
         format!("{}: {}: {}", self.when(), self.who(), self.summary())
     }
 
-    /// `get /a → "1", version 0`
+    /// Describes the request and its response: `get /a → "1", version 0`.
     pub fn summary(&self) -> String {
         match self.reply.as_str() {
             "" => self.what.clone(),
@@ -177,18 +174,18 @@ impl Unit {
 
     /// Returns a history with only these units and without the servers' log, together with the
     /// original index of each record.
-    pub fn alone<'u>(
+    pub fn extract<'u>(
         history: &History,
         units: impl Iterator<Item = &'u Unit>,
     ) -> (History, Vec<usize>) {
         let records = units.flat_map(Unit::records);
         let mut origin: Vec<usize> = records.map(|record| record as usize).collect();
         origin.sort_unstable();
-        let mut alone = History::new(history.header.clone());
-        alone.header.txns = None;
+        let mut extract = History::new(history.header.clone());
+        extract.header.txns = None;
         let records = origin.iter().map(|&record| &history.records[record]);
-        alone.records = records.cloned().collect();
-        (alone, origin)
+        extract.records = records.cloned().collect();
+        (extract, origin)
     }
 
     /// All units, sorted by their first record.
@@ -204,10 +201,10 @@ impl Unit {
                     open.insert((record.process, *xid), units.len());
                 }
                 Body::Return { xid, .. } | Body::Lost { xid } => {
-                    if let Some(asked) = open.remove(&(record.process, *xid)) {
-                        units[asked].second = Some(index);
+                    if let Some(unit_index) = open.remove(&(record.process, *xid)) {
+                        units[unit_index].second = Some(index);
                         if let Body::Return { zxid, .. } = record.body {
-                            units[asked].zxid = Some(zxid).filter(|&zxid| zxid > 0);
+                            units[unit_index].zxid = Some(zxid).filter(|&zxid| zxid > 0);
                         }
                         continue;
                     }

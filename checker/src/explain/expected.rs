@@ -30,8 +30,9 @@ pub fn expected(
     if violation.state_before.is_empty() {
         return String::new();
     }
-    // The replay below does not check permissions. If an ACL was returned, the ACL itself may be
-    // wrong.
+    // The replay below does not check permissions, so handle P20 here: a request that wrongly
+    // succeeded should have failed with NoAuth. A getACL is the exception, because its violation
+    // may be a wrong ACL in the response.
     if violation.property == Property::AccessControl
         && result.is_ok()
         && !matches!(op, Op::GetAcl { .. })
@@ -42,12 +43,12 @@ pub fn expected(
     if !is_read || *zxid <= 0 || history.records.len() > RECORDS_MAX {
         return String::new();
     }
-    let right = tree_at(history, options, units, *zxid).and_then(|nodes| reply_of(op, &nodes));
-    let right = right.map_or(String::new(), |right| describe::outcome(&right));
-    if right == describe::outcome(result) {
+    let correct = tree_at(history, options, units, *zxid).and_then(|nodes| reply_of(op, &nodes));
+    let correct = correct.map_or(String::new(), |correct| describe::outcome(&correct));
+    if correct == describe::outcome(result) {
         String::new()
     } else {
-        right
+        correct
     }
 }
 
@@ -60,19 +61,14 @@ fn tree_at(
 ) -> Option<Vec<StartNode>> {
     let is_kept = |unit: &&Unit| {
         let is_kept = match &history.records[unit.first as usize].body {
-            Body::Invoke { op, .. } => op.is_transaction() || op.asks_no_node(),
+            Body::Invoke { op, .. } => op.is_transaction() || op.ignores_tree(),
             Body::Return { .. } | Body::Notify { .. } => false,
             Body::Lost { .. } | Body::Session(_) | Body::Ping { .. } | Body::Final => true,
         };
         is_kept && unit.zxid.is_none_or(|place| place <= zxid)
     };
-    let (before, _) = Unit::alone(history, units.iter().filter(is_kept));
-    let options = Options {
-        tries_max: options.tries_max.min(EFFORT),
-        steps_per_item_max: options.steps_per_item_max.min(EFFORT),
-        steps_min: options.steps_min.min(EFFORT),
-        ..options.clone()
-    };
+    let (before, _) = Unit::extract(history, units.iter().filter(is_kept));
+    let options = options.limited_to(EFFORT, EFFORT, EFFORT);
     let state = end_state_of(&before, &options, &mut 0);
     state.ok().map(|state| state.nodes)
 }

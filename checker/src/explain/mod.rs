@@ -34,13 +34,13 @@ const NODES_MAX: usize = 12;
 
 #[derive(Debug, Clone, Serialize)]
 pub struct Explanation {
-    /// `P9`; empty for models other than ZooKeeper.
+    /// The code of the violated property, such as `P9`; empty for models other than ZooKeeper.
     pub property: &'static str,
     pub name: &'static str,
-    /// `queue`, for example; empty for a ZooKeeper history.
+    /// The model of a third-party history, such as `queue`; empty for a ZooKeeper history.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub model: &'static str,
-    /// What must hold.
+    /// The definition of the violated property.
     pub demands: &'static str,
     pub reason: String,
     /// The requests that contradict each other.
@@ -76,7 +76,7 @@ pub struct Reduced {
     pub minimal: bool,
     /// The zxid and nodes of the start state; None for a new ensemble.
     pub start: Option<(i64, Vec<String>)>,
-    #[serde(rename = "story")]
+    #[serde(rename = "timeline")]
     pub effects: Vec<Effect>,
     /// The reduced history, in the format of the original.
     #[serde(skip)]
@@ -122,7 +122,7 @@ pub fn explain(
     }
 }
 
-/// See [`Explanation::writes`].
+/// Returns the last [`WRITES_MAX`] writes before the violation, other than those in `evidence`.
 fn writes_before(history: &History, units: &[Unit], evidence: &[usize]) -> Vec<Effect> {
     let end = |at: usize| units[at].second.unwrap_or(units[at].first);
     let Some(&wrong) = evidence.iter().max_by_key(|&&at| end(at)) else {
@@ -131,8 +131,8 @@ fn writes_before(history: &History, units: &[Unit], evidence: &[usize]) -> Vec<E
     let zxids = evidence.iter().filter_map(|&at| units[at].zxid);
     let zxid = zxids.max().unwrap_or(i64::MAX);
     let is_write = |at: &usize| {
-        let asked = &history.records[units[*at].first as usize].body;
-        matches!(asked, Body::Invoke { op, .. } if op.is_transaction())
+        let body = &history.records[units[*at].first as usize].body;
+        matches!(body, Body::Invoke { op, .. } if op.is_transaction())
     };
     let is_before = |at: &usize| {
         units[*at].first < end(wrong) && units[*at].zxid.is_none_or(|place| place <= zxid)
@@ -150,14 +150,9 @@ fn reduced(reduction: &Reduction, all: usize) -> Reduced {
     let mut file = Vec::new();
     history::write(&mut file, history).expect("writing to a Vec cannot fail");
     let units = Unit::all(history);
+    let (left, checks) = (history.records.len(), reduction.checks);
     Reduced {
-        summary: summary(
-            history.records.len(),
-            all,
-            "records",
-            reduction.checks,
-            reduction.spent,
-        ),
+        summary: summary(left, all, "records", checks, reduction.spent),
         minimal: reduction.spent.is_none(),
         start: match &history.header.start {
             Start::Fresh => None,
@@ -188,26 +183,19 @@ impl fmt::Display for Explanation {
             write!(f, " (model {})", self.model)?;
         }
         write!(f, "\n  {}\n\n  found     {}", self.demands, self.reason)?;
-        for (
-            index,
-            Evidence {
-                effect,
-                role,
-                expected,
-            },
-        ) in self.evidence.iter().enumerate()
-        {
+        for (index, evidence) in self.evidence.iter().enumerate() {
+            let effect = &evidence.effect;
             let title = if index == 0 { "evidence" } else { "" };
             write!(f, "\n  {title:<9} {}: {}", effect.who(), effect.what)?;
             if !effect.reply.is_empty() {
                 write!(f, "\n            → {}", effect.reply)?;
             }
             write!(f, "\n              {} ({})", effect.when(), effect.place())?;
-            if !role.is_empty() {
-                write!(f, "\n            {role}")?;
+            if !evidence.role.is_empty() {
+                write!(f, "\n            {}", evidence.role)?;
             }
-            if !expected.is_empty() {
-                write!(f, "\n            expected: {expected}")?;
+            if !evidence.expected.is_empty() {
+                write!(f, "\n            expected: {}", evidence.expected)?;
             }
         }
         if !self.before.is_empty() {
@@ -222,11 +210,8 @@ impl fmt::Display for Explanation {
         };
         write!(f, "\n\n  reduced   {}", reduced.summary)?;
         if let Some((zxid, nodes)) = &reduced.start {
-            write!(
-                f,
-                "\n    start at zxid {zxid:#x} with {} nodes",
-                nodes.len()
-            )?;
+            let count = nodes.len();
+            write!(f, "\n    start at zxid {zxid:#x} with {count} nodes")?;
             for node in nodes.iter().take(NODES_MAX) {
                 write!(f, "\n      {node}")?;
             }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub struct Budget {
     /// How many histories are checked.
     pub checks: u32,
-    /// Steps of all searches plus records of all checked histories.
+    /// The total work: the steps of all searches, plus the size of every history that is checked.
     pub steps: u64,
 }
 
@@ -26,10 +26,10 @@ impl Default for Budget {
     }
 }
 
-/// A check may take this many times the steps of the first check. Histories that are harder to
-/// check are not worth the cost.
-const STEPS_OF_WHOLE: u64 = 2;
-/// Steps that a check may always take.
+/// The check of a part may take this many times the steps that the check of the whole history took.
+/// A part that is harder to check would use up the budget, so it counts as not failing.
+const STEPS_FACTOR: u64 = 2;
+/// Steps that are added to that limit, so that a short history does not get a tiny one.
 const STEPS_MIN: u64 = 10_000;
 
 /// A part of a history.
@@ -41,8 +41,11 @@ pub struct Part<R> {
     pub rest: R,
 }
 
+/// A reduction in progress.
 pub struct Reducer<R, F> {
+    /// The smallest part found so far that fails in the same way as the whole history.
     pub part: Part<R>,
+    /// The items that are never removed.
     pub required: Vec<u32>,
     fails: F,
     budget: Budget,
@@ -66,11 +69,11 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
             steps: 0,
         };
         let failed = reducer.try_part(whole);
-        reducer.steps_max = reducer.steps * STEPS_OF_WHOLE + STEPS_MIN;
+        reducer.steps_max = reducer.steps * STEPS_FACTOR + STEPS_MIN;
         failed.then_some(reducer)
     }
 
-    /// The part of the budget that ran out.
+    /// Returns the name of the limit that was reached, if any.
     pub fn spent(&self) -> Option<&'static str> {
         if self.checks >= self.budget.checks {
             Some("the check budget")
@@ -81,13 +84,13 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
         }
     }
 
-    /// Adds work that was done outside of `fails`.
+    /// Charges one check with this many steps to the budget.
     pub fn spend(&mut self, steps: u64) {
         self.checks += 1;
         self.steps += steps;
     }
 
-    /// Continues with this part if it fails.
+    /// Checks `part`. If it fails in the same way, makes it the current part and returns true.
     pub fn try_part(&mut self, part: Part<R>) -> bool {
         if self.spent().is_some() {
             return false;
@@ -103,7 +106,7 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
 
     /// Removes as many groups as possible, trying all of them first, then halves, quarters and so
     /// on down to single groups.
-    pub fn leave_out<T: Clone>(
+    pub fn remove_groups<T: Clone>(
         &mut self,
         mut groups: Vec<Vec<T>>,
         without: impl Fn(&mut Part<R>, &[T]),
@@ -126,39 +129,39 @@ impl<R: Clone, F: FnMut(&Part<R>, u64) -> (bool, u64)> Reducer<R, F> {
     }
 
     /// Removes whole groups. Items without a group are kept.
-    pub fn leave_out_by<K: Ord>(&mut self, group: impl Fn(u32) -> Option<K>) {
+    pub fn remove_by<K: Ord>(&mut self, group: impl Fn(u32) -> Option<K>) {
         let mut groups: BTreeMap<K, Vec<u32>> = BTreeMap::new();
-        for number in self.loose() {
+        for number in self.removable() {
             if let Some(key) = group(number) {
                 groups.entry(key).or_default().push(number);
             }
         }
-        self.leave_out_kept(groups.into_values().collect());
+        self.remove_items(groups.into_values().collect());
     }
 
     /// Removes single items, and adjacent pairs that can only be removed together, such as the
     /// create and the delete of a node.
-    pub fn leave_out_singles(&mut self) {
-        self.leave_out_by(Some);
+    pub fn remove_singles(&mut self) {
+        self.remove_by(Some);
         for first in [0, 1] {
-            let loose = self.loose();
-            let pairs = loose.get(first..).unwrap_or_default().chunks_exact(2);
-            self.leave_out_kept(pairs.map(<[u32]>::to_vec).collect());
+            let removable = self.removable();
+            let pairs = removable.get(first..).unwrap_or_default().chunks_exact(2);
+            self.remove_items(pairs.map(<[u32]>::to_vec).collect());
         }
     }
 
-    fn leave_out_kept(&mut self, groups: Vec<Vec<u32>>) {
-        self.leave_out(groups, |part, gone| {
+    fn remove_items(&mut self, groups: Vec<Vec<u32>>) {
+        self.remove_groups(groups, |part, gone| {
             let gone: std::collections::BTreeSet<&u32> = gone.iter().collect();
             part.kept.retain(|number| !gone.contains(number));
         });
     }
 
     /// Returns the items that may be removed.
-    fn loose(&self) -> Vec<u32> {
-        let mut loose = self.part.kept.clone();
-        loose.retain(|number| !self.required.contains(number));
-        loose
+    fn removable(&self) -> Vec<u32> {
+        let mut removable = self.part.kept.clone();
+        removable.retain(|number| !self.required.contains(number));
+        removable
     }
 }
 
@@ -174,7 +177,7 @@ mod tests {
         };
         let fails = |part: &Part<()>, _| (fails(&part.kept), 1);
         let mut reducer = Reducer::new(whole, Vec::new(), Budget::default(), fails).unwrap();
-        reducer.leave_out_singles();
+        reducer.remove_singles();
         reducer.part.kept
     }
 

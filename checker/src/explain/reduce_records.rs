@@ -11,8 +11,8 @@ use crate::verdict::{Verdict, Violation};
 use rustc_hash::FxHashSet;
 use std::collections::BTreeSet;
 
-/// Limits for the search of one check: zxids tried, and steps per request. The smallest that finds
-/// the violation is used.
+/// Search limits for each check, as the number of zxids tried and the steps per request. The
+/// reduction uses the first pair with which the whole history still shows the violation.
 const EFFORTS: [(u64, u64); 3] = [(20, 4), (400, 40), (10_000, 200)];
 
 #[derive(Debug, Clone)]
@@ -28,7 +28,7 @@ pub struct Reduction {
 
 /// What can be reduced besides the records.
 #[derive(Clone)]
-struct World {
+struct Context {
     start: Start,
     /// Whether the servers' log is kept.
     log: bool,
@@ -59,7 +59,7 @@ pub fn reduce(
     let unit = |number: u32| &original.units[number as usize];
     let whole = Part {
         kept: (0..original.units.len() as u32).collect(),
-        rest: World {
+        rest: Context {
             start: history.header.start.clone(),
             log: true,
         },
@@ -69,36 +69,33 @@ pub fn reduce(
         records.any(|record| original.records.contains(&(record as usize)))
     };
     let required: Vec<u32> = whole.kept.iter().copied().filter(is_required).collect();
-    let mut efforts = EFFORTS.iter().map(|&(tries, steps)| Options {
-        tries_max: options.tries_max.min(tries),
-        steps_per_item_max: options.steps_per_item_max.min(steps),
-        steps_min: options.steps_min.min(steps * 1_000),
-        ..options.clone()
-    });
+    let mut efforts = EFFORTS
+        .iter()
+        .map(|&(tries, steps)| options.limited_to(tries, steps, steps * 1_000));
     let options = efforts.find(|options| original.fails(&whole, options).0)?;
-    let fails = |part: &Part<World>, _| original.fails(part, &options);
+    let fails = |part: &Part<Context>, _| original.fails(part, &options);
     let mut reducer = Reducer::new(whole, required, budget, fails)?;
     let last = original.records.last().copied().unwrap_or_default();
-    reducer.leave_out_by(|number| (unit(number).first as usize > last).then_some(()));
+    reducer.remove_by(|number| (unit(number).first as usize > last).then_some(()));
     if !history.txns.is_empty() {
         let mut part = reducer.part.clone();
         part.rest.log = false;
         reducer.try_part(part);
     }
-    reducer.leave_out_by(|number| Some(original.kind(unit(number))));
-    original.begin_late(&mut reducer, &options);
-    reducer.leave_out_by(|number| Some(original.first(unit(number)).process));
+    reducer.remove_by(|number| Some(original.kind(unit(number))));
+    original.trim_prefix(&mut reducer, &options);
+    reducer.remove_by(|number| Some(original.first(unit(number)).process));
     loop {
         let before = reducer.part.kept.len();
-        original.begin_late(&mut reducer, &options);
-        reducer.leave_out_singles();
+        original.trim_prefix(&mut reducer, &options);
+        reducer.remove_singles();
         if reducer.spent().is_some() || reducer.part.kept.len() == before {
             break;
         }
     }
     if let Start::Nodes { nodes, .. } = &reducer.part.rest.start {
         let paths = nodes.iter().rev().map(|node| vec![node.path.clone()]);
-        reducer.leave_out(paths.collect(), |part, gone| {
+        reducer.remove_groups(paths.collect(), |part, gone| {
             if let Start::Nodes { nodes, .. } = &mut part.rest.start {
                 nodes.retain(|node| !gone.iter().any(|gone| is_at_or_below(&node.path, gone)));
             }
@@ -130,8 +127,8 @@ impl Original<'_> {
         &self.history.records[unit.first as usize]
     }
 
-    /// Returns the group of a unit. A group is removed as a whole, starting with the groups that
-    /// have no effect on the tree.
+    /// Returns the group of a unit. The reduction tries to remove whole groups in ascending order,
+    /// so the groups that have no effect on the tree have the lowest numbers.
     fn kind(&self, unit: &Unit) -> u32 {
         match &self.first(unit).body {
             Body::Notify { .. } => 0,
@@ -144,38 +141,36 @@ impl Original<'_> {
     }
 
     /// The history with only these records, and their indices in the original.
-    fn build(&self, part: &Part<World>) -> (History, Vec<usize>) {
+    fn build(&self, part: &Part<Context>) -> (History, Vec<usize>) {
         let kept = part.kept.iter().map(|&number| &self.units[number as usize]);
-        let (mut history, origin) = Unit::alone(self.history, kept);
+        let (mut history, origin) = Unit::extract(self.history, kept);
         history.header.start = part.rest.start.clone();
         if part.rest.log {
             history.txns = self.log_of(&history);
-            let whole = self.history.log_is_whole();
+            let whole = self.history.has_complete_log();
             history.header.txns = whole.then_some(history.txns.len() as u64);
         }
         (history, origin)
     }
 
-    /// The transactions of the remaining requests and of all sessions.
+    /// Returns the servers' log without the transactions of requests that `left` no longer
+    /// contains, and without those that precede its start state.
     fn log_of(&self, left: &History) -> Vec<Txn> {
-        let asked = left.records.iter().filter_map(|record| match record.body {
+        let requests = left.records.iter().filter_map(|record| match record.body {
             Body::Invoke { session, xid, .. } => Some((session, xid)),
             _ => None,
         });
-        let asked: FxHashSet<(i64, i32)> = asked.collect();
-        let begun = match left.header.start {
-            Start::Fresh => 0,
-            Start::Nodes { zxid, .. } => zxid,
-        };
+        let requests: FxHashSet<(i64, i32)> = requests.collect();
         let is_kept = |txn: &&Txn| {
             let of_client = matches!(txn.kind, TxnKind::Write | TxnKind::Rejected);
-            txn.zxid > begun && (!of_client || asked.contains(&(txn.session, txn.xid)))
+            txn.zxid > left.header.start.zxid()
+                && (!of_client || requests.contains(&(txn.session, txn.xid)))
         };
         self.history.txns.iter().filter(is_kept).cloned().collect()
     }
 
     /// Returns whether a part fails in the same way, and the number of steps used.
-    fn fails(&self, part: &Part<World>, options: &Options) -> (bool, u64) {
+    fn fails(&self, part: &Part<Context>, options: &Options) -> (bool, u64) {
         let (history, origin) = self.build(part);
         let mut steps = 0;
         let (verdict, _) = check_with_certificate(&history, options, &mut steps);
@@ -191,9 +186,9 @@ impl Original<'_> {
     }
 
     /// Replaces the longest possible prefix with a start state.
-    fn begin_late(
+    fn trim_prefix(
         &self,
-        reducer: &mut Reducer<World, impl FnMut(&Part<World>, u64) -> (bool, u64)>,
+        reducer: &mut Reducer<Context, impl FnMut(&Part<Context>, u64) -> (bool, u64)>,
         options: &Options,
     ) {
         let zxid = |number: &u32| self.units[*number as usize].zxid;
@@ -204,7 +199,7 @@ impl Original<'_> {
         let earlier: Vec<i64> = zxids.range(..bound).copied().collect();
         let mut back = 1;
         while let Some(place) = earlier.len().checked_sub(back) {
-            if reducer.spent().is_some() || self.begin_at(earlier[place], reducer, options) {
+            if reducer.spent().is_some() || self.start_at(earlier[place], reducer, options) {
                 return;
             }
             back *= 2;
@@ -212,10 +207,10 @@ impl Original<'_> {
     }
 
     /// Replaces all records up to `zxid` by the tree at that time.
-    fn begin_at(
+    fn start_at(
         &self,
         zxid: i64,
-        reducer: &mut Reducer<World, impl FnMut(&Part<World>, u64) -> (bool, u64)>,
+        reducer: &mut Reducer<Context, impl FnMut(&Part<Context>, u64) -> (bool, u64)>,
         options: &Options,
     ) -> bool {
         let unit = |number: &u32| &self.units[*number as usize];

@@ -26,8 +26,8 @@ impl Deref for Text<'_> {
     }
 }
 
-/// Any line except the header, or one part of a multi. It has the keys of all record types, each
-/// optional.
+/// A line other than the header, or one part of a multi. This struct has the keys of all record
+/// types, and each key is optional.
 ///
 /// Tagged enums would be shorter, but serde then cannot report which key an error is in, and
 /// parsing takes several times as long.

@@ -66,7 +66,8 @@ pub struct History {
     pub header: Header,
     /// In the order observed by the recorder.
     pub records: Vec<Record>,
-    /// The servers' transaction log, if it was imported. It resolves indeterminate writes.
+    /// The servers' transaction log, if it was imported. It shows the outcome of indeterminate
+    /// writes, which are writes for which the client received no response.
     pub txns: Vec<Txn>,
 }
 
@@ -80,17 +81,18 @@ impl History {
     }
 
     /// True if [`History::txns`] has every committed transaction, according to the header.
-    pub fn log_is_whole(&self) -> bool {
+    pub fn has_complete_log(&self) -> bool {
         self.header.txns == Some(self.txns.len() as u64)
     }
 
     /// Appends the record that client `process` observed `body` at `time` (nanoseconds since the
     /// start of the recording). Records must be appended in the order of observation.
     pub fn push(&mut self, process: u32, time: u64, body: Body) {
+        let server = None;
         self.records.push(Record {
             process,
             time,
-            server: None,
+            server,
             body,
         });
     }
@@ -129,10 +131,18 @@ pub struct Header {
     #[serde(skip_serializing_if = "is_default")]
     pub container_unused_ms: u64,
     pub start: Start,
-    /// The number of committed transactions, if all of them are in [`History::txns`]. A truncated
-    /// file has fewer.
+    /// The number of committed transactions, if the recorder wrote all of them to
+    /// [`History::txns`]. Comparing the two detects a truncated file.
     #[serde(skip_serializing_if = "is_default")]
     pub txns: Option<u64>,
+}
+
+impl Header {
+    /// Returns how far apart two recorded times must be for their order to be certain. Each of them
+    /// may be off by the clock error.
+    pub fn clock_tolerance_ns(&self) -> u64 {
+        self.clock_error_ns.saturating_mul(2)
+    }
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -176,8 +186,8 @@ pub enum SyncPromise {
     /// invoked.
     #[default]
     Quorum,
-    /// Apache ZooKeeper's guarantee: the leader responds alone, possibly without knowing that it
-    /// has been deposed.
+    /// Apache ZooKeeper's guarantee: the leader responds without consulting a quorum, so it may do
+    /// so after it has been deposed.
     Leader,
     /// No guarantee. Apache ZooKeeper's leader serves a sync of its own clients from the state it
     /// has applied, and a follower may have applied more.
@@ -203,6 +213,24 @@ pub enum Start {
         /// A node with one of the four built-in paths replaces the built-in node.
         nodes: Vec<StartNode>,
     },
+}
+
+impl Start {
+    /// Returns the last zxid before the history; 0 for a new ensemble.
+    pub fn zxid(&self) -> i64 {
+        match self {
+            Start::Fresh => 0,
+            Start::Nodes { zxid, .. } => *zxid,
+        }
+    }
+
+    /// Returns the nodes that the header lists.
+    pub fn nodes(&self) -> &[StartNode] {
+        match self {
+            Start::Fresh => &[],
+            Start::Nodes { nodes, .. } => nodes,
+        }
+    }
 }
 
 /// One node of a given start state.

@@ -120,7 +120,8 @@ impl Op {
         }
     }
 
-    /// The parts of a multi, or the operation itself. Readers reject a multi within a multi.
+    /// Returns the parts of a multi, or the operation itself. Multis are not nested:
+    /// [`super::Reader`] rejects a multi within a multi.
     pub fn parts(&self) -> &[Op] {
         match self {
             Op::Multi { ops } => ops,
@@ -150,31 +151,42 @@ impl Op {
     /// True if the request becomes a transaction with a zxid of its own (also when it fails).
     pub fn is_transaction(&self) -> bool {
         match self {
-            Op::Create { .. }
-            | Op::Delete { .. }
-            | Op::Set { .. }
-            | Op::SetAcl { .. }
-            | Op::Check { .. }
-            | Op::Multi { .. }
-            | Op::Close => true,
-            Op::Exists { .. }
-            | Op::Get { .. }
-            | Op::Children { .. }
-            | Op::GetAcl { .. }
-            | Op::Sync { .. }
-            | Op::AddWatch { .. }
-            | Op::RemoveWatches { .. } => false,
+            Op::Create { .. } | Op::Delete { .. } | Op::Set { .. } | Op::SetAcl { .. } => true,
+            Op::Check { .. } | Op::Multi { .. } | Op::Close => true,
+            Op::Exists { .. } | Op::Get { .. } | Op::Children { .. } | Op::GetAcl { .. } => false,
+            Op::Sync { .. } | Op::AddWatch { .. } | Op::RemoveWatches { .. } => false,
+        }
+    }
+
+    /// Returns the expected version, which is -1 for any. Returns None for requests without one.
+    pub fn expected_version(&self) -> Option<i32> {
+        match self {
+            Op::Delete { version, .. }
+            | Op::Set { version, .. }
+            | Op::SetAcl { version, .. }
+            | Op::Check { version, .. } => Some(*version),
+            _ => None,
+        }
+    }
+
+    /// Returns the deletion condition if this creates a container or TTL node.
+    pub fn server_deletion(&self) -> Option<ServerDeletion> {
+        match self {
+            Op::Create {
+                server_deletion, ..
+            } => *server_deletion,
+            _ => None,
         }
     }
 
     /// True for requests that only add or remove watches.
-    pub fn arranges_watches(&self) -> bool {
+    pub fn manages_watches(&self) -> bool {
         matches!(self, Op::AddWatch { .. } | Op::RemoveWatches { .. })
     }
 
     /// True if the response depends on neither the tree nor ACLs.
-    pub fn asks_no_node(&self) -> bool {
-        self.arranges_watches() || matches!(self, Op::Sync { .. })
+    pub fn ignores_tree(&self) -> bool {
+        self.manages_watches() || matches!(self, Op::Sync { .. })
     }
 }
 
@@ -266,20 +278,18 @@ pub(crate) mod server_deletion {
             &self,
             ttl_ms_min: u64,
         ) -> Result<Option<ServerDeletion>, (&'static str, String)> {
+            let ttl_ms_max = ServerDeletion::TTL_MS_MAX;
             match (self.container == Some(true), self.ttl_ms) {
                 (false, None) => Ok(None),
                 (true, None) => Ok(Some(ServerDeletion::Container)),
                 (true, Some(_)) => Err(("ttl_ms", "a container cannot have a TTL".into())),
-                (false, Some(ms)) if (ttl_ms_min..=ServerDeletion::TTL_MS_MAX).contains(&ms) => {
+                (false, Some(ms)) if (ttl_ms_min..=ttl_ms_max).contains(&ms) => {
                     Ok(Some(ServerDeletion::Ttl(ms)))
                 }
-                (false, Some(_)) => Err((
-                    "ttl_ms",
-                    format!(
-                        "must be between {ttl_ms_min} and {}",
-                        ServerDeletion::TTL_MS_MAX
-                    ),
-                )),
+                (false, Some(_)) => {
+                    let reason = format!("must be between {ttl_ms_min} and {ttl_ms_max}");
+                    Err(("ttl_ms", reason))
+                }
             }
         }
     }
@@ -347,6 +357,25 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// Returns the Stat in the response, if there is one. The parts of a multi are not searched.
+    pub fn stat(&self) -> Option<&Stat> {
+        match self {
+            Reply::Stat(stat) | Reply::Created { stat, .. } | Reply::Data { stat, .. } => {
+                Some(stat)
+            }
+            Reply::NamesStat { stat, .. } | Reply::Acl { stat, .. } => Some(stat),
+            Reply::Done | Reply::Path(_) | Reply::Names(_) | Reply::Multi(_) => None,
+        }
+    }
+
+    /// Returns the path of the new node, if this is the response to a create.
+    pub fn created_path(&self) -> Option<&Path> {
+        match self {
+            Reply::Path(path) | Reply::Created { path, .. } => Some(path),
+            _ => None,
+        }
+    }
+
     /// Returns the name of this variant in the history format.
     pub(crate) fn name(&self) -> &'static str {
         match self {
@@ -363,11 +392,12 @@ impl Reply {
     }
 }
 
-/// The result of one part of a multi: a response or an error code. In a failed multi the code is 0
-/// before the part that failed, that part's own error at it, and -2 after it.
+/// The result of one part of a multi: a response or an error code. In a failed multi, the failed
+/// part has its own error, the parts before it have Ok (0), and the parts after it have
+/// RuntimeInconsistency (-2).
 pub type SubReply = Result<Reply, ErrorCode>;
 
-/// A znode's Stat as a client reads it (`cversion` is the reported one).
+/// A znode's Stat as a client reads it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(expecting = "an object with the eleven fields of a Stat")]
 pub struct Stat {

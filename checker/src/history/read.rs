@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::io::{self, BufRead, Read};
 
-/// Maximum length of a line. It exceeds the size of a full-frame multi in base64.
+/// Maximum length of a line. The largest multi that a server accepts fits, even encoded as base64.
 pub const LINE_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of objects in a line (nodes of a start state, parts of a multi). A two-byte

@@ -6,7 +6,7 @@
 //! depends on the difference, either response is valid.
 
 use crate::history::{Acl, Identity};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
 
 pub const READ: i32 = 1;
@@ -20,15 +20,15 @@ pub type AclId = u32;
 /// `world:anyone` with all permissions.
 pub const OPEN: AclId = 0;
 
-/// `world:anyone` with READ, as `/zookeeper/config` has it.
+/// `world:anyone` with READ permission only, which is the ACL of `/zookeeper/config`.
 pub const READ_ONLY: AclId = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     Yes,
     No,
-    /// Depends on what the client cannot know.
-    Unclear,
+    /// The history does not show whether the client had the required identity.
+    Uncertain,
 }
 
 /// Identifies an interned set of identities.
@@ -38,15 +38,15 @@ pub type IdentitiesId = u32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ClientIdentities {
     /// The identities that the client certainly had.
-    pub surely: IdentitiesId,
+    pub certain: IdentitiesId,
     /// The identities that the client may have had, including the certain ones.
-    pub perhaps: IdentitiesId,
+    pub possible: IdentitiesId,
     /// If the address is unknown, ACL entries with scheme `ip` are inconclusive.
     address: Address,
 }
 
-/// Whether a client's address is known. Four bytes, because a single byte makes copying a request
-/// slower.
+/// Whether a client's address is known. The type has four bytes, like the other fields of
+/// [`ClientIdentities`], because copying a request is slower with a one-byte field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(u32)]
 enum Address {
@@ -59,12 +59,14 @@ impl ClientIdentities {
     /// Combines the identities when a request was sent (`self`) with those when it completed
     /// (`completed`).
     pub fn until(self, completed: ClientIdentities) -> ClientIdentities {
+        let is_known = self.address == Address::Known;
         ClientIdentities {
-            surely: self.surely,
-            perhaps: completed.perhaps,
-            address: match self.address {
-                Address::Known => completed.address,
-                Address::Unknown => Address::Unknown,
+            certain: self.certain,
+            possible: completed.possible,
+            address: if is_known {
+                completed.address
+            } else {
+                self.address
             },
         }
     }
@@ -73,8 +75,8 @@ impl ClientIdentities {
 /// Tracks the identities of one client across its connections.
 #[derive(Clone, Default)]
 pub struct Credentials {
-    surely: Vec<Identity>,
-    perhaps: Vec<Identity>,
+    certain: Vec<Identity>,
+    possible: Vec<Identity>,
     sent: VecDeque<Identity>,
     address: Address,
     who: ClientIdentities,
@@ -89,56 +91,54 @@ impl Credentials {
     /// Starts a connection. `address` is the client's address, if known.
     pub fn connected(&mut self, address: Option<&str>, new_session: bool, table: &mut AclTable) {
         if new_session {
-            self.perhaps.clear();
+            self.possible.clear();
         }
-        self.surely.clear();
+        self.certain.clear();
         self.sent.clear();
-        self.address = match address {
-            Some(_) => Address::Known,
-            None => Address::Unknown,
-        };
+        self.address = address.map_or(Address::Unknown, |_| Address::Known);
         if let Some(address) = address {
             let identity = Identity::new("ip", address);
-            self.surely.push(identity.clone());
-            self.perhaps.push(identity);
+            self.certain.push(identity.clone());
+            self.possible.push(identity);
         }
-        self.renew(table);
+        self.refresh(table);
     }
 
     pub fn disconnected(&mut self, table: &mut AclTable) {
-        self.surely.clear();
+        self.certain.clear();
         self.sent.clear();
-        self.renew(table);
+        self.refresh(table);
     }
 
     /// Records that an auth packet was sent.
     pub fn authenticate(&mut self, identity: &Identity, table: &mut AclTable) {
         self.sent.push_back(identity.clone());
-        self.perhaps.push(identity.clone());
-        self.renew(table);
+        self.possible.push(identity.clone());
+        self.refresh(table);
     }
 
-    /// Completes the oldest pending auth packet. Returns its identity if it was rejected and no
-    /// server limit explains the rejection.
+    /// Completes the oldest pending auth packet. Returns its identity if the server rejected it,
+    /// unless the client has so many identities, or this one is so long, that a server limit may be
+    /// the reason.
     pub fn authenticated(&mut self, ok: bool, table: &mut AclTable) -> Option<Identity> {
         let identity = self.sent.pop_front()?;
         if !ok {
-            let is_small = self.perhaps.len() <= 10 && identity.id.len() <= 1000;
+            let is_small = self.possible.len() <= 10 && identity.id.len() <= 1000;
             return is_small.then_some(identity);
         }
-        self.surely.push(identity);
-        self.renew(table);
+        self.certain.push(identity);
+        self.refresh(table);
         None
     }
 
-    fn renew(&mut self, table: &mut AclTable) {
-        for list in [&mut self.surely, &mut self.perhaps] {
+    fn refresh(&mut self, table: &mut AclTable) {
+        for list in [&mut self.certain, &mut self.possible] {
             list.sort();
             list.dedup();
         }
         self.who = ClientIdentities {
-            surely: table.identities_id(&self.surely),
-            perhaps: table.identities_id(&self.perhaps),
+            certain: table.identities_id(&self.certain),
+            possible: table.identities_id(&self.possible),
             address: self.address,
         };
     }
@@ -148,7 +148,7 @@ impl Credentials {
 struct AclEntry {
     list: Vec<Acl>,
     /// An entry of scheme `auth` was expanded to identities that are not known with certainty.
-    unclear: bool,
+    uncertain: bool,
 }
 
 /// Interns all ACLs and identity sets of a history.
@@ -194,21 +194,18 @@ impl AclTable {
     /// Interns an ACL in the form in which the server stores it when `who` sends it: without
     /// duplicates, and with `auth` expanded to the sender's identities.
     pub fn normalised(&mut self, acl: &[Acl], who: ClientIdentities) -> AclId {
-        if Acl::is_open(acl) {
-            return OPEN;
-        }
         if let [only] = acl
             && only.perms == 31
             && &*only.identity.scheme == "world"
         {
             return OPEN;
         }
-        let (mut list, mut unclear) = (Vec::new(), false);
+        let (mut list, mut uncertain) = (Vec::new(), false);
         for entry in acl {
             if &*entry.identity.scheme == "auth" {
-                unclear |= who.surely != who.perhaps;
+                uncertain |= who.certain != who.possible;
                 let known = self
-                    .identities(who.surely)
+                    .identities(who.certain)
                     .iter()
                     .filter(|identity| &*identity.scheme != "ip");
                 list.extend(known.map(|identity| Acl {
@@ -219,13 +216,9 @@ impl AclTable {
                 list.push(entry.clone());
             }
         }
-        let mut seen = Vec::new();
-        list.retain(|entry| {
-            let fresh = !seen.contains(entry);
-            seen.push(entry.clone());
-            fresh
-        });
-        self.intern(list, unclear)
+        let mut seen = BTreeSet::new();
+        list.retain(|entry| seen.insert(entry.clone()));
+        self.intern(list, uncertain)
     }
 
     /// Returns the known entries of an interned ACL.
@@ -238,13 +231,13 @@ impl AclTable {
     pub fn access(&self, acl: AclId, wanted: i32, who: ClientIdentities) -> Access {
         match acl {
             OPEN => Access::Yes,
-            acl => self.access_to_closed(acl, wanted, who),
+            acl => self.access_to_restricted(acl, wanted, who),
         }
     }
 
-    fn access_to_closed(&self, acl: AclId, wanted: i32, who: ClientIdentities) -> Access {
-        let AclEntry { list, unclear } = &self.acls[acl as usize];
-        if list.is_empty() && !unclear {
+    fn access_to_restricted(&self, acl: AclId, wanted: i32, who: ClientIdentities) -> Access {
+        let AclEntry { list, uncertain } = &self.acls[acl as usize];
+        if list.is_empty() && !uncertain {
             return Access::Yes;
         }
         let allows = |identities: IdentitiesId| {
@@ -256,13 +249,13 @@ impl AclTable {
                     entry.perms & wanted != 0 && matches_any(&entry.identity, identities)
                 })
         };
-        if allows(who.surely) {
+        if allows(who.certain) {
             return Access::Yes;
         }
         let hidden_address = who.address == Address::Unknown
             && list.iter().any(|entry| &*entry.identity.scheme == "ip");
-        if *unclear || hidden_address || allows(who.perhaps) {
-            Access::Unclear
+        if *uncertain || hidden_address || allows(who.possible) {
+            Access::Uncertain
         } else {
             Access::No
         }
@@ -276,37 +269,36 @@ impl AclTable {
     /// True if getACL may return `shown` for this ACL: the same entries, possibly with digest
     /// hashes masked.
     pub fn shows_as(&self, acl: AclId, shown: &[Acl]) -> bool {
-        let AclEntry { list, unclear } = &self.acls[acl as usize];
+        let AclEntry { list, uncertain } = &self.acls[acl as usize];
         let hidden = |identity: &Identity| {
             let user = identity.id.split(':').next().unwrap_or_default();
             Identity::new(&identity.scheme, &format!("{user}:x"))
         };
-        let fits = |mine: &Acl, other: &Acl| {
-            mine.perms == other.perms
-                && (mine.identity == other.identity
-                    || &*mine.identity.scheme == "digest"
-                        && hidden(&mine.identity) == other.identity)
+        let fits = |own: &Acl, other: &Acl| {
+            own.perms == other.perms
+                && (own.identity == other.identity
+                    || &*own.identity.scheme == "digest" && hidden(&own.identity) == other.identity)
         };
         // Compare as sets, because the order in which `auth` is expanded is unspecified.
-        *unclear
+        *uncertain
             || list.len() == shown.len()
                 && list
                     .iter()
-                    .all(|mine| shown.iter().any(|other| fits(mine, other)))
+                    .all(|own| shown.iter().any(|other| fits(own, other)))
                 && shown
                     .iter()
-                    .all(|other| list.iter().any(|mine| fits(mine, other)))
+                    .all(|other| list.iter().any(|own| fits(own, other)))
     }
 
-    fn intern(&mut self, list: Vec<Acl>, unclear: bool) -> AclId {
-        let key = (list, unclear);
+    fn intern(&mut self, list: Vec<Acl>, uncertain: bool) -> AclId {
+        let key = (list, uncertain);
         if let Some(&id) = self.acl_ids.get(&key) {
             return id;
         }
         let id = self.acls.len() as AclId;
         self.acls.push(AclEntry {
             list: key.0.clone(),
-            unclear,
+            uncertain,
         });
         self.acl_ids.insert(key, id);
         id
@@ -323,7 +315,8 @@ fn matches_any(wanted: &Identity, identities: &[Identity]) -> bool {
     }
 }
 
-/// `10.0.0.0/8` against `10.1.2.3`; what is not IPv4 must be equal.
+/// True if `address` matches an IPv4 address or network such as `10.0.0.0/8`. Anything other than
+/// IPv4 is compared as text.
 fn address_matches(pattern: &str, address: &str) -> bool {
     let (network, bits) = match pattern.split_once('/') {
         Some((network, bits)) => (network, bits.parse().unwrap_or(32u32).min(32)),
@@ -343,42 +336,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_permission_is_unclear_only_between_the_two_bounds() {
+    fn access_is_uncertain_only_if_it_depends_on_a_pending_identity() {
         let mut table = AclTable::new();
-        let (me, you) = (
-            Identity::new("digest", "me:1"),
-            Identity::new("digest", "you:2"),
-        );
-        let (none, mine) = (
-            table.identities_id(&[]),
-            table.identities_id(std::slice::from_ref(&me)),
-        );
-        let acl = table.normalised(
-            &[Acl {
-                perms: READ | WRITE,
-                identity: me.clone(),
-            }],
-            ClientIdentities::default(),
-        );
-        let who = |surely, perhaps| ClientIdentities {
-            surely,
-            perhaps,
+        let none = table.identities_id(&[]);
+        let own = table.identities_id(&[Identity::new("digest", "me:1")]);
+        let yours = table.identities_id(&[Identity::new("digest", "you:2")]);
+        let read_write = [Acl::new(READ | WRITE, "digest", "me:1")];
+        let acl = table.normalised(&read_write, ClientIdentities::default());
+        let who = |certain, possible| ClientIdentities {
+            certain,
+            possible,
             address: Address::Known,
         };
-        assert_eq!(table.access(acl, READ, who(mine, mine)), Access::Yes);
-        assert_eq!(table.access(acl, READ, who(none, mine)), Access::Unclear);
+        assert_eq!(table.access(acl, READ, who(own, own)), Access::Yes);
+        assert_eq!(table.access(acl, READ, who(none, own)), Access::Uncertain);
         assert_eq!(table.access(acl, READ, who(none, none)), Access::No);
-        assert_eq!(table.access(acl, DELETE, who(mine, mine)), Access::No);
-        let yours = table.identities_id(&[you]);
+        assert_eq!(table.access(acl, DELETE, who(own, own)), Access::No);
         assert_eq!(table.access(acl, READ, who(yours, yours)), Access::No);
-        let creator = table.normalised(&[Acl::new(31, "auth", "")], who(mine, mine));
-        assert!(table.shows_as(
-            creator,
-            &[Acl {
-                perms: 31,
-                identity: me
-            }]
-        ));
+        let creator = table.normalised(&[Acl::new(31, "auth", "")], who(own, own));
+        assert!(table.shows_as(creator, &[Acl::new(31, "digest", "me:1")]));
         assert!(table.shows_as(creator, &[Acl::new(31, "digest", "me:x")]));
         assert!(!table.shows_as(creator, &[Acl::new(31, "digest", "you:x")]));
     }

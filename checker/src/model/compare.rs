@@ -1,8 +1,9 @@
 //! Compares Stats and child lists with the nodes of the model, and describes nodes.
 //!
 //! All fields of a Stat follow from the writes, except wall-clock times, which are taken from the
-//! first response that shows them. The tree keeps no lists of children, so the nodes in a child
-//! list are marked and counted.
+//! first response that shows them. The tree stores only the number of a node's children. A child
+//! list is therefore checked by marking each listed node, which finds duplicates, and comparing the
+//! count.
 //!
 //! See P17 in `docs/CHECKER.md`.
 
@@ -35,8 +36,9 @@ impl Node {
             | (self.children ^ seen.num_children)
             | (self.cversion() ^ seen.cversion)
             | (self.data_length() ^ seen.data_length);
-        let stays = self.owner == NO_SESSION && self.server_deletion.is_none() && !self.opaque;
-        zxids == 0 && counts == 0 && stays
+        let is_ordinary =
+            self.owner == NO_SESSION && self.server_deletion.is_none() && !self.opaque;
+        zxids == 0 && counts == 0 && is_ordinary
     }
 }
 
@@ -89,26 +91,19 @@ impl Tree<'_> {
             Some(_) | None => owner.copied().unwrap_or(0),
         };
         // The number of children ever created, computed from the reported cversion.
-        let made = seen.cversion.wrapping_add(seen.num_children) / 2;
+        let created = seen.cversion.wrapping_add(seen.num_children) / 2;
+        let (children, length) = (node.children, node.data_length());
         let fields = [
             ("czxid", node.czxid, seen.czxid),
             ("mzxid", node.mzxid, seen.mzxid),
             ("version", node.version.into(), seen.version.into()),
             ("ephemeralOwner", owner, seen.ephemeral_owner),
             ("aversion", node.aversion.into(), seen.aversion.into()),
-            ("children created", node.creates.into(), made.into()),
-            (
-                "numChildren",
-                node.children.into(),
-                seen.num_children.into(),
-            ),
+            ("children created", node.creates.into(), created.into()),
+            ("numChildren", children.into(), seen.num_children.into()),
             ("cversion", node.cversion().into(), seen.cversion.into()),
             ("pzxid", node.pzxid, seen.pzxid),
-            (
-                "dataLength",
-                node.data_length().into(),
-                seen.data_length.into(),
-            ),
+            ("dataLength", length.into(), seen.data_length.into()),
         ];
         let mut fields = fields.into_iter();
         fields.find(|(_, expected, got)| expected != got)
@@ -168,7 +163,7 @@ impl Tree<'_> {
         };
         let acl = match node.acl {
             OPEN => Vec::new(),
-            closed => self.acls.entries(closed).to_vec(),
+            restricted => self.acls.entries(restricted).to_vec(),
         };
         StartNode {
             path: self.paths.name(id).into(),
@@ -184,14 +179,10 @@ impl Tree<'_> {
         if !node.exists {
             return format!("{path} does not exist");
         }
-        let data = node
-            .data
-            .as_ref()
-            .map_or("null".to_string(), |data| format!("{data:?}"));
-        let owner = match (
-            self.session_ids.get(node.owner as usize),
-            node.server_deletion,
-        ) {
+        let data = describe::value(&node.data);
+        let children = describe::count(node.children, "child", "children");
+        let owner = self.session_ids.get(node.owner as usize);
+        let owner = match (owner, node.server_deletion) {
             (Some(owner), _) => format!(", ephemeral of session {owner:#x}"),
             (None, Some(ServerDeletion::Container)) => ", container".to_string(),
             (None, Some(ServerDeletion::Ttl(0))) => ", perhaps a container or TTL node".to_string(),
@@ -200,21 +191,11 @@ impl Tree<'_> {
         };
         let acl = match node.acl {
             OPEN => String::new(),
-            closed => format!(", {}", describe::acl(self.acls.entries(closed))),
+            restricted => format!(", {}", describe::acl(self.acls.entries(restricted))),
         };
         format!(
-            "{path} = {data}, version {}, czxid {:#x}, mzxid {:#x}, pzxid {:#x}, {} {}, {} ever created{owner}{acl}",
-            node.version,
-            node.czxid,
-            node.mzxid,
-            node.pzxid,
-            node.children,
-            if node.children == 1 {
-                "child"
-            } else {
-                "children"
-            },
-            node.creates
+            "{path} = {data}, version {}, czxid {:#x}, mzxid {:#x}, pzxid {:#x}, {children}, {} ever created{owner}{acl}",
+            node.version, node.czxid, node.mzxid, node.pzxid, node.creates
         )
     }
 }

@@ -4,7 +4,8 @@
 use super::acl::{ADMIN, Access, ClientIdentities, READ};
 use super::paths::{NO_PATH, PathId};
 use super::tree::{Node, SessionIndex, Tree};
-use crate::history::{Acl, ErrorCode, Op, Path, Reply, Stat, Value};
+use super::writes::Caller;
+use crate::history::{Acl, ErrorCode, Op, Path, Reply, Stat};
 
 /// A completed request.
 #[derive(Clone, Copy)]
@@ -15,6 +16,25 @@ pub struct CompletedRequest<'h> {
     /// The identities of the client.
     pub who: ClientIdentities,
     pub reply: &'h Result<Reply, ErrorCode>,
+}
+
+impl CompletedRequest<'_> {
+    fn caller(&self, lenient: bool) -> Caller {
+        let (session, who) = (self.session, self.who);
+        Caller {
+            session,
+            who,
+            lenient,
+        }
+    }
+
+    /// Returns the permissions of which this read needs at least one.
+    fn read_permissions(&self) -> i32 {
+        match self.op {
+            Op::GetAcl { .. } => READ | ADMIN,
+            _ => READ,
+        }
+    }
 }
 
 /// How a response differs from the tree.
@@ -36,26 +56,12 @@ pub enum Diff {
         /// The value in the response.
         got: i64,
     },
-    /// A child is missing in the child list.
-    NameMissing {
-        /// Parent.
-        path: PathId,
-        /// The missing child; [`NO_PATH`] if it is unknown.
-        child: PathId,
-    },
-    /// A name in the list is not a child.
-    NameExtra {
-        /// Parent.
-        path: PathId,
-        /// The listed path that is not a child.
-        child: PathId,
-    },
-    NameTwice {
-        /// Parent.
-        path: PathId,
-        /// The name's path.
-        child: PathId,
-    },
+    /// The child list of `path` lacks `child`, which is [`NO_PATH`] if it is unknown.
+    NameMissing { path: PathId, child: PathId },
+    /// The child list of `path` contains `child`, which does not exist.
+    NameExtra { path: PathId, child: PathId },
+    /// The child list of `path` contains `child` twice.
+    NameTwice { path: PathId, child: PathId },
     /// Different ACL.
     Acl(PathId),
     /// Something was allowed that the ACL forbids, or the reverse.
@@ -89,6 +95,19 @@ pub enum Diff {
     MultiForm,
     /// The response does not belong to this kind of request.
     Kind,
+}
+
+impl Diff {
+    /// The difference for a change that was assumed to succeed, but fails with `expected`.
+    pub fn should_fail(path: PathId, expected: ErrorCode) -> Diff {
+        Diff::Outcome {
+            expected: Some(expected),
+            got: None,
+            path,
+            part: None,
+            conditional: false,
+        }
+    }
 }
 
 /// True for errors that depend on the tree. Others (bad arguments, expired session) say nothing
@@ -126,31 +145,29 @@ impl Tree<'_> {
             return Ok(());
         }
         let lenient = !matches!(request.reply, Err(code) if *code == ErrorCode::NO_AUTH);
-        let outcome = self.apply(
-            request.op,
-            request.path,
-            request.session,
-            request.who,
-            lenient,
-        );
+        let outcome = self.apply(request.op, request.path, request.caller(lenient));
         match (outcome, request.reply) {
-            (Ok(path), Ok(reply)) => self.written(request.op, path, reply),
+            (Ok(path), Ok(reply)) => self.check_written(request.op, path, reply),
             (Err(expected), Err(got)) if expected == *got => Ok(()),
-            (outcome, got) => Err(outcome_diff(
-                request,
-                outcome.err(),
-                got.as_ref().err().copied(),
-                None,
-            )),
+            (outcome, got) => {
+                let got = got.as_ref().err().copied();
+                Err(outcome_diff(request, outcome.err(), got, None))
+            }
         }
     }
 
     /// Compares the response to a successful write with the node after it.
-    fn written(&mut self, op: &Op, path: PathId, reply: &Reply) -> Result<(), Diff> {
+    fn check_written(&mut self, op: &Op, path: PathId, reply: &Reply) -> Result<(), Diff> {
         match (op, reply) {
-            (Op::Create { .. }, Reply::Path(made)) => self.same_path(path, made),
-            (Op::Create { .. }, Reply::Created { path: made, stat }) => {
-                self.same_path(path, made)?;
+            (Op::Create { .. }, Reply::Path(created)) => self.same_path(path, created),
+            (
+                Op::Create { .. },
+                Reply::Created {
+                    path: created,
+                    stat,
+                },
+            ) => {
+                self.same_path(path, created)?;
                 self.same_stat(path, stat)
             }
             (Op::Set { .. } | Op::SetAcl { .. }, Reply::Stat(stat)) => self.same_stat(path, stat),
@@ -164,7 +181,7 @@ impl Tree<'_> {
             Ok(Reply::Multi(results)) => results,
             Ok(_) => return Err(Diff::Kind),
             Err(code) if is_decided_by_state(*code) => {
-                return self.rejected_multi(ops, request, *code);
+                return self.check_rejected_multi(ops, request, *code);
             }
             Err(_) => return Ok(()),
         };
@@ -175,7 +192,7 @@ impl Tree<'_> {
             .iter()
             .position(|result| matches!(result, Err(code) if *code != ErrorCode::OK))
         else {
-            return self.granted_multi(ops, request, results);
+            return self.check_successful_multi(ops, request, results);
         };
         let after = &results[failed + 1..];
         if results[..failed].iter().any(Result::is_ok)
@@ -187,22 +204,26 @@ impl Tree<'_> {
         }
         match &results[failed] {
             Err(code) if is_decided_by_state(*code) => {
-                self.failed_multi(ops, request, failed, *code)
+                self.check_failed_multi(ops, request, failed, *code)
             }
-            Err(_) | Ok(_) => self.parts_succeed(&ops[..failed], request),
+            Err(_) | Ok(_) => self.check_leading_parts(&ops[..failed], request),
         }
     }
 
     /// Checks the parts that precede one that failed for a reason unrelated to the tree.
-    fn parts_succeed(&mut self, ops: &[Op], request: &CompletedRequest<'_>) -> Result<(), Diff> {
+    fn check_leading_parts(
+        &mut self,
+        ops: &[Op],
+        request: &CompletedRequest<'_>,
+    ) -> Result<(), Diff> {
         let mark = self.undo.len();
-        let outcome = self.multi(ops, request.session, request.who, |_| true, |_, _| {});
+        let outcome = self.multi(ops, |_| request.caller(true), |_, _| {});
         self.undo_to(mark);
         outcome.map_err(|(part, code)| self.part_diff(ops, request, part, Some(code), None))
     }
 
     /// Checks a multi that succeeded.
-    fn granted_multi(
+    fn check_successful_multi(
         &mut self,
         ops: &[Op],
         request: &CompletedRequest<'_>,
@@ -212,18 +233,13 @@ impl Tree<'_> {
             return Err(Diff::MultiForm);
         }
         let (mut index, mut first) = (0, None);
-        let outcome = self.multi(
-            ops,
-            request.session,
-            request.who,
-            |_| true,
-            |tree, path| {
-                if let (None, Ok(reply)) = (&first, &results[index]) {
-                    first = tree.written(&ops[index], path, reply).err();
-                }
-                index += 1;
-            },
-        );
+        let compare = |tree: &mut Self, path| {
+            if let (None, Ok(reply)) = (&first, &results[index]) {
+                first = tree.check_written(&ops[index], path, reply).err();
+            }
+            index += 1;
+        };
+        let outcome = self.multi(ops, |_| request.caller(true), compare);
         match (outcome, first) {
             (Ok(()), None) => Ok(()),
             (Ok(()), Some(diff)) => Err(diff),
@@ -232,20 +248,15 @@ impl Tree<'_> {
     }
 
     /// Checks a multi that failed at part `failed`.
-    fn failed_multi(
+    fn check_failed_multi(
         &mut self,
         ops: &[Op],
         request: &CompletedRequest<'_>,
         failed: usize,
         code: ErrorCode,
     ) -> Result<(), Diff> {
-        match self.multi(
-            ops,
-            request.session,
-            request.who,
-            |part| part < failed || code != ErrorCode::NO_AUTH,
-            |_, _| {},
-        ) {
+        let caller = |part| request.caller(part < failed || code != ErrorCode::NO_AUTH);
+        match self.multi(ops, caller, |_, _| {}) {
             Err((part, expected)) if part == failed && expected == code => Ok(()),
             Err((part, expected)) if part <= failed => {
                 let got = if part == failed { Some(code) } else { None };
@@ -256,7 +267,7 @@ impl Tree<'_> {
     }
 
     /// Checks a failed multi for which the client library reported only the first error.
-    fn rejected_multi(
+    fn check_rejected_multi(
         &mut self,
         ops: &[Op],
         request: &CompletedRequest<'_>,
@@ -264,9 +275,7 @@ impl Tree<'_> {
     ) -> Result<(), Diff> {
         match self.multi(
             ops,
-            request.session,
-            request.who,
-            |_| code != ErrorCode::NO_AUTH,
+            |_| request.caller(code != ErrorCode::NO_AUTH),
             |_, _| {},
         ) {
             Err((_, expected)) if expected == code => Ok(()),
@@ -290,28 +299,22 @@ impl Tree<'_> {
             None => NO_PATH,
         };
         let op = ops.get(part).unwrap_or(request.op);
-        outcome_diff(
-            &CompletedRequest {
-                op,
-                path,
-                ..*request
-            },
-            expected,
-            got,
-            Some(part),
-        )
+        let request = CompletedRequest {
+            op,
+            path,
+            ..*request
+        };
+        outcome_diff(&request, expected, got, Some(part))
     }
 
-    /// Compares the response to a read with the current tree.
+    /// Compares the response to a read with the current tree. `strict_acls` is set for servers that
+    /// require READ permission for `exists`, and that hide password hashes from clients without
+    /// ADMIN permission. Older servers do neither.
     ///
     /// # Errors
     /// The first difference.
-    pub fn read(
-        &mut self,
-        request: &CompletedRequest<'_>,
-        exists_needs_read: bool,
-    ) -> Result<(), Diff> {
-        if request.op.asks_no_node() {
+    pub fn read(&mut self, request: &CompletedRequest<'_>, strict_acls: bool) -> Result<(), Diff> {
+        if request.op.ignores_tree() {
             return match request.reply {
                 Ok(Reply::Done) => Ok(()),
                 Ok(_) | Err(_) => Err(Diff::Kind),
@@ -320,13 +323,15 @@ impl Tree<'_> {
         self.next_generation();
         let node = self.node(request.path);
         match request.reply {
-            Err(code) => check_read_error(self, request, node, *code),
+            Err(code) => self.check_read_error(request, node, *code),
             Ok(_) if !node.exists => Err(Diff::Extra(request.path)),
             Ok(reply) => {
-                self.read_allowed(request, node, exists_needs_read)?;
-                // Servers too old to check ACLs on `exists` also show the hashes to every client.
+                let needs_permission = strict_acls || !matches!(request.op, Op::Exists { .. });
+                if needs_permission {
+                    self.check_read_access(request, node, true)?;
+                }
                 if let Reply::Acl { acl, .. } = reply
-                    && exists_needs_read
+                    && strict_acls
                     && acl.iter().any(shows_hash)
                     && self.acls.access(node.acl, ADMIN, request.who) == Access::No
                 {
@@ -337,23 +342,33 @@ impl Tree<'_> {
         }
     }
 
-    fn read_allowed(
+    /// Checks that the node's ACL is consistent with whether the read `was_allowed`.
+    fn check_read_access(
         &self,
         request: &CompletedRequest<'_>,
         node: &Node,
-        exists_needs_read: bool,
+        was_allowed: bool,
     ) -> Result<(), Diff> {
-        let wanted = match request.op {
-            Op::Exists { .. } if !exists_needs_read => return Ok(()),
-            Op::GetAcl { .. } => READ | ADMIN,
-            _ => READ,
-        };
-        match self.acls.access(node.acl, wanted, request.who) {
-            Access::No => Err(Diff::Access {
-                path: request.path,
-                was_allowed: true,
-            }),
-            Access::Yes | Access::Unclear => Ok(()),
+        let (path, wanted) = (request.path, request.read_permissions());
+        match (self.acls.access(node.acl, wanted, request.who), was_allowed) {
+            (Access::No, true) | (Access::Yes, false) => Err(Diff::Access { path, was_allowed }),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_read_error(
+        &self,
+        request: &CompletedRequest<'_>,
+        node: &Node,
+        code: ErrorCode,
+    ) -> Result<(), Diff> {
+        match code {
+            ErrorCode::NO_NODE if node.exists => Err(Diff::Missing(request.path)),
+            ErrorCode::NO_NODE => Ok(()),
+            ErrorCode::NO_AUTH if !node.exists => Err(Diff::Extra(request.path)),
+            ErrorCode::NO_AUTH => self.check_read_access(request, node, false),
+            // Reads have no other errors that depend on the tree.
+            _ => Err(Diff::Kind),
         }
     }
 
@@ -362,17 +377,14 @@ impl Tree<'_> {
         match (request.op, reply) {
             (Op::Exists { .. }, Reply::Stat(stat)) => self.same_stat(request.path, stat),
             (Op::Get { .. }, Reply::Data { data, stat }) => {
-                let same = same_data(node, data.as_ref());
-                // If the Stat is of this version, the data is what differs.
+                let same = node.opaque || node.data == *data;
+                // If the mzxid differs too, the read saw another version of the node. The Stat then
+                // describes the difference better than the data does.
                 if !same && stat.mzxid == node.mzxid {
                     return Err(Diff::Data(request.path));
                 }
                 self.same_stat(request.path, stat)?;
-                if same {
-                    Ok(())
-                } else {
-                    Err(Diff::Data(request.path))
-                }
+                same.then_some(()).ok_or(Diff::Data(request.path))
             }
             (Op::Children { .. }, Reply::Names(names)) => self.same_names(request.path, names),
             (Op::Children { .. }, Reply::NamesStat { names, stat }) => {
@@ -435,43 +447,9 @@ impl Tree<'_> {
     }
 }
 
-fn same_data(node: &Node, seen: Option<&Value>) -> bool {
-    node.opaque || node.data.as_ref() == seen
-}
-
 /// True if the hash of a password is not hidden.
 fn shows_hash(entry: &Acl) -> bool {
     &*entry.identity.scheme == "digest" && !entry.identity.id.ends_with(":x")
-}
-
-fn check_read_error(
-    tree: &Tree<'_>,
-    request: &CompletedRequest<'_>,
-    node: &Node,
-    code: ErrorCode,
-) -> Result<(), Diff> {
-    match code {
-        ErrorCode::NO_NODE if node.exists => Err(Diff::Missing(request.path)),
-        ErrorCode::NO_AUTH if !node.exists => Err(Diff::Extra(request.path)),
-        ErrorCode::NO_AUTH => {
-            let wanted = if matches!(request.op, Op::GetAcl { .. }) {
-                READ | ADMIN
-            } else {
-                READ
-            };
-            if tree.acls.access(node.acl, wanted, request.who) == Access::Yes {
-                Err(Diff::Access {
-                    path: request.path,
-                    was_allowed: false,
-                })
-            } else {
-                Ok(())
-            }
-        }
-        ErrorCode::NO_NODE => Ok(()),
-        // Reads have no other errors that depend on the tree.
-        _ => Err(Diff::Kind),
-    }
 }
 
 fn outcome_diff(
@@ -486,13 +464,7 @@ fn outcome_diff(
             was_allowed: got != Some(ErrorCode::NO_AUTH),
         };
     }
-    let conditional = match request.op {
-        Op::Delete { version, .. }
-        | Op::Set { version, .. }
-        | Op::SetAcl { version, .. }
-        | Op::Check { version, .. } => *version != -1,
-        _ => false,
-    };
+    let conditional = !matches!(request.op.expected_version(), None | Some(-1));
     Diff::Outcome {
         expected,
         got,

@@ -26,3 +26,4 @@ pub use paths::{NO_PATH, PathId, Paths};
 pub use tree::{
     BugKind, BugOccurrence, CONFIG, Event, NO_SESSION, SessionIndex, Tree, is_written_by_servers,
 };
+pub use writes::Caller;

@@ -35,7 +35,7 @@ impl<'h> Paths<'h> {
     pub fn id(&mut self, path: &'h str) -> PathId {
         match self.ids.get(path) {
             Some(&id) => id,
-            None => self.learn(Cow::Borrowed(path)),
+            None => self.intern(Cow::Borrowed(path)),
         }
     }
 
@@ -48,15 +48,7 @@ impl<'h> Paths<'h> {
     pub fn id_of(&mut self, path: &str) -> PathId {
         match self.ids.get(path) {
             Some(&id) => id,
-            None => self.learn(Cow::Owned(path.to_string())),
-        }
-    }
-
-    /// Like [`Paths::id_of`], for an owned path.
-    pub fn id_of_made(&mut self, path: String) -> PathId {
-        match self.ids.get(path.as_str()) {
-            Some(&id) => id,
-            None => self.learn(Cow::Owned(path)),
+            None => self.intern(Cow::Owned(path.to_string())),
         }
     }
 
@@ -92,13 +84,10 @@ impl<'h> Paths<'h> {
         self.names.len()
     }
 
-    fn learn(&mut self, path: Cow<'h, str>) -> PathId {
+    fn intern(&mut self, path: Cow<'h, str>) -> PathId {
         let parent = match path.rfind('/') {
             Some(0) => 0,
-            Some(slash) => {
-                let parent = path[..slash].to_string();
-                self.id_of_made(parent)
-            }
+            Some(slash) => self.id_of(&path[..slash]),
             None => NO_PATH,
         };
         self.add(path, parent)

@@ -1,8 +1,8 @@
 //! Nodes, sessions and the undo log.
 //!
-//! A write is applied after [`Tree::begin`]. Every change calls `touch` first, which keeps the old
-//! node, so that [`Tree::rewind`] can restore any earlier state. The tree keeps the number of
-//! children of a node, but no list of them.
+//! The caller starts each transaction with [`Tree::begin`]. Before a node is changed, `touch` saves
+//! it in the undo log, so that [`Tree::rewind`] can restore any earlier state. The tree stores the
+//! number of a node's children, but not their names.
 
 use super::acl::{AclId, AclTable, ClientIdentities, OPEN, READ_ONLY};
 use super::paths::{PathId, Paths};
@@ -48,7 +48,7 @@ pub struct Node {
 }
 
 /// A path without a node.
-pub(super) const NOWHERE: Node = Node {
+pub(super) const ABSENT: Node = Node {
     exists: false,
     opaque: false,
     czxid: 0,
@@ -95,8 +95,8 @@ pub(super) enum Undo {
 }
 
 /// A response that only a known bug in Apache ZooKeeper's leader explains. The leader validates a
-/// write against its records of changes that are proposed but not yet applied, and those records
-/// are incomplete.
+/// write against its `outstandingChanges`, which describe the writes that it has proposed but not
+/// yet applied. [`BugKind`] lists what these change records get wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BugOccurrence {
     /// The zxid of the write that received the response.
@@ -141,9 +141,11 @@ pub struct Tree<'h> {
     pub(super) below: Vec<PathId>,
     /// Events of the last write.
     pub(super) fired: Vec<(EventType, PathId)>,
-    pub(super) closed: FxHashSet<PathId>,
-    /// The leader had certainly applied everything up to this zxid when it checked the next write;
-    /// `i64::MAX` for a service without [`BugOccurrence`]s.
+    /// Paths that have ever had an ACL that is not world-readable.
+    pub(super) restricted: FxHashSet<PathId>,
+    /// The zxid up to which the leader had certainly applied all writes when it validated the
+    /// current one. Only later writes can cause a [`BugOccurrence`]. The value is `i64::MAX` for a
+    /// service without those bugs.
     pub applied: i64,
     /// Replaced ACLs, each with the zxid of its replacement. Kept only for a service with known
     /// bugs.
@@ -167,7 +169,7 @@ impl<'h> Tree<'h> {
         session_ids: Vec<i64>,
         session_of: impl Fn(i64) -> SessionIndex,
     ) -> Self {
-        let mut nodes = vec![NOWHERE; paths.len()];
+        let mut nodes = vec![ABSENT; paths.len()];
         for (path, children, acl) in [
             ("/", 1, OPEN),
             ("/zookeeper", 2, OPEN),
@@ -175,51 +177,45 @@ impl<'h> Tree<'h> {
             (CONFIG, 0, READ_ONLY),
         ] {
             let id = paths.id_of(path);
-            nodes.resize(paths.len(), NOWHERE);
+            nodes.resize(paths.len(), ABSENT);
             nodes[id as usize] = Node {
                 exists: true,
                 opaque: is_written_by_servers(path),
                 children,
                 acl,
                 data: Some(EMPTY.clone()),
-                ..NOWHERE
+                ..ABSENT
             };
         }
-        if let Start::Nodes {
-            zxid: _,
-            nodes: given,
-        } = start
-        {
-            for given in given {
-                let id = paths.id_of(&given.path);
-                nodes.resize(paths.len(), NOWHERE);
-                let stat = given.stat;
-                nodes[id as usize] = Node {
-                    exists: true,
-                    opaque: &*given.path != CONFIG && is_written_by_servers(&given.path),
-                    czxid: stat.czxid,
-                    mzxid: stat.mzxid,
-                    pzxid: stat.pzxid,
-                    ctime: stat.ctime,
-                    mtime: stat.mtime,
-                    data: given.data.clone(),
-                    version: stat.version,
-                    creates: stat.cversion.wrapping_add(stat.num_children) / 2,
-                    aversion: stat.aversion,
-                    children: stat.num_children,
-                    owner: if stat.ephemeral_owner == 0 {
-                        NO_SESSION
-                    } else {
-                        session_of(stat.ephemeral_owner)
-                    },
-                    server_deletion: given.server_deletion,
-                    acl: if given.acl.is_empty() {
-                        OPEN
-                    } else {
-                        acls.normalised(&given.acl, ClientIdentities::default())
-                    },
-                };
-            }
+        for given in start.nodes() {
+            let id = paths.id_of(&given.path);
+            nodes.resize(paths.len(), ABSENT);
+            let stat = given.stat;
+            nodes[id as usize] = Node {
+                exists: true,
+                opaque: &*given.path != CONFIG && is_written_by_servers(&given.path),
+                czxid: stat.czxid,
+                mzxid: stat.mzxid,
+                pzxid: stat.pzxid,
+                ctime: stat.ctime,
+                mtime: stat.mtime,
+                data: given.data.clone(),
+                version: stat.version,
+                creates: stat.cversion.wrapping_add(stat.num_children) / 2,
+                aversion: stat.aversion,
+                children: stat.num_children,
+                owner: if stat.ephemeral_owner == 0 {
+                    NO_SESSION
+                } else {
+                    session_of(stat.ephemeral_owner)
+                },
+                server_deletion: given.server_deletion,
+                acl: if given.acl.is_empty() {
+                    OPEN
+                } else {
+                    acls.normalised(&given.acl, ClientIdentities::default())
+                },
+            };
         }
         let mut ephemerals = vec![Vec::new(); session_ids.len()];
         for (id, node) in nodes.iter().enumerate() {
@@ -244,7 +240,7 @@ impl<'h> Tree<'h> {
             events: FxHashMap::default(),
             below: Vec::new(),
             fired: Vec::new(),
-            closed: FxHashSet::default(),
+            restricted: FxHashSet::default(),
             applied: i64::MAX,
             replaced_acls: FxHashMap::default(),
             bugs: Vec::new(),
@@ -282,10 +278,10 @@ impl<'h> Tree<'h> {
         self.events.get(&id).map_or(&[], Vec::as_slice)
     }
 
-    /// True if a path ever had an ACL that is not world-readable, in this attempt or an earlier
-    /// one.
-    pub fn was_ever_closed(&self, id: PathId) -> bool {
-        self.closed.contains(&id)
+    /// True if a path has ever had an ACL that is not world-readable. Writes that the search has
+    /// undone count too.
+    pub fn was_ever_restricted(&self, id: PathId) -> bool {
+        self.restricted.contains(&id)
     }
 
     /// Events of the last write, on all paths.
@@ -295,7 +291,7 @@ impl<'h> Tree<'h> {
 
     /// The node at a path; check `exists`.
     pub fn node(&self, id: PathId) -> &Node {
-        self.nodes.get(id as usize).unwrap_or(const { &NOWHERE })
+        self.nodes.get(id as usize).unwrap_or(const { &ABSENT })
     }
 
     /// The zxid at which a session ended, if it has.
@@ -308,11 +304,7 @@ impl<'h> Tree<'h> {
 
     /// Paths of the ephemeral nodes that a session owns now.
     pub fn ephemerals_of(&self, session: SessionIndex) -> impl Iterator<Item = PathId> + '_ {
-        let list = self
-            .ephemerals
-            .get(session as usize)
-            .map_or(&[][..], Vec::as_slice);
-        list.iter().copied().filter(move |&id| {
+        self.ephemerals_ever(session).filter(move |&id| {
             let node = self.node(id);
             node.exists && node.owner == session
         })
@@ -364,7 +356,7 @@ impl<'h> Tree<'h> {
     }
 
     pub(super) fn grow(&mut self) {
-        self.nodes.resize(self.paths.len(), NOWHERE);
+        self.nodes.resize(self.paths.len(), ABSENT);
         self.marks.resize(self.paths.len(), 0);
     }
 }

@@ -1,33 +1,35 @@
 //! What each write does to the tree.
 //!
-//! The checks come in the server's order (parent, permission, node, version), and a write changes
-//! nodes only after all of them. Every change calls `touch` before it, for the undo log, and
-//! `fire` after it, which records events.
+//! Each write is validated in the same order as on a server (parent, permission, node, version), so
+//! that it fails with the same error. Nodes change only after all checks have passed. `touch` saves
+//! a node in the undo log before a change, and `fire` records the watch events afterwards.
 
 use super::acl::{ADMIN, Access, AclId, CREATE, ClientIdentities, DELETE, OPEN, READ, WRITE};
 use super::eval::Diff;
 use super::paths::{NO_PATH, PathId};
 use super::tree::{
-    BugKind, BugOccurrence, Event, NO_SESSION, NOWHERE, Node, SessionIndex, TIME_UNKNOWN, Tree,
+    ABSENT, BugKind, BugOccurrence, Event, NO_SESSION, Node, SessionIndex, TIME_UNKNOWN, Tree,
     Undo, is_written_by_servers,
 };
 use crate::history::{ErrorCode, EventType, Op, ServerDeletion, Value};
 
+/// The client on whose behalf a write is applied.
+#[derive(Clone, Copy)]
+pub struct Caller {
+    pub session: SessionIndex,
+    pub who: ClientIdentities,
+    /// Whether to grant a permission that the client may or may not have had.
+    pub lenient: bool,
+}
+
 impl Tree<'_> {
-    /// Applies one write of `session` in the current transaction, and returns the path that was
-    /// created or changed. If `lenient` is set, uncertain permissions are granted. A failed write
-    /// changes nothing.
+    /// Applies one write in the current transaction, and returns the path that was created or
+    /// changed. A failed write changes nothing.
     ///
     /// # Errors
     /// The error that the server must return.
-    pub fn apply(
-        &mut self,
-        op: &Op,
-        id: PathId,
-        session: SessionIndex,
-        who: ClientIdentities,
-        lenient: bool,
-    ) -> Result<PathId, ErrorCode> {
+    pub fn apply(&mut self, op: &Op, id: PathId, caller: Caller) -> Result<PathId, ErrorCode> {
+        let Caller { session, who, .. } = caller;
         match op {
             Op::Create {
                 data,
@@ -37,27 +39,27 @@ impl Tree<'_> {
                 sequential,
                 ..
             } => {
-                let made = Node {
+                let new_node = Node {
                     exists: true,
                     data: data.clone(),
                     owner: if *ephemeral { session } else { NO_SESSION },
                     server_deletion: *server_deletion,
                     acl: self.acls.normalised(acl, who),
-                    ..NOWHERE
+                    ..ABSENT
                 };
-                self.create(id, made, *sequential, who, lenient)
+                self.create(id, new_node, *sequential, caller)
             }
-            Op::Delete { version, .. } => self.delete(id, *version, who, lenient).map(|()| id),
-            Op::Set { data, version, .. } => self
-                .set(id, data.as_ref(), *version, who, lenient)
-                .map(|()| id),
+            Op::Delete { version, .. } => self.delete(id, *version, caller).map(|()| id),
+            Op::Set { data, version, .. } => {
+                self.set(id, data.as_ref(), *version, caller).map(|()| id)
+            }
             Op::SetAcl { acl, version, .. } => {
                 let acl = self.acls.normalised(acl, who);
-                self.set_acl(id, acl, *version, who, lenient).map(|()| id)
+                self.set_acl(id, acl, *version, caller).map(|()| id)
             }
             Op::Check { version, .. } => {
                 self.existing(id)?;
-                self.permit(id, READ, who, lenient)?;
+                self.permit(id, READ, caller)?;
                 self.expect_version(*version, self.node(id).version)
                     .map(|()| id)
             }
@@ -66,31 +68,25 @@ impl Tree<'_> {
                 Ok(NO_PATH)
             }
             Op::Multi { ops } => self
-                .multi(ops, session, who, |_| lenient, |_, _| {})
+                .multi(ops, |_| caller, |_, _| {})
                 .map(|()| NO_PATH)
                 .map_err(|(_, code)| code),
-            Op::Exists { .. }
-            | Op::Get { .. }
-            | Op::Children { .. }
-            | Op::GetAcl { .. }
-            | Op::Sync { .. }
-            | Op::AddWatch { .. }
-            | Op::RemoveWatches { .. } => Ok(id),
+            Op::Exists { .. } | Op::Get { .. } | Op::Children { .. } | Op::GetAcl { .. } => Ok(id),
+            Op::Sync { .. } | Op::AddWatch { .. } | Op::RemoveWatches { .. } => Ok(id),
         }
     }
 
-    /// Applies a multi atomically, and calls `look` with the path of each part after applying it.
-    /// `lenient` returns, for each part, whether uncertain permissions are granted.
+    /// Applies a multi atomically, and calls `on_applied` with the path of each part after applying
+    /// it. `caller_of` takes the index of a part, because [`Caller::lenient`] can differ between
+    /// parts.
     ///
     /// # Errors
     /// The part that fails, and the error.
     pub fn multi(
         &mut self,
         ops: &[Op],
-        session: SessionIndex,
-        who: ClientIdentities,
-        lenient: impl Fn(usize) -> bool,
-        mut look: impl FnMut(&mut Self, PathId),
+        caller_of: impl Fn(usize) -> Caller,
+        mut on_applied: impl FnMut(&mut Self, PathId),
     ) -> Result<(), (usize, ErrorCode)> {
         let mark = self.undo.len();
         self.in_multi = true;
@@ -100,8 +96,8 @@ impl Tree<'_> {
                 None => NO_PATH,
             };
             self.grow();
-            match self.apply(op, id, session, who, lenient(index)) {
-                Ok(id) => look(self, id),
+            match self.apply(op, id, caller_of(index)) {
+                Ok(id) => on_applied(self, id),
                 Err(code) => {
                     self.undo_to(mark);
                     self.in_multi = false;
@@ -138,24 +134,17 @@ impl Tree<'_> {
         }
     }
 
-    /// Deletes a container or TTL node on behalf of the servers, in the current transaction. The
-    /// caller checks the time. If `unused` is set, a container that never had a child may be
-    /// deleted too.
+    /// Deletes a container or TTL node on behalf of the servers, in the current transaction. This
+    /// method does not check that a TTL has elapsed. If `unused` is set, a container that never had
+    /// a child may be deleted too.
     ///
     /// # Errors
     /// Why the node cannot be removed; nothing has changed then.
     pub fn delete_by_server(&mut self, id: PathId, unused: bool) -> Result<(), Diff> {
         let node = self.node(id);
-        let rejected = |expected| Diff::Outcome {
-            expected: Some(expected),
-            got: None,
-            path: id,
-            part: None,
-            conditional: false,
-        };
         match node.server_deletion.filter(|_| node.exists) {
-            None => Err(rejected(ErrorCode::NO_NODE)),
-            Some(_) if node.children > 0 => Err(rejected(ErrorCode::NOT_EMPTY)),
+            None => Err(Diff::should_fail(id, ErrorCode::NO_NODE)),
+            Some(_) if node.children > 0 => Err(Diff::should_fail(id, ErrorCode::NOT_EMPTY)),
             Some(ServerDeletion::Container) if node.creates == 0 && !unused => Err(Diff::Stat {
                 path: id,
                 field: "children created",
@@ -172,17 +161,16 @@ impl Tree<'_> {
     fn create(
         &mut self,
         id: PathId,
-        made: Node,
+        new_node: Node,
         sequential: bool,
-        who: ClientIdentities,
-        lenient: bool,
+        caller: Caller,
     ) -> Result<PathId, ErrorCode> {
         let parent = self.paths.parent(id);
         if parent == NO_PATH {
             return Err(ErrorCode::NODE_EXISTS);
         }
         self.existing(parent)?;
-        self.permit(parent, CREATE, who, lenient)?;
+        self.permit(parent, CREATE, caller)?;
         let id = if sequential {
             self.numbered(id, parent)
         } else {
@@ -194,16 +182,16 @@ impl Tree<'_> {
         if self.node(parent).owner != NO_SESSION {
             return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
         }
-        let (zxid, owner, acl) = (self.zxid, made.owner, made.acl);
+        let (zxid, owner, acl) = (self.zxid, new_node.owner, new_node.acl);
         self.touch(id);
         self.nodes[id as usize] = Node {
             czxid: zxid,
             mzxid: zxid,
             pzxid: zxid,
             opaque: is_written_by_servers(self.paths.name(id)),
-            ..made
+            ..new_node
         };
-        self.note_closed(id, acl);
+        self.track_restricted(id, acl);
         self.touch(parent);
         let node = &mut self.nodes[parent as usize];
         node.creates = node.creates.wrapping_add(1);
@@ -220,23 +208,17 @@ impl Tree<'_> {
         Ok(id)
     }
 
-    fn delete(
-        &mut self,
-        id: PathId,
-        version: i32,
-        who: ClientIdentities,
-        lenient: bool,
-    ) -> Result<(), ErrorCode> {
+    fn delete(&mut self, id: PathId, version: i32, caller: Caller) -> Result<(), ErrorCode> {
         let parent = self.paths.parent(id);
         if parent == NO_PATH {
             return Err(ErrorCode::BAD_ARGUMENTS);
         }
         self.existing(parent)?;
-        self.permit(parent, DELETE, who, lenient)?;
+        self.permit(parent, DELETE, caller)?;
         self.existing(id)?;
         let node = self.node(id);
         self.expect_version(version, node.version)?;
-        if node.children > 0 || self.is_rejected_as_not_empty && self.lost_child_just_now(id) {
+        if node.children > 0 || self.is_rejected_as_not_empty && self.counts_deleted_child(id) {
             return Err(ErrorCode::NOT_EMPTY);
         }
         self.remove(id);
@@ -261,11 +243,10 @@ impl Tree<'_> {
         id: PathId,
         data: Option<&Value>,
         version: i32,
-        who: ClientIdentities,
-        lenient: bool,
+        caller: Caller,
     ) -> Result<(), ErrorCode> {
         self.existing(id)?;
-        self.permit(id, WRITE, who, lenient)?;
+        self.permit(id, WRITE, caller)?;
         self.expect_version(version, self.node(id).version)?;
         let zxid = self.zxid;
         self.touch(id);
@@ -284,11 +265,10 @@ impl Tree<'_> {
         id: PathId,
         acl: AclId,
         version: i32,
-        who: ClientIdentities,
-        lenient: bool,
+        caller: Caller,
     ) -> Result<(), ErrorCode> {
         self.existing(id)?;
-        self.permit(id, ADMIN, who, lenient)?;
+        self.permit(id, ADMIN, caller)?;
         self.expect_version(version, self.node(id).aversion)?;
         if self.applied != i64::MAX {
             let old = (self.zxid, self.node(id).acl);
@@ -296,17 +276,16 @@ impl Tree<'_> {
             self.undo.push((self.zxid, Undo::ReplacedAcl { id }));
         }
         self.touch(id);
+        self.track_restricted(id, acl);
         let node = &mut self.nodes[id as usize];
         node.acl = acl;
-        self.note_closed(id, acl);
-        let node = &mut self.nodes[id as usize];
         node.aversion = next(node.aversion, self.skips_minus_one);
         Ok(())
     }
 
-    fn note_closed(&mut self, id: PathId, acl: AclId) {
+    fn track_restricted(&mut self, id: PathId, acl: AclId) {
         if acl != OPEN && !self.acls.world_readable(acl) {
-            self.closed.insert(id);
+            self.restricted.insert(id);
         }
     }
 
@@ -318,19 +297,16 @@ impl Tree<'_> {
         }
     }
 
-    fn permit(
-        &mut self,
-        id: PathId,
-        wanted: i32,
-        who: ClientIdentities,
-        lenient: bool,
-    ) -> Result<(), ErrorCode> {
-        let permits = |acl| match self.acls.access(acl, wanted, who) {
+    fn permit(&mut self, id: PathId, wanted: i32, caller: Caller) -> Result<(), ErrorCode> {
+        let lenient = caller.lenient;
+        let permits = |acl| match self.acls.access(acl, wanted, caller.who) {
             Access::Yes => true,
-            Access::Unclear => lenient,
+            Access::Uncertain => lenient,
             Access::No => false,
         };
         let mut permitted = permits(self.node(id).acl);
+        // `lenient` is set if the response shows that the write was permitted. If the current ACL
+        // contradicts that, Apache ZooKeeper's leader may have used one that was just replaced.
         if permitted != lenient
             && let Some(replaced) = self.replaced_acls.get(&id)
             && let Some(&(missed, _)) = (replaced.iter().rev())
@@ -343,8 +319,9 @@ impl Tree<'_> {
         permitted.then_some(()).ok_or(ErrorCode::NO_AUTH)
     }
 
-    /// True if a child was deleted with its session so recently that the leader may still count it.
-    fn lost_child_just_now(&mut self, id: PathId) -> bool {
+    /// Returns true, and records a known bug, if an ephemeral child was deleted by the end of its
+    /// session so recently that Apache ZooKeeper's leader may still count it.
+    fn counts_deleted_child(&mut self, id: PathId) -> bool {
         let is_late = |end: i64| end != i64::MAX && end > self.applied;
         let mut ends = self.ended.iter().zip(&self.ephemerals);
         let end = ends.find(|(end, ephemerals)| {
@@ -378,7 +355,7 @@ impl Tree<'_> {
     /// The path that a sequential create under `parent` gets now.
     fn numbered(&mut self, id: PathId, parent: PathId) -> PathId {
         let path = format!("{}{:010}", self.paths.name(id), self.node(parent).creates);
-        let id = self.paths.id_of_made(path);
+        let id = self.paths.id_of(&path);
         self.grow();
         id
     }

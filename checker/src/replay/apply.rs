@@ -1,26 +1,28 @@
 //! Applies all writes to a tree in the order of their zxids and compares every response with it.
 //!
-//! An indeterminate write (one without a response) or a session end is applied at the zxid assigned
-//! to it. A response that differs from the tree is a [`Mismatch`]. A valid verdict does not depend
-//! on how the zxids were found, because the final replay compares every response against one order.
+//! Indeterminate writes (those without a response) and session ends are *candidates*: they may or
+//! may not have taken effect. A candidate is applied at the zxid that the servers' log or the
+//! search assigns to it. A response that differs from the tree is a [`Mismatch`]. A valid verdict
+//! is sound however the zxids were found, because the final replay compares every response against
+//! one order.
 
 use super::candidates::{self, Candidate, CandidateIndex, Candidates, Placements};
-use super::changes::makes_ephemeral;
+use super::changes::creates_ephemeral;
 use super::observations::{self, Observation};
 use super::options::Options;
 use super::prepared_history::{PreparedHistory, RequestIndex, Role};
 use super::times::{Times, applied_until};
 use crate::certificate::{Effect, Step};
 use crate::history::{EventType, Op};
-use crate::model::{AclTable, Diff, NO_PATH, PathId, Paths, Tree};
+use crate::model::{AclTable, Caller, Diff, NO_PATH, PathId, Paths, Tree};
 use crate::verdict::{Property, Violation};
 use std::collections::BTreeSet;
 
 /// What is compared with the tree at a zxid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ItemKind {
-    /// A change that clients saw, but that no completed request made: index into
-    /// `Replay::unclaimed`.
+    /// A change that clients saw, but that no completed request made. The value is an index into
+    /// [`Replay::unclaimed`].
     Unclaimed(u32),
     /// A completed write.
     Transaction(RequestIndex),
@@ -38,11 +40,12 @@ pub enum Mismatch {
     Differs(Diff),
     /// A completed write of a session that had already ended.
     AfterEnd,
-    /// Clients saw a change at this zxid, and no write is assigned to it; index of the observation.
-    NothingPlaced(usize),
-    /// The write assigned to this zxid does not do what clients saw; index of the observation.
+    /// Clients saw a change at this zxid, but no candidate is assigned to it.
+    NothingPlaced,
+    /// The candidate assigned to this zxid does not make the change that clients saw. The value is
+    /// the index of the contradicted observation.
     OtherChange(usize),
-    /// An assigned write fails at its zxid; the error, if the tree gives one.
+    /// A candidate fails at its assigned zxid. The difference is None if its session had ended.
     Misplaced(CandidateIndex, Option<Diff>),
 }
 
@@ -65,7 +68,7 @@ pub struct Replay<'c, 'h> {
     pub items: Vec<Item>,
     /// The candidates that take effect, by zxid.
     pub assigned: Placements,
-    /// The first of those zxids that has not been applied.
+    /// The smallest zxid in `assigned` that has not been applied yet.
     next_assigned: i64,
 }
 
@@ -83,15 +86,11 @@ impl<'c, 'h> Replay<'c, 'h> {
         let mut tree = Tree::new(&prepared.history.header.start, paths, acls, ids, |id| {
             prepared.index_of_session(id)
         });
+        let is_write = |candidate: &Candidate| candidate.request.is_some();
+        let mut ops = prepared.requests.iter().map(|request| request.op);
         let uncertain = !unclaimed.is_empty()
-            || candidates
-                .list
-                .iter()
-                .any(|candidate| candidate.request.is_some())
-            || prepared
-                .requests
-                .iter()
-                .any(|request| makes_ephemeral(request.op))
+            || candidates.list.iter().any(is_write)
+            || ops.any(creates_ephemeral)
             || prepared.has_removable_nodes();
         if uncertain {
             tree.keep_undo();
@@ -116,27 +115,25 @@ impl<'c, 'h> Replay<'c, 'h> {
         &self.candidates.list[number as usize]
     }
 
-    /// How many candidates have a zxid.
-    pub fn resolved(&self) -> usize {
-        self.assigned.len()
+    /// Returns the request of a candidate, if the candidate is an indeterminate write.
+    pub fn candidate_op(&self, number: CandidateIndex) -> Option<&'h Op> {
+        Some(self.prepared.request(self.candidate(number).request?).op)
     }
 
     /// All writes in order: completed ones, and candidates with a zxid.
     pub fn order(&self) -> Vec<Step> {
+        let effect_of = |request| Effect::Request(self.prepared.request(request).invoke as usize);
         let mut order: Vec<Step> = Vec::new();
         for &(zxid, item) in &self.items {
             if let ItemKind::Transaction(request) = item {
-                let effect =
-                    Effect::Request(self.prepared.requests[request as usize].invoke as usize);
+                let effect = effect_of(request);
                 order.push(Step { zxid, effect });
             }
         }
         for (&zxid, &number) in &self.assigned {
             let candidate = self.candidate(number);
             let effect = match (candidate.request, candidate.removed) {
-                (Some(request), _) => {
-                    Effect::Request(self.prepared.requests[request as usize].invoke as usize)
-                }
+                (Some(request), _) => effect_of(request),
                 (None, Some(path)) => Effect::DeleteContainer(self.tree.paths.name(path).into()),
                 (None, None) => Effect::End(self.prepared.sessions[candidate.session as usize].id),
             };
@@ -151,28 +148,18 @@ impl<'c, 'h> Replay<'c, 'h> {
     /// # Errors
     /// The first pair of requests that share a zxid.
     pub fn check_unique(&self) -> Result<(), Box<Violation>> {
-        let twins =
-            self.items
-                .windows(2)
-                .find_map(|pair| match (pair[0], pair[1]) {
-                    (
-                        (left, ItemKind::Transaction(first)),
-                        (right, ItemKind::Transaction(second)),
-                    ) if left == right => Some((left, first, second)),
-                    _ => None,
-                });
-        let Some((zxid, first, second)) = twins else {
-            return Ok(());
-        };
-        let (first, second) = (
-            &self.prepared.requests[first as usize],
-            &self.prepared.requests[second as usize],
-        );
-        let indices = [first.invoke, first.done, second.invoke, second.done];
-        let reason = format!("two requests completed with the same zxid {zxid:#x}");
-        Err(self
-            .prepared
-            .violation(Property::ZxidSanity, &indices, reason))
+        let prepared = self.prepared;
+        for pair in self.items.windows(2) {
+            if let (zxid, ItemKind::Transaction(first)) = pair[0]
+                && let (next, ItemKind::Transaction(second)) = pair[1]
+                && zxid == next
+            {
+                let records = [first, second].map(|number| prepared.request(number).records());
+                let reason = format!("two requests completed with the same zxid {zxid:#x}");
+                return Err(prepared.violation(Property::ZxidSanity, &records.concat(), reason));
+            }
+        }
+        Ok(())
     }
 
     /// Assigns exactly these zxids, ignoring those after the last zxid that a client saw.
@@ -215,7 +202,8 @@ impl<'c, 'h> Replay<'c, 'h> {
         for (number, candidate) in (0..).zip(&mut self.candidates.list) {
             if !open.contains(&number) {
                 candidate.fixed = true;
-                // A candidate that is not in the log cannot have taken effect.
+                // Narrow the range to the logged zxid. A candidate that is not in the log did not
+                // take effect, so its range becomes empty.
                 candidate.low = candidate.assigned.map_or(candidate.low, |place| place - 1);
                 let places = 1 + i64::from(candidate.assigned.is_some());
                 candidate.high = candidate.low.saturating_add(places);
@@ -269,30 +257,25 @@ impl<'c, 'h> Replay<'c, 'h> {
             return Err(None);
         }
         self.tree.applied = self.applied_before(request);
-        let request = &self.prepared.requests[request as usize];
+        let request = self.prepared.request(request);
+        let caller = Caller {
+            session,
+            who: request.who,
+            lenient: true,
+        };
         let outcome = match request.op {
             Op::Multi { ops } => {
-                let outcome = self
-                    .tree
-                    .multi(ops, session, request.who, |_| true, |_, _| {});
+                let outcome = self.tree.multi(ops, |_| caller, |_, _| {});
                 outcome.map_err(|(part, code)| (ops[part].path(), code))
             }
             op => {
-                let outcome = self
-                    .tree
-                    .apply(op, request.path, session, request.who, true);
+                let outcome = self.tree.apply(op, request.path, caller);
                 outcome.map(|_| ()).map_err(|code| (op.path(), code))
             }
         };
         outcome.map_err(|(path, code)| {
             let path = path.map_or(NO_PATH, |path| self.tree.paths.id(path));
-            Some(Diff::Outcome {
-                expected: Some(code),
-                got: None,
-                path,
-                part: None,
-                conditional: false,
-            })
+            Some(Diff::should_fail(path, code))
         })
     }
 
@@ -301,24 +284,20 @@ impl<'c, 'h> Replay<'c, 'h> {
             ItemKind::Unclaimed(unclaimed) => self.check_unclaimed(zxid, unclaimed as usize),
             ItemKind::Transaction(request) => {
                 self.tree.applied = self.applied_before(request);
-                let request = &self.prepared.requests[request as usize];
+                let request = self.prepared.request(request);
                 self.tree.begin(zxid);
                 if self.tree.ended(request.session).is_some() && !matches!(request.op, Op::Close) {
                     return Err(Mismatch::AfterEnd);
                 }
-                let ask = request.completed();
-                self.tree.write(&ask).map_err(Mismatch::Differs)
-            }
-            ItemKind::Read(request) => {
-                let ask = self.prepared.requests[request as usize].completed();
                 self.tree
-                    .read(&ask, self.prepared.is_gamekeeper())
+                    .write(&request.completed())
                     .map_err(Mismatch::Differs)
             }
+            ItemKind::Read(request) => self.check_read(request).map_err(Mismatch::Differs),
         }
     }
 
-    /// See [`Tree::applied`].
+    /// Returns the value of [`Tree::applied`] for a request.
     fn applied_before(&self, request: RequestIndex) -> i64 {
         let applied = self.applied.get(request as usize);
         applied.copied().unwrap_or(i64::MAX)
@@ -326,7 +305,7 @@ impl<'c, 'h> Replay<'c, 'h> {
 
     fn check_unclaimed(&self, zxid: i64, unclaimed: usize) -> Result<(), Mismatch> {
         if !self.assigned.contains_key(&zxid) {
-            return Err(Mismatch::NothingPlaced(0));
+            return Err(Mismatch::NothingPlaced);
         }
         for (index, observation) in self.unclaimed[unclaimed].1.iter().enumerate() {
             let node = self.tree.node(observation.path);
@@ -341,32 +320,24 @@ impl<'c, 'h> Replay<'c, 'h> {
             {
                 return Err(Mismatch::OtherChange(index));
             }
-            if let Some(left) = observation.left {
-                let made = left.cversion.wrapping_add(left.num_children) / 2;
-                for (field, expected, got) in [
-                    ("children created", node.creates, made),
-                    ("numChildren", node.children, left.num_children),
-                ] {
-                    if expected != got {
-                        return Err(Mismatch::Differs(Diff::Stat {
-                            path: observation.path,
-                            field,
-                            expected: expected.into(),
-                            got: got.into(),
-                        }));
-                    }
+            let compare = |field, expected: i32, got: i32| {
+                if expected == got {
+                    return Ok(());
                 }
+                Err(Mismatch::Differs(Diff::Stat {
+                    path: observation.path,
+                    field,
+                    expected: expected.into(),
+                    got: got.into(),
+                }))
+            };
+            if let Some(stat) = observation.parent_stat {
+                let created = stat.cversion.wrapping_add(stat.num_children) / 2;
+                compare("children created", node.creates, created)?;
+                compare("numChildren", node.children, stat.num_children)?;
             }
-            if let Some(version) = observation.version
-                && version != node.version
-            {
-                let (path, expected, got) = (observation.path, node.version.into(), version.into());
-                return Err(Mismatch::Differs(Diff::Stat {
-                    path,
-                    field: "version",
-                    expected,
-                    got,
-                }));
+            if let Some(version) = observation.version {
+                compare("version", node.version, version)?;
             }
         }
         Ok(())
@@ -374,7 +345,7 @@ impl<'c, 'h> Replay<'c, 'h> {
 
     /// True if `event` on a path certainly happened at `zxid`: a completed write did it, or a
     /// client saw it.
-    pub fn surely_fired(&self, zxid: i64, event: EventType, path: PathId) -> bool {
+    pub fn certainly_fired(&self, zxid: i64, event: EventType, path: PathId) -> bool {
         if self.transaction_at(zxid).is_some() {
             return true;
         }
@@ -412,10 +383,13 @@ impl<'c, 'h> Replay<'c, 'h> {
             })
     }
 
-    /// True if the response to a read agrees with the current tree.
-    pub fn agrees(&mut self, request: RequestIndex) -> bool {
-        let ask = self.prepared.requests[request as usize].completed();
-        self.tree.read(&ask, self.prepared.is_gamekeeper()).is_ok()
+    /// Compares the response to a read with the current tree.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn check_read(&mut self, request: RequestIndex) -> Result<(), Diff> {
+        let request = self.prepared.request(request).completed();
+        self.tree.read(&request, self.prepared.is_gamekeeper())
     }
 }
 
@@ -424,12 +398,9 @@ fn items_of(
     unclaimed: &[(i64, Vec<Observation<'_>>)],
 ) -> Vec<Item> {
     let mut items = Vec::with_capacity(prepared.requests.len() + unclaimed.len());
-    items.extend(
-        unclaimed
-            .iter()
-            .enumerate()
-            .map(|(index, (zxid, _))| (*zxid, ItemKind::Unclaimed(index as u32))),
-    );
+    for (index, (zxid, _)) in (0..).zip(unclaimed) {
+        items.push((*zxid, ItemKind::Unclaimed(index)));
+    }
     for (index, request) in prepared.requests.iter().enumerate() {
         match request.role {
             Role::Transaction => items.push((request.zxid, ItemKind::Transaction(index as u32))),

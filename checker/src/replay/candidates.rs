@@ -2,16 +2,16 @@
 //! session ends, and deletions of containers and TTL nodes by the servers. If the servers' log is
 //! available, it lists these deletions; otherwise any such node may have been deleted.
 //!
-//! Each candidate has a range of possible zxids. The lower bound is the greatest zxid that any
-//! client had seen before the request was sent (W1, R3), or that its own session had seen (W2). The
-//! upper bound is the session's next completed write, after which requests left over from an old
-//! connection fail.
+//! Each of these *candidates* has a range of possible zxids. For a write, the lower bound is the
+//! greatest zxid that any client had seen before the request was sent, or that its own session saw
+//! in an earlier request. The upper bound is the zxid of the session's next completed write,
+//! because the servers reject requests from an old connection after that.
 
 use super::changes::{Change, each_change};
-use super::observations::{each_part, made};
+use super::observations::each_part;
 use super::prepared_history::{PreparedHistory, RequestIndex, Role};
 use super::times::Times;
-use crate::history::{Op, Path, ServerDeletion, Start, TxnKind};
+use crate::history::{Op, Path, ServerDeletion, TxnKind};
 use crate::model::{NO_SESSION, PathId, Paths, SessionIndex};
 use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
@@ -40,12 +40,26 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// True if the range allows a zxid.
+    /// Creates an unassigned candidate for the end of `session`. The other kinds of candidate
+    /// override `request` or `removed`.
+    fn new(session: SessionIndex, low: i64, high: i64) -> Self {
+        Candidate {
+            request: None,
+            removed: None,
+            session,
+            low,
+            high,
+            assigned: None,
+            fixed: false,
+        }
+    }
+
+    /// True if `zxid` is within the candidate's range.
     pub fn fits(&self, zxid: i64) -> bool {
         self.low < zxid && zxid < self.high
     }
 
-    /// True if it is the end of its session.
+    /// True if the candidate is the end of a session.
     pub fn is_end(&self) -> bool {
         self.request.is_none() && self.removed.is_none()
     }
@@ -54,7 +68,7 @@ impl Candidate {
 pub struct Candidates {
     /// Indexed by [`CandidateIndex`].
     pub list: Vec<Candidate>,
-    /// The candidates that make a change if they succeed.
+    /// For each change, the candidates that make it if they succeed.
     pub providing: FxHashMap<Change, Vec<CandidateIndex>>,
     /// The candidates of each session: writes in the order sent, then its end.
     pub of_session: Vec<Vec<CandidateIndex>>,
@@ -74,6 +88,7 @@ pub fn collect<'h>(
         of_session: vec![Vec::new(); prepared.sessions.len()],
         end_of: Vec::new(),
     };
+    let known_before = |time| times.known_before(time).max(prepared.start_zxid);
     let mut last_seen = vec![0i64; prepared.sessions.len()];
     let mut last_write = vec![0i64; prepared.sessions.len()];
     let mut close = vec![i64::MAX; prepared.sessions.len()];
@@ -102,17 +117,10 @@ pub fn collect<'h>(
                 each_change(request.op, paths, &mut |change| {
                     candidates.providing.entry(change).or_default().push(number);
                 });
+                let low = known_before(request.call).max(last_seen[session]);
                 candidates.list.push(Candidate {
                     request: Some(index as RequestIndex),
-                    removed: None,
-                    session: request.session,
-                    low: times
-                        .known_before(request.call)
-                        .max(last_seen[session])
-                        .max(prepared.start_zxid),
-                    high: i64::MAX,
-                    assigned: None,
-                    fixed: false,
+                    ..Candidate::new(request.session, low, i64::MAX)
                 });
                 candidates.of_session[session].push(number);
                 open[session].push(number);
@@ -129,18 +137,9 @@ pub fn collect<'h>(
         let number = candidates.list.len() as CandidateIndex;
         candidates.of_session[session].push(number);
         candidates.end_of.push(number);
-        candidates.list.push(Candidate {
-            request: None,
-            removed: None,
-            session: session as SessionIndex,
-            low: times
-                .known_before(begin)
-                .max(last_write[session])
-                .max(prepared.start_zxid),
-            high: close[session],
-            assigned: None,
-            fixed: false,
-        });
+        let low = known_before(begin).max(last_write[session]);
+        let end = Candidate::new(session as SessionIndex, low, close[session]);
+        candidates.list.push(end);
     }
     let mut removals: Vec<(&Path, i64, i64)> = Vec::new();
     for txn in &prepared.history.txns {
@@ -151,8 +150,7 @@ pub fn collect<'h>(
     }
     if prepared.history.txns.is_empty() {
         let removable = removable(prepared).into_iter();
-        let low = |since| times.known_before(since).max(prepared.start_zxid);
-        removals.extend(removable.map(|(name, since)| (name, low(since), i64::MAX)));
+        removals.extend(removable.map(|(name, since)| (name, known_before(since), i64::MAX)));
     }
     for (name, low, high) in removals {
         let (number, path) = (candidates.list.len() as CandidateIndex, paths.id(name));
@@ -164,13 +162,8 @@ pub fn collect<'h>(
             candidates.providing.entry(change).or_default().push(number);
         }
         candidates.list.push(Candidate {
-            request: None,
             removed: Some(path),
-            session: NO_SESSION,
-            low,
-            high,
-            assigned: None,
-            fixed: false,
+            ..Candidate::new(NO_SESSION, low, high)
         });
     }
     candidates
@@ -180,36 +173,39 @@ pub fn collect<'h>(
 /// time at which the servers may have deleted it. Sequential nodes from indeterminate creates are
 /// omitted, because their names are unknown.
 fn removable<'h>(prepared: &PreparedHistory<'h>) -> Vec<(&'h Path, u64)> {
-    let mut found = Vec::new();
-    if let Start::Nodes { nodes, .. } = &prepared.history.header.start {
-        let given = nodes.iter().filter(|node| node.server_deletion.is_some());
-        found.extend(given.map(|node| (&node.path, 0)));
-    }
+    let given = prepared.history.header.start.nodes().iter();
+    let given = given.filter(|node| node.server_deletion.is_some());
+    let mut found: Vec<_> = given.map(|node| (&node.path, 0)).collect();
     for request in &prepared.requests {
-        let asked = request.op.parts().iter().map(|op| (op, None));
+        let requested = request.op.parts().iter().map(|op| (op, None));
         let done = each_part(request).into_iter();
         let parts: Vec<(&Op, Option<&Path>)> = match request.role {
-            Role::Indeterminate => asked.collect(),
-            _ => done.map(|(op, reply)| (op, made(reply))).collect(),
+            Role::Indeterminate => requested.collect(),
+            _ => done.map(|(op, reply)| (op, reply.created_path())).collect(),
         };
-        for (op, made) in parts {
+        for (op, created) in parts {
             if let Op::Create {
                 path,
                 sequential,
-                server_deletion: Some(kind),
+                server_deletion: Some(_),
                 ..
             } = op
-                && let Some(path) = made.or(Some(path).filter(|_| !sequential))
+                && let Some(path) = created.or(Some(path).filter(|_| !sequential))
             {
-                let ttl_ms = match kind {
-                    ServerDeletion::Ttl(ms) => *ms,
-                    ServerDeletion::Container => 0,
-                };
-                found.push((path, request.call.saturating_add(ttl_ns(prepared, ttl_ms))));
+                let ttl_ns = ttl_ns(prepared, ttl_ms_of(op));
+                found.push((path, request.call.saturating_add(ttl_ns)));
             }
         }
     }
     found
+}
+
+/// Returns the TTL of the node that a request creates, or 0 if it does not create a TTL node.
+fn ttl_ms_of(op: &Op) -> u64 {
+    match op.server_deletion() {
+        Some(ServerDeletion::Ttl(ms)) => ms,
+        Some(ServerDeletion::Container) | None => 0,
+    }
 }
 
 /// Returns the minimum duration of a TTL on the recorder's clock.
@@ -222,21 +218,14 @@ fn ttl_ns(prepared: &PreparedHistory<'_>, ttl_ms: u64) -> u64 {
 /// after the last completed write to it before `zxid`. For other nodes the TTL counts as 0.
 fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
     let (mut ttl_ms, mut changed) = (0, 0);
-    let before = prepared
-        .requests
-        .iter()
-        .filter(|request| request.zxid < zxid);
-    for request in before.filter(|request| request.role == Role::Transaction) {
+    let writes = prepared.with_role(Role::Transaction);
+    for request in writes.filter(|request| request.zxid < zxid) {
         for (op, reply) in each_part(request) {
+            let is_created = reply
+                .created_path()
+                .is_some_and(|created| **created == *path);
             match op {
-                Op::Create {
-                    server_deletion, ..
-                } if made(reply).is_some_and(|made| **made == *path) => {
-                    ttl_ms = match server_deletion {
-                        Some(ServerDeletion::Ttl(ms)) => *ms,
-                        Some(ServerDeletion::Container) | None => 0,
-                    };
-                }
+                Op::Create { .. } if is_created => ttl_ms = ttl_ms_of(op),
                 Op::Set { path: set, .. } if **set == *path => {}
                 _ => continue,
             }
@@ -244,21 +233,16 @@ fn live_until(prepared: &PreparedHistory<'_>, path: &str, zxid: i64) -> u64 {
         }
     }
     // The node may also be a later one at the same path, from an indeterminate create.
-    let lost = prepared.requests.iter();
-    let lost = lost.filter(|request| request.role == Role::Indeterminate);
+    let lost = prepared.with_role(Role::Indeterminate);
     for op in lost.flat_map(|request| request.op.parts()) {
         if let Op::Create {
-            path: asked,
+            path: requested,
             sequential,
-            server_deletion,
             ..
         } = op
-            && (**asked == *path || *sequential && path.starts_with(&**asked))
+            && (**requested == *path || *sequential && path.starts_with(&**requested))
         {
-            ttl_ms = match server_deletion {
-                Some(ServerDeletion::Ttl(ms)) => ttl_ms.min(*ms),
-                Some(ServerDeletion::Container) | None => 0,
-            };
+            ttl_ms = ttl_ms.min(ttl_ms_of(op));
         }
     }
     changed.saturating_add(ttl_ns(prepared, ttl_ms))

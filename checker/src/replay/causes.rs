@@ -2,7 +2,7 @@
 
 use super::apply::Replay;
 use super::candidates::CandidateIndex;
-use super::changes::{Change, causes, may_name};
+use super::changes::{Change, causes, may_create_name};
 use crate::history::EventType;
 use crate::model::{NO_PATH, PathId, SessionIndex};
 
@@ -11,38 +11,34 @@ use crate::model::{NO_PATH, PathId, SessionIndex};
 pub enum Reach {
     /// Those that exist now.
     Now,
-    /// Those that ever existed in this replay or an earlier attempt.
+    /// Those that have ever existed, even if the search has since undone their creation.
     Ever,
 }
 
 impl Replay<'_, '_> {
-    /// Adds the candidates that make a change if they succeed.
+    /// Adds to `found` the candidates that make the change `want` if they succeed.
     pub fn providers(&self, want: Change, reach: Reach, found: &mut Vec<CandidateIndex>) {
         found.extend(self.candidates.providing.get(&want).into_iter().flatten());
         match want {
             Change::Created(path) if path != NO_PATH => {
                 let name = self.tree.paths.name(path);
-                let siblings = self
+                let any_child = Change::ChildCreated(self.tree.paths.parent(path));
+                let creates = self
                     .candidates
                     .providing
-                    .get(&Change::ChildCreated(self.tree.paths.parent(path)));
-                found.extend(siblings.into_iter().flatten().filter(|&&number| {
-                    let request = self.candidates.list[number as usize].request;
-                    request.is_some_and(|request| {
-                        may_name(self.prepared.requests[request as usize].op, name)
-                    })
+                    .get(&any_child)
+                    .into_iter()
+                    .flatten();
+                found.extend(creates.filter(|&&number| {
+                    self.candidate_op(number)
+                        .is_some_and(|op| may_create_name(op, name))
                 }));
             }
-            Change::Deleted(path) => {
-                self.ends(found, reach, |ever| ever == path);
-            }
+            Change::Deleted(path) => self.ends(found, reach, |ever| ever == path),
             Change::ChildDeleted(parent) => {
                 self.ends(found, reach, |ever| self.tree.paths.parent(ever) == parent)
             }
-            Change::Created(_)
-            | Change::DataChanged(_)
-            | Change::AclChanged(_)
-            | Change::ChildCreated(_) => {}
+            _ => {}
         }
     }
 

@@ -1,7 +1,7 @@
 //! The changes that a write makes if it succeeds, and what they can affect.
 //!
-//! The search uses them to find the writes that are related to a mismatch. Whether a write succeeds
-//! is decided by the tree.
+//! The search uses these changes to find the writes that are related to a mismatch. This module
+//! does not decide whether a write succeeds; the tree does.
 
 use crate::history::{EventType, Op};
 use crate::model::{PathId, Paths, SessionIndex};
@@ -21,27 +21,27 @@ pub enum Change {
 /// one integer: either a part of a node, or whether a session has ended.
 pub type Aspect = u64;
 
-/// Existence, data, version, ACL, owner.
+/// The aspect for a node's existence, data, version, ACL and owner.
 pub fn node_state(path: PathId) -> Aspect {
     u64::from(path) * 3
 }
 
-/// The names and number of the children, and the pzxid.
+/// The aspect for the names and number of a node's children, and its pzxid.
 pub fn child_list(path: PathId) -> Aspect {
     u64::from(path) * 3 + 1
 }
 
-/// How many children were ever created: the source of sequence numbers.
+/// The aspect for the number of children ever created under a node, which gives sequence numbers.
 pub fn create_counter(path: PathId) -> Aspect {
     u64::from(path) * 3 + 2
 }
 
-/// Whether the node exists, and which create made it. Its versions count from there.
+/// The aspect for whether a node exists, and which create made it.
 pub fn existence(path: PathId) -> Aspect {
     1 << 41 | u64::from(path)
 }
 
-/// Whether a session has ended.
+/// The aspect for whether a session has ended.
 pub fn session_end(session: SessionIndex) -> Aspect {
     1 << 40 | u64::from(session)
 }
@@ -93,28 +93,19 @@ pub fn each_change<'h>(op: &'h Op, paths: &mut Paths<'h>, visit: &mut impl FnMut
         }
         Op::Set { .. } => visit(Change::DataChanged(path)),
         Op::SetAcl { .. } => visit(Change::AclChanged(path)),
-        Op::Exists { .. }
-        | Op::Get { .. }
-        | Op::Children { .. }
-        | Op::GetAcl { .. }
-        | Op::Check { .. }
-        | Op::Multi { .. }
-        | Op::Sync { .. }
-        | Op::AddWatch { .. }
-        | Op::RemoveWatches { .. }
-        | Op::Close => {}
+        _ => {}
     }
 }
 
 /// True if a create, or a part of a multi, could have made the sequential node with this name.
-pub fn may_name(op: &Op, name: &str) -> bool {
+pub fn may_create_name(op: &Op, name: &str) -> bool {
     match op {
         Op::Create {
             path,
             sequential: true,
             ..
         } => is_numbered(path, name),
-        Op::Multi { ops } => ops.iter().any(|op| may_name(op, name)),
+        Op::Multi { ops } => ops.iter().any(|op| may_create_name(op, name)),
         _ => false,
     }
 }
@@ -126,10 +117,10 @@ fn is_numbered(prefix: &str, name: &str) -> bool {
 }
 
 /// True if a create, or a part of a multi, creates an ephemeral node.
-pub fn makes_ephemeral(op: &Op) -> bool {
+pub fn creates_ephemeral(op: &Op) -> bool {
     match op {
         Op::Create { ephemeral, .. } => *ephemeral,
-        Op::Multi { ops } => ops.iter().any(makes_ephemeral),
+        Op::Multi { ops } => ops.iter().any(creates_ephemeral),
         _ => false,
     }
 }

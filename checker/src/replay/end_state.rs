@@ -37,7 +37,7 @@ pub fn end_state_of(
     let placed = candidates
         .filter(|candidate| candidate.assigned.is_some())
         .filter_map(|candidate| candidate.request)
-        .map(|request| replay.prepared.requests[request as usize].invoke)
+        .map(|request| replay.prepared.request(request).invoke)
         .collect();
     Ok(EndState {
         nodes: replay.tree.start_nodes(),

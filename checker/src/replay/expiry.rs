@@ -1,6 +1,7 @@
-//! Checks sessions that were reported as expired: they must not expire before their timeout, and
-//! must never be served again. A request rejected with SessionExpired also reports expiry, but that
-//! session may survive under a new leader.
+//! Checks sessions that a server reported as expired. A session must not expire before its timeout,
+//! and must not be served again after a reconnect was rejected as expired. A request that fails
+//! with SessionExpired must also respect the timeout, but that session may survive under a new
+//! leader.
 //!
 //! See P14 in `docs/CHECKER.md`.
 
@@ -11,11 +12,8 @@ use crate::verdict::{Property, Violation};
 /// # Errors
 /// The first violation.
 pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    for session in prepared
-        .sessions
-        .iter()
-        .chain(&prepared.rejected_as_expired)
-    {
+    let sessions = prepared.sessions.iter();
+    for session in sessions.chain(&prepared.rejected_as_expired) {
         let Some((reported, record)) = session.expired else {
             continue;
         };
@@ -42,11 +40,8 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
 
 /// Checks that a session is never served again after an Expired event.
 fn check_resurrected(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    if prepared
-        .sessions
-        .iter()
-        .all(|session| session.expired.is_none())
-    {
+    let mut sessions = prepared.sessions.iter();
+    if sessions.all(|session| session.expired.is_none()) {
         return Ok(());
     }
     for (index, record) in prepared.history.records.iter().enumerate() {
@@ -61,12 +56,7 @@ fn check_resurrected(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation
             Body::Session(SessionEvent::Connected { session, .. }) => {
                 prepared.index_of_session(*session)
             }
-            Body::Invoke { .. }
-            | Body::Lost { .. }
-            | Body::Notify { .. }
-            | Body::Session(_)
-            | Body::Ping { .. }
-            | Body::Final => continue,
+            _ => continue,
         };
         let Some(session) = prepared.sessions.get(session as usize) else {
             continue;

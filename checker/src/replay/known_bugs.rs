@@ -1,10 +1,9 @@
 //! Reports responses of Apache ZooKeeper that only a known bug explains.
 //!
-//! The tree accepts such a response ([`BugOccurrence`]), so that the rest of the history can be checked.
+//! The tree accepts such a response and records a [`BugOccurrence`], so that the rest of the
+//! history can still be checked.
 
 use super::apply::Replay;
-use super::causes::Reach;
-use super::changes::Change;
 use crate::model::{BugKind, BugOccurrence};
 use crate::verdict::{KnownBug, Property};
 
@@ -15,18 +14,15 @@ pub fn collect(replay: &Replay<'_, '_>, bugs: &mut Vec<KnownBug>) {
         let Some(request) = replay.transaction_at(bug.zxid) else {
             continue;
         };
-        let mut others = Vec::new();
-        replay.providers(Change::AclChanged(bug.path), Reach::Ever, &mut others);
-        if bug.kind == BugKind::OldAcl && !others.is_empty() {
+        if bug.kind == BugKind::OldAcl && replay.could_have_acl(bug.path) {
             continue;
         }
         let (cause, property, reason) = describe(replay, bug);
         let missed = replay.transaction_at(bug.missed);
-        let records = missed.into_iter().chain([request]).flat_map(|request| {
-            let request = &replay.prepared.requests[request as usize];
-            [request.invoke, request.done]
-        });
-        let records: Vec<u32> = records.collect();
+        let requests = missed.into_iter().chain([request]);
+        let records: Vec<u32> = requests
+            .flat_map(|request| replay.prepared.request(request).records())
+            .collect();
         let violation = replay.prepared.violation(property, &records, reason);
         KnownBug::add(bugs, cause, *violation);
     }

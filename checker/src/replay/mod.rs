@@ -9,10 +9,10 @@
 //! | `times`, `expiry` | compare zxids and times alone: P1 P3 P4 P5 P7 P8 P14 P19 |
 //! | `rejections` | validates errors without a tree: P1 P2 P20 |
 //! | `apply` | applies the writes to a tree in the order of zxids and compares every response: P1 P2 P6 P7 P9 P13–P18 P20 |
-//! | `candidates`, `observations` | indeterminate writes and session ends, which may have taken effect; what clients saw of them |
-//! | `server_log` | takes their zxids from the servers' transaction logs |
-//! | `search` | finds zxids for those of them that the responses require, if the logs do not have them |
-//! | `changes`, `causes` | what a write changes; which of them could have caused a change |
+//! | `candidates`, `observations` | *candidates* are writes without a response and session ends, which may have taken effect; *observations* are what clients saw of them |
+//! | `server_log` | takes the candidates' zxids from the servers' transaction logs |
+//! | `search` | without logs, searches for zxids at which the candidates explain the responses |
+//! | `changes`, `causes` | what a write changes; which candidates could have caused a change |
 //! | `known_bugs` | responses that only a known bug of Apache ZooKeeper explains |
 //! | `watches` | notifications: P10 P11 P12 P20 |
 //! | `violated_property` | names the property that a mismatch violates |
@@ -50,7 +50,7 @@ use times::Times;
 /// If the servers' log already yields a verdict, the search's step budget is divided by this
 /// number. The search still runs because a violation that it finds is explained by what clients
 /// saw, which is easier to follow.
-const DECIDED_SHARE: u64 = 16;
+const BUDGET_DIVISOR: u64 = 16;
 
 /// Checks a history. The check has no side effects, and the same history and options always give
 /// the same verdict.
@@ -99,17 +99,15 @@ pub fn check_with_certificate(
 }
 
 /// Reason for an unknown verdict on a history with containers or TTL nodes.
-const REMOVED_UNSEEN: &str = "servers remove containers and TTL nodes without a client request, which may explain the history; pass the transaction logs of all servers with `--log`";
+const UNOBSERVED_DELETION: &str = "servers remove containers and TTL nodes without a client request, which may explain the history; pass the transaction logs of all servers with `--log`";
 
 /// Reason for an unknown verdict on a history that was recorded above a client library.
 const NO_ZXIDS: &str = "no response has a zxid, so the order of writes is unknown; record the reply headers, as `zkcli record` and `zkcli proxy` do";
 
 /// The checks that compare zxids and times alone.
 fn check_without_tree(prepared: &PreparedHistory<'_>) -> Result<(Times, Vec<KnownBug>), Verdict> {
-    let mut requests = prepared.requests.iter();
-    if requests.all(|request| request.zxid <= 0)
-        && (prepared.requests.iter()).any(|request| request.role == Role::Transaction)
-    {
+    let has_zxids = prepared.requests.iter().any(|request| request.zxid > 0);
+    if !has_zxids && prepared.with_role(Role::Transaction).next().is_some() {
         return Err(Verdict::Unknown(NO_ZXIDS.into()));
     }
     let times = Times::of(prepared);
@@ -135,7 +133,7 @@ fn check_closed_world(
     let found = find_order(&mut replay, history, steps);
     // A server-side deletion that would explain a mismatch can be missing from an incomplete log.
     // Without a log it can be missing if no client learned the name of the node.
-    let is_explained = !history.log_is_whole()
+    let is_explained = !history.has_complete_log()
         && if history.txns.is_empty() {
             replay.prepared.has_unnamed_removable_nodes()
         } else {
@@ -150,14 +148,16 @@ fn check_closed_world(
         Ok(notifications) => {
             known_bugs::collect(&replay, &mut known_bugs);
             let summary = Summary {
-                resolved: replay.resolved(),
+                resolved: replay.assigned.len(),
                 notifications,
                 known_bugs,
                 ..summary
             };
             Ok((summary, replay.order()))
         }
-        Err(Verdict::Invalid(_)) if is_explained => Err(Verdict::Unknown(REMOVED_UNSEEN.into())),
+        Err(Verdict::Invalid(_)) if is_explained => {
+            Err(Verdict::Unknown(UNOBSERVED_DELETION.into()))
+        }
         Err(verdict) => Err(verdict),
     }
 }
@@ -174,13 +174,13 @@ fn find_order(
     if replay.uncertain
         && let Some(log) = server_log::read_log(replay.prepared, &replay.candidates)
     {
-        match order_from_log(replay, log, steps_max / DECIDED_SHARE, steps) {
+        match order_from_log(replay, log, steps_max / BUDGET_DIVISOR, steps) {
             Ok(notifications) => return Ok(notifications),
-            Err(violation) => contradicted = violation.filter(|_| history.log_is_whole()),
+            Err(violation) => contradicted = violation.filter(|_| history.has_complete_log()),
         }
     }
     if contradicted.is_some() {
-        steps_max /= DECIDED_SHARE;
+        steps_max /= BUDGET_DIVISOR;
     }
     match (search(replay, steps_max, steps), contradicted) {
         (Err(Verdict::Unknown(_)), Some(violation)) => {
@@ -190,9 +190,9 @@ fn find_order(
     }
 }
 
-/// Replays the history in the order of the servers' log. Err(Some) is a violation under every
-/// interpretation of the log; Err(None) proves nothing. After an error the replay is back in its
-/// previous state.
+/// Replays the history in the order of the servers' log. `Err(Some)` is a violation that holds
+/// however the log is matched to the requests, and `Err(None)` is inconclusive. After an error, the
+/// replay is back in its previous state.
 fn order_from_log(
     replay: &mut Replay<'_, '_>,
     log: LogReading,
@@ -242,7 +242,7 @@ fn check_partial(history: &History) -> Result<Summary, Verdict> {
     })
 }
 
-/// P19: a change that a client saw has a zxid that a transaction can have.
+/// Checks P19 for changes that clients saw: none may have the first zxid of an epoch.
 fn check_seen(replay: &Replay<'_, '_>) -> Result<(), Box<Violation>> {
     let start_of_epoch = |zxid: i64| zxid & 0xffff_ffff == 0;
     let unclaimed = replay
@@ -261,22 +261,13 @@ fn check_seen(replay: &Replay<'_, '_>) -> Result<(), Box<Violation>> {
 }
 
 fn summary_of(prepared: &PreparedHistory<'_>) -> Summary {
-    let count = |role: Role| {
-        prepared
-            .requests
-            .iter()
-            .filter(|request| request.role == role)
-            .count()
-    };
+    let count = |role| prepared.with_role(role).count();
     Summary {
         requests: prepared.requests.len(),
         transactions: count(Role::Transaction),
         reads: count(Role::Read),
         indeterminate: count(Role::Indeterminate),
-        resolved: 0,
-        notifications: 0,
         sessions: prepared.sessions.len(),
-        known_bugs: Vec::new(),
-        world: World::Closed,
+        ..Summary::default()
     }
 }

@@ -5,28 +5,29 @@
 //! the path, the kind of change, the data and the version.
 
 use super::prepared_history::{PreparedHistory, Request, Role};
-use crate::history::{Body, EventType, Op, Path, Reply, Stat, Value};
+use crate::history::{Body, EventType, Op, Reply, Stat, Value};
 use crate::model::{CONFIG, PathId, Paths, is_written_by_servers};
 use rustc_hash::FxHashSet;
 use std::collections::BTreeMap;
 
-/// How many observations are kept for one zxid; more would add nothing.
+/// Maximum number of observations kept for one zxid. The limit bounds the work for a large multi.
 const OBSERVATIONS_PER_ZXID_MAX: usize = 32;
 
-/// What one client saw of such a change.
+/// What one client saw of a change that no completed request made.
 #[derive(Debug, Clone, Copy)]
 pub struct Observation<'h> {
     /// The possible events; the change caused one of them.
     pub events: &'static [EventType],
     pub path: PathId,
-    /// The record that shows it.
+    /// The record that shows the change.
     pub record: u32,
-    /// The version of the node after it, if known.
+    /// The version of the node after the change, if known.
     pub version: Option<i32>,
-    /// The data of the node after it, if known.
+    /// The data of the node after the change, if known.
     pub data: Option<Option<&'h Value>>,
-    /// The Stat of the node after it, if this was the last change of the node's children.
-    pub left: Option<&'h Stat>,
+    /// The Stat of the node, if the change was the most recent create or delete of one of its
+    /// children.
+    pub parent_stat: Option<&'h Stat>,
 }
 
 fn only(event: EventType) -> &'static [EventType] {
@@ -43,21 +44,27 @@ pub type UnclaimedZxids<'h> = BTreeMap<i64, Vec<Observation<'h>>>;
 
 /// Collects the changes that no completed request made.
 pub fn collect<'h>(prepared: &PreparedHistory<'h>, paths: &mut Paths<'h>) -> UnclaimedZxids<'h> {
-    let claimed: FxHashSet<i64> = prepared
-        .requests
-        .iter()
-        .filter(|request| request.role == Role::Transaction)
-        .map(|request| request.zxid)
-        .collect();
+    let writes = prepared.with_role(Role::Transaction);
     let mut collector = Collector {
-        claimed,
+        claimed: writes.map(|request| request.zxid).collect(),
         start: prepared.start_zxid,
         unclaimed: UnclaimedZxids::new(),
     };
     for request in &prepared.requests {
-        each_stat(request, paths, |path, stat, data| {
-            collector.stat(request.done, path, stat, data);
-        });
+        for (op, reply) in each_part(request) {
+            let (Some(path), Some(stat)) = (op.path(), reply.stat()) else {
+                continue;
+            };
+            let path = reply.created_path().unwrap_or(path);
+            let data = match reply {
+                Reply::Data { data, .. } if !is_written_by_servers(path) => Some(data.as_ref()),
+                _ => None,
+            };
+            // The servers change the configuration node without a client request.
+            if **path != *CONFIG {
+                collector.stat(request.done, paths.id(path), stat, data);
+            }
+        }
     }
     for (index, record) in prepared.history.records.iter().enumerate() {
         if let Body::Notify { zxid, event, path } = &record.body
@@ -71,7 +78,7 @@ pub fn collect<'h>(prepared: &PreparedHistory<'h>, paths: &mut Paths<'h>) -> Unc
                 record: index as u32,
                 version: None,
                 data: None,
-                left: None,
+                parent_stat: None,
             };
             collector.add(*zxid, seen);
         }
@@ -83,28 +90,6 @@ struct Collector<'h> {
     claimed: FxHashSet<i64>,
     start: i64,
     unclaimed: UnclaimedZxids<'h>,
-}
-
-/// The data that came with a Stat, if the request read it.
-type Bytes<'h> = Option<Option<&'h Value>>;
-
-/// Visits every Stat in the response to a request.
-fn each_stat<'h>(
-    request: &Request<'h>,
-    paths: &mut Paths<'h>,
-    mut visit: impl FnMut(PathId, &'h Stat, Bytes<'h>),
-) {
-    for (op, reply) in each_part(request) {
-        if let (Some(path), Some((stat, data))) = (op.path(), stat_of(reply)) {
-            let path = made(reply).unwrap_or(path);
-            // The servers change this node themselves.
-            if **path == *CONFIG {
-                continue;
-            }
-            let data = data.filter(|_| !is_written_by_servers(path));
-            visit(paths.id(path), stat, data);
-        }
-    }
 }
 
 /// The operations that a completed request has executed, with their responses.
@@ -120,32 +105,16 @@ pub fn each_part<'h>(request: &Request<'h>) -> Vec<(&'h Op, &'h Reply)> {
     }
 }
 
-fn stat_of(reply: &Reply) -> Option<(&Stat, Bytes<'_>)> {
-    match reply {
-        Reply::Created { stat, .. }
-        | Reply::Stat(stat)
-        | Reply::NamesStat { stat, .. }
-        | Reply::Acl { stat, .. } => Some((stat, None)),
-        Reply::Data { data, stat } => Some((stat, Some(data.as_ref()))),
-        Reply::Done | Reply::Path(_) | Reply::Names(_) | Reply::Multi(_) => None,
-    }
-}
-
 impl<'h> Collector<'h> {
     fn stat(&mut self, record: u32, path: PathId, stat: &'h Stat, data: Option<Option<&'h Value>>) {
-        let Stat {
-            czxid,
-            mzxid,
-            pzxid,
-            ..
-        } = *stat;
+        let (czxid, mzxid, pzxid) = (stat.czxid, stat.mzxid, stat.pzxid);
         let seen = Observation {
             events: &[EventType::NodeDataChanged, EventType::NodeCreated],
             path,
             record,
             version: Some(stat.version),
             data,
-            left: None,
+            parent_stat: None,
         };
         self.add(mzxid, seen);
         let created = Observation {
@@ -158,7 +127,7 @@ impl<'h> Collector<'h> {
         if pzxid != czxid {
             let changed = Observation {
                 events: only(EventType::NodeChildrenChanged),
-                left: Some(stat),
+                parent_stat: Some(stat),
                 data: None,
                 ..created
             };
@@ -178,23 +147,9 @@ impl<'h> Collector<'h> {
             // The first record is kept; later ones may add details.
             known.version = known.version.or(seen.version);
             known.data = known.data.or(seen.data);
-            known.left = known.left.or(seen.left);
+            known.parent_stat = known.parent_stat.or(seen.parent_stat);
         } else if list.len() < OBSERVATIONS_PER_ZXID_MAX {
             list.push(seen);
         }
-    }
-}
-
-/// The path that a completed create returned.
-pub fn made(reply: &Reply) -> Option<&Path> {
-    match reply {
-        Reply::Path(path) | Reply::Created { path, .. } => Some(path),
-        Reply::Done
-        | Reply::Stat(_)
-        | Reply::Data { .. }
-        | Reply::Names(_)
-        | Reply::NamesStat { .. }
-        | Reply::Acl { .. }
-        | Reply::Multi(_) => None,
     }
 }

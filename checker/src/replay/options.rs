@@ -10,9 +10,10 @@ pub struct Options {
     pub strict: bool,
     /// Maximum number of zxids tried for indeterminate writes and session ends.
     pub tries_max: u64,
-    /// Maximum number of requests replayed, per request in the history.
+    /// The search's step budget per request in the history. Replaying one request is one step, and
+    /// backtracking replays requests repeatedly.
     pub steps_per_item_max: u64,
-    /// How many requests may be replayed even if the history is short.
+    /// The step budget that the search gets however short the history is.
     pub steps_min: u64,
 }
 
@@ -23,15 +24,12 @@ impl Default for Options {
             strict: false,
             tries_max: 1_000_000,
             steps_per_item_max: 1000,
-            steps_min: STEPS_MIN,
+            steps_min: 10_000_000,
         }
     }
 }
 
-/// Default of [`Options::steps_min`].
-const STEPS_MIN: u64 = 10_000_000;
-
-/// Upper bound of the steps, whatever the size of the history.
+/// The limit of the step budget. A longer history still gets two steps per request.
 const STEPS_MAX: u64 = 50_000_000;
 
 impl Options {
@@ -40,6 +38,22 @@ impl Options {
         self.world.unwrap_or(history.header.world) == World::Open
     }
 
+    /// Returns these options with each search limit lowered to at most the given value.
+    pub(crate) fn limited_to(
+        &self,
+        tries_max: u64,
+        steps_per_item_max: u64,
+        steps_min: u64,
+    ) -> Self {
+        Options {
+            tries_max: self.tries_max.min(tries_max),
+            steps_per_item_max: self.steps_per_item_max.min(steps_per_item_max),
+            steps_min: self.steps_min.min(steps_min),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the step budget of the search for a history with this many items to replay.
     pub fn steps_max(&self, items: usize) -> u64 {
         let items = items as u64;
         items

@@ -3,9 +3,7 @@
 //!
 //! Returns [`Verdict::Malformed`] for records that no recorder can have observed.
 
-use crate::history::{
-    Body, ErrorCode, Header, History, Op, Reply, SessionEvent, Start, SyncPromise,
-};
+use crate::history::{Body, ErrorCode, Header, History, Op, Reply, SessionEvent, SyncPromise};
 use crate::model::{
     AclTable, ClientIdentities, CompletedRequest, Credentials, NO_PATH, NO_SESSION, PathId, Paths,
     SessionIndex, is_decided_by_state,
@@ -24,9 +22,9 @@ pub struct Request<'h> {
     /// Record of the reply or of the abandonment; equal to `invoke` if there is neither.
     pub done: u32,
     pub session: SessionIndex,
-    /// When it was sent, ns.
+    /// When the request was sent, in nanoseconds.
     pub call: u64,
-    /// When the reply arrived, ns; `u64::MAX` if it never did.
+    /// When the reply arrived, in nanoseconds; `u64::MAX` if it never did.
     pub ret: u64,
     /// Zxid of the reply's header.
     pub zxid: i64,
@@ -58,9 +56,7 @@ pub enum Role {
 #[derive(Debug, Clone, Default)]
 pub struct Session {
     pub id: i64,
-    /// The client that used it last.
-    pub process: u32,
-    /// Negotiated timeout, ns; 0 if not known.
+    /// The negotiated timeout; 0 if it is not known.
     pub timeout_ns: u64,
     /// The smallest timeout that the session ever had. A new leader starts from the timeout
     /// negotiated when the session was created.
@@ -70,15 +66,16 @@ pub struct Session {
     /// When the client learned that the session had expired, and the record.
     pub expired: Option<(u64, u32)>,
     /// When a client first tried to reattach to the session.
-    pub attached_again: Option<u64>,
+    pub reattached_at: Option<u64>,
     /// Latest time at which the client sent a request that certainly reached the leader.
     pub renewed: Option<u64>,
-    /// The record that proves it.
+    /// The record of the request that determines `renewed`.
     pub renewed_record: u32,
-    /// Latest time at which the client sent a request that a server served and must have reported
-    /// to the leader, because the server kept responding for longer than it can without a leader.
+    /// The send time of the latest request that a follower must have reported to the leader. That
+    /// is certain once the follower has kept responding for longer than it can without a leader
+    /// (see [`lag_ns`]).
     pub completed: Option<u64>,
-    /// The record that proves it.
+    /// The record of the request that determines `completed`.
     pub reply_record: u32,
     /// Completed requests that the server may not have reported yet: send time, reply time, record.
     unconfirmed: VecDeque<(u64, u64, u32)>,
@@ -99,10 +96,12 @@ impl Session {
     }
 }
 
-/// Returns how long a server keeps responding after it has lost its leader. If only the direction
-/// to the leader is partitioned, the leader keeps sending for syncLimit ticks before it drops the
-/// unresponsive follower, and the follower then waits equally long. Both check once per tick.
-/// Gamekeeper's clients then wait one more second for the next leader.
+/// Returns how long a follower can keep responding to clients after it has lost its leader.
+///
+/// In the worst case, only the direction towards the leader is partitioned. The leader then keeps
+/// sending for `syncLimit` ticks before it drops the unresponsive follower, and the follower waits
+/// equally long before it abandons the leader. Each may notice one tick late. On Gamekeeper,
+/// clients stay connected for one more second while the follower waits for the next leader.
 pub fn lag_ns(header: &Header) -> u64 {
     let tick = header.tick_ms.saturating_mul(1_000_000);
     let wait = tick.saturating_mul(header.sync_limit.saturating_add(1));
@@ -122,19 +121,17 @@ pub struct PreparedHistory<'h> {
     /// The request of each record that is a request or a reply, else `u32::MAX`.
     pub request_of: Vec<RequestIndex>,
     pub sessions: Vec<Session>,
-    /// For each request rejected with SessionExpired: the session as it was known then.
+    /// For each request that failed with SessionExpired, a copy of its session at that time.
     pub rejected_as_expired: Vec<Session>,
     /// The record of the first rejected `digest` identity.
     pub rejected_identity: Option<u32>,
     pub session_index: FxHashMap<i64, SessionIndex>,
-    /// The session of each notification, ping and session event, by record.
-    pub session_of: FxHashMap<u32, SessionIndex>,
     pub paths: Paths<'h>,
     pub acls: AclTable,
     /// The last zxid before the history.
     pub start_zxid: i64,
-    /// The first two replies of a connection that came in the wrong order.
-    pub disorder: Option<(RequestIndex, RequestIndex)>,
+    /// The first two requests on one connection whose replies arrived in the wrong order.
+    pub reordered_replies: Option<(RequestIndex, RequestIndex)>,
 }
 
 #[derive(Default)]
@@ -166,10 +163,6 @@ pub fn prepare(history: &History) -> Result<PreparedHistory<'_>, Verdict> {
     if !history.records.is_sorted_by_key(|record| record.time) {
         order.sort_by_key(|&index| history.records[index as usize].time);
     }
-    let start_zxid = match history.header.start {
-        Start::Fresh => 0,
-        Start::Nodes { zxid, .. } => zxid,
-    };
     let prepared = PreparedHistory {
         history,
         order: Vec::new(),
@@ -179,20 +172,18 @@ pub fn prepare(history: &History) -> Result<PreparedHistory<'_>, Verdict> {
         rejected_as_expired: Vec::new(),
         rejected_identity: None,
         session_index: FxHashMap::default(),
-        session_of: FxHashMap::default(),
         paths: Paths::new(),
         acls: AclTable::new(),
-        start_zxid,
-        disorder: None,
+        start_zxid: history.header.start.zxid(),
+        reordered_replies: None,
     };
     let mut builder = Builder {
         prepared,
         clients: FxHashMap::default(),
     };
-    if let Start::Nodes { nodes, .. } = &history.header.start {
-        for node in nodes.iter().filter(|node| node.stat.ephemeral_owner != 0) {
-            builder.session(node.stat.ephemeral_owner, u32::MAX);
-        }
+    let nodes = history.header.start.nodes().iter();
+    for node in nodes.filter(|node| node.stat.ephemeral_owner != 0) {
+        builder.session(node.stat.ephemeral_owner);
     }
     for index in 0..count as u32 {
         builder.take(index).map_err(|reason| Verdict::Malformed {
@@ -205,30 +196,30 @@ pub fn prepare(history: &History) -> Result<PreparedHistory<'_>, Verdict> {
 }
 
 impl<'h> Builder<'h> {
-    fn session(&mut self, id: i64, process: u32) -> SessionIndex {
+    /// Returns the index of a session id, and adds the session if it is new.
+    fn session(&mut self, id: i64) -> SessionIndex {
         let sessions = &mut self.prepared.sessions;
-        let index = *self.prepared.session_index.entry(id).or_insert_with(|| {
+        *self.prepared.session_index.entry(id).or_insert_with(|| {
             sessions.push(Session {
                 id,
                 ..Session::default()
             });
             (sessions.len() - 1) as SessionIndex
-        });
-        self.prepared.sessions[index as usize].process = process;
-        index
+        })
     }
 
     fn take(&mut self, index: u32) -> Result<(), String> {
         let history: &'h History = self.prepared.history;
         let record = &history.records[index as usize];
-        let client = self.clients.entry(record.process).or_default();
-        if record.time < client.last_time {
-            return Err(format!("time runs backwards in process {}", record.process));
+        let (process, time) = (record.process, record.time);
+        let client = self.clients.entry(process).or_default();
+        if time < client.last_time {
+            return Err(format!("time runs backwards in process {process}"));
         }
-        client.last_time = record.time;
+        client.last_time = time;
         match &record.body {
             Body::Invoke { session, xid, op } => {
-                self.invoke(index, record.process, record.time, *session, *xid, op)
+                self.invoke(index, process, time, *session, *xid, op)?
             }
             // ClickHouse Keeper returns these errors when it does not know the outcome of a
             // request.
@@ -236,49 +227,26 @@ impl<'h> Builder<'h> {
                 xid,
                 result: Err(ErrorCode::CONNECTION_LOSS | ErrorCode::OPERATION_TIMEOUT),
                 ..
-            } if history.header.sync != SyncPromise::Quorum => {
-                self.reply(index, record.process, record.time, *xid, 0, None)
+            } if !self.prepared.is_gamekeeper() => {
+                self.reply(index, process, time, *xid, 0, None)?
             }
-            Body::Return { xid, zxid, result } => self.reply(
-                index,
-                record.process,
-                record.time,
-                *xid,
-                *zxid,
-                Some(result),
-            ),
-            Body::Lost { xid } => self.reply(index, record.process, record.time, *xid, 0, None),
-            Body::Notify { .. } | Body::Final => {
-                self.note_session(index, record.process);
-                Ok(())
+            Body::Return { xid, zxid, result } => {
+                self.reply(index, process, time, *xid, *zxid, Some(result))?
             }
+            Body::Lost { xid } => self.reply(index, process, time, *xid, 0, None)?,
+            Body::Notify { .. } | Body::Final => {}
             Body::Ping { sent } => {
-                if *sent > record.time {
+                if *sent > time {
                     return Err("the ping completed before it was sent".into());
                 }
-                self.note_session(index, record.process);
-                if let Some(session) = self
-                    .clients
-                    .get(&record.process)
-                    .and_then(|client| client.session)
-                {
-                    let lag = lag_ns(&self.prepared.history.header);
+                if let Some(session) = client.session {
                     let session = &mut self.prepared.sessions[session as usize];
-                    session.reply(*sent, record.time, index, lag);
+                    session.reply(*sent, time, index, lag_ns(&history.header));
                 }
-                Ok(())
             }
-            Body::Session(event) => {
-                self.session_event(index, record.process, record.time, event);
-                Ok(())
-            }
+            Body::Session(event) => self.session_event(index, process, time, event),
         }
-    }
-
-    fn note_session(&mut self, index: u32, process: u32) {
-        if let Some(session) = self.clients.get(&process).and_then(|client| client.session) {
-            self.prepared.session_of.insert(index, session);
-        }
+        Ok(())
     }
 
     fn invoke(
@@ -292,7 +260,7 @@ impl<'h> Builder<'h> {
     ) -> Result<(), String> {
         let known = match session_id {
             0 => self.clients.get(&process).and_then(|client| client.session),
-            id => Some(self.session(id, process)),
+            id => Some(self.session(id)),
         };
         let request = self.prepared.requests.len() as RequestIndex;
         let path = op
@@ -361,7 +329,7 @@ impl<'h> Builder<'h> {
         request.done = index;
         // The identities are uncertain if the connection changed before the reply.
         if connection != client.connection || !client.connected || result.is_none() {
-            request.who.surely = 0;
+            request.who.certain = 0;
         }
         request.who = request.who.until(client.credentials.who());
         let Some(result) = result else { return Ok(()) };
@@ -369,9 +337,9 @@ impl<'h> Builder<'h> {
         request.role = role(request.op, zxid, result);
         if let Some(last) = client.last_returned
             && last > number
-            && self.prepared.disorder.is_none()
+            && self.prepared.reordered_replies.is_none()
         {
-            self.prepared.disorder = Some((last, number));
+            self.prepared.reordered_replies = Some((last, number));
         }
         client.last_returned = client.last_returned.max(Some(number));
         let (call, role, invoke) = (request.call, request.role, request.invoke);
@@ -388,9 +356,7 @@ impl<'h> Builder<'h> {
             }
             let reached_leader = match role {
                 Role::Transaction => true,
-                Role::Sync => {
-                    self.prepared.history.header.sync == crate::history::SyncPromise::Quorum
-                }
+                Role::Sync => self.prepared.history.header.sync == SyncPromise::Quorum,
                 Role::Read | Role::Irrelevant | Role::Indeterminate => false,
             };
             if reached_leader && session.renewed.is_none_or(|known| call >= known) {
@@ -410,7 +376,7 @@ impl<'h> Builder<'h> {
                 self.clients.entry(process).or_default().connecting = Some((time, index));
                 if let Some(&known) = self.prepared.session_index.get(session) {
                     let session = &mut self.prepared.sessions[known as usize];
-                    session.attached_again.get_or_insert(time);
+                    session.reattached_at.get_or_insert(time);
                 }
             }
             SessionEvent::Connected {
@@ -419,14 +385,15 @@ impl<'h> Builder<'h> {
                 reattached,
                 address,
             } => {
-                let session = self.session(*session, process);
+                let session = self.session(*session);
                 let known = &mut self.prepared.sessions[session as usize];
                 let client = self.clients.entry(process).or_default();
                 if *reattached {
-                    known.attached_again.get_or_insert(time);
-                } else if let (None, Some((asked, record))) = (known.completed, client.connecting) {
-                    // The leader has opened the session since then.
-                    (known.completed, known.reply_record) = (Some(asked), record);
+                    known.reattached_at.get_or_insert(time);
+                } else if let (None, Some((sent, record))) = (known.completed, client.connecting) {
+                    // The leader created the session after the client's connect request, so the
+                    // timeout cannot have started earlier.
+                    (known.completed, known.reply_record) = (Some(sent), record);
                 }
                 let timeout_ns = timeout_ms.saturating_mul(1_000_000);
                 known.timeout_ns_min = match known.timeout_ns {
@@ -459,37 +426,30 @@ impl<'h> Builder<'h> {
                 client.credentials.disconnected(&mut self.prepared.acls);
             }
             SessionEvent::Expired { session } | SessionEvent::Abandoned { session } => {
-                let session = self.session(*session, process);
+                let session = self.session(*session);
                 if matches!(event, SessionEvent::Expired { .. }) {
                     self.prepared.sessions[session as usize]
                         .expired
                         .get_or_insert((time, index));
                 }
-                self.prepared.session_of.insert(index, session);
                 let client = self.clients.entry(process).or_default();
                 (client.session, client.connected) = (None, false);
-                return;
             }
             SessionEvent::SetWatches { .. }
             | SessionEvent::SetWatchesDone { .. }
             | SessionEvent::WatchesLeftOut => {}
             SessionEvent::Auth { identity } => {
-                let client = self.clients.entry(process).or_default();
-                client
-                    .credentials
-                    .authenticate(identity, &mut self.prepared.acls);
+                let credentials = &mut self.clients.entry(process).or_default().credentials;
+                credentials.authenticate(identity, &mut self.prepared.acls);
             }
             SessionEvent::AuthDone { ok } => {
-                let client = self.clients.entry(process).or_default();
-                let rejected = client
-                    .credentials
-                    .authenticated(*ok, &mut self.prepared.acls);
+                let credentials = &mut self.clients.entry(process).or_default().credentials;
+                let rejected = credentials.authenticated(*ok, &mut self.prepared.acls);
                 if rejected.is_some_and(|identity| &*identity.scheme == "digest") {
                     self.prepared.rejected_identity.get_or_insert(index);
                 }
             }
         }
-        self.note_session(index, process);
     }
 }
 
@@ -500,12 +460,17 @@ pub fn role(op: &Op, zxid: i64, result: &Result<Reply, ErrorCode>) -> Role {
         (_, true, _) => Role::Irrelevant,
         (true, false, _) => Role::Transaction,
         (false, false, Op::Sync { .. }) => Role::Sync,
-        (false, false, op) if op.arranges_watches() && zxid <= 0 => Role::Irrelevant,
+        (false, false, op) if op.manages_watches() && zxid <= 0 => Role::Irrelevant,
         (false, false, _) => Role::Read,
     }
 }
 
 impl<'h> Request<'h> {
+    /// Returns the records of the request and of its completion.
+    pub fn records(&self) -> [u32; 2] {
+        [self.invoke, self.done]
+    }
+
     /// Returns the error in the response, and the operations that may have caused it.
     pub fn rejection(&self) -> Option<(&'h [Op], ErrorCode)> {
         match (self.op, self.reply?) {
@@ -536,48 +501,34 @@ impl<'h> Request<'h> {
     }
 }
 
-/// True if a request, or a part of a multi, makes a container or a TTL node.
-fn makes_removable(op: &Op) -> bool {
-    (op.parts().iter()).any(|part| {
-        matches!(
-            part,
-            Op::Create {
-                server_deletion: Some(_),
-                ..
-            }
-        )
-    })
-}
+impl<'h> PreparedHistory<'h> {
+    pub fn request(&self, number: RequestIndex) -> &Request<'h> {
+        &self.requests[number as usize]
+    }
 
-impl PreparedHistory<'_> {
+    /// Iterates over the requests with this role, in the order sent.
+    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &Request<'h>> {
+        self.requests
+            .iter()
+            .filter(move |request| request.role == role)
+    }
+
     /// True if the servers may have deleted containers or TTL nodes, for which no client receives a
     /// response.
     pub fn has_removable_nodes(&self) -> bool {
-        let mut requests = self.requests.iter();
-        let given = match &self.history.header.start {
-            Start::Fresh => false,
-            Start::Nodes { nodes, .. } => nodes.iter().any(|node| node.server_deletion.is_some()),
-        };
-        given || requests.any(|request| makes_removable(request.op))
+        let mut given = self.history.header.start.nodes().iter();
+        let mut ops = self.requests.iter().flat_map(|request| request.op.parts());
+        given.any(|node| node.server_deletion.is_some())
+            || ops.any(|op| op.server_deletion().is_some())
     }
 
-    /// True if such a node may have been created with a sequence number that no client learned.
+    /// True if a container or TTL node may have been created with a sequence number that no client
+    /// learned.
     pub fn has_unnamed_removable_nodes(&self) -> bool {
-        let indeterminate =
-            (self.requests.iter()).filter(|request| request.role == Role::Indeterminate);
-        let is_sequential = |op: &Op| {
-            matches!(
-                op,
-                Op::Create {
-                    sequential: true,
-                    server_deletion: Some(_),
-                    ..
-                }
-            )
-        };
-        indeterminate
-            .flat_map(|request| request.op.parts())
-            .any(is_sequential)
+        let is_sequential = |op: &Op| matches!(op, Op::Create { sequential, .. } if *sequential);
+        let indeterminate = self.with_role(Role::Indeterminate);
+        let mut ops = indeterminate.flat_map(|request| request.op.parts());
+        ops.any(|op| is_sequential(op) && op.server_deletion().is_some())
     }
 
     /// Builds a violation from these records, without a tree state.
@@ -603,7 +554,8 @@ impl PreparedHistory<'_> {
         self.history.header.sync == SyncPromise::Quorum
     }
 
-    /// [`NO_SESSION`] if the id never occurs.
+    /// Returns the index of a session id, or [`NO_SESSION`] if the id does not occur in the
+    /// history.
     pub fn index_of_session(&self, id: i64) -> SessionIndex {
         self.session_index.get(&id).copied().unwrap_or(NO_SESSION)
     }
@@ -612,12 +564,7 @@ impl PreparedHistory<'_> {
     pub fn xid_of(&self, invoke: u32) -> Option<i32> {
         match self.history.records.get(invoke as usize)?.body {
             Body::Invoke { xid, .. } => Some(xid),
-            Body::Return { .. }
-            | Body::Lost { .. }
-            | Body::Notify { .. }
-            | Body::Session(_)
-            | Body::Ping { .. }
-            | Body::Final => None,
+            _ => None,
         }
     }
 
@@ -635,7 +582,7 @@ impl PreparedHistory<'_> {
         let drift = timeout / 1_000_000 * header.clock_drift_ppm.min(1_000_000);
         let timeout = timeout - drift.min(timeout);
         let renewed = known.renewed.filter(|_| self.is_gamekeeper());
-        let tolerance = header.clock_error_ns.saturating_mul(2);
+        let tolerance = header.clock_tolerance_ns();
         renewed.max(known.completed).map_or(0, |base| {
             (base.saturating_add(timeout)).saturating_sub(tolerance)
         })

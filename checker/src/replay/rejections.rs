@@ -11,17 +11,17 @@
 //! In ZooKeeper: `PrepRequestProcessor`, `FinalRequestProcessor`, `ReadOnlyRequestProcessor`.
 
 use super::prepared_history::{PreparedHistory, Request};
-use crate::history::{Acl, ErrorCode, Op, Path, Start, SyncPromise};
+use crate::history::{Acl, ErrorCode, Op, Path};
 use crate::verdict::{Property, Violation};
 
-/// Longer ACLs may exceed the limit of a server.
-const ACL_ENTRIES_SURELY_ALLOWED: usize = 10;
+/// The number of ACL entries that every server accepts. A longer ACL may exceed a server's limit.
+const ACL_ENTRIES_ALWAYS_ALLOWED: usize = 10;
 
 /// # Errors
 /// The first unjustified rejection.
 pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    let is_gamekeeper = prepared.history.header.sync == SyncPromise::Quorum;
-    // Apache can switch this scheme off (`DigestAuthenticationProvider.enabled`).
+    let is_gamekeeper = prepared.is_gamekeeper();
+    // Apache ZooKeeper can disable digest authentication (`DigestAuthenticationProvider.enabled`).
     if let Some(record) = prepared.rejected_identity.filter(|_| is_gamekeeper) {
         let reason =
             "digest authentication was rejected, but every name and password is valid".into();
@@ -40,13 +40,13 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
         let (property, why) = match code {
             ErrorCode::INVALID_ACL => (Property::AccessControl, "its ACL is valid"),
             ErrorCode::NO_AUTH => (Property::AccessControl, "it requires no permission"),
-            ErrorCode::BAD_VERSION if version(op).is_some() => {
+            ErrorCode::BAD_VERSION if op.expected_version().is_some() => {
                 (Property::ConditionalWrites, "it has no expected version")
             }
             ErrorCode::BAD_ARGUMENTS => (Property::LinearizableWrites, "its path is valid"),
             ErrorCode::SESSION_MOVED => (
                 Property::LinearizableWrites,
-                "its session had been attached only once",
+                "its session never moved to another connection",
             ),
             _ => (
                 Property::LinearizableWrites,
@@ -57,21 +57,9 @@ pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
             .path()
             .map_or(String::new(), |path| format!(" of {path}"));
         let reason = format!("the {}{of} was rejected with {code}, but {why}", op.name());
-        let indices = [request.invoke, request.done];
-        return Err(prepared.violation(property, &indices, reason));
+        return Err(prepared.violation(property, &request.records(), reason));
     }
     Ok(())
-}
-
-/// The version that an operation expects, -1 for any; None if it never expects one.
-fn version(op: &Op) -> Option<i32> {
-    match op {
-        Op::Delete { version, .. }
-        | Op::Set { version, .. }
-        | Op::SetAcl { version, .. }
-        | Op::Check { version, .. } => Some(*version),
-        _ => None,
-    }
 }
 
 /// True if a server may reject `op`, which is the request or a part of it, with `code`.
@@ -81,10 +69,10 @@ fn may_reject(
     op: &Op,
     code: ErrorCode,
 ) -> bool {
-    let is_gamekeeper = prepared.history.header.sync == SyncPromise::Quorum;
+    let is_gamekeeper = prepared.is_gamekeeper();
     match code {
-        ErrorCode::NO_NODE | ErrorCode::NO_AUTH => op.path().is_some() && !op.asks_no_node(),
-        ErrorCode::BAD_VERSION => version(op).is_some_and(|version| version != -1),
+        ErrorCode::NO_NODE | ErrorCode::NO_AUTH => op.path().is_some() && !op.ignores_tree(),
+        ErrorCode::BAD_VERSION => op.expected_version().is_some_and(|version| version != -1),
         ErrorCode::NODE_EXISTS | ErrorCode::NO_CHILDREN_FOR_EPHEMERALS => {
             matches!(op, Op::Create { .. })
         }
@@ -99,7 +87,7 @@ fn may_reject(
         ErrorCode::BAD_ARGUMENTS => has_bad_path(op),
         ErrorCode::INVALID_ACL => match op {
             Op::Create { acl, .. } | Op::SetAcl { acl, .. } => {
-                !is_surely_valid(acl, prepared, request, is_gamekeeper)
+                !is_certainly_valid(acl, prepared, request)
             }
             _ => false,
         },
@@ -107,13 +95,14 @@ fn may_reject(
         // Apache closes the connection instead, but returned this error in a multi before 3.5.4
         // (ZOOKEEPER-2886). An attempt to reattach counts even if it got no response.
         ErrorCode::SESSION_MOVED => {
-            let error_ns = prepared.history.header.clock_error_ns.saturating_mul(2);
-            let latest = request.ret.saturating_add(error_ns);
+            let latest = request
+                .ret
+                .saturating_add(prepared.history.header.clock_tolerance_ns());
             let session = prepared.sessions.get(request.session as usize);
             session.is_none_or(|session| {
-                let is_known_from_its_begin = session.timeout_ns > 0;
-                let again = session.attached_again;
-                !is_known_from_its_begin || again.is_some_and(|time| time <= latest)
+                let is_start_recorded = session.timeout_ns > 0;
+                let again = session.reattached_at;
+                !is_start_recorded || again.is_some_and(|time| time <= latest)
             })
         }
         // The transaction exceeds the size limit. Apache returns this error after any exception.
@@ -126,7 +115,7 @@ fn may_reject(
                 server_deletion,
                 ..
             } => *stat || server_deletion.is_some(),
-            op => op.arranges_watches(),
+            op => op.manages_watches(),
         },
         ErrorCode::NOT_READ_ONLY => {
             op.is_transaction() && *op != Op::Close || matches!(op, Op::Sync { .. })
@@ -148,11 +137,8 @@ fn may_have_quota(prepared: &PreparedHistory<'_>, path: &str) -> bool {
         let limited = limited.strip_suffix("/zookeeper_limits")?;
         Some(path.starts_with(limited))
     };
-    let given = match &prepared.history.header.start {
-        Start::Fresh => &[][..],
-        Start::Nodes { nodes, .. } => nodes,
-    };
-    let given = given.iter().map(|node| &node.path);
+    let given = prepared.history.header.start.nodes().iter();
+    let given = given.map(|node| &node.path);
     let ops = prepared
         .requests
         .iter()
@@ -166,10 +152,10 @@ fn has_bad_path(op: &Op) -> bool {
     let Some(path) = op.path() else {
         return false;
     };
-    let may_not_go = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
+    let undeletable = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
     let is_rejected = match op {
-        Op::Delete { .. } => may_not_go.contains(&&**path),
-        // Apache checks what is written to the nodes of quotas.
+        Op::Delete { .. } => undeletable.contains(&&**path),
+        // Apache ZooKeeper validates the data of quota nodes.
         Op::Create { .. } | Op::Set { .. } => path.starts_with("/zookeeper/quota/"),
         _ => false,
     };
@@ -187,23 +173,18 @@ fn has_bad_path(op: &Op) -> bool {
 }
 
 /// True if every server accepts the ACL from this client.
-fn is_surely_valid(
-    acl: &[Acl],
-    prepared: &PreparedHistory<'_>,
-    request: &Request<'_>,
-    is_gamekeeper: bool,
-) -> bool {
+fn is_certainly_valid(acl: &[Acl], prepared: &PreparedHistory<'_>, request: &Request<'_>) -> bool {
     let is_valid = |entry: &Acl| match &*entry.identity.scheme {
         "world" => &*entry.identity.id == "anyone",
         "auth" => {
-            let known = prepared.acls.identities(request.who.surely);
+            let known = prepared.acls.identities(request.who.certain);
             known.iter().any(|identity| &*identity.scheme == "digest")
         }
-        "digest" if is_gamekeeper => {
+        "digest" if prepared.is_gamekeeper() => {
             let parts: Vec<&str> = entry.identity.id.split(':').collect();
             parts.len() == 2 && !parts.contains(&"")
         }
         _ => false,
     };
-    (1..=ACL_ENTRIES_SURELY_ALLOWED).contains(&acl.len()) && acl.iter().all(is_valid)
+    (1..=ACL_ENTRIES_ALWAYS_ALLOWED).contains(&acl.len()) && acl.iter().all(is_valid)
 }

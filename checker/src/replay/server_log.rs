@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 /// What the log says about the candidates.
 pub struct LogReading {
-    /// Their zxids; or the violation, if this cannot be the log of a correct service.
+    /// The candidates' zxids, or a violation if no correct service can have written this log.
     pub placed: Result<Placements, Box<Violation>>,
     /// Candidates that the log cannot distinguish. Some clients restart their xids on each
     /// connection, so two indeterminate requests of a session can have the same xid.
@@ -31,7 +31,7 @@ pub fn read_log(prepared: &PreparedHistory<'_>, candidates: &Candidates) -> Opti
     let mut reading = Reading {
         prepared,
         candidates,
-        sent: by_name(prepared, candidates),
+        sent: by_session_and_xid(prepared, candidates),
         ambiguous: BTreeSet::new(),
     };
     Some(LogReading {
@@ -90,7 +90,7 @@ impl Reading<'_, '_> {
         Ok(placed)
     }
 
-    /// The candidate must be possible at the zxid that the log gives it.
+    /// Checks that a candidate can have the zxid that the log gives it.
     fn check_place(
         &self,
         number: CandidateIndex,
@@ -108,8 +108,9 @@ impl Reading<'_, '_> {
         Err(misplaced(self.prepared, candidate, property, reason))
     }
 
-    /// Returns the indeterminate write with this session and xid whose range contains `zxid`. If
-    /// there is none, returns one whose range does not.
+    /// Returns the indeterminate write with this session and xid whose range contains `zxid`. If no
+    /// range does, returns the last such write anyway, so that the caller reports the
+    /// contradiction.
     fn request(&mut self, name: (SessionIndex, i32), zxid: i64) -> Option<CandidateIndex> {
         let sent = self.sent.get_mut(&name)?;
         let fits = |number: &CandidateIndex| self.candidates.list[*number as usize].fits(zxid);
@@ -146,10 +147,10 @@ impl Reading<'_, '_> {
             let Some(before) = before.filter(|&before| before >= request) else {
                 continue;
             };
-            let invokes =
-                [request, before].map(|number| self.prepared.requests[number as usize].invoke);
-            let reason =
-                format!("an indeterminate write took effect at {zxid:#x}, after one sent later");
+            let invokes = [request, before].map(|number| self.prepared.request(number).invoke);
+            let reason = format!(
+                "an indeterminate write took effect at {zxid:#x}, after a write that its session sent later"
+            );
             return Err(self
                 .prepared
                 .violation(Property::SessionFifo, &invokes, reason));
@@ -159,13 +160,13 @@ impl Reading<'_, '_> {
 }
 
 /// Indeterminate writes by session and xid, in the order sent.
-fn by_name(
+fn by_session_and_xid(
     prepared: &PreparedHistory<'_>,
     candidates: &Candidates,
 ) -> FxHashMap<(SessionIndex, i32), Vec<CandidateIndex>> {
     let mut sent: FxHashMap<_, Vec<CandidateIndex>> = FxHashMap::default();
     for (number, candidate) in (0..).zip(&candidates.list) {
-        let request = (candidate.request).map(|request| &prepared.requests[request as usize]);
+        let request = (candidate.request).map(|request| prepared.request(request));
         if let Some(xid) = request.and_then(|request| prepared.xid_of(request.invoke)) {
             sent.entry((candidate.session, xid))
                 .or_default()
@@ -177,20 +178,18 @@ fn by_name(
 
 /// Completed writes by zxid.
 fn completed<'c, 'h>(prepared: &'c PreparedHistory<'h>) -> FxHashMap<i64, &'c Request<'h>> {
-    let requests = prepared.requests.iter();
-    let transactions = requests.filter(|request| request.role == Role::Transaction);
-    transactions
-        .map(|request| (request.zxid, request))
-        .collect()
+    let writes = prepared.with_role(Role::Transaction);
+    writes.map(|request| (request.zxid, request)).collect()
 }
 
-/// P9: a complete log has every successful write, and no log has another write at its zxid.
+/// Checks P9: a complete log contains every successful write, and even an incomplete log does not
+/// have a different transaction at that write's zxid.
 fn check_completed(
     prepared: &PreparedHistory<'_>,
     completed: &FxHashMap<i64, &Request<'_>>,
     txns: &[&Txn],
 ) -> Result<(), Box<Violation>> {
-    let whole = prepared.history.log_is_whole();
+    let is_complete = prepared.history.has_complete_log();
     let mut done: Vec<&&Request<'_>> = completed.values().collect();
     done.retain(|request| {
         request.zxid > prepared.start_zxid
@@ -204,15 +203,14 @@ fn check_completed(
         let why = match found.map(|index| txns[index]) {
             Ok(txn) if session.is_none_or(|session| session.id == txn.session) => continue,
             Ok(txn) => format!("has a transaction of session {:#x} there", txn.session),
-            Err(_) if whole => "has nothing there".to_string(),
+            Err(_) if is_complete => "has nothing there".to_string(),
             Err(_) => continue,
         };
         let reason = format!(
             "a write completed with zxid {:#x}, but the servers' log {why}",
             request.zxid
         );
-        let indices = [request.invoke, request.done];
-        return Err(prepared.violation(Property::Durability, &indices, reason));
+        return Err(prepared.violation(Property::Durability, &request.records(), reason));
     }
     Ok(())
 }
@@ -231,7 +229,7 @@ fn check_window(
         (None, true) => (
             Property::NoEarlyExpiry,
             format!(
-                "the session ended at {zxid:#x}, but clients had seen {low:#x} before it could end"
+                "the session ended at {zxid:#x}, but a client had seen {low:#x} before the session could have expired"
             ),
         ),
         (None, false) => (
@@ -241,13 +239,13 @@ fn check_window(
         (Some(_), true) => (
             Property::LinearizableWrites,
             format!(
-                "an indeterminate write took effect at {zxid:#x}, but {low:#x} was known when it was sent"
+                "an indeterminate write took effect at {zxid:#x}, but a client had seen {low:#x} before it was sent"
             ),
         ),
         (Some(_), false) => (
             Property::SessionFifo,
             format!(
-                "an indeterminate write took effect at {zxid:#x}, after a later one of its session at {high:#x}"
+                "an indeterminate write took effect at {zxid:#x}, after a later write of its session at {high:#x}"
             ),
         ),
     };
@@ -260,11 +258,9 @@ fn misplaced(
     property: Property,
     reason: String,
 ) -> Box<Violation> {
-    let indices = match (
-        candidate.request,
-        prepared.sessions.get(candidate.session as usize),
-    ) {
-        (Some(request), _) => vec![prepared.requests[request as usize].invoke],
+    let session = prepared.sessions.get(candidate.session as usize);
+    let indices = match (candidate.request, session) {
+        (Some(request), _) => vec![prepared.request(request).invoke],
         (None, Some(session)) => {
             let reported = session.expired.map(|(_, record)| record);
             let proof = session.renewed.map(|_| session.renewed_record);

@@ -1,14 +1,14 @@
 //! Checks zxids and times without a tree.
 //!
-//! P1 (real time), P3, P4, P5, P7, P8 and P19 compare the zxids of replies along time and along
-//! each session. What any client had seen by a given time is also the lower bound for the zxids of
-//! writes sent later.
+//! P1 (real time), P3, P4, P5, P7, P8 and P19 can be checked by comparing the zxids of replies,
+//! both in real-time order and in the order of each session. The greatest zxid that any client had
+//! seen by a given time is also a lower bound for the zxids of writes sent later.
 
 use super::prepared_history::{PreparedHistory, Request, RequestIndex, Role, lag_ns};
 use crate::history::{Body, Reply, SessionEvent, SyncPromise};
 use crate::verdict::{KnownBug, Property, Violation};
 
-/// From `time` on, clients know this zxid; `record` shows it.
+/// The first time at which a client saw `zxid`, and the record that shows it.
 #[derive(Debug, Clone, Copy)]
 struct Step {
     time: u64,
@@ -18,12 +18,11 @@ struct Step {
 
 /// The greatest zxid that any client had seen, by time.
 pub struct Times {
-    /// In replies to writes.
+    /// The increasing zxids in replies to writes.
     transactions: Vec<Step>,
-    /// In any reply, notification or completed setWatches.
+    /// The increasing zxids in all replies, notifications and completed setWatches requests.
     anything: Vec<Step>,
-    /// Twice the clock error: a time is certainly earlier than another only if the difference is
-    /// greater.
+    /// One time is certainly earlier than another only if they differ by more than this.
     tolerance: u64,
 }
 
@@ -32,7 +31,7 @@ impl Times {
         let mut times = Times {
             transactions: Vec::new(),
             anything: Vec::new(),
-            tolerance: prepared.history.header.clock_error_ns.saturating_mul(2),
+            tolerance: prepared.history.header.clock_tolerance_ns(),
         };
         for &index in &prepared.order {
             let record = &prepared.history.records[index as usize];
@@ -47,27 +46,21 @@ impl Times {
                 Body::Notify { zxid, .. } => (*zxid, false),
                 // Like a read, the reply to a setWatches carries the zxid of the state it saw.
                 Body::Session(SessionEvent::SetWatchesDone { zxid }) if *zxid > 0 => (*zxid, false),
-                Body::Invoke { .. }
-                | Body::Lost { .. }
-                | Body::Session(_)
-                | Body::Ping { .. }
-                | Body::Final => continue,
+                _ => continue,
             };
             let step = Step {
                 time: record.time,
                 zxid,
                 record: index,
             };
-            for list in [
-                Some(&mut times.anything),
-                transaction.then_some(&mut times.transactions),
-            ]
-            .into_iter()
-            .flatten()
-            {
+            let push = |list: &mut Vec<Step>| {
                 if list.last().is_none_or(|last| last.zxid < zxid) {
                     list.push(step);
                 }
+            };
+            push(&mut times.anything);
+            if transaction {
+                push(&mut times.transactions);
             }
         }
         times
@@ -82,10 +75,10 @@ impl Times {
     /// Returns the latest time at which a client of this session can have sent a request that the
     /// leader of `epoch` still served:
     ///
-    /// 1. A newer leader had its quorum before any client saw a zxid of a newer epoch.
-    /// 2. From then on the old leader and its followers wait for each other until their timeouts.
-    /// 3. A stopped server may wake up and serve what was sent meanwhile, by a client that waits
-    ///    no longer than its session timeout.
+    /// 1. When a client first saw a zxid of a newer epoch, a newer leader already had its quorum.
+    /// 2. The old leader and its followers can then keep serving until their timeouts ([`lag_ns`]).
+    /// 3. A paused server may resume and serve a request that arrived in the meantime. The client
+    ///    waits for that response for at most its session timeout.
     fn old_leader_until(
         &self,
         prepared: &PreparedHistory<'_>,
@@ -125,71 +118,41 @@ pub fn check(
     prepared: &PreparedHistory<'_>,
     times: &Times,
 ) -> Result<Vec<KnownBug>, Box<Violation>> {
-    check_without_zxids(prepared)?;
-    check_numbers(prepared)?;
+    check_reply_order(prepared)?;
+    check_syncs(prepared)?;
+    check_write_zxids(prepared)?;
     let mut bugs = Vec::new();
     check_sessions(prepared, times, &mut bugs)?;
     check_real_time(prepared, times)?;
     Ok(bugs)
 }
 
-/// The checks that need no zxids either.
-///
-/// # Errors
-/// The first violation.
-fn check_without_zxids(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    check_reply_order(prepared)?;
-    check_syncs(prepared)
-}
-
 fn check_reply_order(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    let Some((later, earlier)) = prepared.disorder else {
+    let Some((later, earlier)) = prepared.reordered_replies else {
         return Ok(());
     };
-    let (later, earlier) = (
-        &prepared.requests[later as usize],
-        &prepared.requests[earlier as usize],
-    );
+    let records = [earlier, later].map(|number| prepared.request(number).records());
     let reason =
-        "the responses on one connection arrived in a different order than the requests were sent"
-            .to_string();
-    Err(prepared.violation(
-        Property::SessionFifo,
-        &[earlier.invoke, later.invoke, later.done, earlier.done],
-        reason,
-    ))
+        "the responses on one connection arrived in a different order than the requests were sent";
+    Err(prepared.violation(Property::SessionFifo, &records.concat(), reason.into()))
 }
 
-/// W3 for syncs: they do not depend on the tree, so they cannot fail because of it.
+/// Checks that no sync fails with an error that depends on the tree, or returns a payload.
 fn check_syncs(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    let mut syncs = prepared
-        .requests
-        .iter()
-        .filter(|request| request.role == Role::Sync);
-    match syncs.find(|sync| !matches!(sync.reply, Some(Ok(Reply::Done)))) {
-        None => Ok(()),
-        Some(sync) => Err(prepared.violation(
-            Property::LinearizableWrites,
-            &[sync.invoke, sync.done],
-            "the response type does not match the request".into(),
-        )),
-    }
+    let mut syncs = prepared.with_role(Role::Sync);
+    let Some(sync) = syncs.find(|sync| !matches!(sync.reply, Some(Ok(Reply::Done)))) else {
+        return Ok(());
+    };
+    let reason = "the response type does not match the request".into();
+    Err(prepared.violation(Property::LinearizableWrites, &sync.records(), reason))
 }
 
 /// P19: the zxid of a write is newer than the start of the history, and not the first of an epoch.
-fn check_numbers(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
-    for request in prepared
-        .requests
-        .iter()
-        .filter(|request| request.role == Role::Transaction)
-    {
+fn check_write_zxids(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
+    for request in prepared.with_role(Role::Transaction) {
         if request.zxid <= prepared.start_zxid || request.zxid & 0xffff_ffff == 0 {
             let reason = format!("{:#x} is not a valid zxid for a transaction", request.zxid);
-            return Err(prepared.violation(
-                Property::ZxidSanity,
-                &[request.invoke, request.done],
-                reason,
-            ));
+            return Err(prepared.violation(Property::ZxidSanity, &request.records(), reason));
         }
     }
     Ok(())
@@ -203,10 +166,11 @@ struct Seen {
     write: Option<RequestIndex>,
     write_zxid: i64,
     sync: Option<RequestIndex>,
+    /// The newest write that had completed when `sync` was sent. Later reads must see it.
     sync_floor: Option<Step>,
 }
 
-/// P3, P4, P5, P8: positions along each session.
+/// Checks P3, P4, P5 and P8 by comparing the zxids of each session's requests in the order sent.
 fn check_sessions(
     prepared: &PreparedHistory<'_>,
     times: &Times,
@@ -228,7 +192,8 @@ fn check_sessions(
                 check_read(prepared, times, seen, request, bugs)?;
                 if request.role == Role::Sync {
                     let floor = times.find(&times.transactions, request.call);
-                    // Of two syncs with the same floor, the later one leaves fewer explanations.
+                    // Of two syncs that require the same write, keep the later one: it is less
+                    // likely to have been served by a deposed leader.
                     if floor.map(|step| step.zxid) >= seen.sync_floor.map(|step| step.zxid) {
                         (seen.sync, seen.sync_floor) = (Some(index as u32), floor);
                     }
@@ -248,19 +213,17 @@ fn check_transaction(
     seen: &Seen,
     request: &Request<'_>,
 ) -> Result<(), Box<Violation>> {
-    let property = Property::SessionFifo;
-    match (seen.write, seen.read) {
-        (Some(write), _) if request.zxid <= seen.write_zxid => Err(went_back(
-            prepared,
-            property,
-            (write, "a transaction"),
-            request,
-        )),
-        (_, Some(read)) if request.zxid <= seen.read_zxid => {
-            Err(went_back(prepared, property, (read, "a read"), request))
-        }
-        (_, _) => Ok(()),
-    }
+    let earlier = match (seen.write, seen.read) {
+        (Some(write), _) if request.zxid <= seen.write_zxid => (write, "a transaction"),
+        (_, Some(read)) if request.zxid <= seen.read_zxid => (read, "a read"),
+        (_, _) => return Ok(()),
+    };
+    Err(zxid_regression(
+        prepared,
+        Property::SessionFifo,
+        earlier,
+        request,
+    ))
 }
 
 fn check_read(
@@ -279,18 +242,18 @@ fn check_read(
         }
         (_, _) => return check_synced(prepared, times, seen, request, bugs),
     };
-    Err(went_back(prepared, property, earlier, request))
+    Err(zxid_regression(prepared, property, earlier, request))
 }
 
 /// Builds the violation for a session that received an older zxid than before, or the same zxid for
 /// a write.
-fn went_back(
+fn zxid_regression(
     prepared: &PreparedHistory<'_>,
     property: Property,
     (earlier, what): (RequestIndex, &str),
     request: &Request<'_>,
 ) -> Box<Violation> {
-    let earlier = &prepared.requests[earlier as usize];
+    let earlier = prepared.request(earlier);
     let session = prepared.sessions[request.session as usize].id;
     let went = if request.zxid < earlier.zxid {
         format!("went back from {:#x} to {:#x}", earlier.zxid, request.zxid)
@@ -318,7 +281,7 @@ fn check_synced(
     if request.role != Role::Read || request.zxid >= floor.zxid {
         return Ok(());
     }
-    let sync = &prepared.requests[sync as usize];
+    let sync = prepared.request(sync);
     let (old, new) = (request.zxid >> 32, floor.zxid >> 32);
     let two_leaders = old < new && sync.call <= times.old_leader_until(prepared, old, request);
     let leaders = match prepared.history.header.sync {
@@ -341,11 +304,8 @@ fn check_synced(
         "a read after sync saw zxid {:#x}, but the transaction at {:#x} had completed before the sync was sent{leaders}",
         request.zxid, floor.zxid
     );
-    let violation = prepared.violation(
-        Property::SyncThenRead,
-        &[floor.record, sync.invoke, sync.done, request.done],
-        reason,
-    );
+    let records = [floor.record, sync.invoke, sync.done, request.done];
+    let violation = prepared.violation(Property::SyncThenRead, &records, reason);
     let applied = times.find(&times.transactions, applied_until(prepared, sync.call));
     let is_late = applied.is_none_or(|applied| applied.zxid <= request.zxid);
     if prepared.is_gamekeeper() || old < new || !is_late {
@@ -357,9 +317,9 @@ fn check_synced(
     Ok(())
 }
 
-/// Returns the time up to which Apache's leader has certainly applied what clients had seen, when
-/// it serves or validates a request sent at `call`. The leader may lag behind a follower, but by
-/// less than a tick.
+/// Returns a time such that Apache ZooKeeper's leader, when it handles a request sent at `call`,
+/// has certainly applied every write that clients had seen by that time. The leader may apply
+/// writes later than a follower does, but by less than a tick.
 pub fn applied_until(prepared: &PreparedHistory<'_>, call: u64) -> u64 {
     let tick = prepared.history.header.tick_ms.saturating_mul(1_000_000);
     call.saturating_sub(tick)
@@ -390,19 +350,11 @@ fn check_connects(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> 
                     let reason = format!(
                         "the client of session {session:#x} has seen zxid {zxid:#x} but reports {last_zxid_seen:#x} to a server"
                     );
-                    return Err(prepared.violation(
-                        Property::MonotonicReads,
-                        &[shown, index as u32],
-                        reason,
-                    ));
+                    let records = [shown, index as u32];
+                    return Err(prepared.violation(Property::MonotonicReads, &records, reason));
                 }
             }
-            Body::Invoke { .. }
-            | Body::Lost { .. }
-            | Body::Notify { .. }
-            | Body::Session(_)
-            | Body::Ping { .. }
-            | Body::Final => {}
+            _ => {}
         }
     }
     Ok(())
@@ -417,11 +369,11 @@ fn check_real_time(prepared: &PreparedHistory<'_>, times: &Times) -> Result<(), 
             continue;
         };
         let request = &prepared.requests[prepared.request_of[index as usize] as usize];
-        let surely = |step: &Step| step.time.saturating_add(times.tolerance) < record.time;
-        while times.transactions.get(transactions).is_some_and(surely) {
+        let certain = |step: &Step| step.time.saturating_add(times.tolerance) < record.time;
+        while times.transactions.get(transactions).is_some_and(certain) {
             transactions += 1;
         }
-        while times.anything.get(anything).is_some_and(surely) {
+        while times.anything.get(anything).is_some_and(certain) {
             anything += 1;
         }
         if request.role != Role::Transaction {
@@ -448,11 +400,8 @@ fn check_real_time(prepared: &PreparedHistory<'_>, times: &Times) -> Result<(), 
                 "zxid {:#x} was shown to a client before the transaction at {:#x} was sent",
                 step.zxid, request.zxid
             );
-            return Err(prepared.violation(
-                Property::NoFutureReads,
-                &[step.record, index, request.done],
-                reason,
-            ));
+            let records = [step.record, index, request.done];
+            return Err(prepared.violation(Property::NoFutureReads, &records, reason));
         }
     }
     Ok(())

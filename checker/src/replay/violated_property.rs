@@ -25,7 +25,7 @@ pub fn replay_with(replay: &mut Replay<'_, '_>, placed: &Placements) -> Result<(
     Ok(())
 }
 
-/// The violation, if no candidate can explain the mismatch.
+/// Builds the violation for a mismatch that no candidate can explain.
 pub fn of_mismatch(
     replay: &mut Replay<'_, '_>,
     zxid: i64,
@@ -39,55 +39,49 @@ pub fn of_mismatch(
         ItemKind::Unclaimed(_) => None,
         ItemKind::Transaction(request) | ItemKind::Read(request) => Some(request),
     };
-    let (property, reason, mut others, path) = match (why, item) {
-        (
-            Mismatch::NothingPlaced(index) | Mismatch::OtherChange(index),
-            ItemKind::Unclaimed(unclaimed),
-        ) => {
-            let observation = replay.unclaimed[unclaimed as usize].1[*index];
-            let (property, reason) = of_unclaimed(replay, zxid, &observation);
-            (property, reason, vec![observation.record], observation.path)
+    let finding = match (why, item) {
+        (Mismatch::NothingPlaced, ItemKind::Unclaimed(unclaimed)) => {
+            of_unclaimed(replay, zxid, &replay.unclaimed[unclaimed as usize].1[0])
         }
+        (Mismatch::OtherChange(index), ItemKind::Unclaimed(unclaimed)) => of_unclaimed(
+            replay,
+            zxid,
+            &replay.unclaimed[unclaimed as usize].1[*index],
+        ),
         (Mismatch::AfterEnd, _) => after_end(replay, request),
         (Mismatch::Differs(diff), ItemKind::Unclaimed(unclaimed)) => {
             let observation = replay.unclaimed[unclaimed as usize].1[0];
-            let how = match diff {
+            let name = |path| replay.tree.paths.name(path);
+            let how = match *diff {
                 Diff::Stat {
                     path,
                     field,
                     expected,
                     got,
-                } => format!(
-                    "left {field} of {} at {}, but according to all other writes it is {}",
-                    replay.tree.paths.name(*path),
-                    number(field, *got),
-                    number(field, *expected)
-                ),
-                _ => {
-                    let name = replay.tree.paths.name(observation.path);
-                    format!("left {name} in a state that contradicts all other writes")
+                } => {
+                    let (name, got, expected) =
+                        (name(path), number(field, got), number(field, expected));
+                    format!(
+                        "left {field} of {name} at {got}, but according to all other writes it is {expected}"
+                    )
                 }
+                _ => format!(
+                    "left {} in a state that contradicts all other writes",
+                    name(observation.path)
+                ),
             };
             let reason = format!(
                 "the transaction seen at {zxid:#x}, which no completed request made, {how}"
             );
-            (
-                Property::StatArithmetic,
-                reason,
-                vec![observation.record],
-                observation.path,
-            )
+            Finding::new(Property::StatArithmetic, observation.path, reason)
+                .with([observation.record])
         }
         (Mismatch::Differs(diff), ItemKind::Transaction(request)) => {
-            differs(replay, zxid, request, false, diff)
+            finding_of(replay, zxid, request, false, diff)
         }
-        (Mismatch::Differs(diff), ItemKind::Read(request)) => {
-            differs(replay, zxid, request, true, diff)
-        }
-        (Mismatch::Misplaced(..) | Mismatch::NothingPlaced(_) | Mismatch::OtherChange(_), _) => {
-            let path = request.map_or(NO_PATH, |request| {
-                replay.prepared.requests[request as usize].path
-            });
+        (Mismatch::Differs(diff), ItemKind::Read(request)) => of_read(replay, zxid, request, diff),
+        (Mismatch::Misplaced(..) | Mismatch::NothingPlaced | Mismatch::OtherChange(_), _) => {
+            let path = request.map_or(NO_PATH, |request| replay.prepared.request(request).path);
             let of = match path {
                 NO_PATH => String::new(),
                 path => format!(" of {}", replay.tree.paths.name(path)),
@@ -95,38 +89,56 @@ pub fn of_mismatch(
             let reason = format!(
                 "no order of the indeterminate writes explains what was seen{of} up to {zxid:#x}"
             );
-            (Property::LinearizableWrites, reason, Vec::new(), path)
+            Finding::new(Property::LinearizableWrites, path, reason)
         }
     };
-    if let Some(request) = request {
-        let request = &replay.prepared.requests[request as usize];
-        others.extend([request.invoke, request.done]);
-    }
-    let mut state_before = match path {
-        NO_PATH => String::new(),
-        path => replay.tree.describe(path),
-    };
-    if path != NO_PATH && replay.tree.paths.parent(path) != NO_PATH {
-        state_before = format!(
-            "{state_before}; {}",
-            replay.tree.describe(replay.tree.paths.parent(path))
-        );
-    }
-    Box::new(Violation {
-        state_before,
-        ..*replay.prepared.violation(property, &others, reason)
-    })
+    let own = request.map(|request| replay.prepared.request(request).records());
+    let finding = finding.with(own.into_iter().flatten());
+    let node_and_parent = replay.tree.paths.upwards(finding.path).take(2);
+    let states: Vec<String> = node_and_parent
+        .map(|path| replay.tree.describe(path))
+        .collect();
+    let mut violation =
+        replay
+            .prepared
+            .violation(finding.property, &finding.records, finding.reason);
+    violation.state_before = states.join("; ");
+    violation
 }
 
-/// The violated property, the reason, other records that prove it, and the path.
-type Finding = (Property, String, Vec<u32>, PathId);
+/// A violation, before the request with the mismatch and the state of the tree are added to it.
+struct Finding {
+    property: Property,
+    /// The node whose state the report shows.
+    path: PathId,
+    reason: String,
+    /// The records that the request contradicts.
+    records: Vec<u32>,
+}
 
-fn of_unclaimed(
-    replay: &Replay<'_, '_>,
-    zxid: i64,
-    observation: &Observation<'_>,
-) -> (Property, String) {
-    let path = replay.tree.paths.name(observation.path).to_string();
+impl Finding {
+    fn new(property: Property, path: PathId, reason: String) -> Self {
+        let records = Vec::new();
+        Finding {
+            property,
+            path,
+            reason,
+            records,
+        }
+    }
+
+    fn with(mut self, records: impl IntoIterator<Item = u32>) -> Self {
+        self.records.extend(records);
+        self
+    }
+}
+
+/// Classifies a change that a client saw, but that no request can have made.
+fn of_unclaimed(replay: &Replay<'_, '_>, zxid: i64, observation: &Observation<'_>) -> Finding {
+    let path = replay.tree.paths.name(observation.path);
+    let finding = |property, reason| {
+        Finding::new(property, observation.path, reason).with([observation.record])
+    };
     let early = match observation.events[0] {
         EventType::NodeChildrenChanged => early_end_below(replay, observation.path, zxid),
         EventType::NodeDeleted => early_end_of(replay, observation.path, zxid),
@@ -139,68 +151,65 @@ fn of_unclaimed(
     if early {
         let reason =
             format!("an ephemeral node is gone at {zxid:#x}, before its session can have expired");
-        return (Property::NoEarlyExpiry, reason);
+        return finding(Property::NoEarlyExpiry, reason);
     }
     if let Body::Notify { event, .. } = record.body {
         let reason = format!(
             "{} {path} was notified at {zxid:#x}, but no transaction can have caused it there",
             event.name()
         );
-        return (Property::WatchNotSpurious, reason);
+        return finding(Property::WatchNotSpurious, reason);
     }
     if invented {
         let reason = format!("{path} was read with data that was never written to it");
-        return (Property::NoFutureReads, reason);
+        return finding(Property::NoFutureReads, reason);
     }
     let reason = format!(
-        "a Stat of {path} names zxid {zxid:#x}, but no transaction can have changed it there"
+        "a Stat of {path} refers to zxid {zxid:#x}, but no transaction can have changed it there"
     );
-    (Property::StatArithmetic, reason)
+    finding(Property::StatArithmetic, reason)
 }
 
 fn after_end(replay: &Replay<'_, '_>, request: Option<RequestIndex>) -> Finding {
     let request = &replay.prepared.requests[request.unwrap_or_default() as usize];
     let end = replay.tree.ended(request.session).unwrap_or_default();
-    let session = replay
-        .prepared
-        .sessions
-        .get(request.session as usize)
-        .map_or(0, |session| session.id);
+    let session = replay.prepared.sessions.get(request.session as usize);
+    let session = session.map_or(0, |session| session.id);
     let reason = format!(
         "session {session:#x} ended at {end:#x}, but one of its transactions took effect at {:#x}",
         request.zxid
     );
-    (
-        Property::EphemeralsEnd,
-        reason,
-        writer(replay, end),
-        request.path,
-    )
+    Finding::new(Property::EphemeralsEnd, request.path, reason).with(writer(replay, end))
 }
 
-fn differs(
-    replay: &mut Replay<'_, '_>,
-    zxid: i64,
-    request: RequestIndex,
-    is_read: bool,
-    diff: &Diff,
-) -> Finding {
-    let finding = finding_of(replay, zxid, request, is_read, diff);
-    let may_be_replicas = match diff {
-        Diff::Missing(_) | Diff::NameMissing { .. } | Diff::Extra(_) | Diff::NameExtra { .. } => {
-            true
-        }
-        Diff::Data(_) => true,
+/// Classifies a wrong response to a read. If another session got the correct response at the same
+/// zxid, the violation is P18.
+fn of_read(replay: &mut Replay<'_, '_>, zxid: i64, request: RequestIndex, diff: &Diff) -> Finding {
+    let mut finding = finding_of(replay, zxid, request, true, diff);
+    let may_be_divergence = match diff {
+        Diff::Missing(_) | Diff::Extra(_) | Diff::Data(_) => true,
+        Diff::NameMissing { .. } | Diff::NameExtra { .. } => true,
         Diff::Stat { field, .. } => {
-            finding.0 != Property::StatArithmetic || matches!(*field, "czxid" | "mzxid")
+            finding.property != Property::StatArithmetic || matches!(*field, "czxid" | "mzxid")
         }
         _ => false,
     };
-    if is_read && may_be_replicas {
-        with_twin(replay, zxid, request, finding)
-    } else {
-        finding
+    if !may_be_divergence {
+        return finding;
     }
+    let prepared = replay.prepared;
+    let read = prepared.request(request);
+    let reads: Vec<RequestIndex> = replay.reads_at(zxid).collect();
+    for number in reads {
+        let other = prepared.request(number);
+        let is_comparable = other.session != read.session && other.path == read.path;
+        if is_comparable && replay.check_read(number).is_ok() {
+            finding.property = Property::ReplicasAgree;
+            finding.reason += "; another session got the correct response at the same zxid";
+            return finding.with(other.records());
+        }
+    }
+    finding
 }
 
 fn finding_of(
@@ -210,36 +219,31 @@ fn finding_of(
     is_read: bool,
     diff: &Diff,
 ) -> Finding {
-    let asked = replay.prepared.requests[request as usize].path;
-    let name = |path: PathId| replay.tree.paths.name(path).to_string();
+    let request_path = replay.prepared.request(request).path;
+    let name = |path: PathId| replay.tree.paths.name(path);
+    let last_writer = |path: PathId| writer(replay, replay.tree.node(path).mzxid);
     match *diff {
         Diff::Missing(path) | Diff::NameMissing { child: path, .. } => {
             let node = replay.tree.node(path);
-            let reason = format!(
-                "{} did not exist at {zxid:#x}, but it must have existed",
-                name(path)
-            );
+            let name = name(path);
+            let reason = format!("{name} did not exist at {zxid:#x}, but it must have existed");
             let property = if node.owner == NO_SESSION {
                 stale(replay, request, path)
             } else {
                 Property::NoEarlyExpiry
             };
-            (property, reason, writer(replay, node.czxid), path)
+            Finding::new(property, path, reason).with(writer(replay, node.czxid))
         }
         Diff::Extra(path) | Diff::NameExtra { child: path, .. } => {
-            let reason = format!(
-                "{} existed at {zxid:#x}, but it cannot have existed",
-                name(path)
-            );
-            let (property, others) = extra(replay, path);
-            (property, reason, others, path)
+            let name = name(path);
+            let reason = format!("{name} existed at {zxid:#x}, but it cannot have existed");
+            let (property, records) = extra(replay, path);
+            Finding::new(property, path, reason).with(records)
         }
         Diff::Data(path) => {
-            let reason = format!(
-                "the data read from {} differs from its data at {zxid:#x}",
-                name(path)
-            );
-            let seen = match replay.prepared.requests[request as usize].reply {
+            let name = name(path);
+            let reason = format!("the data read from {name} differs from its data at {zxid:#x}");
+            let seen = match replay.prepared.request(request).reply {
                 Some(Ok(Reply::Data { data, .. })) => data.as_ref(),
                 _ => None,
             };
@@ -248,8 +252,7 @@ fn finding_of(
             } else {
                 Property::NoFutureReads
             };
-            let others = writer(replay, replay.tree.node(path).mzxid);
-            (property, reason, others, path)
+            Finding::new(property, path, reason).with(last_writer(path))
         }
         Diff::Stat {
             path,
@@ -257,76 +260,79 @@ fn finding_of(
             expected,
             got,
         } => {
-            let reason = format!(
-                "{field} of {} was {}, but at {zxid:#x} it must be {}",
-                name(path),
-                number(field, got),
-                number(field, expected)
-            );
+            let (name, found, wanted) = (name(path), number(field, got), number(field, expected));
+            let reason =
+                format!("{field} of {name} was {found}, but at {zxid:#x} it must be {wanted}");
             let property = if matches!(field, "czxid" | "mzxid") && got < expected && is_read {
                 stale(replay, request, path)
             } else {
                 Property::StatArithmetic
             };
-            let others = writer(replay, replay.tree.node(path).mzxid);
-            (property, reason, others, path)
+            Finding::new(property, path, reason).with(last_writer(path))
         }
-        Diff::NameTwice { path, child } => (
-            Property::StatArithmetic,
-            format!("{} is listed twice", name(child)),
-            Vec::new(),
-            path,
-        ),
-        Diff::Acl(path) => (
-            Property::AccessControl,
-            format!("the wrong ACL was returned for {}", name(path)),
-            Vec::new(),
-            path,
-        ),
+        Diff::NameTwice { path, child } => {
+            let reason = format!("{} is listed twice", name(child));
+            Finding::new(Property::StatArithmetic, path, reason)
+        }
+        Diff::Acl(path) => {
+            let reason = format!("the wrong ACL was returned for {}", name(path));
+            Finding::new(Property::AccessControl, path, reason)
+        }
         Diff::Access { path, was_allowed } => {
             let what = if was_allowed {
-                "was allowed what its ACL forbids"
+                "was permitted, but the ACL forbids it"
             } else {
-                "was denied what its ACL allows"
+                "was denied, but the ACL allows it"
             };
-            (
-                Property::AccessControl,
-                format!("on {} a client {what}", name(path)),
-                Vec::new(),
-                path,
-            )
+            let reason = format!("a request on {} {what}", name(path));
+            Finding::new(Property::AccessControl, path, reason)
         }
         Diff::Name { expected, ref got } => {
-            let reason = format!(
-                "the sequential node created at {zxid:#x} must be {}, not {got}",
-                name(expected)
-            );
-            (Property::SequentialNames, reason, Vec::new(), asked)
+            let name = name(expected);
+            let reason =
+                format!("the sequential node created at {zxid:#x} must be {name}, not {got}");
+            Finding::new(Property::SequentialNames, request_path, reason)
         }
-        Diff::MultiForm => (
+        Diff::MultiForm => Finding::new(
             Property::MultiAtomic,
+            request_path,
             form_of_multi(replay, request),
-            Vec::new(),
-            asked,
         ),
-        Diff::Kind => (
-            Property::LinearizableWrites,
-            "the response type does not match the request".into(),
-            Vec::new(),
-            asked,
-        ),
+        Diff::Kind => {
+            let reason = "the response type does not match the request".into();
+            Finding::new(Property::LinearizableWrites, request_path, reason)
+        }
         Diff::Outcome {
             expected,
             got,
             path,
             part,
             conditional,
-        } => outcome(
-            replay,
-            zxid,
-            request,
-            (expected, got, path, part, conditional),
-        ),
+        } => {
+            let is_about_version =
+                conditional || [expected, got].contains(&Some(ErrorCode::BAD_VERSION));
+            let node = replay.tree.node(path);
+            let property = if is_about_version {
+                Property::ConditionalWrites
+            } else if part.is_some() {
+                Property::MultiAtomic
+            } else if node.exists && (node.owner != NO_SESSION || node.server_deletion.is_some()) {
+                Property::NoEarlyExpiry
+            } else if !node.exists && ends_of_owners(replay, path).next().is_some() {
+                Property::EphemeralsEnd
+            } else {
+                Property::LinearizableWrites
+            };
+            let op = replay.prepared.request(request).op;
+            let op = part.and_then(|part| op.parts().get(part)).unwrap_or(op);
+            let part = part.map_or(String::new(), |at| format!(" (part {} of a multi)", at + 1));
+            let [expected, got] =
+                [expected, got].map(|code| code.map_or("success".into(), |code| code.to_string()));
+            let (op, name) = (op.name(), name(path));
+            let reason =
+                format!("the {op} of {name} at {zxid:#x}{part} must return {expected}, not {got}");
+            Finding::new(property, path, reason).with(last_writer(path))
+        }
     }
 }
 
@@ -341,16 +347,13 @@ fn number(field: &str, value: i64) -> String {
 
 /// Describes why the results are not valid for a multi.
 fn form_of_multi(replay: &Replay<'_, '_>, request: RequestIndex) -> String {
-    let request = &replay.prepared.requests[request as usize];
+    let request = replay.prepared.request(request);
     let (Op::Multi { ops }, Some(Ok(Reply::Multi(results)))) = (request.op, request.reply) else {
         return "the response is not a multi response".into();
     };
     if ops.len() != results.len() {
-        return format!(
-            "a multi of {} parts has {} results",
-            ops.len(),
-            results.len()
-        );
+        let (parts, results) = (ops.len(), results.len());
+        return format!("a multi of {parts} parts has {results} results");
     }
     let failed = results
         .iter()
@@ -370,61 +373,17 @@ fn form_of_multi(replay: &Replay<'_, '_>, request: RequestIndex) -> String {
     }
 }
 
-fn outcome(
-    replay: &Replay<'_, '_>,
-    zxid: i64,
-    request: RequestIndex,
-    (expected, got, path, part, conditional): (
-        Option<ErrorCode>,
-        Option<ErrorCode>,
-        PathId,
-        Option<usize>,
-        bool,
-    ),
-) -> Finding {
-    let word =
-        |code: Option<ErrorCode>| code.map_or("success".to_string(), |code| code.to_string());
-    let op = replay.prepared.requests[request as usize].op;
-    let of_part = part
-        .map(|part| format!(" (part {} of a multi)", part + 1))
-        .unwrap_or_default();
-    let reason = format!(
-        "the {} of {} at {zxid:#x}{of_part} must end with {}, not with {}",
-        part.and_then(|part| op.parts().get(part))
-            .unwrap_or(op)
-            .name(),
-        replay.tree.paths.name(path),
-        word(expected),
-        word(got)
-    );
-    let versions = expected == Some(ErrorCode::BAD_VERSION) || got == Some(ErrorCode::BAD_VERSION);
-    let node = replay.tree.node(path);
-    let others = writer(replay, node.mzxid);
-    let property = if versions || conditional {
-        Property::ConditionalWrites
-    } else if part.is_some() {
-        Property::MultiAtomic
-    } else if node.exists && (node.owner != NO_SESSION || node.server_deletion.is_some()) {
-        Property::NoEarlyExpiry
-    } else if !node.exists && ended_owner(replay, path) {
-        Property::EphemeralsEnd
-    } else {
-        Property::LinearizableWrites
-    };
-    (property, reason, others, path)
-}
-
 /// Classifies a read that misses a write, by whether the write was part of a multi, had completed,
 /// or was still in flight.
 fn stale(replay: &Replay<'_, '_>, request: RequestIndex, path: PathId) -> Property {
     let Some(writer) = replay.transaction_at(replay.tree.node(path).mzxid) else {
         return Property::OneOrder;
     };
-    let writer = &replay.prepared.requests[writer as usize];
+    let writer = replay.prepared.request(writer);
     if matches!(writer.op, Op::Multi { .. }) {
         return Property::MultiAtomic;
     }
-    if writer.ret < replay.prepared.requests[request as usize].call {
+    if writer.ret < replay.prepared.request(request).call {
         Property::Durability
     } else {
         Property::OneOrder
@@ -434,58 +393,32 @@ fn stale(replay: &Replay<'_, '_>, request: RequestIndex, path: PathId) -> Proper
 /// Classifies a node that should not exist: its session has ended, it was deleted, or it was never
 /// created.
 fn extra(replay: &Replay<'_, '_>, path: PathId) -> (Property, Vec<u32>) {
-    if ended_owner(replay, path) {
-        let ends = (0..replay.prepared.sessions.len() as u32)
-            .filter(|&session| {
-                replay
-                    .tree
-                    .ephemerals_ever(session)
-                    .any(|ever| ever == path)
-            })
-            .filter_map(|session| replay.tree.ended(session));
-        return (
-            Property::EphemeralsEnd,
-            ends.flat_map(|end| writer(replay, end)).collect(),
-        );
-    }
     let name = replay.tree.paths.name(path);
-    let made = replay
-        .prepared
-        .requests
-        .iter()
-        .any(|request| creates(request.op, name));
-    (
-        if made {
-            Property::Durability
-        } else {
-            Property::NoFutureReads
-        },
-        Vec::new(),
-    )
+    let mut ends = ends_of_owners(replay, path).peekable();
+    let mut requests = replay.prepared.requests.iter();
+    if ends.peek().is_some() {
+        let records = ends.flat_map(|end| writer(replay, end));
+        (Property::EphemeralsEnd, records.collect())
+    } else if requests.any(|request| creates(request.op, name)) {
+        (Property::Durability, Vec::new())
+    } else {
+        (Property::NoFutureReads, Vec::new())
+    }
 }
 
-fn ended_owner(replay: &Replay<'_, '_>, path: PathId) -> bool {
-    (0..replay.prepared.sessions.len() as u32).any(|session| {
-        replay.tree.ended(session).is_some()
-            && replay
-                .tree
-                .ephemerals_ever(session)
-                .any(|ever| ever == path)
-    })
+/// Returns the zxids at which the sessions that ever owned an ephemeral node at `path` ended.
+fn ends_of_owners(replay: &Replay<'_, '_>, path: PathId) -> impl Iterator<Item = i64> {
+    let (tree, sessions) = (&replay.tree, 0..replay.prepared.sessions.len() as u32);
+    let owners =
+        sessions.filter(move |&session| tree.ephemerals_ever(session).any(|at| at == path));
+    owners.filter_map(move |session| tree.ended(session))
 }
 
 fn creates(op: &Op, name: &str) -> bool {
     match op {
         Op::Create {
-            path,
-            sequential: false,
-            ..
-        } => **path == *name,
-        Op::Create {
-            path,
-            sequential: true,
-            ..
-        } => name.starts_with(&**path),
+            path, sequential, ..
+        } => **path == *name || *sequential && name.starts_with(&**path),
         Op::Multi { ops } => ops.iter().any(|op| creates(op, name)),
         _ => false,
     }
@@ -496,18 +429,10 @@ fn creates(op: &Op, name: &str) -> bool {
 fn ever_written(replay: &Replay<'_, '_>, path: PathId, data: Option<&Value>) -> bool {
     let name = replay.tree.paths.name(path);
     let mut requests = replay.prepared.requests.iter();
+    let mut given = replay.prepared.history.header.start.nodes().iter();
     replay.tree.node(path).data.as_ref() == data
         || requests.any(|request| writes(request.op, name, data))
-        || starts_with(replay, name, data)
-}
-
-fn starts_with(replay: &Replay<'_, '_>, name: &str, data: Option<&Value>) -> bool {
-    match &replay.prepared.history.header.start {
-        crate::history::Start::Fresh => false,
-        crate::history::Start::Nodes { nodes, .. } => nodes
-            .iter()
-            .any(|node| *node.path == *name && node.data.as_ref() == data),
-    }
+        || given.any(|node| *node.path == *name && node.data.as_ref() == data)
 }
 
 fn writes(op: &Op, name: &str, data: Option<&Value>) -> bool {
@@ -523,12 +448,14 @@ fn writes(op: &Op, name: &str, data: Option<&Value>) -> bool {
     }
 }
 
+/// True if `path` is an ephemeral node whose session cannot have ended by `zxid`.
 fn early_end_of(replay: &Replay<'_, '_>, path: PathId, zxid: i64) -> bool {
     let node = replay.tree.node(path);
     let end = replay.candidates.end_of.get(node.owner as usize);
     node.exists && end.is_some_and(|&end| replay.candidates.list[end as usize].low >= zxid)
 }
 
+/// True if `parent` has an ephemeral child whose session cannot have ended by `zxid`.
 fn early_end_below(replay: &Replay<'_, '_>, parent: PathId, zxid: i64) -> bool {
     (0..replay.prepared.sessions.len() as u32).any(|session| {
         replay.tree.ephemerals_of(session).any(|path| {
@@ -539,40 +466,6 @@ fn early_end_below(replay: &Replay<'_, '_>, parent: PathId, zxid: i64) -> bool {
 
 /// The records of the completed write at a zxid.
 fn writer(replay: &Replay<'_, '_>, zxid: i64) -> Vec<u32> {
-    let request = replay
-        .transaction_at(zxid)
-        .map(|request| &replay.prepared.requests[request as usize]);
-    request.map_or(Vec::new(), |request| vec![request.invoke, request.done])
-}
-
-/// Reclassifies the violation as P18 if another session received the correct response at the same
-/// zxid.
-fn with_twin(
-    replay: &mut Replay<'_, '_>,
-    zxid: i64,
-    request: RequestIndex,
-    finding: Finding,
-) -> Finding {
-    let (property, reason, mut others, path) = finding;
-    let (session, asked) = {
-        let request = &replay.prepared.requests[request as usize];
-        (request.session, request.path)
-    };
-    let twins: Vec<RequestIndex> = replay
-        .reads_at(zxid)
-        .filter(|&twin| {
-            let twin = &replay.prepared.requests[twin as usize];
-            twin.session != session && twin.path == asked
-        })
-        .collect();
-    match twins.into_iter().find(|&twin| replay.agrees(twin)) {
-        Some(twin) => {
-            let twin = &replay.prepared.requests[twin as usize];
-            others.extend([twin.invoke, twin.done]);
-            let reason =
-                format!("{reason}; another session got the correct response at the same zxid");
-            (Property::ReplicasAgree, reason, others, path)
-        }
-        None => (property, reason, others, path),
-    }
+    let records = |request| replay.prepared.request(request).records().to_vec();
+    replay.transaction_at(zxid).map_or(Vec::new(), records)
 }

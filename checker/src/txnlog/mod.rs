@@ -1,10 +1,13 @@
 //! Reads the transaction logs of ZooKeeper servers, which give the outcome of indeterminate writes.
 //!
-//! A server rarely has all transactions: one that was down for a long time receives a snapshot and
-//! logs only what follows, and it may keep transactions that were never committed. The order is
-//! therefore traced backwards from a server's last transaction. Within an epoch zxids are
-//! consecutive. The predecessor of an epoch's first transaction comes from the log or snapshots of
-//! a server that has that transaction. Transactions that one server lacks are taken from another.
+//! One server's log rarely has all committed transactions: a server that was down for a long time
+//! receives a snapshot and logs only what follows it. A log may also contain transactions that were
+//! never committed.
+//!
+//! The committed order is therefore traced backwards from a server's last transaction. Within an
+//! epoch, zxids are consecutive. For the first transaction of an epoch, the predecessor is the
+//! previous zxid in the log or snapshots of a server that has that transaction. A transaction that
+//! one server lacks is taken from another.
 //!
 //! Servers that agree yield one order. Several orders mean that the ensemble lost committed
 //! transactions. The checker uses an order only for indeterminate writes ([`History::txns`]).
@@ -13,13 +16,14 @@
 
 mod file;
 
-use crate::history::{Body, History, SessionEvent, Start, Txn};
+use crate::history::{Body, History, SessionEvent, Txn};
 use crate::replay::{Options, check};
 use crate::verdict::Verdict;
 pub use file::{LogError, read_log};
 use rustc_hash::FxHashSet;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The transaction log and snapshots of one server.
 #[derive(Debug, Default, Clone)]
 pub struct Server {
     txns: BTreeMap<i64, Txn>,
@@ -48,7 +52,7 @@ impl Server {
     }
 }
 
-/// Transactions without a gap.
+/// A sequence of transactions without a gap.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     /// Sorted by zxid.
@@ -89,23 +93,23 @@ impl Order {
 /// Returns the distinct orders of the servers, with the most frequent last. Omits orders that
 /// another order continues, and transactions that were logged but never committed.
 pub fn orders(servers: &[Server]) -> Vec<Order> {
-    let mut reported: Vec<(usize, Order)> = Vec::new();
+    let mut counted: Vec<(usize, Order)> = Vec::new();
     for server in servers {
         let Some(order) = order_of(server, servers) else {
             continue;
         };
-        match reported.iter_mut().find(|(_, known)| *known == order) {
+        match counted.iter_mut().find(|(_, known)| *known == order) {
             Some((times, _)) => *times += 1,
-            None => reported.push((1, order)),
+            None => counted.push((1, order)),
         }
     }
-    reported.sort_by_key(|(times, _)| *times);
+    counted.sort_by_key(|(times, _)| *times);
     let is_behind = |(_, order): &(usize, Order)| {
-        let mut others = reported.iter().map(|(_, other)| other);
+        let mut others = counted.iter().map(|(_, other)| other);
         others.any(|other| order.is_behind(other))
     };
-    let behind: Vec<bool> = reported.iter().map(is_behind).collect();
-    let latest = reported
+    let behind: Vec<bool> = counted.iter().map(is_behind).collect();
+    let latest = counted
         .into_iter()
         .zip(behind)
         .filter(|(_, behind)| !behind);
@@ -132,7 +136,7 @@ fn order_of(server: &Server, servers: &[Server]) -> Option<Order> {
 }
 
 /// The first zxid at which the orders differ.
-pub fn parting(orders: &[Order]) -> Option<i64> {
+pub fn first_divergence(orders: &[Order]) -> Option<i64> {
     let (first, others) = orders.split_first()?;
     let part = |other: &Order| {
         let (own, others) = first.after_common(other);
@@ -142,31 +146,28 @@ pub fn parting(orders: &[Order]) -> Option<i64> {
     others.iter().filter_map(part).min()
 }
 
-/// False if the orders contain none of the history's sessions: they are from another ensemble, or
-/// begin too late.
-pub fn knows(orders: &[Order], history: &History) -> bool {
-    let asked = history
+/// Returns false if the orders contain none of the history's sessions, which means that the logs
+/// are from another ensemble or begin too late.
+pub fn covers_sessions(orders: &[Order], history: &History) -> bool {
+    let sessions = history
         .records
         .iter()
         .filter_map(|record| match record.body {
             Body::Invoke { session, .. } => Some(session),
             _ => None,
         });
-    let asked: FxHashSet<i64> = asked.collect();
+    let sessions: FxHashSet<i64> = sessions.collect();
     let mut txns = orders.iter().flat_map(|order| &order.txns);
-    asked.is_empty() || txns.any(|txn| asked.contains(&txn.session))
+    sessions.is_empty() || txns.any(|txn| sessions.contains(&txn.session))
 }
 
-/// Adds one of these orders to a history: the first that makes it valid, else the last. The log
-/// counts as complete if every order has all transactions from the start of the history to the
-/// greatest zxid that a client saw.
+/// Adds one of these orders to a history as its log: the first order with which the history is
+/// valid, or else the last order. The log counts as complete if every order has all transactions
+/// from the start of the history to the greatest zxid that a client saw.
 pub fn add_log(history: &mut History, orders: &[Order], options: &Options) {
-    let start = match history.header.start {
-        Start::Fresh => 0,
-        Start::Nodes { zxid, .. } => zxid,
-    };
-    let shown = last_shown(history);
-    let whole = orders.iter().all(|order| {
+    let start = history.header.start.zxid();
+    let shown = last_seen_zxid(history);
+    let is_complete = orders.iter().all(|order| {
         let last = order.txns.last().map_or(0, |txn| txn.zxid);
         order.after <= start && last >= shown
     });
@@ -177,7 +178,7 @@ pub fn add_log(history: &mut History, orders: &[Order], options: &Options) {
     for (left, order) in (0..orders.len()).rev().zip(orders) {
         let txns = order.txns.iter().filter(|txn| txn.zxid > start);
         history.txns = txns.cloned().collect();
-        history.header.txns = whole.then_some(history.txns.len() as u64);
+        history.header.txns = is_complete.then_some(history.txns.len() as u64);
         if left > 0 && matches!(check(history, &quick), Verdict::Valid(_)) {
             return;
         }
@@ -185,16 +186,12 @@ pub fn add_log(history: &mut History, orders: &[Order], options: &Options) {
 }
 
 /// The greatest zxid that a client saw.
-fn last_shown(history: &History) -> i64 {
+fn last_seen_zxid(history: &History) -> i64 {
     let shown = history.records.iter().map(|record| match &record.body {
         Body::Return { zxid, .. }
         | Body::Notify { zxid, .. }
         | Body::Session(SessionEvent::SetWatchesDone { zxid }) => *zxid,
-        Body::Invoke { .. }
-        | Body::Lost { .. }
-        | Body::Session(_)
-        | Body::Ping { .. }
-        | Body::Final => 0,
+        _ => 0,
     });
     shown.max().unwrap_or(0)
 }

@@ -1,21 +1,18 @@
-//! The checker agrees with an enumerator of all orders on small random histories. Half of them are
-//! corrupted. Each is checked with and without the servers' log.
+//! Compares the checker's verdicts on small random histories with those of a brute-force enumerator
+//! of all orders. Half of the histories are corrupted, and each is checked with and without the
+//! servers' log.
 
-use crate::{dice, naive, small};
-use gamekeeper_checker::certify::certify;
+use crate::handwritten::{verify, with_tries};
+use crate::{naive, rng, small};
 use gamekeeper_checker::history::{Body, History, TxnKind};
-use gamekeeper_checker::{Options, Verdict, check_verified, check_with_certificate};
+use gamekeeper_checker::{Verdict, check_verified};
 use std::collections::{BTreeMap, BTreeSet};
 
 const REQUESTS_MAX: usize = 12;
 
 /// Generates a history with the servers' log. Half of the seeds yield a corrupted one.
 fn history(seed: u64) -> History {
-    logged(small::valid(seed, REQUESTS_MAX), seed)
-}
-
-/// Like [`half_corrupted`](small::half_corrupted), with a log that is marked as complete.
-fn logged(mut history: History, seed: u64) -> History {
+    let mut history = small::valid(seed, REQUESTS_MAX);
     history.header.txns = Some(history.txns.len() as u64);
     small::half_corrupted(history, seed)
 }
@@ -26,46 +23,21 @@ fn disagreement(history: &History) -> Option<String> {
     bare.txns.clear();
     bare.header.txns = None;
     let consistent = naive::consistent(history);
-    [("", &bare), (" with the log", history)]
-        .into_iter()
-        .find_map(|(how, history)| {
-            let options = Options::default();
-            let (thorough, certificate) = check_with_certificate(history, &options, &mut 0);
-            if let Some(certificate) = certificate
-                && let Err(rejection) = certify(history, &certificate)
-            {
-                return Some(format!(
-                    "consistent: {consistent}; verifier{how}: {rejection}"
-                ));
-            }
-            let agrees = |verdict: &Verdict| match verdict {
-                Verdict::Valid(_) => consistent,
-                Verdict::Invalid(_) => !consistent,
-                Verdict::Unknown(_) | Verdict::Malformed { .. } => false,
-            };
-            let mut checked = [thorough, check_verified(history, &options)].into_iter();
-            let other = checked.find(|verdict| !agrees(verdict))?;
-            Some(format!("consistent: {consistent}; checked{how}: {other}"))
-        })
+    let expected = if consistent { "valid" } else { "invalid" };
+    let mut variants = [("", &bare), (" with the log", history)].into_iter();
+    variants.find_map(|(how, history)| {
+        let verdict = verify(history);
+        (verdict.word() != expected).then(|| format!("expected {expected}, got{how}: {verdict}"))
+    })
 }
 
-/// True if the checker does not decide.
-fn is_unknown(history: &History) -> bool {
-    let verdict = check_with_certificate(history, &Options::default(), &mut 0).0;
-    matches!(verdict, Verdict::Unknown(_))
-}
-
-fn compare(seeds: std::ops::Range<u64>, unknown_max: u64, history: impl Fn(u64) -> History) {
-    let (mut valid, mut wrong, mut unknown) = (0, 0, 0);
+fn compare(seeds: std::ops::Range<u64>, history: impl Fn(u64) -> History) {
+    let (mut valid, mut wrong) = (0, 0);
     let count = seeds.end - seeds.start;
     for seed in seeds {
         let history = history(seed);
         valid += u64::from(naive::consistent(&history));
         if let Some(words) = disagreement(&history) {
-            if is_unknown(&history) {
-                unknown += 1;
-                continue;
-            }
             wrong += 1;
             if wrong <= 3 {
                 let small = small::shrunk(history, |less| disagreement(less).is_some());
@@ -74,11 +46,8 @@ fn compare(seeds: std::ops::Range<u64>, unknown_max: u64, history: impl Fn(u64) 
             }
         }
     }
-    println!(
-        "{count} histories, {valid} of them consistent, {wrong} disagreements, {unknown} unknown"
-    );
+    println!("{count} histories, {valid} of them consistent, {wrong} disagreements");
     assert_eq!(wrong, 0);
-    assert!(unknown <= unknown_max, "{unknown} unknown");
     assert!(
         valid > count / 3 && valid < count,
         "{valid} of {count} consistent"
@@ -87,14 +56,14 @@ fn compare(seeds: std::ops::Range<u64>, unknown_max: u64, history: impl Fn(u64) 
 
 #[test]
 fn checker_and_enumerator_agree_on_small_histories() {
-    compare(dice::seeds("AGREE_SEEDS", 0..600), 0, history);
+    compare(rng::seeds("AGREE_SEEDS", 0..600), history);
 }
 
 /// Uses a few nodes that are often deleted and recreated, and requests that observe their counters.
 #[test]
 fn checker_and_enumerator_agree_on_dense_histories() {
     let history = |seed| small::half_corrupted(small::dense::dense(seed), seed);
-    compare(dice::seeds("DENSE_SEEDS", 0..2000), 0, history);
+    compare(rng::seeds("DENSE_SEEDS", 0..2000), history);
 }
 
 /// Renumbers a history as if clients reused an xid as soon as its request completed or was lost.
@@ -134,7 +103,7 @@ fn has_write_after_end(history: &History) -> bool {
 #[test]
 fn log_with_reused_xids_never_causes_a_wrong_verdict() {
     let (mut valid, mut invalid, mut unknown) = (0, 0, 0);
-    for seed in dice::seeds("AGREE_SEEDS", 0..600) {
+    for seed in rng::seeds("AGREE_SEEDS", 0..600) {
         let mut whole = renumbered(small::valid(seed, REQUESTS_MAX));
         whole.header.txns = Some(whole.txns.len() as u64);
         if has_write_after_end(&whole) {
@@ -143,10 +112,7 @@ fn log_with_reused_xids_never_causes_a_wrong_verdict() {
         let consistent = naive::consistent(&whole);
         let corrupted = small::half_corrupted(whole.clone(), seed);
         for tries_max in [0, 1, 4] {
-            let options = Options {
-                tries_max,
-                ..Options::default()
-            };
+            let options = with_tries(tries_max);
             match check_verified(&whole, &options) {
                 Verdict::Valid(_) if consistent => valid += 1,
                 Verdict::Invalid(_) if !consistent => {}

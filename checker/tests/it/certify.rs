@@ -1,59 +1,56 @@
-//! The certificate of every valid verdict is accepted, and a wrong certificate is rejected.
+//! Tests that the verifier accepts the certificates of valid verdicts and rejects wrong ones.
 
+use crate::handwritten::verify;
 use crate::op;
 use crate::{mutate, reference_service};
 use gamekeeper_checker::certificate::{Effect, Step};
 use gamekeeper_checker::certify::{Rejection, certify};
 use gamekeeper_checker::history::{Acl, Body, ErrorCode, Header, Op, Reply};
-use gamekeeper_checker::{
-    History, Options, Property, Verdict, check_verified, check_with_certificate,
-};
+use gamekeeper_checker::{History, Options, Property, check_with_certificate};
 use mutate::{MUTATORS, Run};
-use reference_service::{Shape, valid_history};
+use reference_service::{Workload, valid_history};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn certified(history: &History, seed: u64) -> Vec<Step> {
     let (verdict, certificate) = check_with_certificate(history, &Options::default(), &mut 0);
-    assert!(
-        matches!(verdict, Verdict::Valid(_)),
-        "seed {seed}: {verdict}"
-    );
+    assert_eq!(verdict.word(), "valid", "seed {seed}: {verdict}");
     certificate.expect("a valid verdict comes with its certificate")
 }
 
-fn confirms(seeds: std::ops::Range<u64>, shape: Shape) {
+fn confirms(seeds: std::ops::Range<u64>, workload: Workload) {
     for seed in seeds {
-        let history = valid_history(seed, shape);
+        let history = valid_history(seed, workload);
         let certificate = certified(&history, seed);
-        let opinion = certify(&history, &certificate);
-        assert_eq!(opinion, Ok(()), "seed {seed}");
+        let result = certify(&history, &certificate);
+        assert_eq!(result, Ok(()), "seed {seed}");
     }
 }
 
 #[test]
 fn certificates_of_histories_with_lost_responses_watches_and_acls_are_accepted() {
-    let plain = Shape {
+    let plain = Workload {
         watches: 0,
         acls: false,
-        ..Shape::default()
+        ..Workload::default()
     };
     confirms(0..60, plain);
-    confirms(0..30, Shape { losses: 0, ..plain });
-    confirms(0..30, Shape::default());
+    confirms(0..30, Workload { losses: 0, ..plain });
+    confirms(0..30, Workload::default());
 }
+
 /// Returns the rule that rejects a forged certificate.
 fn rule_against(history: &History, forged: &[Step]) -> Option<&'static str> {
-    let opinion = certify(history, forged);
-    opinion.err().map(|rejection| rejection.rule)
+    let result = certify(history, forged);
+    result.err().map(|rejection| rejection.rule)
 }
 
 #[test]
 fn forged_certificates_are_rejected() {
-    let history = valid_history(3, Shape::default());
-    let honest = certified(&history, 3);
-    assert_eq!(rule_against(&history, &honest), None);
-    for place in 0..honest.len() {
-        let mut forged = honest.clone();
+    let history = valid_history(3, Workload::default());
+    let genuine = certified(&history, 3);
+    assert_eq!(rule_against(&history, &genuine), None);
+    for place in 0..genuine.len() {
+        let mut forged = genuine.clone();
         let gone = forged.remove(place);
         let needed = match gone.effect {
             Effect::End(_) | Effect::DeleteContainer(_) => false,
@@ -65,18 +62,15 @@ fn forged_certificates_are_rejected() {
         );
         forged.insert(place, gone.clone());
         forged.insert(place, gone.clone());
-        assert_eq!(
-            rule_against(&history, &forged),
-            Some("form"),
-            "{gone:?} twice"
-        );
+        let rule = rule_against(&history, &forged);
+        assert_eq!(rule, Some("form"), "{gone:?} twice");
         forged.remove(place);
         forged[place].zxid = 0;
         if needed {
             assert_eq!(rule_against(&history, &forged), Some("form"), "{gone:?}");
         }
     }
-    let mut forged = honest.clone();
+    let mut forged = genuine.clone();
     let effect = Effect::End(0x77);
     let end = Step { zxid: 0, effect };
     forged.extend([end.clone(), end]);
@@ -85,12 +79,12 @@ fn forged_certificates_are_rejected() {
 
 /// True if the request invoked at `record` received a response.
 fn completed(history: &History, record: usize) -> bool {
-    let asked = &history.records[record];
-    let Body::Invoke { xid: number, .. } = asked.body else {
+    let invoke = &history.records[record];
+    let Body::Invoke { xid: number, .. } = invoke.body else {
         return false;
     };
     let later = &history.records[record + 1..];
-    let mut own = later.iter().filter(|later| later.process == asked.process);
+    let mut own = later.iter().filter(|later| later.process == invoke.process);
     own.find_map(|later| match later.body {
         Body::Return { xid, .. } if xid == number => Some(true),
         Body::Lost { xid } if xid == number => Some(false),
@@ -124,7 +118,7 @@ fn by_zxids(history: &History) -> Result<(), Rejection> {
     certify(history, &order)
 }
 
-fn asked(session: i64, xid: i32, op: Op) -> Body {
+fn invoke(session: i64, xid: i32, op: Op) -> Body {
     Body::Invoke { session, xid, op }
 }
 
@@ -164,8 +158,8 @@ fn child_list_contains_every_child_exactly_once() {
             zxid: 1,
             result: Ok(Reply::Names(names)),
         };
-        let opinion = by_zxids(&alone([asked(1, 1, list), reported]));
-        opinion.map_err(|rejection| rejection.rule)
+        let result = by_zxids(&alone([invoke(1, 1, list), reported]));
+        result.map_err(|rejection| rejection.rule)
     };
     assert_eq!(reported(&["config", "quota"]), Ok(()));
     assert_eq!(reported(&["quota", "config"]), Ok(()));
@@ -178,14 +172,14 @@ fn child_list_contains_every_child_exactly_once() {
 #[test]
 fn sequential_node_may_have_an_empty_prefix() {
     let history = alone([
-        asked(1, 1, create("/zookeeper/quota/")),
+        invoke(1, 1, create("/zookeeper/quota/")),
         created(1, 7, "/zookeeper/quota/0000000000"),
-        asked(1, 2, create("/zookeeper/quota/")),
+        invoke(1, 2, create("/zookeeper/quota/")),
         created(2, 8, "/zookeeper/quota/0000000001"),
     ]);
     assert_eq!(by_zxids(&history), Ok(()));
-    let verdict = check_verified(&history, &Options::default());
-    assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
+    let verdict = verify(&history);
+    assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
 /// If no response was lost, the zxids are the certificate. The verifier alone then rejects every
@@ -194,19 +188,19 @@ fn sequential_node_may_have_an_empty_prefix() {
 fn verifier_alone_rejects_mutated_histories() {
     let mut rules: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for seed in 0..12 {
-        let shape = Shape {
+        let workload = Workload {
             losses: 0,
             watches: 0,
-            ..Shape::default()
+            ..Workload::default()
         };
-        let history = valid_history(seed, shape);
+        let history = valid_history(seed, workload);
         assert_eq!(by_zxids(&history), Ok(()), "seed {seed}");
         let run = Run::of(&history);
         // ACLs are not checked a second time.
         let checked = MUTATORS.into_iter();
         let checked = checked.filter(|(property, ..)| *property != Property::AccessControl);
         for (property, name, mutator) in checked {
-            if let Some(broken) = mutator(&run, &mut mutate::Dice(seed)) {
+            if let Some(broken) = mutator(&run, &mut mutate::Rng(seed)) {
                 let rejection = by_zxids(&broken).err();
                 let rejection =
                     rejection.unwrap_or_else(|| panic!("seed {seed}: {name} was accepted"));
@@ -247,7 +241,7 @@ fn read_sent_before_a_sync_may_be_stale() {
     let reported = |first: (u32, Body), second: (u32, Body)| {
         let mut history = History::new(Header::default());
         let lines = [
-            (1, asked(1, 1, create("/1"))),
+            (1, invoke(1, 1, create("/1"))),
             (1, created(1, 5, "/1")),
             first,
             second,
@@ -257,11 +251,11 @@ fn read_sent_before_a_sync_may_be_stale() {
         for (second, (process, body)) in lines.into_iter().enumerate() {
             history.push(process, second as u64, body);
         }
-        check_verified(&history, &Options::default())
+        verify(&history)
     };
-    let (read, sync) = ((2, asked(2, 1, get(1))), (3, asked(2, 2, sync)));
+    let (read, sync) = ((2, invoke(2, 1, get(1))), (3, invoke(2, 2, sync)));
     let verdict = reported(read.clone(), sync.clone());
-    assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
+    assert_eq!(verdict.word(), "valid", "{verdict}");
     let verdict = reported(sync, read);
     assert_eq!(verdict.word(), "invalid", "{verdict}");
 }

@@ -1,20 +1,21 @@
-//! The header's `sync` promise and clock tolerances, on both sides of each limit.
+//! Tests the header's `sync` guarantee and clock tolerances, just inside and just outside each
+//! limit.
 
 use crate::handwritten;
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
+use gamekeeper_checker::{Property, Verdict};
 use handwritten::*;
 
 fn verdict(header: Header, lines: &[Line]) -> Verdict {
-    check_verified(&history(header, lines), &Options::default())
+    verify(&history(header, lines))
 }
 
 fn is_valid(header: &Header, lines: &[Line]) {
     let verdict = verdict(header.clone(), lines);
-    assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
+    assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-fn breaks(header: &Header, lines: &[Line], property: Property) -> String {
+fn violates(header: &Header, lines: &[Line], property: Property) -> String {
     match verdict(header.clone(), lines) {
         Verdict::Invalid(violation) => {
             assert_eq!(violation.property, property, "{violation}");
@@ -30,24 +31,25 @@ fn of(sync: SyncPromise) -> Header {
 
 const SECOND_EPOCH: i64 = 1 << 32 | 1;
 
-/// Session 1 writes at `zxid`; session 2, sent `later` ms after, does not see it after a sync.
+/// Session 1 completes a write at `zxid`. Session 2 sends a sync `later` ms afterwards, and its
+/// next read misses the write.
 fn missed(zxid: i64, later: u64) -> Vec<Line> {
-    let asked = 10 + later;
+    let sent = 10 + later;
     vec![
         connected(2, 0, 4000),
         set(1, (1, 10), "/a", "1", stat(1, zxid, 1, "1")),
-        synced(2, (asked, asked + 1)),
-        get(2, (asked + 2, asked + 3), "/a", "0", A0, 4),
+        synced(2, (sent, sent + 1)),
+        get(2, (sent + 2, sent + 3), "/a", "0", A0, 4),
     ]
 }
 
 #[test]
 fn p8_quorum_sync_sees_every_completed_write() {
     let header = of(SyncPromise::Quorum);
-    let reason = breaks(&header, &missed(5, 1), Property::SyncThenRead);
+    let reason = violates(&header, &missed(5, 1), Property::SyncThenRead);
     assert!(!reason.contains("leader"), "{reason}");
     // A deposed leader may be the cause, but with `sync = quorum` it is still a violation.
-    let reason = breaks(&header, &missed(SECOND_EPOCH, 1), Property::SyncThenRead);
+    let reason = violates(&header, &missed(SECOND_EPOCH, 1), Property::SyncThenRead);
     assert!(reason.contains("may still have been alive"), "{reason}");
     // The write completed at the instant the sync was sent, so not before it.
     is_valid(&header, &missed(5, 0));
@@ -56,7 +58,7 @@ fn p8_quorum_sync_sees_every_completed_write() {
 #[test]
 fn p8_leader_sync_holds_while_there_is_one_leader() {
     let header = of(SyncPromise::Leader);
-    let reason = breaks(&header, &missed(5, 2001), Property::SyncThenRead);
+    let reason = violates(&header, &missed(5, 2001), Property::SyncThenRead);
     assert!(reason.contains("the only leader"), "{reason}");
     // Apache's leader may lag behind a follower, but by less than a tick.
     let Verdict::Valid(summary) = verdict(header, &missed(5, 2000)) else {
@@ -71,35 +73,24 @@ fn p8_leader_sync_holds_while_there_is_one_leader() {
 #[test]
 fn p8_deposed_leader_serves_for_a_bounded_time() {
     let header = of(SyncPromise::Leader);
-    is_valid(&header, &missed(SECOND_EPOCH, 1));
-    is_valid(&header, &missed(SECOND_EPOCH, 28_000));
-    let reason = breaks(
-        &header,
-        &missed(SECOND_EPOCH, 28_001),
-        Property::SyncThenRead,
-    );
+    let after = |ms| missed(SECOND_EPOCH, ms);
+    is_valid(&header, &after(1));
+    is_valid(&header, &after(28_000));
+    let reason = violates(&header, &after(28_001), Property::SyncThenRead);
     assert!(reason.contains("stepped down"), "{reason}");
     // Clock drift and clock errors extend that time.
     let drifting = Header {
         clock_drift_ppm: 1000,
         ..header.clone()
     };
-    is_valid(&drifting, &missed(SECOND_EPOCH, 28_028));
-    breaks(
-        &drifting,
-        &missed(SECOND_EPOCH, 28_029),
-        Property::SyncThenRead,
-    );
-    let erring = Header {
+    is_valid(&drifting, &after(28_028));
+    violates(&drifting, &after(28_029), Property::SyncThenRead);
+    let clock_error = Header {
         clock_error_ns: MS,
         ..header
     };
-    is_valid(&erring, &missed(SECOND_EPOCH, 28_002));
-    breaks(
-        &erring,
-        &missed(SECOND_EPOCH, 28_003),
-        Property::SyncThenRead,
-    );
+    is_valid(&clock_error, &after(28_002));
+    violates(&clock_error, &after(28_003), Property::SyncThenRead);
 }
 
 #[test]
@@ -108,16 +99,16 @@ fn p8_is_not_checked_without_a_sync_guarantee() {
     is_valid(&of(SyncPromise::None), &missed(SECOND_EPOCH, 90_000));
 }
 
-/// The sync that was sent last counts, not the first that should have seen the write.
+/// A deposed leader may have served the first sync, but not the second one 40 s later.
 #[test]
 fn p8_a_later_sync_is_not_excused_by_an_earlier_one() {
     let mut lines = missed(SECOND_EPOCH, 1);
     lines.push(synced(2, (40_000, 40_001)));
     lines.push(get(2, (40_002, 40_003), "/a", "0", A0, 4));
-    breaks(&of(SyncPromise::Leader), &lines, Property::SyncThenRead);
+    violates(&of(SyncPromise::Leader), &lines, Property::SyncThenRead);
 }
 
-fn erring(ms: u64) -> Header {
+fn clock_error(ms: u64) -> Header {
     Header {
         clock_error_ns: ms * MS,
         ..start()
@@ -134,10 +125,10 @@ fn w1_times_within_the_clock_error_are_unordered() {
             create(2, (10 + ms, 50), "/n", 5),
         ]
     };
-    breaks(&erring(0), &apart(1), Property::LinearizableWrites);
-    breaks(&erring(10), &apart(21), Property::LinearizableWrites);
-    is_valid(&erring(10), &apart(20));
-    is_valid(&erring(0), &apart(0));
+    violates(&clock_error(0), &apart(1), Property::LinearizableWrites);
+    violates(&clock_error(10), &apart(21), Property::LinearizableWrites);
+    is_valid(&clock_error(10), &apart(20));
+    is_valid(&clock_error(0), &apart(0));
 }
 
 #[test]
@@ -149,30 +140,20 @@ fn r3_read_may_precede_its_write_within_the_clock_error() {
             set(1, (10 + ms, 50), "/a", "1", one),
         ]
     };
-    breaks(&erring(0), &apart(1), Property::NoFutureReads);
-    breaks(&erring(10), &apart(21), Property::NoFutureReads);
-    is_valid(&erring(10), &apart(20));
+    violates(&clock_error(0), &apart(1), Property::NoFutureReads);
+    violates(&clock_error(10), &apart(21), Property::NoFutureReads);
+    is_valid(&clock_error(10), &apart(20));
 }
 
 #[test]
 fn r4_sync_covers_writes_that_certainly_completed_before_it() {
-    let header = |ms| erring(ms);
-    breaks(&header(10), &missed(5, 21), Property::SyncThenRead);
-    is_valid(&header(10), &missed(5, 20));
+    violates(&clock_error(10), &missed(5, 21), Property::SyncThenRead);
+    is_valid(&clock_error(10), &missed(5, 20));
 }
 
 fn expired(time: u64) -> Vec<Line> {
-    let body = Body::Session(SessionEvent::Expired { session: 1 });
-    let session = 1;
-    vec![
-        connected(1, 0, 10_000),
-        ephemeral(1, (1, 2), 5),
-        Note {
-            session,
-            time,
-            body,
-        },
-    ]
+    let expiry = session_event(1, time, SessionEvent::Expired { session: 1 });
+    vec![connected(1, 0, 10_000), ephemeral(1, (1, 2), 5), expiry]
 }
 
 /// The session is renewed at 1 ms and has a timeout of 10 s.
@@ -180,18 +161,18 @@ fn expired(time: u64) -> Vec<Line> {
 fn p14_expiry_allows_for_clock_drift_and_error() {
     let exact = start();
     is_valid(&exact, &expired(10_001));
-    breaks(&exact, &expired(10_000), Property::NoEarlyExpiry);
+    violates(&exact, &expired(10_000), Property::NoEarlyExpiry);
     let drifting = Header {
         clock_drift_ppm: 500,
         ..start()
     };
     is_valid(&drifting, &expired(9_996));
-    breaks(&drifting, &expired(9_995), Property::NoEarlyExpiry);
-    is_valid(&erring(10), &expired(9_981));
-    breaks(&erring(10), &expired(9_980), Property::NoEarlyExpiry);
+    violates(&drifting, &expired(9_995), Property::NoEarlyExpiry);
+    is_valid(&clock_error(10), &expired(9_981));
+    violates(&clock_error(10), &expired(9_980), Property::NoEarlyExpiry);
 }
 
-/// The same for an ephemeral node that disappears.
+/// The same tolerance applies if the expiry is visible only because an ephemeral node disappears.
 #[test]
 fn p14_ephemeral_deletion_allows_for_clock_drift() {
     let gone = |time: u64| {
@@ -206,18 +187,13 @@ fn p14_ephemeral_deletion_allows_for_clock_drift() {
         ..start()
     };
     is_valid(&start(), &gone(10_001));
-    breaks(&start(), &gone(10_000), Property::NoEarlyExpiry);
+    violates(&start(), &gone(10_000), Property::NoEarlyExpiry);
     is_valid(&drifting, &gone(9_996));
-    breaks(&drifting, &gone(9_995), Property::NoEarlyExpiry);
+    violates(&drifting, &gone(9_995), Property::NoEarlyExpiry);
 }
 
 /// With `sync = leader`, a write does not prove that the leader renewed its session.
 #[test]
 fn p14_write_does_not_renew_a_session_on_apache_zookeeper() {
-    let header = of(SyncPromise::Leader);
-    let reported = history(header, &expired(5_000));
-    assert!(matches!(
-        check(&reported, &Options::default()),
-        Verdict::Valid(_)
-    ));
+    is_valid(&of(SyncPromise::Leader), &expired(5_000));
 }

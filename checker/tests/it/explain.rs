@@ -7,26 +7,22 @@ use crate::reference_service;
 use gamekeeper_checker::explain::{Budget, Explanation, Reduction, explain, reduce};
 use gamekeeper_checker::history::{self, Body, ErrorCode, Header, History, Reply};
 use gamekeeper_checker::{Options, Property, Verdict, Violation, check};
-use reference_service::{Shape, valid_history};
+use reference_service::{Workload, valid_history};
 
 /// Generates a valid history and lets `corrupt` change one record in its last third. Every fourth
 /// seed has lost responses.
 fn corrupted(seed: u64, corrupt: impl Fn(&mut Body) -> bool) -> Option<History> {
-    let plain = Shape {
-        losses: 0,
-        ..Shape::default()
+    let losses = if seed.is_multiple_of(4) {
+        Workload::default().losses
+    } else {
+        0
     };
-    let shape = match seed % 4 {
-        0 => Shape::default(),
-        _ => plain,
+    let workload = Workload {
+        losses,
+        acls: false,
+        ..Workload::default()
     };
-    let mut history = valid_history(
-        seed,
-        Shape {
-            acls: false,
-            ..shape
-        },
-    );
+    let mut history = valid_history(seed, workload);
     let third = history.records.len() / 3;
     let mut late = history.records.iter_mut().skip(third * 2);
     late.any(|record| corrupt(&mut record.body))
@@ -73,12 +69,12 @@ fn invent(body: &mut Body) -> bool {
     }
 }
 
-const SPOILERS: [fn(&mut Body) -> bool; 3] = [deny, count_wrong, invent];
+const CORRUPTIONS: [fn(&mut Body) -> bool; 3] = [deny, count_wrong, invent];
 
 /// Returns the corrupted histories of these seeds that the checker finds invalid.
 fn invalid(seeds: std::ops::Range<u64>) -> impl Iterator<Item = (History, Box<Violation>)> {
     seeds
-        .flat_map(|seed| SPOILERS.map(|corrupt| corrupted(seed, corrupt)))
+        .flat_map(|seed| CORRUPTIONS.map(|corrupt| corrupted(seed, corrupt)))
         .flatten()
         .filter_map(|history| match check(&history, &Options::default()) {
             Verdict::Invalid(violation) => Some((history, violation)),
@@ -87,11 +83,11 @@ fn invalid(seeds: std::ops::Range<u64>) -> impl Iterator<Item = (History, Box<Vi
 }
 
 fn reduced(history: &History, violation: &Violation) -> Reduction {
-    reduced_soon(history, violation).expect("the whole history fails")
+    try_reduce(history, violation).expect("the whole history fails")
 }
 
 /// Returns None if reproducing the violation in the whole history takes too many steps.
-fn reduced_soon(history: &History, violation: &Violation) -> Option<Reduction> {
+fn try_reduce(history: &History, violation: &Violation) -> Option<Reduction> {
     reduce(history, &Options::default(), violation, Budget::default())
 }
 
@@ -130,7 +126,7 @@ fn reduced_history_fails_with_the_same_records_after_a_round_trip() {
 #[test]
 fn reductions_are_small() {
     let mut sizes: Vec<usize> = invalid(40..64)
-        .filter_map(|(history, violation)| reduced_soon(&history, &violation))
+        .filter_map(|(history, violation)| try_reduce(&history, &violation))
         .map(|reduction| reduction.history.records.len())
         .collect();
     assert!(sizes.len() > 60, "only {} were reduced", sizes.len());
@@ -146,7 +142,7 @@ fn reductions_are_small() {
 fn minimal_history_cannot_be_reduced_further() {
     let mut seen = 0;
     for (history, violation) in invalid(80..90) {
-        let Some(first) = reduced_soon(&history, &violation) else {
+        let Some(first) = try_reduce(&history, &violation) else {
             continue;
         };
         assert_eq!(first.spent, None);
@@ -170,14 +166,11 @@ fn reduction_is_deterministic_and_respects_its_budget() {
             ..Budget::default()
         };
         let options = Options::default();
-        let Some(hasty) = reduce(&history, &options, &violation, budget) else {
+        let Some(limited) = reduce(&history, &options, &violation, budget) else {
             continue;
         };
-        assert!(hasty.checks <= 9 + 1);
-        assert!(matches!(
-            check(&hasty.history, &options),
-            Verdict::Invalid(_)
-        ));
+        assert!(limited.checks <= 9 + 1);
+        assert_eq!(check(&limited.history, &options).word(), "invalid");
     }
 }
 
@@ -194,8 +187,8 @@ fn exhausted_step_budget_is_reported() {
             continue;
         };
         if !reduced.minimal {
-            let reported = explanation.to_string();
-            assert!(reported.contains("the step budget ran out"), "{reported}");
+            let report = explanation.to_string();
+            assert!(report.contains("the step budget ran out"), "{report}");
             seen += 1;
         }
     }
@@ -214,21 +207,21 @@ fn different_violation_is_not_accepted_as_a_reduction() {
 
 #[test]
 fn explanation_includes_the_expected_response() {
-    let reported = |history: &History, violation: &Violation| -> Explanation {
+    let report = |history: &History, violation: &Violation| -> Explanation {
         explain(history, &Options::default(), violation, Budget::default())
     };
-    let mut rights = 0;
+    let mut with_expected = 0;
     for (history, violation) in invalid(0..10) {
-        let explanation = reported(&history, &violation);
+        let explanation = report(&history, &violation);
         let text = explanation.to_string();
         assert!(
             text.contains(&violation.reason) && text.contains("evidence"),
             "{text}"
         );
         let evidence = explanation.evidence.iter();
-        rights += evidence.filter(|one| !one.expected.is_empty()).count();
+        with_expected += evidence.filter(|one| !one.expected.is_empty()).count();
     }
-    assert!(rights > 5, "{rights}");
+    assert!(with_expected > 5, "{with_expected}");
 }
 
 /// A violation usually involves the most recent writes, including failed writes and writes in
@@ -236,13 +229,8 @@ fn explanation_includes_the_expected_response() {
 #[test]
 fn explanation_shows_recent_writes_including_rejected_and_in_flight_ones() {
     let lost = |data| indeterminate(2, (50, 90), op::set("/x", data, -1));
-    let rejected = request(
-        1,
-        (40, 41),
-        op::set("/y", "rejected", 7),
-        9,
-        Err(ErrorCode::BAD_VERSION),
-    );
+    let op = op::set("/y", "rejected", 7);
+    let rejected = request(1, (40, 41), op, 9, Err(ErrorCode::BAD_VERSION));
     let mut lines: Vec<Line> = (5..9)
         .map(|zxid| create(1, (zxid, zxid + 1), &format!("/n{zxid}"), zxid as i64))
         .collect();
@@ -252,39 +240,20 @@ fn explanation_shows_recent_writes_including_rejected_and_in_flight_ones() {
     let history = history(start(), &lines);
     let options = Options::default();
     let Verdict::Invalid(violation) = check(&history, &options) else {
-        panic!("valid");
+        panic!("the history must be invalid");
     };
-    let reported = explain(&history, &options, &violation, Budget::default()).to_string();
-    let (_, reported) = reported
+    let report = explain(&history, &options, &violation, Budget::default()).to_string();
+    let (_, report) = report
         .split_once("\n  writes ")
-        .expect("there are writes");
-    let (reported, _) = reported
-        .split_once("\n\n")
-        .expect("then the reduced history");
+        .expect("a section of writes");
+    let (report, _) = report.split_once("\n\n").expect("a reduced history");
     let words = ["/n6", "/n7", "/n8", "rejected", "running"];
-    let lines: Vec<&str> = reported.lines().collect();
-    assert_eq!(lines.len(), words.len(), "{reported}");
+    let lines: Vec<&str> = report.lines().collect();
+    assert_eq!(lines.len(), words.len(), "{report}");
     for (line, word) in lines.iter().zip(words) {
-        assert!(line.contains(word), "{reported}");
+        assert!(line.contains(word), "{report}");
     }
-    assert!(reported.contains("→ BadVersion") && reported.contains("outcome unknown"));
-}
-
-/// Builds a history in which one session reads `path` twice, the second time at an older zxid.
-fn back_in_time(path: &str) -> History {
-    let mut history = History::new(Header::default());
-    for (xid, time, zxid) in [(1, 10, 9), (2, 1_000_000_000, 8)] {
-        let op = op::get(path);
-        let invoke = Body::Invoke {
-            session: 0x11,
-            xid,
-            op,
-        };
-        let result = Err(ErrorCode::NO_NODE);
-        history.push(1, time, invoke);
-        history.push(1, time + 5, Body::Return { xid, zxid, result });
-    }
-    history
+    assert!(report.contains("→ BadVersion") && report.contains("outcome unknown"));
 }
 
 #[test]
@@ -292,14 +261,12 @@ fn hostile_path_is_escaped_for_the_terminal() {
     let hostile = "/\"><script>alert('x')</script>\u{1b}[31m\u{0}&";
     let odd = |c: char| c.is_control() && c != '\n';
     let options = Options::default();
-    let Verdict::Invalid(violation) = check(&back_in_time(hostile), &options) else {
-        panic!("valid");
+    // The second read has an older zxid than the first.
+    let read = |time, zxid| request(1, time, op::get(hostile), zxid, Err(ErrorCode::NO_NODE));
+    let history = history(Header::default(), &[read((0, 1), 9), read((2, 3), 8)]);
+    let Verdict::Invalid(violation) = check(&history, &options) else {
+        panic!("the history must be invalid");
     };
-    let reported = explain(
-        &back_in_time(hostile),
-        &options,
-        &violation,
-        Budget::default(),
-    );
-    assert!(!reported.to_string().contains(odd) && !violation.to_string().contains(odd));
+    let report = explain(&history, &options, &violation, Budget::default());
+    assert!(!report.to_string().contains(odd) && !violation.to_string().contains(odd));
 }

@@ -27,6 +27,11 @@ fn sample() -> History {
         zxid: 77,
         result: Ok(reply),
     };
+    let fail = |xid, code| Body::Return {
+        xid,
+        zxid: 78,
+        result: Err(code),
+    };
     let path: Path = "/a \"quoted\"/ü".into();
     let create = Op::Create {
         path: path.clone(),
@@ -45,12 +50,9 @@ fn sample() -> History {
         data: None,
         version: 3,
     };
-    let check = Op::Check {
-        path: path.clone(),
-        version: 3,
-    };
+    let check = op::check(path.clone(), 3);
     let delete = op::delete(path.clone(), -1);
-    let made_by_itself = |server_deletion| Op::Create {
+    let auto_deleted = |server_deletion| Op::Create {
         path: "/c".into(),
         data: None,
         acl: Acl::open(),
@@ -59,8 +61,8 @@ fn sample() -> History {
         sequential: true,
         stat: true,
     };
-    let container = made_by_itself(ServerDeletion::Container);
-    let ttl = made_by_itself(ServerDeletion::Ttl(ServerDeletion::TTL_MS_MAX));
+    let container = auto_deleted(ServerDeletion::Container);
+    let ttl = auto_deleted(ServerDeletion::Ttl(ServerDeletion::TTL_MS_MAX));
     let ops = vec![create.clone(), set.clone(), check, delete.clone(), ttl];
     let results = vec![
         Ok(Reply::Path(path.clone())),
@@ -82,6 +84,11 @@ fn sample() -> History {
         child: vec![],
         persistent: WatchMode::join(vec![path.clone()], vec!["/".into(), "/new".into()]),
     };
+    let created = Reply::Created {
+        path: path.clone(),
+        stat,
+    };
+    let (data, names, acl) = (Some("x".into()), vec!["b".into()], Acl::open().to_vec());
     let bodies = vec![
         Body::Session(SessionEvent::Connecting {
             session: 0,
@@ -94,74 +101,31 @@ fn sample() -> History {
             address: Some("10.0.0.1".into()),
         }),
         invoke(1, create),
-        ok(
-            1,
-            Reply::Created {
-                path: path.clone(),
-                stat,
-            },
-        ),
+        ok(1, created),
         invoke(2, set),
-        Body::Return {
-            xid: 2,
-            zxid: 78,
-            result: Err(ErrorCode::BAD_VERSION),
-        },
+        fail(2, ErrorCode::BAD_VERSION),
         invoke(3, delete),
         Body::Lost { xid: 3 },
         invoke(4, Op::Multi { ops }),
         ok(4, Reply::Multi(results)),
         invoke(5, op::get_watching(path.clone())),
-        ok(
-            5,
-            Reply::Data {
-                data: Some("x".into()),
-                stat,
-            },
-        ),
+        ok(5, Reply::Data { data, stat }),
         invoke(6, op::children2(path.clone())),
-        ok(
-            6,
-            Reply::NamesStat {
-                names: vec!["b".into()],
-                stat,
-            },
-        ),
+        ok(6, Reply::NamesStat { names, stat }),
         invoke(7, op::children(path.clone())),
         ok(7, Reply::Names(vec![])),
         invoke(8, op::exists_watching(path.clone())),
         ok(8, Reply::Stat(stat)),
         invoke(9, Op::GetAcl { path: path.clone() }),
-        ok(
-            9,
-            Reply::Acl {
-                acl: vec![Acl::new(31, "world", "anyone")],
-                stat,
-            },
-        ),
-        invoke(
-            10,
-            Op::SetAcl {
-                path: path.clone(),
-                acl: Acl::open(),
-                version: 0,
-            },
-        ),
-        Body::Return {
-            xid: 10,
-            zxid: 79,
-            result: Err(ErrorCode(-999)),
-        },
+        ok(9, Reply::Acl { acl, stat }),
+        invoke(10, op::set_acl(path.clone(), &Acl::open(), 0)),
+        fail(10, ErrorCode(-999)),
         invoke(11, Op::Sync { path: path.clone() }),
         ok(11, Reply::Done),
         invoke(13, op::add_watch(path.clone(), WatchMode::Recursive)),
         ok(13, Reply::Done),
         invoke(14, op::remove_watches(path.clone(), WatchKind::Any)),
-        Body::Return {
-            xid: 14,
-            zxid: 79,
-            result: Err(ErrorCode::NO_WATCHER),
-        },
+        fail(14, ErrorCode::NO_WATCHER),
         Body::Notify {
             zxid: -1,
             event: EventType::NodeChildrenChanged,
@@ -218,31 +182,31 @@ fn sample() -> History {
     history
 }
 
+fn to_bytes(history: &History) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write(&mut bytes, history).unwrap();
+    bytes
+}
+
 #[test]
 fn every_kind_of_record_survives_writing_and_reading() {
-    let history = sample();
-    let mut bytes = Vec::new();
-    write(&mut bytes, &history).unwrap();
-    assert_eq!(read(&bytes[..]).unwrap(), history);
+    assert_eq!(read(&to_bytes(&sample())[..]).unwrap(), sample());
 }
 
 #[test]
 fn log_with_a_missing_line_is_incomplete() {
     let history = sample();
-    assert!(history.log_is_whole());
-    let mut bytes = Vec::new();
-    write(&mut bytes, &history).unwrap();
-    let text = String::from_utf8(bytes).unwrap();
+    assert!(history.has_complete_log());
+    let text = String::from_utf8(to_bytes(&history)).unwrap();
     let lines = text.lines().filter(|line| !line.contains("refused"));
     let truncated = lines.collect::<Vec<_>>().join("\n");
-    assert!(!read(truncated.as_bytes()).unwrap().log_is_whole());
-    assert!(!History::default().log_is_whole(), "none was imported");
+    assert!(!read(truncated.as_bytes()).unwrap().has_complete_log());
+    assert!(!History::default().has_complete_log(), "none was imported");
 }
 
 #[test]
 fn truncated_history_is_read_or_rejected_with_a_one_line_error() {
-    let mut bytes = Vec::new();
-    write(&mut bytes, &sample()).unwrap();
+    let bytes = to_bytes(&sample());
     for end in 0..bytes.len() {
         if let Err(error) = read(&bytes[..end]) {
             assert!(!error.to_string().contains('\n'), "{error}");
@@ -253,8 +217,7 @@ fn truncated_history_is_read_or_rejected_with_a_one_line_error() {
 /// The recorder was killed, or its disk filled up, in the middle of a line.
 #[test]
 fn truncated_recording_error_says_what_to_do() {
-    let mut bytes = Vec::new();
-    write(&mut bytes, &sample()).unwrap();
+    let bytes = to_bytes(&sample());
     let whole = bytes.iter().rposition(|byte| *byte == b'\n').unwrap();
     let last = bytes[..whole].iter().rposition(|byte| *byte == b'\n');
     for end in last.unwrap() + 2..whole {
@@ -270,73 +233,40 @@ fn truncated_recording_error_says_what_to_do() {
 
 #[test]
 fn format_errors_name_the_line_and_field() {
-    let header = r#"{"type":"header","version":1}"#;
-    let create = |fields| {
-        let question = r#"{"type":"invoke","process":1,"time":1,"session":"0x1","xid":1,"f":"create2","path":"/a""#;
-        format!("{header}\n{question},{fields}}}")
-    };
-    for (text, place) in [
-        ("".to_string(), "line 1"),
-        ("{}".to_string(), "line 1"),
-        (
-            r#"{"type":"invoke","version":1}"#.to_string(),
-            "line 1, field `type`",
-        ),
-        (
-            r#"{"type":"header","version":99}"#.to_string(),
-            "line 1, field `version`",
-        ),
-        (
-            r#"{"type":"header","version":1,"world":"flat"}"#.to_string(),
-            "line 1, field `world`",
-        ),
-        (format!("{header}\n[1,2]"), "line 2"),
-        (
-            format!("{header}\n{{\"type\":\"ok\",\"xid\":\"five\"}}"),
-            "line 2, field `xid`",
-        ),
-        (
-            format!("{header}\n\n{{\"type\":\"ok\",\"xid\":5}}"),
-            "line 3, field `zxid`",
-        ),
-        (
-            format!("{header}\n{{\"type\":\"invoke\",\"session\":\"12\"}}"),
-            "line 2, field `session`",
-        ),
-        (
-            format!("{header}\n{{\"type\":\"dance\"}}"),
-            "line 2, field `type`",
-        ),
-        (
-            format!(
-                "{header}\n{{\"type\":\"txn\",\"f\":\"guess\",\"zxid\":1,\"session\":\"0x1\",\"xid\":1}}"
-            ),
-            "line 2, field `f`",
-        ),
-        (create(r#""ttl_ms":0"#), "line 2, field `ttl_ms`"),
-        (
-            create(r#""ttl_ms":1099511627776"#),
-            "line 2, field `ttl_ms`",
-        ),
-        (
-            create(r#""container":true,"ttl_ms":1"#),
-            "line 2, field `ttl_ms`",
-        ),
-        (
-            create(r#""ephemeral":true,"ttl_ms":1"#),
-            "line 2, field `ephemeral`",
-        ),
-        (
-            format!("{header}\n{{\"type\":\"final\",\"time\":1}}"),
-            "line 2, field `process`",
-        ),
-        (
-            format!("{header}\n{{\"type\":\"final\",\"process\":-1,\"time\":1}}"),
-            "line 2, field `process`",
-        ),
-    ] {
+    let assert_error = |text: &str, place: &str| {
         let error = read(text.as_bytes()).unwrap_err().to_string();
         assert!(error.starts_with(place), "{text}\n -> {error}");
+    };
+    assert_error("", "line 1");
+    assert_error("{}", "line 1");
+    for (header, field) in [
+        (r#"{"type":"invoke","version":1}"#, "type"),
+        (r#"{"type":"header","version":99}"#, "version"),
+        (r#"{"type":"header","version":1,"world":"flat"}"#, "world"),
+    ] {
+        assert_error(header, &format!("line 1, field `{field}`"));
+    }
+    let header = r#"{"type":"header","version":1}"#;
+    assert_error(&format!("{header}\n[1,2]"), "line 2");
+    let after_blank = format!("{header}\n\n{{\"type\":\"ok\",\"xid\":5}}");
+    assert_error(&after_blank, "line 3, field `zxid`");
+    let txn = r#""type":"txn","zxid":1,"session":"0x1","xid":1"#;
+    let create =
+        r#""type":"invoke","process":1,"time":1,"session":"0x1","xid":1,"f":"create2","path":"/a""#;
+    for (valid, invalid, field) in [
+        (r#""type":"ok""#, r#""xid":"five""#, "xid"),
+        (r#""type":"invoke""#, r#""session":"12""#, "session"),
+        (r#""time":1"#, r#""type":"dance""#, "type"),
+        (txn, r#""f":"guess""#, "f"),
+        (create, r#""ttl_ms":0"#, "ttl_ms"),
+        (create, r#""ttl_ms":1099511627776"#, "ttl_ms"),
+        (create, r#""container":true,"ttl_ms":1"#, "ttl_ms"),
+        (create, r#""ephemeral":true,"ttl_ms":1"#, "ephemeral"),
+        (r#""type":"final""#, r#""time":1"#, "process"),
+        (r#""type":"final""#, r#""process":-1,"time":1"#, "process"),
+    ] {
+        let text = format!("{header}\n{{{valid},{invalid}}}");
+        assert_error(&text, &format!("line 2, field `{field}`"));
     }
     let error = read(&b"{\"type\":\"header\",\"version\":1}\n\xff\xfe\n"[..])
         .unwrap_err()
@@ -370,9 +300,7 @@ fn the_documented_examples_are_read_and_written_as_documented() {
         };
         let text = header + &block.join("\n");
         let history = read(text.as_bytes()).unwrap_or_else(|error| panic!("{error}\n{text}"));
-        let mut again = Vec::new();
-        write(&mut again, &history).unwrap();
-        assert_eq!(read(&again[..]).unwrap(), history);
+        assert_eq!(read(&to_bytes(&history)[..]).unwrap(), history);
         for line in &block {
             let line: serde_json::Value = serde_json::from_str(line).unwrap();
             for key in ["container", "ttl_ms"] {

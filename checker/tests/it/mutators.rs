@@ -1,10 +1,11 @@
-//! Each property is violated in runs of the simulator, and the checker names it.
+//! Injects a violation of each property into valid histories, and tests that the checker reports
+//! that property.
 
 use crate::{mutate, reference_service};
 use gamekeeper_checker::history::History;
 use gamekeeper_checker::{Options, Property, Verdict, check};
-use mutate::{Dice, MUTATORS, Mutator, OF_PERSISTENT, OF_RETURNING, Run, runs};
-use reference_service::{Shape, valid_history_with_log};
+use mutate::{MUTATORS, Mutator, PERSISTENT_WATCH_MUTATORS, RECONNECT_MUTATORS, Rng, Run, runs};
+use reference_service::{Workload, valid_history_with_log};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -22,35 +23,38 @@ struct Tally {
 /// `RUNS=DIR` replaces the stored fixtures with other history files or run directories.
 #[test]
 fn every_violated_property_is_identified() {
-    all_are_named(runs(), &MUTATORS);
+    assert_identified(runs(), &MUTATORS);
 }
 
 #[test]
 fn persistent_watch_violations_are_identified() {
     let runs = (0..12).map(|seed| {
-        let shape = Shape {
+        let workload = Workload {
             losses: [0, 60][seed as usize % 2],
             persistent_one_in: 3,
             acls: false,
-            ..Shape::default()
+            ..Workload::default()
         };
-        let run = valid_history_with_log(seed, shape);
+        let run = valid_history_with_log(seed, workload);
         (PathBuf::from(format!("reference service {seed}")), run)
     });
-    all_are_named(runs.collect(), &OF_PERSISTENT);
+    assert_identified(runs.collect(), &PERSISTENT_WATCH_MUTATORS);
 }
 
 #[test]
 fn watches_reregistered_at_a_future_zxid_are_identified() {
     let runs = (0..12).map(|seed| {
-        let run = valid_history_with_log(seed, Shape::default());
+        let run = valid_history_with_log(seed, Workload::default());
         (PathBuf::from(format!("reference service {seed}")), run)
     });
-    all_are_named(runs.collect(), &OF_RETURNING);
+    assert_identified(runs.collect(), &RECONNECT_MUTATORS);
 }
 
 /// Asserts that each mutator violates its own property and no other, wherever it applies.
-fn all_are_named(runs: Vec<(PathBuf, History)>, mutators: &[(Property, &'static str, Mutator)]) {
+fn assert_identified(
+    runs: Vec<(PathBuf, History)>,
+    mutators: &[(Property, &'static str, Mutator)],
+) {
     let mut tallies: BTreeMap<(Property, &str), Tally> = BTreeMap::new();
     for (file, history) in runs {
         let verdict = check(&history, &Options::default());
@@ -62,7 +66,7 @@ fn all_are_named(runs: Vec<(PathBuf, History)>, mutators: &[(Property, &'static 
         for &(property, name, mutator) in mutators {
             let tally = tallies.entry((property, name)).or_default();
             for seed in 0..TRIES {
-                let Some(broken) = mutator(&run, &mut Dice(seed)) else {
+                let Some(broken) = mutator(&run, &mut Rng(seed)) else {
                     break;
                 };
                 let verdict = check(&broken, &Options::default());

@@ -57,6 +57,16 @@ pub fn delete(path: impl Into<Path>, version: i32) -> Op {
     Op::Delete { path, version }
 }
 
+pub fn check(path: impl Into<Path>, version: i32) -> Op {
+    let path = path.into();
+    Op::Check { path, version }
+}
+
+pub fn set_acl(path: impl Into<Path>, acl: &[Acl], version: i32) -> Op {
+    let (path, acl) = (path.into(), acl.into());
+    Op::SetAcl { path, acl, version }
+}
+
 pub fn add_watch(path: impl Into<Path>, mode: WatchMode) -> Op {
     let path = path.into();
     Op::AddWatch { path, mode }

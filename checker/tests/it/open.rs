@@ -1,16 +1,18 @@
-//! Open worlds: only what no unrecorded client can explain is a violation.
+//! Tests of open histories, in which only a contradiction that no unrecorded client can explain is
+//! a violation.
 
+use crate::handwritten::verify;
 use crate::op;
 use crate::{recorded_client, reference_service};
 use gamekeeper_checker::history::{Body, ErrorCode, History, Op, Reply, Stat, World};
-use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
-use recorded_client::{RecordedClient, beside, seen, session, stat};
-use reference_service::{Shape, valid_history};
+use gamekeeper_checker::{Options, Property, Verdict, check};
+use recorded_client::{RecordedClient, seen, session, stat};
+use reference_service::{Workload, valid_history};
 use std::collections::BTreeSet;
 
 /// A valid history with only some of the clients, and only the records after some time.
-fn overheard(seed: u64) -> History {
-    let mut history = valid_history(seed, Shape::default());
+fn with_some_clients(seed: u64) -> History {
+    let mut history = valid_history(seed, Workload::default());
     history.header.world = World::Open;
     let last = history.records.last().map_or(0, |record| record.time);
     let from = last * (seed % 4) / 8;
@@ -34,7 +36,7 @@ fn overheard(seed: u64) -> History {
 fn subset_of_clients_is_valid_in_an_open_world() {
     let mut requests = 0;
     for seed in 0..600 {
-        match check_verified(&overheard(seed), &Options::default()) {
+        match verify(&with_some_clients(seed)) {
             Verdict::Valid(summary) => requests += summary.requests,
             other => panic!("seed {seed}: {other}"),
         }
@@ -66,18 +68,18 @@ fn p2_conditional_set_returns_the_next_version() {
     seen().set(2, "y", 25, stat(25, 3)).valid();
     seen()
         .set(2, "y", 25, stat(25, 4))
-        .breaks(Property::ConditionalWrites);
+        .violates(Property::ConditionalWrites);
 }
 
 #[test]
 fn p7_one_mzxid_is_one_value() {
     seen()
         .get(25, "y", stat(12, 2))
-        .breaks(Property::NoFutureReads);
+        .violates(Property::NoFutureReads);
     let written = || seen().set(-1, "y", 25, stat(25, 3));
     written()
         .get(26, "z", stat(25, 3))
-        .breaks(Property::NoFutureReads);
+        .violates(Property::NoFutureReads);
     let made = Stat {
         czxid: 25,
         pzxid: 25,
@@ -85,7 +87,9 @@ fn p7_one_mzxid_is_one_value() {
     };
     let create = || RecordedClient::new().create("/p/a", 25);
     create().get(27, "x", made).valid();
-    create().get(27, "y", made).breaks(Property::NoFutureReads);
+    create()
+        .get(27, "y", made)
+        .violates(Property::NoFutureReads);
 }
 
 /// The first part of a multi returns the Stat of a node before the second part creates a child
@@ -93,20 +97,12 @@ fn p7_one_mzxid_is_one_value() {
 /// created a container and its child in one multi.)
 #[test]
 fn p17_later_parts_of_a_multi_show_in_the_next_stat() {
-    let child = |talk: RecordedClient, stat: Stat| {
-        let made = RecordedClient::new()
-            .create("/p/a/b", 0)
-            .0
-            .records
-            .remove(1)
-            .body;
-        let Body::Invoke { op: create, .. } = made else {
-            panic!("{made:?}")
-        };
+    let child = |client: RecordedClient, stat: Stat| {
+        let create = op::create("/p/a/b", "x");
         let set = op::set("/p/a", "y", -1);
         let ops = vec![set, create];
         let results = vec![Ok(Reply::Stat(stat)), Ok(Reply::Path("/p/a/b".into()))];
-        talk.ask(Op::Multi { ops }, 25, Ok(Reply::Multi(results)))
+        client.ask(Op::Multi { ops }, 25, Ok(Reply::Multi(results)))
     };
     let after = |version: i32, cversion: i32| Stat {
         pzxid: 25,
@@ -118,62 +114,52 @@ fn p17_later_parts_of_a_multi_show_in_the_next_stat() {
     made.get(26, "y", after(3, 1)).valid();
     child(seen(), stat(25, 3))
         .get(26, "z", after(3, 1))
-        .breaks(Property::NoFutureReads);
-    child(seen(), stat(24, 3)).breaks(Property::StatArithmetic);
+        .violates(Property::NoFutureReads);
+    child(seen(), stat(24, 3)).violates(Property::StatArithmetic);
 }
 
 #[test]
 fn p9_node_that_exists_before_and_after_exists_in_between() {
-    let after = |talk: RecordedClient| talk.get(30, "x", stat(12, 2));
-    after(seen().gone(25)).breaks(Property::Durability);
-    after(RecordedClient::new().gone(25)).breaks(Property::Durability);
-    after(seen().names(25, &["b"])).breaks(Property::Durability);
+    let after = |client: RecordedClient| client.get(30, "x", stat(12, 2));
+    after(seen().gone(25)).violates(Property::Durability);
+    after(RecordedClient::new().gone(25)).violates(Property::Durability);
+    after(seen().names(25, &["b"])).violates(Property::Durability);
     after(seen().names(25, &["b", "a"])).valid();
 }
 
 #[test]
 fn p13_an_ephemeral_of_a_closed_session_is_gone() {
-    let mut talk = RecordedClient::new();
-    talk.0.push(2, 2, session(7));
+    let mut client = RecordedClient::new();
+    client.0.push(2, 2, session(7));
     let (session, xid) = (7, 1);
     let (op, zxid, result) = (Op::Close, 15, Ok(Reply::Done));
-    talk.0.push(2, 3, Body::Invoke { session, xid, op });
-    talk.0.push(2, 4, Body::Return { xid, zxid, result });
+    client.0.push(2, 3, Body::Invoke { session, xid, op });
+    client.0.push(2, 4, Body::Return { xid, zxid, result });
     let owned = Stat {
         ephemeral_owner: 7,
         ..stat(12, 2)
     };
-    talk.get(20, "x", owned).breaks(Property::EphemeralsEnd);
+    client.get(20, "x", owned).violates(Property::EphemeralsEnd);
 }
 
 #[test]
 fn p17_consecutive_stats_are_consistent() {
+    let changed = |change: fn(&mut Stat)| {
+        let mut stat = stat(12, 2);
+        change(&mut stat);
+        stat
+    };
     for wrong in [
         stat(12, 3),
         stat(11, 2),
         stat(18, 3),
         stat(24, 2),
         stat(24, 1),
-        Stat {
-            pzxid: 24,
-            ..stat(12, 2)
-        },
-        Stat {
-            cversion: 1,
-            ..stat(12, 2)
-        },
-        Stat {
-            ctime: 5,
-            ..stat(12, 2)
-        },
-        Stat {
-            data_length: 2,
-            ..stat(12, 2)
-        },
-        Stat {
-            mzxid: 26,
-            ..stat(12, 2)
-        },
+        changed(|stat| stat.pzxid = 24),
+        changed(|stat| stat.cversion = 1),
+        changed(|stat| stat.ctime = 5),
+        changed(|stat| stat.data_length = 2),
+        changed(|stat| stat.mzxid = 26),
         // Another node at the path, created while this one was still seen.
         Stat {
             czxid: 15,
@@ -181,14 +167,16 @@ fn p17_consecutive_stats_are_consistent() {
             ..stat(15, 0)
         },
     ] {
-        seen().get(25, "x", wrong).breaks(Property::StatArithmetic);
+        seen()
+            .get(25, "x", wrong)
+            .violates(Property::StatArithmetic);
     }
     seen().get(25, "y", stat(24, 3)).valid();
     // The zxid belongs to the client's own write of another node.
     let made = || RecordedClient::new().create("/p/b", 12);
     made()
         .get(20, "x", stat(12, 2))
-        .breaks(Property::StatArithmetic);
+        .violates(Property::StatArithmetic);
     made().get(20, "x", stat(13, 2)).valid();
 }
 
@@ -197,37 +185,35 @@ fn p18_one_zxid_is_one_state() {
     seen().get(20, "x", stat(12, 2)).valid();
     seen()
         .get(20, "x", stat(11, 1))
-        .breaks(Property::ReplicasAgree);
-    seen().gone(20).breaks(Property::ReplicasAgree);
+        .violates(Property::ReplicasAgree);
+    seen().gone(20).violates(Property::ReplicasAgree);
 }
 
 #[test]
 fn p19_two_requests_are_not_one_transaction() {
-    let talk = beside(RecordedClient::new().create("/p/a", 25), "/p/b", 25);
-    talk.breaks(Property::ZxidSanity);
+    let mut client = RecordedClient::new().create("/p/a", 25);
+    client.0.push(2, 5, session(8));
+    let (session, xid, op) = (8, 1, op::create("/p/b", "x"));
+    let (zxid, result) = (25, Ok(Reply::Path("/p/b".into())));
+    client.0.push(2, 10, Body::Invoke { session, xid, op });
+    client.0.push(2, 15, Body::Return { xid, zxid, result });
+    client.violates(Property::ZxidSanity);
 }
 
 #[test]
 fn p13_closed_session_cannot_write() {
     let closed = RecordedClient::new().ask(Op::Close, 15, Ok(Reply::Done));
-    closed.create("/p/a", 16).breaks(Property::EphemeralsEnd);
+    closed.create("/p/a", 16).violates(Property::EphemeralsEnd);
 }
 
 #[test]
 fn p16_a_multi_fails_as_a_whole() {
     let multi = |results: Vec<Result<Reply, ErrorCode>>| {
-        let check = || Op::Check {
-            path: "/p/a".into(),
-            version: 1,
-        };
-        let ops = vec![check(), check(), check()];
+        let ops = vec![op::check("/p/a", 1); 3];
         RecordedClient::new().ask(Op::Multi { ops }, 20, Ok(Reply::Multi(results)))
     };
-    let (bad, ok, rest) = (
-        ErrorCode::BAD_VERSION,
-        ErrorCode::OK,
-        ErrorCode::RUNTIME_INCONSISTENCY,
-    );
+    let (bad, ok) = (ErrorCode::BAD_VERSION, ErrorCode::OK);
+    let rest = ErrorCode::RUNTIME_INCONSISTENCY;
     multi(vec![Err(ok), Err(bad), Err(rest)]).valid();
     multi(vec![Ok(Reply::Done), Ok(Reply::Done), Ok(Reply::Done)]).valid();
     for wrong in [
@@ -236,7 +222,7 @@ fn p16_a_multi_fails_as_a_whole() {
         vec![Err(ok), Err(ok), Err(ok)],
         vec![Err(ok), Err(bad)],
     ] {
-        multi(wrong).breaks(Property::MultiAtomic);
+        multi(wrong).violates(Property::MultiAtomic);
     }
 }
 
@@ -244,7 +230,7 @@ fn p16_a_multi_fails_as_a_whole() {
 fn p19_start_of_an_epoch_is_not_a_transaction() {
     seen()
         .get(1 << 33, "y", stat(1 << 32, 3))
-        .breaks(Property::ZxidSanity);
+        .violates(Property::ZxidSanity);
 }
 
 #[test]
@@ -259,31 +245,25 @@ fn open_world_verdict_claims_no_order() {
 
 #[test]
 fn servers_write_below_zookeeper_without_a_transaction() {
-    let config = |mtime, zxid| {
-        let path = "/zookeeper/config".into();
-        let op = Op::Exists { path, watch: false };
-        (
-            op,
-            zxid,
-            Ok(Reply::Stat(Stat {
-                mtime,
-                ..Stat::default()
-            })),
-        )
+    let read = |client: RecordedClient, mtime| {
+        let stat = Stat {
+            mtime,
+            ..Stat::default()
+        };
+        client.ask(op::exists("/zookeeper/config"), 5, Ok(Reply::Stat(stat)))
     };
-    let ((a, x, b), (c, y, d)) = (config(1, 5), config(2, 5));
-    RecordedClient::new().ask(a, x, b).ask(c, y, d).valid();
+    read(read(RecordedClient::new(), 1), 2).valid();
 }
 
 #[test]
 fn verdict_mentions_indeterminate_writes_only_if_there_are_any() {
-    let shape = Shape {
+    let workload = Workload {
         losses: 0,
         watches: 0,
-        ..Shape::default()
+        ..Workload::default()
     };
-    let verdict = check(&valid_history(1, shape), &Options::default()).to_string();
+    let verdict = check(&valid_history(1, workload), &Options::default()).to_string();
     assert!(verdict.ends_with("in one order"), "{verdict}");
-    let lossy = check(&valid_history(1, Shape::default()), &Options::default()).to_string();
+    let lossy = check(&valid_history(1, Workload::default()), &Options::default()).to_string();
     assert!(lossy.contains("indeterminate writes"), "{lossy}");
 }

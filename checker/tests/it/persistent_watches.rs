@@ -1,17 +1,15 @@
-//! Persistent watches: the checker agrees with a simple server that knows which notifications each
-//! connection must get.
+//! Tests persistent watches by comparing the checker with a simple model of a server, which
+//! computes the notifications that each connection must get.
 
-use crate::{dice, reference_service};
-use dice::Dice;
-use gamekeeper_checker::certify::certify;
+use crate::handwritten::verify;
+use crate::{reference_service, rng};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{
-    Options, Property, Verdict, check, check_verified, check_with_certificate,
-};
-use reference_service::{ReferenceService, Shape, valid_history, valid_history_with_log};
+use gamekeeper_checker::{Options, Property, Verdict, check};
+use reference_service::{ReferenceService, Workload, valid_history, valid_history_with_log};
+use rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
-const PERSISTENT: Shape = Shape {
+const PERSISTENT: Workload = Workload {
     clients: 4,
     steps: 600,
     paths: 4,
@@ -33,17 +31,17 @@ fn correct_histories_are_valid() {
         (0, true, true),
         (0, false, true),
     ] {
-        let shape = Shape {
+        let workload = Workload {
             losses,
             notify_zxid,
             acls,
             ..PERSISTENT
         };
         for seed in 0..60 {
-            let history = valid_history_with_log(seed, shape);
-            let verdict = check_verified(&history, &Options::default());
+            let history = valid_history_with_log(seed, workload);
+            let verdict = verify(&history);
             let which = format!("seed {seed}, {losses}, {notify_zxid}, {acls}");
-            assert!(matches!(verdict, Verdict::Valid(_)), "{which}: {verdict}");
+            assert_eq!(verdict.word(), "valid", "{which}: {verdict}");
         }
     }
 }
@@ -52,21 +50,18 @@ fn correct_histories_are_valid() {
 #[test]
 fn omitting_a_client_keeps_the_history_valid() {
     for seed in 0..120 {
-        let shape = Shape {
+        let workload = Workload {
             losses: [0, 30][seed as usize % 2],
             notify_zxid: seed % 3 > 0,
             acls: seed % 5 == 0,
             ..PERSISTENT
         };
-        let mut history = valid_history(seed, shape);
+        let mut history = valid_history(seed, workload);
         history.header.world = World::Open;
         let left_out = seed as u32 % 5;
         history.records.retain(|record| record.process != left_out);
         let verdict = check(&history, &Options::default());
-        assert!(
-            matches!(verdict, Verdict::Valid(_)),
-            "seed {seed}: {verdict}"
-        );
+        assert_eq!(verdict.word(), "valid", "seed {seed}: {verdict}");
     }
 }
 
@@ -135,7 +130,7 @@ struct Followed {
     position: i64,
     /// Notifications still due for the transactions up to `position`.
     owed: Vec<(i64, EventType, String)>,
-    reported: Vec<(i64, EventType, String)>,
+    notified: Vec<(i64, EventType, String)>,
 }
 
 impl Followed {
@@ -153,12 +148,12 @@ impl Followed {
     /// True if exactly the due notifications up to `zxid` have arrived.
     fn is_settled(&mut self, zxid: i64) -> bool {
         let newer = self
-            .reported
-            .split_off(self.reported.partition_point(|reported| reported.0 <= zxid));
-        let mut reported = std::mem::replace(&mut self.reported, newer);
-        reported.sort();
+            .notified
+            .split_off(self.notified.partition_point(|notified| notified.0 <= zxid));
+        let mut notified = std::mem::replace(&mut self.notified, newer);
+        notified.sort();
         self.owed.sort();
-        std::mem::take(&mut self.owed) == reported
+        std::mem::take(&mut self.owed) == notified
     }
 }
 
@@ -168,32 +163,34 @@ impl Followed {
 /// server sends but no notification rule forbids.
 fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)]) -> Option<bool> {
     let mut clients: BTreeMap<u32, Followed> = BTreeMap::new();
-    let mut asked: BTreeMap<(u32, i32), Op> = BTreeMap::new();
+    let mut requests: BTreeMap<(u32, i32), Op> = BTreeMap::new();
     for record in &history.records {
         let client = clients.entry(record.process).or_default();
         match &record.body {
-            Body::Invoke { xid, op, .. } => drop(asked.insert((record.process, *xid), op.clone())),
+            Body::Invoke { xid, op, .. } => {
+                drop(requests.insert((record.process, *xid), op.clone()))
+            }
             Body::Return { xid, zxid, result } => {
                 client.advance_to(events, *zxid);
                 if !client.is_settled(*zxid) {
                     return Some(false);
                 }
-                if !client.reported.is_empty() {
+                if !client.notified.is_empty() {
                     return None;
                 }
                 client
                     .server
-                    .completed(&asked[&(record.process, *xid)], result);
+                    .completed(&requests[&(record.process, *xid)], result);
             }
             Body::Notify { zxid, event, path } => {
                 let last = client
-                    .reported
+                    .notified
                     .last()
-                    .map_or(client.position, |reported| reported.0 - 1);
+                    .map_or(client.position, |notified| notified.0 - 1);
                 if *zxid <= last {
                     return Some(false);
                 }
-                client.reported.push((*zxid, *event, path.to_string()));
+                client.notified.push((*zxid, *event, path.to_string()));
             }
             Body::Session(
                 SessionEvent::Connecting { .. }
@@ -201,7 +198,7 @@ fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)])
                 | SessionEvent::Disconnected,
             ) => {
                 let ended = std::mem::take(client);
-                if !ends_rightly(ended, events) {
+                if !ends_correctly(ended, events) {
                     return Some(false);
                 }
             }
@@ -209,44 +206,44 @@ fn is_notified_correctly(history: &History, events: &[(i64, EventType, String)])
         }
     }
     let mut left = clients.into_values();
-    Some(left.all(|client| ends_rightly(client, events)))
+    Some(left.all(|client| ends_correctly(client, events)))
 }
 
 /// True if the notifications after the last response are a prefix of the expected ones.
-fn ends_rightly(mut client: Followed, events: &[(i64, EventType, String)]) -> bool {
-    let Some(last) = client.reported.last().map(|reported| reported.0) else {
+fn ends_correctly(mut client: Followed, events: &[(i64, EventType, String)]) -> bool {
+    let Some(last) = client.notified.last().map(|notified| notified.0) else {
         return true;
     };
     client.advance_to(events, last - 1);
-    let newest = client.reported.split_off(
+    let newest = client.notified.split_off(
         client
-            .reported
-            .partition_point(|reported| reported.0 < last),
+            .notified
+            .partition_point(|notified| notified.0 < last),
     );
     let settled = client.is_settled(last - 1);
     client.advance_to(events, last);
     settled
-        && newest.iter().all(|reported| {
-            let at = client.owed.iter().position(|owed| owed == reported);
+        && newest.iter().all(|notified| {
+            let at = client.owed.iter().position(|owed| owed == notified);
             at.map(|at| client.owed.remove(at)).is_some()
         })
 }
 
 /// Corrupts one notification and returns a description of the change.
-fn corrupt(history: &mut History, dice: &mut Dice) -> Option<&'static str> {
-    let reported = |record: &Record| matches!(record.body, Body::Notify { .. });
+fn corrupt(history: &mut History, rng: &mut Rng) -> Option<&'static str> {
+    let notified = |record: &Record| matches!(record.body, Body::Notify { .. });
     let all: Vec<usize> = (0..history.records.len())
-        .filter(|&at| reported(&history.records[at]))
+        .filter(|&at| notified(&history.records[at]))
         .collect();
     if all.is_empty() {
         return None;
     }
-    let at = all[dice.below(all.len())];
+    let at = all[rng.below(all.len())];
     let process = history.records[at].process;
     let own: Vec<usize> = (0..history.records.len())
         .filter(|&other| history.records[other].process == process && other != at)
         .collect();
-    Some(match dice.below(6) {
+    Some(match rng.below(6) {
         0 => {
             history.records.remove(at);
             "skipped"
@@ -257,13 +254,13 @@ fn corrupt(history: &mut History, dice: &mut Dice) -> Option<&'static str> {
         }
         2 => {
             if let Body::Notify { event, .. } = &mut history.records[at].body {
-                *event = EventType::of_number(1 + dice.below(4) as i32)?;
+                *event = EventType::of_number(1 + rng.below(4) as i32)?;
             }
             "of another type"
         }
         3 => {
             if let Body::Notify { path, .. } = &mut history.records[at].body {
-                *path = ["/", "/n0", "/n1", "/n0/c0", "/n1/c1"][dice.below(5)].into();
+                *path = ["/", "/n0", "/n1", "/n0/c0", "/n1/c1"][rng.below(5)].into();
             }
             "of another path"
         }
@@ -273,7 +270,7 @@ fn corrupt(history: &mut History, dice: &mut Dice) -> Option<&'static str> {
                 .iter()
                 .position(|&other| other > at)
                 .unwrap_or(own.len());
-            let to = (near + dice.below(9)).saturating_sub(4).min(own.len() - 1);
+            let to = (near + rng.below(9)).saturating_sub(4).min(own.len() - 1);
             let record = history.records.remove(at);
             let to = own[to] - usize::from(own[to] > at);
             let time = history.records[to].time;
@@ -290,26 +287,26 @@ fn checker_agrees_with_a_naive_server_when_half_is_corrupted() {
     let mut seen: BTreeMap<(&str, bool), usize> = BTreeMap::new();
     let mut properties: BTreeMap<Property, usize> = BTreeMap::new();
     for seed in 0..500 {
-        let shape = Shape {
+        let workload = Workload {
             steps: 250,
             ..PERSISTENT
         };
-        let mut service = ReferenceService::new(seed, shape);
-        (0..shape.steps).for_each(|_| service.step());
+        let mut service = ReferenceService::new(seed, workload);
+        (0..workload.steps).for_each(|_| service.step());
         service.finish();
         let (events, mut history) = (service.events(), service.history);
-        let mut dice = Dice(!seed);
-        let how = if dice.one_in(2) {
-            corrupt(&mut history, &mut dice).unwrap_or("as it was")
+        let mut rng = Rng(!seed);
+        let how = if rng.one_in(2) {
+            corrupt(&mut history, &mut rng).unwrap_or("unchanged")
         } else {
-            "as it was"
+            "unchanged"
         };
         let Some(right) = is_notified_correctly(&history, &events) else {
             continue;
         };
-        assert!(right || how != "as it was", "seed {seed}");
+        assert!(right || how != "unchanged", "seed {seed}");
         *seen.entry((how, right)).or_default() += 1;
-        let (verdict, certificate) = check_with_certificate(&history, &Options::default(), &mut 0);
+        let verdict = verify(&history);
         match &verdict {
             Verdict::Valid(_) => assert!(right, "seed {seed}, {how}: valid"),
             Verdict::Invalid(violation) => {
@@ -317,10 +314,6 @@ fn checker_agrees_with_a_naive_server_when_half_is_corrupted() {
                 *properties.entry(violation.property).or_default() += 1;
             }
             other => panic!("seed {seed}, {how}: {other}"),
-        }
-        if let Some(certificate) = certificate {
-            let opinion = certify(&history, &certificate);
-            assert_eq!(opinion, Ok(()), "seed {seed}, {how}");
         }
     }
     println!("{seen:?}, {properties:?}");

@@ -1,9 +1,9 @@
-//! For each property a minimal history that violates it. Without any one of its necessary lines it
-//! is valid, or violates the property given here.
+//! Tests each property with a minimal history that violates it. The tests also remove single lines,
+//! and check that the rest is valid or violates the expected other property.
 
 use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
+use gamekeeper_checker::{Options, Property, Verdict, check};
 use handwritten::*;
 
 /// Asserts that without line `index`, the history violates `property`, for each pair in `left`.
@@ -11,12 +11,9 @@ fn assert_left(lines: &[Line], left: &[(usize, Property)]) {
     for &(index, property) in left {
         let mut rest = lines.to_vec();
         rest.remove(index);
-        let verdict = check_verified(&history(start(), &rest), &Options::default());
-        assert_eq!(
-            verdict.property(),
-            Some(property),
-            "without line {index}: {verdict}"
-        );
+        let verdict = verify(&history(start(), &rest));
+        let found = verdict.property();
+        assert_eq!(found, Some(property), "without line {index}: {verdict}");
     }
 }
 
@@ -28,12 +25,9 @@ fn p1_a_write_after_another_returned_is_ordered_after_it() {
 
 #[test]
 fn p2_only_one_conditional_write_succeeds_per_version() {
-    let conditional = |session, time, data: &str, zxid, version| Request {
-        session,
-        time,
-        zxid,
-        op: op::set("/a", data, 0),
-        result: Ok(Reply::Stat(stat(1, zxid, version, data))),
+    let conditional = |session, time, data: &str, zxid, version| {
+        let reply = Reply::Stat(stat(1, zxid, version, data));
+        request(session, time, op::set("/a", data, 0), zxid, Ok(reply))
     };
     let lines = [
         conditional(1, (0, 10), "x", 5, 1),
@@ -114,11 +108,8 @@ fn p7_write_is_not_read_before_it_is_sent() {
 
 #[test]
 fn p7_unwritten_data_is_never_read() {
-    assert_violates(
-        Property::NoFutureReads,
-        &[get(2, (0, 5), "/a", "invented", A0, 4)],
-        &[0],
-    );
+    let lines = [get(2, (0, 5), "/a", "invented", A0, 4)];
+    assert_violates(Property::NoFutureReads, &lines, &[0]);
 }
 
 #[test]
@@ -129,25 +120,6 @@ fn p8_a_read_after_sync_is_fresh() {
         get(2, (13, 14), "/a", "0", A0, 4),
     ];
     assert_violates(Property::SyncThenRead, &lines, &[0, 1, 2]);
-}
-
-#[test]
-fn p8_deposed_leader_may_serve_sync_under_the_leader_guarantee() {
-    let later = 1 << 32 | 1;
-    let lines = [
-        set(1, (0, 10), "/a", "1", stat(1, later, 1, "1")),
-        synced(2, (11, 12)),
-        get(2, (13, 14), "/a", "0", A0, 4),
-    ];
-    let of_leader = Header {
-        sync: SyncPromise::Leader,
-        ..start()
-    };
-    assert!(matches!(
-        check(&history(of_leader, &lines), &Options::default()),
-        Verdict::Valid(_)
-    ));
-    assert_violates(Property::SyncThenRead, &lines, &[]);
 }
 
 #[test]
@@ -169,13 +141,8 @@ fn p10_the_notification_comes_before_newer_data() {
         notify(1, 6, EventType::NodeDataChanged, "/a", -1),
     ];
     assert_violates(Property::WatchBeforeData, &lines, &[2]);
-    assert_left(
-        &lines,
-        &[
-            (0, Property::WatchNotSpurious),
-            (1, Property::NoFutureReads),
-        ],
-    );
+    assert_left(&lines, &[(0, Property::WatchNotSpurious)]);
+    assert_left(&lines, &[(1, Property::NoFutureReads)]);
     let mut without_event = lines.to_vec();
     without_event.pop();
     assert_violates(Property::WatchBeforeData, &without_event, &[0, 2]);
@@ -212,11 +179,7 @@ fn p12_every_notification_has_a_cause() {
         notify(1, 3, EventType::NodeCreated, "/m", 5),
     ];
     assert_valid(&caused);
-    assert_violates(
-        Property::WatchNotSpurious,
-        &[caused[1].clone(), caused[2].clone()],
-        &[1],
-    );
+    assert_violates(Property::WatchNotSpurious, &caused[1..], &[1]);
 }
 
 #[test]
@@ -261,7 +224,8 @@ fn p14_expiry_is_not_reported_early() {
     let lines = [connected(1, 0, 100), ephemeral(1, (1, 2), 5), reported(99)];
     assert_violates(Property::NoEarlyExpiry, &lines, &[0, 2]);
     assert_valid(&[lines[0].clone(), lines[1].clone(), reported(120)]);
-    // A new leader does not know of the longer timeout.
+    // A longer timeout that was negotiated on a reconnect does not count, because a new leader uses
+    // the original one.
     let longer = connected(1, 10, 1000);
     assert_valid(&[lines[0].clone(), lines[1].clone(), longer, reported(120)]);
 }
@@ -299,17 +263,18 @@ fn p14_an_expired_session_is_never_served_again() {
 #[test]
 fn p15_sequence_numbers_count_creates() {
     let made = |session, zxid, name: &str| {
-        request(
-            session,
-            (0, 10),
-            create_with("/q/n-", false, true),
-            zxid,
-            Ok(Reply::Path(name.into())),
-        )
+        let op = create_with("/q/n-", false, true);
+        request(session, (0, 10), op, zxid, Ok(Reply::Path(name.into())))
     };
     let lines = [made(1, 8, "/q/n-0000000003"), made(2, 9, "/q/n-0000000003")];
     assert_violates(Property::SequentialNames, &lines, &[0, 1]);
     assert_valid(&[made(1, 8, "/q/n-0000000003"), made(2, 9, "/q/n-0000000004")]);
+}
+
+/// A multi that sets `/x` and `/y`.
+fn both(results: Vec<SubReply>, time: (u64, u64)) -> Line {
+    let ops = vec![op::set("/x", "1", 0), op::set("/y", "1", 0)];
+    request(1, time, Op::Multi { ops }, 5, Ok(Reply::Multi(results)))
 }
 
 #[test]
@@ -355,30 +320,17 @@ fn p18_two_replicas_at_one_zxid_agree() {
 fn p19_a_zxid_belongs_to_one_transaction() {
     let lines = [create(1, (0, 10), "/m", 5), create(2, (1, 11), "/n", 5)];
     assert_violates(Property::ZxidSanity, &lines, &[0, 1]);
-    assert_violates(
-        Property::ZxidSanity,
-        &[create(1, (0, 10), "/m", 1 << 32)],
-        &[0],
-    );
+    let lines = [create(1, (0, 10), "/m", 1 << 32)];
+    assert_violates(Property::ZxidSanity, &lines, &[0]);
 }
 
 #[test]
 fn p20_reads_require_permission() {
-    let lines = [get(1, (0, 1), "/secret", "s", stat(4, 4, 0, "s"), 4)];
-    let known = session_event(
-        1,
-        0,
-        SessionEvent::Auth {
-            identity: Identity::new("digest", "owner:hash"),
-        },
-    );
-    let addressed = |session| connected_from(session, 0, 4000, Some("10.0.0.1"));
-    assert_violates(
-        Property::AccessControl,
-        &[addressed(1), lines[0].clone()],
-        &[1],
-    );
-    assert_valid(&[addressed(1), known, lines[0].clone()]);
+    let connected = connected_from(1, 0, 4000, Some("10.0.0.1"));
+    let read = get(1, (0, 1), "/secret", "s", stat(4, 4, 0, "s"), 4);
+    let lines = [connected.clone(), read.clone()];
+    assert_violates(Property::AccessControl, &lines, &[1]);
+    assert_valid(&[connected, auth(1, 0, "owner:hash"), read]);
     let denied = request(1, (0, 1), op::get("/a"), 4, Err(ErrorCode::NO_AUTH));
     assert_violates(Property::AccessControl, &[denied], &[0]);
 }
@@ -386,36 +338,17 @@ fn p20_reads_require_permission() {
 #[test]
 fn each_part_of_a_multi_is_checked_against_the_known_identities() {
     // The client is authenticating: the check may be allowed, the set is certainly not.
-    let auth = session_event(
-        1,
-        0,
-        SessionEvent::Auth {
-            identity: Identity::new("digest", "reader:hash"),
-        },
-    );
+    let auth = auth(1, 0, "reader:hash");
     let mut header = start();
     let Start::Nodes { nodes, .. } = &mut header.start else {
         panic!("the start state names nodes");
     };
     nodes[0].acl = vec![Acl::new(1, "digest", "reader:hash")];
-    let read_part = Op::Check {
-        path: "/a".into(),
-        version: 0,
-    };
-    let multi = Request {
-        session: 1,
-        time: (1, 2),
-        zxid: 5,
-        op: Op::Multi {
-            ops: vec![read_part, op::set("/a", "1", -1)],
-        },
-        result: Ok(Reply::Multi(vec![
-            Err(ErrorCode::OK),
-            Err(ErrorCode::NO_AUTH),
-        ])),
-    };
+    let ops = vec![op::check("/a", 0), op::set("/a", "1", -1)];
+    let results = vec![Err(ErrorCode::OK), Err(ErrorCode::NO_AUTH)];
+    let multi = request(1, (1, 2), Op::Multi { ops }, 5, Ok(Reply::Multi(results)));
     let verdict = check(&history(header, &[auth, multi]), &Options::default());
-    assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
+    assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
 #[test]

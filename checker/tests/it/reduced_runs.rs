@@ -5,7 +5,7 @@ use crate::mutate;
 use gamekeeper_checker::explain::{Budget, explain};
 use gamekeeper_checker::history;
 use gamekeeper_checker::{Options, Property, Verdict, check};
-use mutate::{Dice, MUTATORS, Run};
+use mutate::{MUTATORS, Rng, Run};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -42,7 +42,7 @@ fn every_violation_reduces_to_a_few_records() {
     let mut sizes: BTreeMap<(Property, &str), Vec<usize>> = BTreeMap::new();
     for (property, name, mutator) in MUTATORS {
         for seed in 0..tries {
-            let Some(broken) = mutator(&run, &mut Dice(seed)) else {
+            let Some(broken) = mutator(&run, &mut Rng(seed)) else {
                 continue;
             };
             let Verdict::Invalid(violation) = check(&broken, &options) else {

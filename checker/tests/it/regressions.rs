@@ -1,11 +1,12 @@
 //! Minimal histories for which the checker once gave a wrong verdict.
 //!
 //! They were found by the enumerator (`agree.rs`), by mutating runs of the simulator
-//! (`mutators.rs`), or by recording real servers.
+//! (`mutators.rs`), or by recording real servers. Each comment starts with the wrong result, and
+//! then gives its cause.
 
 use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, Property, check_verified, check_with_certificate};
+use gamekeeper_checker::{Options, Property, check_with_certificate};
 use handwritten::*;
 
 fn assert_violates(property: Property, lines: &[Line]) {
@@ -48,11 +49,7 @@ fn a_lost_delete_does_not_explain_the_state_before_it() {
 /// notification might have been suppressed. But it came, and too late.
 #[test]
 fn delivered_notification_is_not_treated_as_suppressed() {
-    let acl = |acl: Vec<Acl>| Op::SetAcl {
-        path: "/a".into(),
-        acl: acl.into(),
-        version: -1,
-    };
+    let acl = |acl: Vec<Acl>| op::set_acl("/a", &acl, -1);
     let shown = |aversion, stat: Stat| Ok(Reply::Stat(Stat { aversion, ..stat }));
     let changed = Stat {
         aversion: 2,
@@ -61,13 +58,7 @@ fn delivered_notification_is_not_treated_as_suppressed() {
     let closing = acl(vec![Acl::new(31, "digest", "owner:hash")]);
     let lines = [
         connected_from(3, 0, 0, Some("10.0.0.1")),
-        session_event(
-            3,
-            0,
-            SessionEvent::Auth {
-                identity: Identity::new("digest", "owner:hash"),
-            },
-        ),
+        auth(3, 0, "owner:hash"),
         session_event(3, 1, SessionEvent::AuthDone { ok: true }),
         request(3, (2, 3), closing, 5, shown(1, A0)),
         request(3, (4, 5), acl(Acl::open().to_vec()), 6, shown(2, A0)),
@@ -93,23 +84,18 @@ fn nothing_happens_at_the_start_of_an_epoch() {
     assert_violates(Property::ZxidSanity, &lines);
 }
 
-/// Wrongly invalid: the Stat of a multi's first part was taken for the state after the whole multi.
-/// So its second part seemed to explain the version, not the indeterminate request before it.
+/// Wrongly invalid: the checker took the Stat of a multi's first part for the state after the whole
+/// multi. It then attributed the extra version to the second part, instead of to the indeterminate
+/// set before the multi.
 #[test]
 fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
     let shown = |version| Ok(Reply::Stat(stat(1, 6, version, "1")));
+    let ops = vec![op::set("/a", "1", -1); 2];
+    let reply = Reply::Multi(vec![shown(2), shown(3)]);
     let lines = [
         get(1, (0, 1), "/a", "0", A0, 4),
         indeterminate(2, (2, 3), op::set("/a", "9", -1)),
-        Request {
-            session: 1,
-            time: (4, 5),
-            zxid: 6,
-            op: Op::Multi {
-                ops: vec![op::set("/a", "1", -1), op::set("/a", "1", -1)],
-            },
-            result: Ok(Reply::Multi(vec![shown(2), shown(3)])),
-        },
+        request(1, (4, 5), Op::Multi { ops }, 6, Ok(reply)),
     ];
     assert_valid(&lines);
 }
@@ -119,13 +105,8 @@ fn a_lost_set_is_counted_before_a_multi_that_sets_twice() {
 #[test]
 fn lost_write_may_explain_an_earlier_notification() {
     let watching = |path: &str, time| {
-        request(
-            1,
-            time,
-            op::exists_watching(path),
-            4,
-            Err(ErrorCode::NO_NODE),
-        )
+        let op = op::exists_watching(path);
+        request(1, time, op, 4, Err(ErrorCode::NO_NODE))
     };
     let lost = |op, time| indeterminate(2, time, op);
     let gone = op::delete("/a/x", -1);
@@ -142,8 +123,8 @@ fn lost_write_may_explain_an_earlier_notification() {
     assert_valid(&lines);
 }
 
-/// Contradicting checks: one check assumed that a read had seen a delete of its session, but the
-/// delete was sent after the read.
+/// Wrongly valid: the checker let an indeterminate delete explain a read, although the same session
+/// had sent the delete after the read.
 #[test]
 fn lost_write_is_ordered_after_earlier_requests_of_its_session() {
     let delete = |session, time| indeterminate(session, time, op::delete("/a", -1));
@@ -161,8 +142,8 @@ fn lost_write_is_ordered_after_earlier_requests_of_its_session() {
     assert_violates(Property::OneOrder, &lines[..2]);
 }
 
-/// Wrongly unknown: all zxids were tried for indeterminate writes, although no state gives such a
-/// response.
+/// Wrongly unknown: the search spent its budget on indeterminate writes, although no state of the
+/// tree can produce this response.
 #[test]
 fn lost_writes_cannot_explain_an_impossible_response() {
     let lost = |session, op| indeterminate(session, (0, 10), op);
@@ -198,7 +179,7 @@ fn lost_writes_without_a_delete_cannot_explain_a_missing_node() {
         lost(2, set(0)),
         request(3, (20, 21), set(-1), 11, Err(ErrorCode::NO_NODE)),
     ];
-    let verdict = check_verified(&history(start(), &lines), &Options::default());
+    let verdict = verify(&history(start(), &lines));
     assert_eq!(verdict.word(), "invalid", "{verdict}");
 }
 
@@ -206,33 +187,16 @@ fn lost_writes_without_a_delete_cannot_explain_a_missing_node() {
 /// of the first node says nothing about the second, although both have the same zxid.
 #[test]
 fn version_restarts_when_a_multi_recreates_a_node() {
-    let op = |parts: &[Op]| Op::Multi {
-        ops: parts.to_vec(),
-    };
     let lost = |session, op| indeterminate(session, (3, 10), op);
     let (make, set) = (create_with("/q/n", false, false), op::set("/q/n", "", -1));
     let delete = op::delete("/q/n", -1);
     let made = Ok(Reply::Path("/q/n".into()));
     let was_set = |version| Ok(Reply::Stat(stat(5, 5, version, "")));
-    let twice = Request {
-        session: 1,
-        time: (1, 2),
-        zxid: 5,
-        op: op(&[make.clone(), set.clone(), set.clone(), delete, make]),
-        result: Ok(Reply::Multi(vec![
-            made.clone(),
-            was_set(1),
-            was_set(2),
-            Ok(Reply::Done),
-            made,
-        ])),
-    };
+    let ops = vec![make.clone(), set.clone(), set.clone(), delete, make];
+    let results = vec![made.clone(), was_set(1), was_set(2), Ok(Reply::Done), made];
+    let twice = request(1, (1, 2), Op::Multi { ops }, 5, Ok(Reply::Multi(results)));
     let seen = |stat: Stat| exists(9, (5000, 5001), "/q/n", 9, Ok(stat));
-    let acl = Op::SetAcl {
-        path: "/q/n".into(),
-        acl: Acl::open(),
-        version: -1,
-    };
+    let acl = op::set_acl("/q/n", &Acl::open(), -1);
     let once = Stat {
         aversion: 1,
         ..stat(5, 5, 0, "")
@@ -270,11 +234,11 @@ fn lost_multi_cannot_delete_a_node_while_it_has_a_child() {
     assert_violates(Property::ConditionalWrites, &lines);
 }
 
-/// A client whose removeWatches was lost, so that its persistent watch may still be registered. It
-/// is notified that `/a` was deleted and created, by indeterminate requests; much later a completed
-/// request deletes `/a`.
+/// Asserts that `lines` are valid together with the following history. A client's removeWatches is
+/// lost, so its recursive watch may still be registered. The client is notified that indeterminate
+/// requests deleted and created `/a`. Much later, a completed request deletes `/a`.
 fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
-    let asked = |op| request(9, (1, 2), op, 4, Ok(Reply::Done));
+    let served = |op| request(9, (1, 2), op, 4, Ok(Reply::Done));
     let lost = |session, time, op| Lost { session, time, op };
     let path: Path = "/".into();
     let mode = WatchMode::Recursive;
@@ -282,7 +246,7 @@ fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
     let delete = op::delete("/a", -1);
     let deleted = request(6, (60, 61), delete.clone(), 60, Ok(Reply::Done));
     let mut scenario = vec![
-        asked(op::add_watch(path.clone(), mode)),
+        served(op::add_watch(path.clone(), mode)),
         lost(9, (3, 4), op::remove_watches(path.clone(), watches)),
         lost(2, (5, 9), delete),
         lost(3, (5, 9), create_with("/a", false, false)),
@@ -355,11 +319,11 @@ fn notification_of_a_lost_write_need_not_advance_the_cursor() {
     lines.push(create(3, (22, 23), "/k", 22));
     lines.extend((15..30).map(|version| set_a(version, 8 + i64::from(version))));
     // The lost create and delete came first.
-    let reported = |event, path| notify(1, 100, event, path, -1);
-    lines.push(reported(EventType::NodeCreated, "/k"));
-    lines.push(reported(EventType::NodeDeleted, "/k"));
-    lines.extend((1..15).map(|_| reported(EventType::NodeDataChanged, "/a")));
-    lines.push(reported(EventType::NodeDataChanged, "/x"));
+    let notified = |event, path| notify(1, 100, event, path, -1);
+    lines.push(notified(EventType::NodeCreated, "/k"));
+    lines.push(notified(EventType::NodeDeleted, "/k"));
+    lines.extend((1..15).map(|_| notified(EventType::NodeDataChanged, "/a")));
+    lines.push(notified(EventType::NodeDataChanged, "/x"));
     assert_valid(&lines);
 }
 

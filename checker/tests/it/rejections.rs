@@ -1,5 +1,5 @@
-//! Every rejection needs a reason. These tests reject requests that must succeed, with every error
-//! code.
+//! Tests that the checker accepts an error only if a server may return it. The histories reject
+//! requests that must succeed, with every error code.
 
 use crate::handwritten::*;
 use crate::op;
@@ -24,11 +24,7 @@ fn requests() -> Vec<Op> {
         ops: vec![op.clone(), op::set("/x", "1", -1)],
     };
     let others = vec![
-        Op::SetAcl {
-            path: path(),
-            acl,
-            version,
-        },
+        op::set_acl(path(), &acl, version),
         Op::Close,
         op::get("/a"),
         op::exists("/a"),
@@ -56,13 +52,8 @@ fn add_watch(time: (u64, u64)) -> Line {
 }
 
 fn completed(time: (u64, u64), op: &Op, result: Result<Reply, ErrorCode>) -> Line {
-    request(
-        1,
-        time,
-        op.clone(),
-        if op.is_transaction() { 5 } else { 4 },
-        result,
-    )
+    let zxid = if op.is_transaction() { 5 } else { 4 };
+    request(1, time, op.clone(), zxid, result)
 }
 
 /// Builds a history in which a request is rejected at 3 ms, soon after the client has connected and
@@ -168,11 +159,8 @@ fn a_session_has_moved_only_if_it_was_attached_again() {
 
 #[test]
 fn quota_exceeded_requires_a_quota() {
-    let exceeded = completed(
-        (2, 3),
-        &op::set("/a", "1", -1),
-        Err(ErrorCode::QUOTA_EXCEEDED),
-    );
+    let op = op::set("/a", "1", -1);
+    let exceeded = completed((2, 3), &op, Err(ErrorCode::QUOTA_EXCEEDED));
     let limits = |path: &str| {
         let op = op::set(format!("/zookeeper/quota{path}/zookeeper_limits"), "", -1);
         completed((0, 1), &op, Err(ErrorCode::NO_NODE))
@@ -183,10 +171,7 @@ fn quota_exceeded_requires_a_quota() {
 
 #[test]
 fn a_session_has_expired_only_after_its_timeout_or_its_close() {
-    let op = exists(1, (0, 0), "/a", 4, Ok(A0));
-    let Request { op, .. } = op else {
-        unreachable!("exists is a request")
-    };
+    let op = op::exists("/a");
     let expired = |time| completed((time, time + 1), &op, Err(ErrorCode::SESSION_EXPIRED));
     let lines = [connected(1, 0, 100), create(1, (10, 11), "/m", 5)];
     let with = |more: &[Line]| [&lines, more].concat();
@@ -217,18 +202,10 @@ fn bad_arguments_requires_an_invalid_path() {
 
 #[test]
 fn invalid_acl_requires_a_possibly_invalid_acl() {
-    let set_acl = |acl: &[Acl]| Op::SetAcl {
-        path: "/a".into(),
-        acl: acl.into(),
-        version: -1,
-    };
+    let set_acl = |acl: &[Acl]| op::set_acl("/a", acl, -1);
     let reply = |acl: &[Acl]| completed((2, 3), &set_acl(acl), Err(ErrorCode::INVALID_ACL));
-    let identity = Identity::new("digest", "ann:hash");
-    let known = [
-        SessionEvent::Auth { identity },
-        SessionEvent::AuthDone { ok: true },
-    ];
-    let known = known.map(|event| session_event(1, 1, event));
+    let done = session_event(1, 1, SessionEvent::AuthDone { ok: true });
+    let known = [auth(1, 1, "ann:hash"), done];
     let lines = |acl: &[Acl]| [&[connected(1, 0, 4000)], &known[..], &[reply(acl)]].concat();
     let creator = [Acl::new(31, "auth", "")];
     for acl in [

@@ -1,8 +1,7 @@
-//! Containers and TTL nodes that the servers remove; only their log shows it.
+//! Tests of containers and TTL nodes, which the servers delete without a client request.
 
 use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, check_verified};
 use handwritten::*;
 
 fn create(server_deletion: Option<ServerDeletion>) -> Op {
@@ -18,13 +17,8 @@ fn create(server_deletion: Option<ServerDeletion>) -> Op {
 }
 
 fn made(server_deletion: Option<ServerDeletion>) -> Line {
-    request(
-        1,
-        (0, 10),
-        create(server_deletion),
-        5,
-        Ok(Reply::Path("/c".into())),
-    )
+    let op = create(server_deletion);
+    request(1, (0, 10), op, 5, Ok(Reply::Path("/c".into())))
 }
 
 /// Builds a history in which a node is created at zxid 5 and missing at zxid 8.
@@ -33,9 +27,10 @@ fn made_and_missed(server_deletion: Option<ServerDeletion>) -> History {
     history(start(), &[made(server_deletion), missed])
 }
 
-fn with_log(mut history: History) -> History {
+/// Adds a log in which the servers delete `/c` at `zxid`.
+fn with_log(zxid: i64, mut history: History) -> History {
     history.txns.push(Txn {
-        zxid: 7,
+        zxid,
         session: 0,
         xid: 0,
         kind: TxnKind::DeleteContainer("/c".into()),
@@ -45,12 +40,12 @@ fn with_log(mut history: History) -> History {
 
 #[test]
 fn node_whose_deletion_is_logged_may_be_missing() {
-    let history = with_log(made_and_missed(Some(ServerDeletion::Ttl(100))));
-    let verdict = check_verified(&history, &Options::default());
+    let history = with_log(7, made_and_missed(Some(ServerDeletion::Ttl(100))));
+    let verdict = verify(&history);
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
-/// Wrongly invalid: the TTL of the first node was applied to the second.
+/// Regression test: the checker applied the TTL of the first node to the second.
 #[test]
 fn node_from_an_indeterminate_create_has_its_own_ttl() {
     let delete = op::delete("/c", -1);
@@ -65,14 +60,8 @@ fn node_from_an_indeterminate_create_has_its_own_ttl() {
         seen,
         missed,
     ];
-    let mut history = history(start(), &lines);
-    history.txns.push(Txn {
-        zxid: 8,
-        session: 0,
-        xid: 0,
-        kind: TxnKind::DeleteContainer("/c".into()),
-    });
-    let verdict = check_verified(&history, &Options::default());
+    let history = with_log(8, history(start(), &lines));
+    let verdict = verify(&history);
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
@@ -85,12 +74,13 @@ fn without_a_log_a_node_may_be_missing_after_its_ttl() {
         (ServerDeletion::Ttl(10_000), "invalid"),
         (ServerDeletion::Container, "invalid"),
     ] {
-        let verdict = check_verified(&made_and_missed(Some(server_deletion)), &Options::default());
+        let verdict = verify(&made_and_missed(Some(server_deletion)));
         assert_eq!(verdict.word(), word, "{verdict}");
     }
 }
 
-/// Wrongly unknown: every violation in a tree that may have had a container before.
+/// Regression test: every violation was reported as unknown if the start state had a node that
+/// might be a container.
 #[test]
 fn violations_are_found_despite_nodes_of_unknown_kind() {
     let mut header = start();
@@ -103,7 +93,7 @@ fn violations_are_found_despite_nodes_of_unknown_kind() {
     let gone = exists(1, (1, 2), "/a", 6, Err(ErrorCode::NO_NODE));
     let verdict = |line: Line| {
         let lines = [set(2, (0, 1), "/x", "1", stat(2, 5, 1, "1")), line];
-        check_verified(&history(header.clone(), &lines), &Options::default())
+        verify(&history(header.clone(), &lines))
     };
     assert_eq!(verdict(gone).word(), "valid");
     let changed = get(1, (3, 4), "/x", "2", stat(2, 5, 1, "2"), 5);
@@ -112,8 +102,8 @@ fn violations_are_found_despite_nodes_of_unknown_kind() {
 
 #[test]
 fn a_plain_node_is_never_removed_by_the_servers() {
-    for history in [made_and_missed(None), with_log(made_and_missed(None))] {
-        let verdict = check_verified(&history, &Options::default());
+    for history in [made_and_missed(None), with_log(7, made_and_missed(None))] {
+        let verdict = verify(&history);
         assert_eq!(verdict.word(), "invalid", "{verdict}");
     }
 }

@@ -1,69 +1,46 @@
-//! Histories that are consistent by construction are valid, whatever replies were lost.
+//! Tests that the checker accepts histories that are consistent by construction.
 
-use crate::{dice, mutate, reference_service};
-use dice::Dice;
+use crate::handwritten::verify;
+use crate::{mutate, reference_service, rng};
 use gamekeeper_checker::history::{Body, History};
-use gamekeeper_checker::{Options, Verdict, check, check_verified};
-use reference_service::{Shape, valid_history};
+use gamekeeper_checker::{Options, check};
+use reference_service::{Workload, valid_history};
+use rng::Rng;
 
-fn assert_valid(seeds: std::ops::Range<u64>, shape: Shape) {
-    for seed in seeds {
-        let history = valid_history(seed, shape);
+/// Checks the first `count` seeds. `change` adjusts the default workload, from which ACLs have been
+/// removed.
+fn assert_valid(count: u64, change: impl Fn(&mut Workload)) {
+    let mut workload = Workload {
+        acls: false,
+        ..Workload::default()
+    };
+    change(&mut workload);
+    for seed in 0..count {
+        let history = valid_history(seed, workload);
         let verdict = check(&history, &Options::default());
-        assert!(
-            matches!(verdict, Verdict::Valid(_)),
-            "seed {seed}: {verdict}"
-        );
+        assert_eq!(verdict.word(), "valid", "seed {seed}: {verdict}");
     }
 }
 
 #[test]
 fn histories_without_losses_are_valid() {
-    assert_valid(
-        0..300,
-        Shape {
-            losses: 0,
-            watches: 0,
-            acls: false,
-            ..Shape::default()
-        },
-    );
+    assert_valid(300, |workload| (workload.losses, workload.watches) = (0, 0));
 }
 
 #[test]
 fn histories_with_lost_responses_and_expired_sessions_are_valid() {
-    assert_valid(
-        0..600,
-        Shape {
-            watches: 0,
-            acls: false,
-            ..Shape::default()
-        },
-    );
+    assert_valid(600, |workload| workload.watches = 0);
 }
 
 #[test]
 fn histories_with_watches_are_valid() {
-    assert_valid(
-        0..600,
-        Shape {
-            acls: false,
-            ..Shape::default()
-        },
-    );
-    assert_valid(
-        0..300,
-        Shape {
-            acls: false,
-            notify_zxid: false,
-            ..Shape::default()
-        },
-    );
+    assert_valid(600, |_| {});
+    assert_valid(300, |workload| workload.notify_zxid = false);
 }
 
 #[test]
 fn histories_with_acls_are_valid() {
-    assert_valid(0..40, Shape::default());
+    assert_valid(40, |workload| workload.acls = true);
 }
 
 #[test]
@@ -71,29 +48,18 @@ fn histories_with_persistent_watches_are_valid() {
     for (persistent_one_in, notify_zxid, losses) in
         [(3, true, 0), (3, false, 0), (2, true, 40), (2, false, 40)]
     {
-        assert_valid(
-            0..200,
-            Shape {
-                acls: false,
-                persistent_one_in,
-                notify_zxid,
-                losses,
-                ..Shape::default()
-            },
-        );
+        assert_valid(200, |workload| {
+            workload.persistent_one_in = persistent_one_in;
+            (workload.notify_zxid, workload.losses) = (notify_zxid, losses);
+        });
     }
-    let persistent_one_in = 3;
-    assert_valid(
-        0..20,
-        Shape {
-            persistent_one_in,
-            ..Shape::default()
-        },
-    );
+    assert_valid(20, |workload| {
+        (workload.persistent_one_in, workload.acls) = (3, true)
+    });
 }
 
 /// Removes the zxids from notifications, as older servers do.
-fn nameless(mut history: History) -> History {
+fn without_zxids(mut history: History) -> History {
     for record in &mut history.records {
         if let Body::Notify { zxid, .. } = &mut record.body {
             *zxid = -1;
@@ -104,10 +70,10 @@ fn nameless(mut history: History) -> History {
 
 /// Swaps about 2% of the adjacent records of different processes.
 fn shuffled(mut history: History) -> History {
-    let mut dice = Dice(1);
+    let mut rng = Rng(1);
     for at in 1..history.records.len() {
         let pair = &history.records[at - 1..=at];
-        if pair[0].process != pair[1].process && dice.below(50) == 0 {
+        if pair[0].process != pair[1].process && rng.below(50) == 0 {
             history.records.swap(at - 1, at);
         }
     }
@@ -120,13 +86,13 @@ fn simulator_runs_are_valid_with_degraded_recordings() {
         let mut logless = run.clone();
         (logless.txns, logless.header.txns) = (Vec::new(), None);
         for (which, history) in [
-            ("without notification zxids", nameless(run.clone())),
+            ("without notification zxids", without_zxids(run.clone())),
             ("shuffled", shuffled(run)),
             ("without the servers' log", logless),
         ] {
-            let verdict = check_verified(&history, &Options::default());
+            let verdict = verify(&history);
             let which = format!("{} {which}", file.display());
-            assert!(matches!(verdict, Verdict::Valid(_)), "{which}: {verdict}");
+            assert_eq!(verdict.word(), "valid", "{which}: {verdict}");
         }
     }
 }

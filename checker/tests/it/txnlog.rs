@@ -4,7 +4,7 @@
 use crate::log_file::file;
 use crate::{handwritten, op};
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::txnlog::{LogError, Server, add_log, orders, parting, read_log};
+use gamekeeper_checker::txnlog::{LogError, Server, add_log, first_divergence, orders, read_log};
 use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
 use handwritten::*;
 use proptest::prelude::{ProptestConfig, any, proptest};
@@ -149,14 +149,11 @@ fn servers_that_were_down_yield_the_same_order() {
             &[0, second + 40],
         ),
     ];
-    let reported = orders(&servers);
-    assert_eq!(reported.len(), 1);
-    assert_eq!(
-        ends(&reported[0].txns),
-        [EPOCH + 50, second + 40, third + 9]
-    );
-    assert_eq!((reported[0].txns.len(), reported[0].after), (99, 0));
-    assert_eq!(parting(&reported), None);
+    let found = orders(&servers);
+    assert_eq!(found.len(), 1);
+    assert_eq!(ends(&found[0].txns), [EPOCH + 50, second + 40, third + 9]);
+    assert_eq!((found[0].txns.len(), found[0].after), (99, 0));
+    assert_eq!(first_divergence(&found), None);
 
     // The third server alone does not know the transactions in the snapshot.
     let alone = orders(&servers[2..]);
@@ -170,10 +167,10 @@ fn servers_that_lost_transactions_yield_two_orders() {
     let second = 2 * EPOCH;
     let whole = server(&[(EPOCH + 1, EPOCH + 50), (second + 1, second + 9)], &[]);
     let short = server(&[(EPOCH + 1, EPOCH + 40), (second + 1, second + 9)], &[]);
-    let reported = orders(&[whole, short.clone(), short]);
-    let lengths: Vec<usize> = reported.iter().map(|order| order.txns.len()).collect();
+    let found = orders(&[whole, short.clone(), short]);
+    let lengths: Vec<usize> = found.iter().map(|order| order.txns.len()).collect();
     assert_eq!(lengths, [59, 49], "the most frequent order comes last");
-    assert_eq!(parting(&reported), Some(EPOCH + 41));
+    assert_eq!(first_divergence(&found), Some(EPOCH + 41));
 }
 
 /// Of three servers one stopped early, and one has transactions from its time as leader that were
@@ -187,14 +184,14 @@ fn servers_that_never_rejoined_add_no_order() {
         server(&[(EPOCH + 1, EPOCH + 53)], &[]),
     ];
     for several in [&servers[..], &servers[1..]] {
-        let reported = orders(several);
-        assert_eq!(reported.len(), 1);
-        assert_eq!(ends(&reported[0].txns)[0], EPOCH + 50);
+        let found = orders(several);
+        assert_eq!(found.len(), 1);
+        assert_eq!(ends(&found[0].txns)[0], EPOCH + 50);
     }
 }
 
-/// An unseen child was created and deleted twice, and the parent's counters show it. This is
-/// unknown if the search may not try anything.
+/// Indeterminate writes create and delete a child twice, which only the parent's counters show.
+/// Without a log, the verdict is unknown if the search may not try any zxid.
 fn lost_children() -> Vec<Line> {
     let lost =
         |session: i64, op: Op| indeterminate(session, (session as u64, session as u64 + 10), op);
@@ -217,10 +214,7 @@ fn lost_children() -> Vec<Line> {
 
 /// Builds a history and options for which the search immediately reaches its limit.
 fn hard(lines: &[Line]) -> (History, Options) {
-    let options = Options {
-        tries_max: 0,
-        ..Options::default()
-    };
+    let options = with_tries(0);
     let history = history(start(), lines);
     assert_eq!(check_verified(&history, &options).word(), "unknown");
     (history, options)
@@ -249,9 +243,9 @@ fn with_logs(history: &History, options: &Options, servers: &[Server]) -> Histor
 #[test]
 fn log_resolves_indeterminate_writes() {
     let (bare, options) = hard(&lost_children());
-    let reported = with_logs(&bare, &options, &[logged(&LOG)]);
-    assert_eq!(reported.header.txns, Some(5));
-    let verdict = check_verified(&reported, &options);
+    let found = with_logs(&bare, &options, &[logged(&LOG)]);
+    assert_eq!(found.header.txns, Some(5));
+    let verdict = check_verified(&found, &options);
     assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
@@ -259,28 +253,22 @@ fn log_resolves_indeterminate_writes() {
 fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_inconclusive() {
     let (bare, options) = hard(&lost_children());
     let log = [(5, 2, 2), (6, 1, 1), (7, 4, 4), (8, 3, 3), (9, 77, 5)];
-    let reported = with_logs(&bare, &options, &[logged(&log)]);
-    let verdict = check(&reported, &options);
-    let Verdict::Invalid(violation) = &verdict else {
-        panic!("{verdict}");
-    };
-    assert_eq!(violation.property, Property::Durability, "{verdict}");
-    assert!(
-        violation
-            .reason
-            .contains("has a transaction of session 0x4d there"),
-        "{verdict}"
-    );
+    let found = with_logs(&bare, &options, &[logged(&log)]);
+    let verdict = check(&found, &options);
+    assert_eq!(verdict.property(), Some(Property::Durability), "{verdict}");
+    let reason = "has a transaction of session 0x4d there";
+    assert!(verdict.to_string().contains(reason), "{verdict}");
 
     // A verdict of the search takes precedence over the log.
-    assert_eq!(check(&reported, &Options::default()).word(), "valid");
+    assert_eq!(check(&found, &Options::default()).word(), "valid");
     // A log that ends before what clients saw proves nothing.
-    let reported = with_logs(&bare, &options, &[logged(&log[..4])]);
-    assert_eq!(reported.header.txns, None);
-    assert_eq!(check(&reported, &options).word(), "unknown");
+    let found = with_logs(&bare, &options, &[logged(&log[..4])]);
+    assert_eq!(found.header.txns, None);
+    assert_eq!(check(&found, &options).word(), "unknown");
 }
 
-/// One of two orders explains the responses; their order does not matter.
+/// The servers' logs give two orders. The history is valid if either explains the responses,
+/// whichever is more frequent.
 #[test]
 fn one_order_that_explains_all_is_enough() {
     let (bare, options) = hard(&lost_children());
@@ -289,11 +277,11 @@ fn one_order_that_explains_all_is_enough() {
     for servers in [[&right, &right, &wrong], [&right, &wrong, &wrong]] {
         let servers = servers.map(Server::clone);
         assert_eq!(orders(&servers).len(), 2);
-        let reported = with_logs(&bare, &options, &servers);
-        assert_eq!(check(&reported, &options).word(), "valid");
+        let found = with_logs(&bare, &options, &servers);
+        assert_eq!(check(&found, &options).word(), "valid");
     }
-    let reported = with_logs(&bare, &options, &[wrong]);
-    assert_eq!(check(&reported, &options).word(), "invalid");
+    let found = with_logs(&bare, &options, &[wrong]);
+    assert_eq!(check(&found, &options).word(), "invalid");
 }
 
 /// Continues [`lost_children`]: session 6 sends two indeterminate writes of `/x`, xids 7 and 9, and
@@ -333,10 +321,8 @@ fn log_of_writes(ours: &[(i64, i64, i32)]) -> Server {
 fn logged_write_at_an_impossible_zxid_is_a_violation() {
     let (bare, options) = hard(&lost_writes(["-", "x"], 1));
     let verdict = |ours: &[(i64, i64, i32)]| {
-        check(
-            &with_logs(&bare, &options, &[log_of_writes(ours)]),
-            &options,
-        )
+        let history = with_logs(&bare, &options, &[log_of_writes(ours)]);
+        check(&history, &options)
     };
     let right = verdict(&[(12, 6, 9)]);
     assert_eq!(right.word(), "valid", "{right}");
@@ -344,12 +330,12 @@ fn logged_write_at_an_impossible_zxid_is_a_violation() {
         (
             &[(10, 6, 9)][..],
             Property::LinearizableWrites,
-            "took effect at 0xa, but 0xb was known when it was sent",
+            "took effect at 0xa, but a client had seen 0xb before it was sent",
         ),
         (
             &[(12, 6, 9), (14, 6, 7)],
             Property::SessionFifo,
-            "took effect at 0xe, after one sent later",
+            "took effect at 0xe, after a write that its session sent later",
         ),
     ];
     for (ours, property, reason) in wrong {
@@ -361,8 +347,8 @@ fn logged_write_at_an_impossible_zxid_is_a_violation() {
 
 /// Like [`lost_writes`], from a client that restarts its xids on each connection, so that both
 /// writes have xid 7.
-fn verdict_with_one_number(data: [&str; 2], version: i32, ours: &[(i64, i64, i32)]) -> Verdict {
-    let (mut bare, options) = hard(&lost_writes(data, version));
+fn verdict_with_same_xid(data: [&str; 2], version: i32, ours: &[(i64, i64, i32)]) -> Verdict {
+    let (mut bare, _) = hard(&lost_writes(data, version));
     for record in &mut bare.records {
         if let Body::Invoke { xid, .. } | Body::Lost { xid } = &mut record.body
             && record.process == 6
@@ -371,14 +357,8 @@ fn verdict_with_one_number(data: [&str; 2], version: i32, ours: &[(i64, i64, i32
         }
     }
     // Each request that the log leaves open takes one attempt.
-    let options = Options {
-        tries_max: 4,
-        ..options
-    };
-    check_verified(
-        &with_logs(&bare, &options, &[log_of_writes(ours)]),
-        &options,
-    )
+    let history = with_logs(&bare, &with_tries(4), &[log_of_writes(ours)]);
+    check_verified(&history, &with_tries(4))
 }
 
 #[test]
@@ -389,15 +369,15 @@ fn requests_with_the_same_xid_are_distinguished() {
         (["x", "x"], 2, &[(10, 6, 7), (12, 6, 7)]),
     ];
     for (data, version, ours) in cases {
-        let verdict = verdict_with_one_number(data, version, ours);
+        let verdict = verdict_with_same_xid(data, version, ours);
         assert_eq!(verdict.word(), "valid", "{data:?}: {verdict}");
     }
 }
 
 #[test]
 fn violation_is_found_despite_requests_with_the_same_xid() {
-    // Sent after a client had seen 13.
-    let verdict = verdict_with_one_number(["x", "x"], 1, &[(10, 8, 12), (12, 6, 7)]);
+    // The log puts session 8's write at zxid 10, but it was sent after a client had seen zxid 13.
+    let verdict = verdict_with_same_xid(["x", "x"], 1, &[(10, 8, 12), (12, 6, 7)]);
     let property = Some(Property::LinearizableWrites);
     assert_eq!(verdict.property(), property, "{verdict}");
 }

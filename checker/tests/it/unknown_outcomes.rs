@@ -4,12 +4,18 @@
 //! once undecided or wrong.
 
 use crate::{handwritten, op};
+use gamekeeper_checker::check_verified;
 use gamekeeper_checker::history::*;
-use gamekeeper_checker::{Options, check_verified};
 use handwritten::*;
 
 fn verdict(lines: &[Line]) -> &'static str {
-    check_verified(&history(start(), lines), &Options::default()).word()
+    verify(&history(start(), lines)).word()
+}
+
+/// Asserts that the search finds an order after trying at most `tries_max` zxids.
+fn assert_valid_within(tries_max: u64, lines: &[Line]) {
+    let verdict = check_verified(&history(start(), lines), &with_tries(tries_max));
+    assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
 fn lost(session: i64, op: Op) -> Line {
@@ -30,26 +36,14 @@ fn parent(zxid: i64, creates: i32, children: i32, pzxid: i64) -> Line {
 }
 
 fn listed(zxid: i64, names: &[&str]) -> Line {
-    Request {
-        session: 9,
-        time: (5010, 5011),
-        zxid,
-        op: op::children("/q"),
-        result: Ok(Reply::Names(
-            names.iter().map(|&name| name.into()).collect(),
-        )),
-    }
+    let reply = Reply::Names(names.iter().map(|&name| name.into()).collect());
+    request(9, (5010, 5011), op::children("/q"), zxid, Ok(reply))
 }
 
 fn numbered(session: i64, time: (u64, u64), number: i32, zxid: i64) -> Line {
-    let path = format!("/q/n-{number:010}");
-    Request {
-        session,
-        time,
-        zxid,
-        op: create_with("/q/n-", true, true),
-        result: Ok(Reply::Path(path.as_str().into())),
-    }
+    let reply = Reply::Path(format!("/q/n-{number:010}").into());
+    let op = create_with("/q/n-", true, true);
+    request(session, time, op, zxid, Ok(reply))
 }
 
 /// No client saw the ephemeral node, but the counters of its parent show that it existed.
@@ -61,7 +55,7 @@ fn parent_stat_reveals_a_lost_ephemeral_and_its_session_end() {
     assert_eq!(verdict(&[lost.clone(), parent(8, 4, 1, 6)]), "valid");
     let unseen = [lost.clone(), last.clone(), parent(9, 5, 1, 9)];
     assert_eq!(verdict(&unseen), "valid");
-    // Two creates are one more than were sent; and one node cannot be deleted twice.
+    // Invalid: the counters show more creates than were sent, or that one node was deleted twice.
     let twice = [lost.clone(), last.clone(), parent(9, 6, 1, 9)];
     assert_eq!(verdict(&twice), "invalid");
     let gone = Stat {
@@ -126,24 +120,13 @@ fn aversion_and_final_acl_reveal_lost_acl_changes() {
     let acl = |perms: i32| Acl::new(perms, "world", "anyone");
     let scenario = |perms: i32, aversion: i32| {
         let mut lines: Vec<Line> = [17, 19, 21]
-            .map(|perms| Op::SetAcl {
-                path: "/a".into(),
-                acl: [acl(perms)].into(),
-                version: -1,
-            })
+            .map(|perms| op::set_acl("/a", &[acl(perms)], -1))
             .map(|op| lost(1, op))
             .into();
         lines.push(set(2, (4000, 4001), "/y", "1", stat(3, 20, 1, "1")));
-        lines.push(Request {
-            session: 9,
-            time: (5000, 5001),
-            zxid: 20,
-            op: Op::GetAcl { path: "/a".into() },
-            result: Ok(Reply::Acl {
-                acl: [acl(perms)].into(),
-                stat: Stat { aversion, ..A0 },
-            }),
-        });
+        let (acl, stat) = (vec![acl(perms)], Stat { aversion, ..A0 });
+        let (op, reply) = (Op::GetAcl { path: "/a".into() }, Reply::Acl { acl, stat });
+        lines.push(request(9, (5000, 5001), op, 20, Ok(reply)));
         verdict(&lines)
     };
     assert_eq!(scenario(17, 1), "valid");
@@ -171,29 +154,18 @@ fn candidate_yields_its_zxid_to_two_consecutive_writes() {
 
 /// A completed create of an ephemeral node at `zxid`.
 fn made(session: i64, time: u64, path: &str, zxid: i64) -> Line {
-    Request {
-        session,
-        time: (time, time + 1),
-        zxid,
-        op: create_with(path, true, false),
-        result: Ok(Reply::Path(path.into())),
-    }
+    let (op, reply) = (create_with(path, true, false), Reply::Path(path.into()));
+    request(session, (time, time + 1), op, zxid, Ok(reply))
 }
 
 fn deleted(session: i64, time: u64, path: &str, zxid: i64) -> Line {
-    request(
-        session,
-        (time, time + 1),
-        op::delete(path, -1),
-        zxid,
-        Ok(Reply::Done),
-    )
+    let op = op::delete(path, -1);
+    request(session, (time, time + 1), op, zxid, Ok(Reply::Done))
 }
 
-/// Two reads of the parent, between which five children were created and six deleted: the
-/// indeterminate creates of two sessions, and the end of one of them, which also deletes a
-/// completed one. None of these explains the difference alone, and many other sessions could have
-/// ended.
+/// Only a combination of changes explains the parent's counters: the five indeterminate creates of
+/// two sessions, and the end of the first session, which deletes six nodes. Many other sessions
+/// could have ended too.
 #[test]
 fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
     let mut lines = Vec::new();
@@ -242,19 +214,9 @@ fn rejected_delete_implies_the_end_of_the_owning_session() {
         let (time, op) = ((4100, 4200), create_with("/q/e", true, false));
         lines.push(Lost { session, time, op });
     }
-    lines.push(request(
-        5,
-        (5000, 5001),
-        op::delete("/q/e", -1),
-        30,
-        Err(ErrorCode::NO_NODE),
-    ));
-    let options = Options {
-        tries_max: 10,
-        ..Options::default()
-    };
-    let verdict = check_verified(&history(start(), &lines), &options);
-    assert_eq!(verdict.word(), "valid", "{verdict}");
+    let op = op::delete("/q/e", -1);
+    lines.push(request(5, (5000, 5001), op, 30, Err(ErrorCode::NO_NODE)));
+    assert_valid_within(10, &lines);
 }
 
 /// Nine pipelined sets of one session got no response, but later versions show that all took
@@ -286,12 +248,7 @@ fn pipelined_sets_are_placed_where_all_of_them_fit() {
     lines.push(set(4, (4000, 4001), "/y", "2", stat(3, 30, 4, "2")));
     lines.push(set(4, (4002, 4003), "/x", "2", stat(2, 31, 8, "2")));
     lines.push(parent(31, 5, 1, 18));
-    let options = Options {
-        tries_max: 1_000,
-        ..Options::default()
-    };
-    let verdict = check_verified(&history(start(), &lines), &options);
-    assert_eq!(verdict.word(), "valid", "{verdict}");
+    assert_valid_within(1_000, &lines);
 }
 
 /// Pipelined sets without a response take the free zxids in order, and the final state shows how
@@ -310,10 +267,5 @@ fn pipelined_sets_fill_the_gaps_between_other_writes() {
     }
     lines.push(set(4, (4000, 4001), "/x", "2", stat(2, 60, 9, "2")));
     lines.push(set(4, (4002, 4003), "/y", "2", stat(3, 61, 9, "2")));
-    let options = Options {
-        tries_max: 40,
-        ..Options::default()
-    };
-    let verdict = check_verified(&history(start(), &lines), &options);
-    assert_eq!(verdict.word(), "valid", "{verdict}");
+    assert_valid_within(40, &lines);
 }

@@ -1,22 +1,23 @@
-//! Runs of the simulator without the records of some clients: valid in a partial history, and
-//! violations are still found.
+//! Removes some clients from runs of the simulator. The result must be valid as an open history,
+//! and the checker must still find injected violations in it.
 
+use crate::handwritten::verify;
 use crate::mutate;
 use gamekeeper_checker::history::{Body, EventType, History, Op, World};
-use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
-use mutate::{Dice, MUTATORS, Run, runs};
+use gamekeeper_checker::{Options, Property, Verdict, check};
+use mutate::{MUTATORS, Rng, Run, runs};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of random client subsets per run.
 const SAMPLES: u64 = 12;
 
 /// Removes the records of at least one client from a run, but not of all clients.
-fn overheard(whole: &History, dice: &mut Dice) -> History {
-    let everybody: BTreeSet<u32> = whole.records.iter().map(|record| record.process).collect();
-    let mut kept: Vec<u32> = everybody.into_iter().collect();
-    let unrecorded = 1 + dice.below(kept.len().saturating_sub(1));
+fn with_some_clients(whole: &History, rng: &mut Rng) -> History {
+    let all_clients: BTreeSet<u32> = whole.records.iter().map(|record| record.process).collect();
+    let mut kept: Vec<u32> = all_clients.into_iter().collect();
+    let unrecorded = 1 + rng.below(kept.len().saturating_sub(1));
     for _ in 0..unrecorded {
-        kept.remove(dice.below(kept.len()));
+        kept.remove(rng.below(kept.len()));
     }
     let mut history = whole.clone();
     history.header.world = World::Open;
@@ -37,8 +38,8 @@ fn omitting_clients_keeps_a_run_valid() {
             continue;
         }
         for seed in 0..SAMPLES {
-            let history = overheard(&whole, &mut Dice(seed));
-            match check_verified(&history, &Options::default()) {
+            let history = with_some_clients(&whole, &mut Rng(seed));
+            match verify(&history) {
                 Verdict::Valid(summary) => requests += summary.requests,
                 other => panic!("{} sample {seed}: {other}", file.display()),
             }
@@ -48,42 +49,42 @@ fn omitting_clients_keeps_a_run_valid() {
 }
 
 /// P10: a notification never comes.
-fn never_notified(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
+fn never_notified(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let notifications = run.history.records.iter().enumerate();
-    let places: Vec<usize> = notifications
+    let targets: Vec<usize> = notifications
         .filter(|(_, record)| matches!(record.body, Body::Notify { .. }))
         .map(|(index, _)| index)
         .collect();
     let mut history = run.history.clone();
-    history.records.remove(dice.pick(&places)?);
+    history.records.remove(rng.pick(&targets)?);
     Some(history)
 }
 
 /// P12: a notification of a write that did something else.
-fn by_another(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
+fn by_another(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let mut history = run.history.clone();
     let sets: Vec<i64> = run
         .writes
         .iter()
-        .filter(|&(_, &asked)| matches!(run.asked[asked].op, Op::Set { .. }))
+        .filter(|&(_, &request)| matches!(run.requests[request].op, Op::Set { .. }))
         .map(|(&zxid, _)| zxid)
         .collect();
-    let mut places: Vec<&mut i64> = Vec::new();
+    let mut targets: Vec<&mut i64> = Vec::new();
     for record in &mut history.records {
         if let Body::Notify { zxid, event, .. } = &mut record.body
             && *zxid > 0
             && *event == EventType::NodeChildrenChanged
         {
-            places.push(zxid);
+            targets.push(zxid);
         }
     }
-    let count = places.len();
-    let zxid = places.into_iter().nth(dice.below(count))?;
+    let count = targets.len();
+    let zxid = targets.into_iter().nth(rng.below(count))?;
     *zxid = sets.into_iter().find(|set| set > zxid)?;
     Some(history)
 }
 
-/// The results for a mutator: its property, no violation, another property.
+/// How often the checker reported a mutator's property, no violation, or another property.
 #[derive(Default, Debug)]
 struct Tally {
     named: usize,
@@ -91,9 +92,9 @@ struct Tally {
     otherwise: usize,
 }
 
-/// An unrecorded client can sometimes explain a mutation, and some mutations violate the chain of
-/// Stats first. Properties that are not checked in a partial history are never reported (see the
-/// table in `partial_history`).
+/// An unrecorded client can explain some mutations, and others are reported as P17 because they
+/// make consecutive Stats inconsistent. The table in `partial_history` lists what is checked in an
+/// open history.
 #[test]
 fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
     let (mut tallies, mut runs_seen) = (BTreeMap::<(Property, &str), Tally>::new(), 0);
@@ -115,10 +116,10 @@ fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
         }
         runs_seen += 1;
         for seed in 0..SAMPLES {
-            let history = overheard(&whole, &mut Dice(seed));
+            let history = with_some_clients(&whole, &mut Rng(seed));
             let run = Run::of(&history);
             for (property, name, mutator) in MUTATORS.into_iter().chain(more) {
-                let Some(broken) = mutator(&run, &mut Dice(seed)) else {
+                let Some(broken) = mutator(&run, &mut Rng(seed)) else {
                     continue;
                 };
                 let tally = tallies.entry((property, name)).or_default();
@@ -131,19 +132,8 @@ fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
         }
     }
     assert!(runs_seen > 0, "no valid run to mutate");
-    for (
-        (property, name),
-        Tally {
-            named,
-            excused,
-            otherwise,
-        },
-    ) in &tallies
-    {
-        println!(
-            "{} {name}: named {named} times, excused {excused}, otherwise {otherwise}",
-            property.code()
-        );
+    for ((property, name), tally) in &tallies {
+        println!("{} {name}: {tally:?}", property.code());
     }
     let named = |property: Property| {
         let of = tallies.iter().filter(|((other, _), _)| *other == property);
@@ -154,9 +144,8 @@ fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
         .filter(|&property| named(property) == 0)
         .map(Property::code)
         .collect();
-    // An unrecorded client may delete an ephemeral node. A read that misses a recorded write
-    // violates the chain of Stats first, and a listed ephemeral node its parent's number of
-    // children.
+    // P14 is never reported because an unrecorded client may have deleted the ephemeral node. The
+    // mutations for P6, P9 and P13 are detected earlier, as inconsistent Stats.
     assert_eq!(never, ["P6", "P9", "P13", "P14", "P15", "P20"]);
     let unexcused = ["P1", "P3", "P4", "P5", "P8", "P11", "P19"];
     for ((property, name), tally) in &tallies {

@@ -10,7 +10,7 @@
 //! In ZooKeeper: `ClientCnxn.SendThread.readResponse`.
 
 use bytes::Bytes;
-use gamekeeper_checker::history::{self as seen, Identity, Op, Reply, SessionEvent, WatchMode};
+use gamekeeper_checker::history::{self, Identity, Op, Reply, SessionEvent, WatchMode};
 use gamekeeper_client::frame::{BadLength, FrameDecoder};
 use gamekeeper_protocol::jute::Record;
 use gamekeeper_protocol::{
@@ -25,7 +25,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// Maximum number of pending requests of one connection.
 pub const PENDING_MAX: usize = 1 << 16;
 
-/// The user that ZooKeeper may exempt from all ACLs (`DigestAuthenticationProvider.superDigest`).
+/// The prefix of the user that ZooKeeper may exempt from all ACLs
+/// (`DigestAuthenticationProvider.superDigest`).
 const SUPER: &str = "super:";
 
 /// A message on a connection.
@@ -55,7 +56,7 @@ pub enum Decoded {
     Return {
         xid: i32,
         zxid: i64,
-        result: Result<Reply, seen::ErrorCode>,
+        result: Result<Reply, history::ErrorCode>,
         /// The session was closed by this request.
         closes: bool,
     },
@@ -65,8 +66,8 @@ pub enum Decoded {
     PingReply,
     Notify {
         zxid: i64,
-        event: seen::EventType,
-        path: seen::Path,
+        event: history::EventType,
+        path: history::Path,
     },
     /// A watch request that cannot be recorded. From here on, the session's watches are unknown.
     WatchesLeftOut {
@@ -80,7 +81,8 @@ pub enum Decoded {
     },
     /// Recording of this connection stops here.
     LeftOut(LeftOutReason),
-    /// The server responded to an unknown protocol, so the tree may have changed.
+    /// The server responded to a client that the proxy cannot decode, such as one that uses TLS.
+    /// That client may therefore have changed the tree.
     OtherProtocolReply,
 }
 
@@ -146,8 +148,9 @@ impl LeftOutReason {
 }
 
 /// The state of a connection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum ConnectionState {
+    #[default]
     New,
     /// The client has requested this session.
     ConnectSent(i64),
@@ -161,7 +164,7 @@ enum ConnectionState {
 #[derive(Debug)]
 struct PendingRequest {
     xid: i32,
-    what: PendingKind,
+    kind: PendingKind,
 }
 
 /// How to decode a response.
@@ -174,7 +177,8 @@ enum PendingKind {
     LeftOut,
 }
 
-#[derive(Debug)]
+/// The decoding state of one connection.
+#[derive(Debug, Default)]
 pub struct Decoder {
     state: ConnectionState,
     client: FrameDecoder,
@@ -182,19 +186,8 @@ pub struct Decoder {
     pending: VecDeque<PendingRequest>,
 }
 
-impl Default for Decoder {
-    fn default() -> Decoder {
-        Decoder {
-            state: ConnectionState::New,
-            client: FrameDecoder::default(),
-            server: FrameDecoder::default(),
-            pending: VecDeque::new(),
-        }
-    }
-}
-
 impl Decoder {
-    /// Returns the messages that these bytes complete.
+    /// Decodes bytes from the client, and returns the messages that they complete.
     pub fn from_client(&mut self, bytes: &[u8]) -> Vec<Decoded> {
         let mut decoded = Vec::new();
         if self.is_ignored() {
@@ -206,18 +199,18 @@ impl Decoder {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
                     let item = self.request(&frame);
-                    self.take(item, &mut decoded);
+                    self.emit(item, &mut decoded);
                 }
                 Err(BadLength(length)) => {
-                    let reason = self.bad_first_bytes(length);
-                    self.take(Decoded::LeftOut(reason), &mut decoded);
+                    let reason = self.classify_bad_length(length);
+                    self.emit(Decoded::LeftOut(reason), &mut decoded);
                 }
             }
         }
         decoded
     }
 
-    /// Returns the messages that these bytes complete.
+    /// Decodes bytes from the server, and returns the messages that they complete.
     pub fn from_server(&mut self, bytes: &[u8]) -> Vec<Decoded> {
         let mut decoded = Vec::new();
         if self.state == ConnectionState::OtherProtocol && !bytes.is_empty() {
@@ -233,10 +226,10 @@ impl Decoder {
                 Ok(None) => break,
                 Ok(Some(frame)) => {
                     if let Some(item) = self.reply(&frame) {
-                        self.take(item, &mut decoded);
+                        self.emit(item, &mut decoded);
                     }
                 }
-                Err(BadLength(_)) => self.take(
+                Err(BadLength(_)) => self.emit(
                     malformed("an invalid frame length from the server"),
                     &mut decoded,
                 ),
@@ -245,7 +238,7 @@ impl Decoder {
         decoded
     }
 
-    fn take(&mut self, item: Decoded, decoded: &mut Vec<Decoded>) {
+    fn emit(&mut self, item: Decoded, decoded: &mut Vec<Decoded>) {
         if let Decoded::LeftOut(reason) = item {
             let state = match reason {
                 LeftOutReason::OtherProtocol => ConnectionState::OtherProtocol,
@@ -267,7 +260,7 @@ impl Decoder {
     }
 
     /// Classifies a connection on which the client sent an invalid frame length.
-    fn bad_first_bytes(&self, length: i32) -> LeftOutReason {
+    fn classify_bad_length(&self, length: i32) -> LeftOutReason {
         let first = length.to_be_bytes();
         match self.state {
             ConnectionState::New if first.iter().all(u8::is_ascii_lowercase) => {
@@ -293,11 +286,10 @@ impl Decoder {
         if self.pending.len() >= PENDING_MAX {
             return Decoded::LeftOut(LeftOutReason::TooManyRequests);
         }
-        let request = match Request::decode(header.op, body) {
-            Ok(request) => request,
-            Err(_) => return self.skip(header),
+        let Ok(request) = Request::decode(header.op, body) else {
+            return self.skip(header);
         };
-        let what = match &request {
+        let kind = match &request {
             Request::Auth(_) => PendingKind::Auth,
             Request::SetWatches(_) => PendingKind::Watches,
             // The response has the reserved ping xid, regardless of the request's xid.
@@ -305,7 +297,7 @@ impl Decoder {
             request if convert::op(request).is_none() => return self.skip(header),
             request => PendingKind::Op(request.op()),
         };
-        if let Err(left_out) = self.remember(header.xid, what) {
+        if let Err(left_out) = self.remember(header.xid, kind) {
             return left_out;
         }
         match request {
@@ -327,25 +319,25 @@ impl Decoder {
     /// Remembers how to decode the response with this xid. Auth and setWatches requests usually
     /// have reserved xids. No other request may use those, because the responses would be
     /// ambiguous.
-    fn remember(&mut self, number: i32, what: PendingKind) -> Result<(), Decoded> {
-        match (number, what) {
+    fn remember(&mut self, number: i32, kind: PendingKind) -> Result<(), Decoded> {
+        match (number, kind) {
             (xid::AUTH, PendingKind::Auth) | (xid::SET_WATCHES, PendingKind::Watches) => {}
             (xid::NOTIFICATION | xid::PING | xid::AUTH | xid::SET_WATCHES, _) => {
                 return Err(malformed("a request with a reserved xid"));
             }
-            (_, _) => self.pending.push_back(PendingRequest { xid: number, what }),
+            (_, _) => self.pending.push_back(PendingRequest { xid: number, kind }),
         }
         Ok(())
     }
 
     fn connect_request(&mut self, frame: &Bytes) -> Decoded {
         match ConnectRequest::from_slice(frame) {
-            Ok(greeting) => {
-                self.state = ConnectionState::ConnectSent(greeting.session.0);
+            Ok(request) => {
+                self.state = ConnectionState::ConnectSent(request.session.0);
                 Decoded::Connecting {
-                    session: greeting.session.0,
-                    last_zxid_seen: greeting.last_zxid_seen,
-                    password: Password::of(&greeting.password),
+                    session: request.session.0,
+                    last_zxid_seen: request.last_zxid_seen,
+                    password: Password::of(&request.password),
                 }
             }
             Err(_) => Decoded::LeftOut(LeftOutReason::OtherProtocol),
@@ -410,8 +402,8 @@ impl Decoder {
             ConnectionState::New | ConnectionState::OtherProtocol | ConnectionState::Ignored => {
                 return Some(malformed("a server that sends before the client"));
             }
-            ConnectionState::ConnectSent(asked) => {
-                return Some(self.connect_response(asked, frame));
+            ConnectionState::ConnectSent(requested) => {
+                return Some(self.connect_response(requested, frame));
             }
             ConnectionState::Open => {}
         }
@@ -435,20 +427,20 @@ impl Decoder {
         Some(decoded)
     }
 
-    fn connect_response(&mut self, asked: i64, frame: &Bytes) -> Decoded {
+    fn connect_response(&mut self, requested: i64, frame: &Bytes) -> Decoded {
         let Ok(reply) = ConnectResponse::from_slice(frame) else {
             return malformed("an invalid connect response");
         };
         self.state = ConnectionState::Open;
         let session = reply.session.0;
         match u64::try_from(reply.timeout_ms) {
-            Ok(0) | Err(_) => Decoded::Expired { session: asked },
+            Ok(0) | Err(_) => Decoded::Expired { session: requested },
             Ok(_) if reply.read_only == Some(true) => Decoded::LeftOut(LeftOutReason::ReadOnly),
             Ok(_) if session == 0 => malformed("a session with id 0"),
             Ok(timeout_ms) => Decoded::Connected {
                 session,
                 timeout_ms,
-                reattached: asked == session,
+                reattached: requested == session,
                 password: Password::of(&Some(reply.password)),
             },
         }
@@ -456,11 +448,11 @@ impl Decoder {
 
     /// Decodes the response to a request. Returns `None` if the request was not recorded.
     fn request_reply(&mut self, header: ReplyHeader, body: &[u8]) -> Option<Decoded> {
-        let place = self.pending.iter().position(|w| w.xid == header.xid);
-        let Some(pending) = place.and_then(|place| self.pending.remove(place)) else {
+        let index = self.pending.iter().position(|w| w.xid == header.xid);
+        let Some(pending) = index.and_then(|index| self.pending.remove(index)) else {
             return Some(malformed("a response without a request"));
         };
-        let op = match pending.what {
+        let op = match pending.kind {
             PendingKind::Op(op) => op,
             PendingKind::Auth => return Some(auth_done(&header)),
             PendingKind::Watches => return Some(watches_set(&header)),
@@ -471,7 +463,7 @@ impl Decoder {
                 Ok(response) => Ok(convert::reply(&response)),
                 Err(_) => return Some(malformed("a response that does not match its request")),
             },
-            code => Err(seen::ErrorCode(code)),
+            code => Err(history::ErrorCode(code)),
         };
         Some(Decoded::Return {
             xid: header.xid,
@@ -482,8 +474,8 @@ impl Decoder {
     }
 }
 
-fn malformed(what: &'static str) -> Decoded {
-    Decoded::LeftOut(LeftOutReason::Malformed(what))
+fn malformed(violation: &'static str) -> Decoded {
+    Decoded::LeftOut(LeftOutReason::Malformed(violation))
 }
 
 fn auth_done(header: &ReplyHeader) -> Decoded {
@@ -508,14 +500,14 @@ fn watches_set(header: &ReplyHeader) -> Decoded {
 fn auth(packet: &AuthPacket) -> Decoded {
     match (packet.scheme.as_deref(), packet.auth.as_deref()) {
         (Some("digest"), Some(secret)) => {
-            let identity = seen::digest_identity(&String::from_utf8_lossy(secret));
+            let identity = history::digest_identity(&String::from_utf8_lossy(secret));
             if identity.id.starts_with(SUPER) {
                 // This user may be exempt from ACLs, which the traffic does not reveal.
                 return Decoded::LeftOut(LeftOutReason::UnknownIdentity);
             }
             Decoded::Session(SessionEvent::Auth { identity })
         }
-        // The address is an identity even without this request.
+        // This request adds no identity: the server already knows the client's address.
         (Some("ip"), _) => Decoded::Session(SessionEvent::Auth {
             identity: Identity::new("ip", ""),
         }),

@@ -11,7 +11,8 @@
 //! | `relay` | forwards one connection |
 //! | `start` | reads the tree before the first record |
 //!
-//! TLS is not supported. ACLs of scheme `ip` see the address of the proxy.
+//! TLS is not supported. The servers check ACLs of the scheme `ip` against the proxy's address, not
+//! the client's.
 
 pub mod decoder;
 mod relay;
@@ -24,7 +25,6 @@ use crate::arguments::ProxyArguments;
 use crate::history_file::HistoryFile;
 use crate::hosts;
 use crate::stop::until_stopped;
-use crate::usage_error::UsageError;
 use gamekeeper_checker::history::{Start, World};
 use gamekeeper_tokio::TokioRuntime;
 use relay::relay;
@@ -57,23 +57,19 @@ impl Proxy {
     /// # Errors
     ///
     /// An address cannot be used, the file cannot be written, or the tree cannot be read.
-    pub async fn open(arguments: &ProxyArguments) -> Result<Proxy, UsageError> {
+    pub async fn open(arguments: &ProxyArguments) -> Result<Proxy, String> {
         let mut routes = Vec::new();
         for route in &arguments.listen {
             let Some((listen_addr, server)) = route.split_once('=') else {
-                let line = format!(
+                return Err(format!(
                     "--listen: {route:?} is not ADDRESS=HOST:PORT, as in 127.0.0.1:3181=h1:2181"
-                );
-                return Err(UsageError::new(line));
+                ));
             };
-            let (listen_addr, server) = (
-                hosts::address(listen_addr).await?,
-                hosts::address(server).await?,
-            );
+            let listen_addr = hosts::address(listen_addr).await?;
+            let server = hosts::address(server).await?;
             let listener = TcpListener::bind(listen_addr).await;
-            let listener = listener.map_err(|error| {
-                UsageError::new(format!("--listen: cannot listen on {listen_addr}: {error}"))
-            })?;
+            let listener = listener
+                .map_err(|error| format!("--listen: cannot listen on {listen_addr}: {error}"))?;
             routes.push((listener, server));
         }
         HistoryFile::check_writable(&arguments.out)?;
@@ -95,12 +91,11 @@ impl Proxy {
             tasks: JoinSet::new(),
         };
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        for (place, (listener, server)) in routes.into_iter().enumerate() {
+        for (id, (listener, server)) in (1..).zip(routes) {
             let listen_addr = listener.local_addr();
-            let listen_addr =
-                listen_addr.map_err(|error| UsageError::new(format!("--listen: {error}")))?;
+            let listen_addr = listen_addr.map_err(|error| format!("--listen: {error}"))?;
             proxy.addrs.push(listen_addr);
-            let (id, registry) = (place as u32 + 1, proxy.registry.clone());
+            let registry = proxy.registry.clone();
             let accepting = accept(listener, server, id, registry, permits.clone());
             proxy.tasks.spawn(accepting);
         }
@@ -123,7 +118,7 @@ impl Proxy {
     /// # Errors
     ///
     /// The history could not be written completely.
-    pub async fn close(mut self) -> Result<ProxySummary, UsageError> {
+    pub async fn close(mut self) -> Result<ProxySummary, String> {
         let summary = self.registry.finish();
         self.tasks.shutdown().await;
         summary
@@ -141,13 +136,13 @@ async fn accept(
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
-        let place = permits.clone().acquire_owned().await;
+        let permit = permits.clone().acquire_owned().await;
         match listener.accept().await {
             Ok((client, _)) => {
                 let registry = registry.clone();
                 connections.spawn(async move {
                     relay(client, server, id, registry).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
@@ -160,7 +155,7 @@ async fn accept(
 /// # Errors
 ///
 /// As [`Proxy::open`] and [`Proxy::close`].
-pub async fn run(arguments: ProxyArguments) -> Result<ProxySummary, UsageError> {
+pub async fn run(arguments: ProxyArguments) -> Result<ProxySummary, String> {
     let proxy = Proxy::open(&arguments).await?;
     for (listen_addr, route) in proxy.addrs.iter().zip(&arguments.listen) {
         let server = route.split_once('=').map_or("", |(_, server)| server);

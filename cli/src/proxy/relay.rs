@@ -35,7 +35,7 @@ enum Side {
 struct ConnectionRecorder {
     decoder: Arc<Mutex<Decoder>>,
     registry: SessionRegistry,
-    number: u64,
+    connection: u64,
 }
 
 impl ConnectionRecorder {
@@ -46,7 +46,7 @@ impl ConnectionRecorder {
             Side::Client => decoder.from_client(bytes),
             Side::Server => decoder.from_server(bytes),
         };
-        self.registry.record_decoded(self.number, decoded);
+        self.registry.record_decoded(self.connection, decoded);
     }
 }
 
@@ -61,34 +61,34 @@ pub(super) async fn relay(
         // Closing the connection signals to the client that the server is unreachable.
         return;
     };
-    // Only affects latency, so errors do not matter.
+    // TCP_NODELAY affects only latency, so errors are ignored.
     let _ = (client.set_nodelay(true), upstream.set_nodelay(true));
-    let number = registry.begin(id);
+    let connection = registry.begin(id);
     let recorder = ConnectionRecorder {
         decoder: Arc::default(),
         registry: registry.clone(),
-        number,
+        connection,
     };
     let ((from_client, to_client), (from_server, to_server)) =
         (client.into_split(), upstream.into_split());
-    let there = pump(Side::Client, from_client, to_server, recorder.clone());
-    let back = pump(Side::Server, from_server, to_client, recorder.clone());
-    tokio::pin!(there, back);
+    let requests = pump(Side::Client, from_client, to_server, recorder.clone());
+    let responses = pump(Side::Server, from_server, to_client, recorder.clone());
+    tokio::pin!(requests, responses);
     tokio::select! {
         biased;
-        done = &mut there => {
+        done = &mut requests => {
             if done.is_ok() {
                 // The client has closed its direction; the server may still send.
-                let _ = timeout(LINGER, back).await;
+                let _ = timeout(LINGER, responses).await;
             }
         }
-        done = &mut back => {
+        done = &mut responses => {
             if done.is_ok() {
-                let _ = timeout(LINGER, there).await;
+                let _ = timeout(LINGER, requests).await;
             }
         }
     }
-    registry.end(number);
+    registry.end(connection);
 }
 
 /// Forwards one direction until its sender closes it.
@@ -104,7 +104,7 @@ async fn pump(
             0 => {
                 if from == Side::Server {
                     // The server has closed the connection, so further requests have no effect.
-                    recorder.registry.end(recorder.number);
+                    recorder.registry.end(recorder.connection);
                 }
                 return sink.shutdown().await;
             }

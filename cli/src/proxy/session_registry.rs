@@ -1,13 +1,13 @@
 //! Assigns connections to sessions and writes the history of all connections of a proxy.
 //!
-//! Each session is one process in the history. A session that moves to another connection, through
-//! any listener, remains the same process, and recording of the old connection stops.
+//! Each session is one process (a logical client, as in Jepsen) in the history. A session that
+//! moves to another connection, through any listener, remains the same process, and recording of
+//! the old connection stops.
 //!
 //! All records are written under one lock, so they are ordered by time.
 
 use super::decoder::{Decoded, LeftOutReason, Password};
 use crate::history_file::HistoryFile;
-use crate::usage_error::UsageError;
 use gamekeeper_checker::history::{Body, Record, SessionEvent, World};
 use gamekeeper_runtime::Runtime;
 use gamekeeper_tokio::TokioRuntime;
@@ -31,7 +31,7 @@ pub struct ProxySummary {
     pub watches_left_out: u64,
     /// Connections that are not recorded, or are no longer recorded, by reason.
     pub left_out: BTreeMap<LeftOutReason, u64>,
-    /// Other clients may have changed the tree too.
+    /// The history is open: unrecorded clients may have changed the tree too.
     pub open: bool,
 }
 
@@ -53,17 +53,17 @@ impl fmt::Display for ProxySummary {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Connection {
     server: u32,
     /// `None` before the client has requested a session, and after recording has stopped.
     process: Option<u32>,
     session: i64,
     watches_unknown: bool,
-    /// Sent by the client when it connected.
+    /// The session password in the connect request.
     password: Password,
-    /// Pending requests.
-    open: VecDeque<i32>,
+    /// The xids of the pending requests.
+    pending: VecDeque<i32>,
     /// Times of the pending pings.
     pings: VecDeque<u64>,
 }
@@ -122,12 +122,7 @@ impl SessionRegistry {
         let number = inner.summary.connections;
         let conn = Connection {
             server,
-            process: None,
-            session: 0,
-            watches_unknown: false,
-            password: Password::default(),
-            open: VecDeque::new(),
-            pings: VecDeque::new(),
+            ..Connection::default()
         };
         inner.connections.insert(number, conn);
         number
@@ -152,10 +147,12 @@ impl SessionRegistry {
         inner.connections.remove(&connection);
     }
 
+    /// Writes the buffered records.
+    ///
     /// # Errors
     ///
     /// The file cannot be written.
-    pub fn flush(&self) -> Result<(), UsageError> {
+    pub fn flush(&self) -> Result<(), String> {
         self.lock().file.as_mut().map_or(Ok(()), HistoryFile::flush)
     }
 
@@ -164,7 +161,7 @@ impl SessionRegistry {
     /// # Errors
     ///
     /// The history could not be written completely.
-    pub fn finish(&self) -> Result<ProxySummary, UsageError> {
+    pub fn finish(&self) -> Result<ProxySummary, String> {
         let mut inner = self.lock();
         if let Some(file) = inner.file.take() {
             inner.summary.records = file.finish()?;
@@ -211,13 +208,13 @@ impl Inner {
             Decoded::LeftOut(reason) => self.stop_recording(connection, time, reason),
             Decoded::Skipped { writes, op: _ } => {
                 self.summary.skipped += 1;
-                self.open_world_if(writes);
+                self.mark_open_if(writes);
             }
             Decoded::WatchesLeftOut { op: _ } => {
                 self.summary.skipped += 1;
                 self.stop_recording_watches(connection, time);
             }
-            Decoded::OtherProtocolReply => self.open_world_if(true),
+            Decoded::OtherProtocolReply => self.mark_open_if(true),
             decoded => self.record(connection, time, decoded),
         }
     }
@@ -231,7 +228,7 @@ impl Inner {
             // The session has moved to a newer connection, or cannot be recorded.
             let writes = matches!(&decoded, Decoded::Invoke { op, .. } if op.is_transaction());
             self.summary.skipped += u64::from(writes);
-            self.open_world_if(writes);
+            self.mark_open_if(writes);
             return;
         };
         let watches_unknown = conn.watches_unknown;
@@ -243,16 +240,13 @@ impl Inner {
                 password,
             } => {
                 conn.session = session;
-                let process = Some(process);
-                self.sessions.insert(
-                    session,
-                    KnownSession {
-                        process,
-                        connection,
-                        watches_unknown,
-                        password,
-                    },
-                );
+                let known = KnownSession {
+                    process: Some(process),
+                    connection,
+                    watches_unknown,
+                    password,
+                };
+                self.sessions.insert(session, known);
                 if self.sessions.len() > SESSIONS_MAX {
                     self.sessions.pop_first();
                 }
@@ -263,12 +257,11 @@ impl Inner {
                     address: None,
                 };
                 self.write(connection, time, Body::Session(event));
-                if watches_unknown {
-                    // The client will set its watches again, but they are still unknown.
-                    Body::Session(SessionEvent::WatchesLeftOut)
-                } else {
+                if !watches_unknown {
                     return;
                 }
+                // The client will set its watches again, but they are still unknown.
+                Body::Session(SessionEvent::WatchesLeftOut)
             }
             Decoded::Expired { session } => {
                 if self.sessions.remove(&session).is_none() {
@@ -279,11 +272,11 @@ impl Inner {
                 Body::Session(SessionEvent::Expired { session })
             }
             Decoded::Invoke { xid, op } => {
-                if conn.open.contains(&xid) {
+                if conn.pending.contains(&xid) {
                     let reason = LeftOutReason::Malformed("a repeated xid");
                     return self.stop_recording(connection, time, reason);
                 }
-                conn.open.push_back(xid);
+                conn.pending.push_back(xid);
                 let session = conn.session;
                 Body::Invoke { session, xid, op }
             }
@@ -293,10 +286,10 @@ impl Inner {
                 result,
                 closes,
             } => {
-                let Some(place) = conn.open.iter().position(|open| *open == xid) else {
+                let Some(index) = conn.pending.iter().position(|pending| *pending == xid) else {
                     return;
                 };
-                conn.open.remove(place);
+                conn.pending.remove(index);
                 if closes {
                     let session = conn.session;
                     self.sessions.remove(&session);
@@ -331,11 +324,8 @@ impl Inner {
     fn connecting(&mut self, connection: u64, time: u64, session: i64, password: Password) {
         let known = self.sessions.get(&session).copied();
         if known.is_some_and(|known| known.password != password) {
-            *self
-                .summary
-                .left_out
-                .entry(LeftOutReason::WrongPassword)
-                .or_default() += 1;
+            let reason = LeftOutReason::WrongPassword;
+            *self.summary.left_out.entry(reason).or_default() += 1;
             return;
         }
         let process = match known {
@@ -364,7 +354,7 @@ impl Inner {
         let Some(conn) = self.connections.get_mut(&connection) else {
             return;
         };
-        for xid in std::mem::take(&mut conn.open) {
+        for xid in std::mem::take(&mut conn.pending) {
             self.write(connection, time, Body::Lost { xid });
         }
         let event = SessionEvent::Disconnected;
@@ -394,7 +384,7 @@ impl Inner {
     /// Stops recording this connection and its session.
     fn stop_recording(&mut self, connection: u64, time: u64, reason: LeftOutReason) {
         *self.summary.left_out.entry(reason).or_default() += 1;
-        self.open_world_if(reason.may_write());
+        self.mark_open_if(reason.may_write());
         self.disconnect(connection, time);
         if let Some(conn) = self.connections.get(&connection)
             && conn.session != 0
@@ -410,11 +400,11 @@ impl Inner {
         }
     }
 
-    fn open_world_if(&mut self, writes: bool) {
+    fn mark_open_if(&mut self, writes: bool) {
         if writes {
             self.summary.open = true;
             if let Some(file) = &mut self.file {
-                file.open_world();
+                file.mark_open();
             }
         }
     }

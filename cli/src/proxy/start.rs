@@ -4,10 +4,10 @@
 //! All nodes must be read at the same zxid. If the tree changes during an attempt, it is read
 //! again. If every attempt fails, other clients are evidently using the cluster.
 
-use crate::usage_error::UsageError;
 use gamekeeper_checker::history::{ServerDeletion, Start, StartNode, Value};
 use gamekeeper_client::{Client, ClientConfig, ClientError, State};
-use gamekeeper_protocol::{ErrorCode, ReadRequest, Request, Response, WatchRequest};
+use gamekeeper_protocol::path::ZOOKEEPER;
+use gamekeeper_protocol::{ErrorCode, ReadRequest, Request, Response};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_workload::convert;
 use std::collections::VecDeque;
@@ -23,12 +23,10 @@ const WAIT: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_millis(300);
 const TIMEOUT_MS: u32 = 10_000;
-/// Exists in every cluster and is not written by clients.
-const SYSTEM_NODE: &str = "/zookeeper";
 
 /// Why an attempt failed.
 enum ReadFailure {
-    /// Something changed, or the connection broke.
+    /// The tree changed during the attempt, or the connection was lost.
     Retry,
     Permanent(String),
 }
@@ -50,14 +48,13 @@ fn failure(path: &str, error: ClientError) -> ReadFailure {
 /// # Errors
 ///
 /// The file cannot be read, or has an invalid line.
-pub(super) fn credentials(file: &Path) -> Result<Vec<String>, UsageError> {
-    let error_at =
-        |what: String| UsageError::new(format!("--auth-file: {}: {what}", file.display()));
+pub(super) fn credentials(file: &Path) -> Result<Vec<String>, String> {
+    let error_at = |what: String| format!("--auth-file: {}: {what}", file.display());
     let text = std::fs::read_to_string(file).map_err(|error| error_at(error.to_string()))?;
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     // The message must not contain the line, which is a secret.
     match lines.iter().position(|line| !line.contains(':')) {
-        Some(place) => Err(error_at(format!("line {} is not USER:PASSWORD", place + 1))),
+        Some(index) => Err(error_at(format!("line {} is not USER:PASSWORD", index + 1))),
         None => Ok(lines),
     }
 }
@@ -71,20 +68,15 @@ pub(super) async fn read_tree(
     rt: &TokioRuntime,
     servers: &[SocketAddr],
     credentials: &[String],
-) -> Result<Start, UsageError> {
+) -> Result<Start, String> {
     let cannot = |reason: &str| {
-        UsageError::new(format!(
+        format!(
             "--exclusive: cannot read the tree: {reason}; omit --exclusive if other clients may write"
-        ))
+        )
     };
     let tries = async {
         for _ in 0..TRIES {
-            let config = ClientConfig {
-                servers: servers.to_vec(),
-                timeout_ms: TIMEOUT_MS,
-                rest_ms: 100,
-                read_only: false,
-            };
+            let config = ClientConfig::new(servers.to_vec(), TIMEOUT_MS);
             let (client, _) = Client::open(rt, config, ());
             let read = read_once(&client, credentials).await;
             // A failure to close the session is harmless.
@@ -97,10 +89,8 @@ pub(super) async fn read_tree(
         }
         Err(cannot("other clients keep changing it"))
     };
-    match tokio::time::timeout(WAIT, tries).await {
-        Ok(outcome) => outcome,
-        Err(_) => Err(cannot("no server responded")),
-    }
+    let outcome = tokio::time::timeout(WAIT, tries).await;
+    outcome.unwrap_or_else(|_| Err(cannot("no server responded")))
 }
 
 async fn read_once(client: &Client, credentials: &[String]) -> Result<Start, ReadFailure> {
@@ -119,16 +109,12 @@ async fn read_once(client: &Client, credentials: &[String]) -> Result<Start, Rea
                 "more than {NODES_MAX} nodes"
             )));
         }
-        let watch = |path: &str| WatchRequest {
-            path: path.into(),
-            watch: false,
-        };
-        let asked = [
-            Request::Read(ReadRequest::GetData(watch(&path))),
+        let requests = [
+            Request::get_data(&path, false),
             Request::Read(ReadRequest::GetAcl {
                 path: path.as_str().into(),
             }),
-            Request::Read(ReadRequest::GetChildren2(watch(&path))),
+            Request::get_children2(&path, false),
         ];
         let mut node = StartNode {
             path: path.as_str().into(),
@@ -137,11 +123,9 @@ async fn read_once(client: &Client, credentials: &[String]) -> Result<Start, Rea
             acl: Vec::new(),
             server_deletion: None,
         };
-        for request in asked {
-            let (zxid, response) = client
-                .submit(request)
-                .await
-                .map_err(|e| failure(&path, e))?;
+        for request in requests {
+            let outcome = client.submit(request).await;
+            let (zxid, response) = outcome.map_err(|error| failure(&path, error))?;
             if *as_of.get_or_insert(zxid) != zxid {
                 return Err(ReadFailure::Retry);
             }
@@ -156,7 +140,7 @@ async fn read_once(client: &Client, credentials: &[String]) -> Result<Start, Rea
                         "/" => format!("/{name}"),
                         parent => format!("{parent}/{name}"),
                     });
-                    queue.extend(paths.filter(|path| path != SYSTEM_NODE));
+                    queue.extend(paths.filter(|path| path != ZOOKEEPER));
                 }
                 _ => return Err(ReadFailure::Retry),
             }

@@ -11,7 +11,6 @@ use gamekeeper_protocol::{
     ReconfigRequest, Request, SetAclRequest, SetDataRequest, WatchRequest, WatcherType,
     WriteRequest, perms,
 };
-use std::fmt::Write;
 use std::fs;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -30,7 +29,8 @@ pub struct Command {
     /// flag with a value, and words outside brackets are required.
     pub usage: &'static str,
     about: &'static str,
-    /// `None` for commands that send no request, or several.
+    /// Builds the command's request. `None` for a command that the shell implements itself, because
+    /// it does not send exactly one request.
     pub request: Option<ToRequest>,
 }
 
@@ -107,15 +107,11 @@ pub const COMMANDS: &[Command] = &[
 
 /// Returns the help text, with one line per command.
 pub fn help() -> String {
-    let mut text = String::new();
-    for Command {
-        name, usage, about, ..
-    } in COMMANDS
-    {
-        let call = format!("{name} {usage}");
-        writeln!(text, "  {call:<56} {about}").expect("writing to a String cannot fail");
-    }
-    text
+    let line = |command: &Command| {
+        let call = format!("{} {}", command.name, command.usage);
+        format!("  {call:<56} {}\n", command.about)
+    };
+    COMMANDS.iter().map(line).collect()
 }
 
 impl Command {
@@ -132,17 +128,17 @@ impl Command {
 
     /// The minimum and maximum number of arguments.
     fn arity(&self) -> (usize, usize) {
-        let (mut least, mut most) = (0, 0);
+        let (mut min, mut max) = (0, 0);
         let mut is_value = false;
         for word in self.usage.split_whitespace().filter(|word| *word != "|") {
             let is_flag = word.contains('-');
             if !is_flag && !is_value {
-                least += usize::from(!word.starts_with('['));
-                most += 1;
+                min += usize::from(!word.starts_with('['));
+                max += 1;
             }
             is_value = is_flag && !word.ends_with(']');
         }
-        (least, most)
+        (min, max)
     }
 }
 
@@ -194,8 +190,8 @@ impl Line {
                 flags.push((flag, value));
             }
         }
-        let (least, most) = command.arity();
-        if args.len() < least || args.len() > most {
+        let (min, max) = command.arity();
+        if args.len() < min || args.len() > max {
             return Err(usage());
         }
         let line = Line {
@@ -208,11 +204,8 @@ impl Line {
     }
 
     fn check_path(&self) -> Result<(), Failure> {
-        let Some(path) = self
-            .args
-            .first()
-            .filter(|_| self.command.usage.contains("path"))
-        else {
+        let takes_path = self.command.usage.contains("path");
+        let Some(path) = self.args.first().filter(|_| takes_path) else {
             return Ok(());
         };
         // The path of a sequential node may end with a slash, because a number is appended.
@@ -243,8 +236,8 @@ impl Line {
 
     /// Builds the `reconfig` request.
     pub fn reconfig(&self) -> Result<Request, Failure> {
-        let is_whole = self.has('f') || self.has('m');
-        if is_whole && (self.has('a') || self.has('r')) {
+        let replaces_all = self.has('f') || self.has('m');
+        if replaces_all && (self.has('a') || self.has('r')) {
             let why = "Can't use -file or -members together with -add or -remove (mixing incremental and \
                        non-incremental modes is not allowed)";
             return Err(Failure::Usage(why.to_string()));
@@ -291,8 +284,8 @@ impl Line {
         self.args[0].as_str().into()
     }
 
-    fn data(&self, place: usize) -> Option<Bytes> {
-        self.args.get(place).map(|data| data.clone().into())
+    fn data(&self, index: usize) -> Option<Bytes> {
+        self.args.get(index).map(|data| data.clone().into())
     }
 
     fn watched(&self) -> WatchRequest {
@@ -478,24 +471,18 @@ mod tests {
             assert_eq!(usage_error(line), usage, "{line}");
         }
         assert!(usage_error("set -b /a b").starts_with("b: not base64: "));
-        assert_eq!(usage_error("set -v x /a b"), "-v x: not a number in range");
-        assert_eq!(usage_error("get a"), "Path must start with / character");
-        assert_eq!(
-            usage_error("get /a//b"),
-            "Invalid path string \"/a//b\": path contains an empty node name"
-        );
-        assert_eq!(
-            usage_error("create /a/"),
-            "Path must not end with / character"
-        );
+        let empty_name = "Invalid path string \"/a//b\": path contains an empty node name";
+        let bad_acl = "bad does not have the form scheme:id:perm";
+        for (line, expected) in [
+            ("set -v x /a b", "-v x: not a number in range"),
+            ("get a", "Path must start with / character"),
+            ("get /a//b", empty_name),
+            ("create /a/", "Path must not end with / character"),
+            ("create /a x bad", bad_acl),
+            ("create /a x world:anyone:q", "Unknown perm type: q"),
+        ] {
+            assert_eq!(usage_error(line), expected);
+        }
         assert!(parse("create -s /a/").is_ok());
-        assert_eq!(
-            usage_error("create /a x bad"),
-            "bad does not have the form scheme:id:perm"
-        );
-        assert_eq!(
-            usage_error("create /a x world:anyone:q"),
-            "Unknown perm type: q"
-        );
     }
 }

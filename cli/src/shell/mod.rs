@@ -20,7 +20,7 @@ use crate::arguments::ShellOptions;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use commands::Line;
 use gamekeeper_protocol::path::CONFIG;
-use gamekeeper_protocol::{ReadRequest, Request, Response, WatchRequest};
+use gamekeeper_protocol::{Request, Response};
 use output::Reply;
 use serde_json::json;
 use session::{Print, Session};
@@ -37,7 +37,7 @@ struct Shell {
     print: Print,
     print_watches: Arc<AtomicBool>,
     history: Vec<String>,
-    over: bool,
+    has_quit: bool,
 }
 
 /// Runs one command or, without one, the commands on standard input. Returns the exit code of the
@@ -49,7 +49,7 @@ pub fn run(runtime: &Runtime, options: ShellOptions, command: &[String]) -> Exit
         print: Arc::new(|_| ()),
         print_watches: Arc::new(AtomicBool::new(true)),
         history: Vec::new(),
-        over: false,
+        has_quit: false,
     };
     let code = match command {
         [] => prompt::run(runtime, &mut shell),
@@ -143,8 +143,7 @@ impl Shell {
             }
             "config" => {
                 let (session, _) = self.session()?.at_root("");
-                let (path, watch) = (CONFIG.into(), line.has('w'));
-                let request = Request::Read(ReadRequest::GetData(WatchRequest { path, watch }));
+                let request = Request::get_data(CONFIG, line.has('w'));
                 let mut response = session.ask(CONFIG, request).await?;
                 if let Response::GetData { data, .. } = &mut response
                     && line.has('c')
@@ -165,11 +164,7 @@ impl Shell {
                 Ok(Reply::of(response, line.has('s')))
             }
             "addauth" => {
-                let session = self.session()?;
-                let added = async {
-                    session.connected().await?;
-                    session.client.add_auth(first, line.args[1].clone()).await
-                };
+                let added = self.session()?.add_auth(first, line.args[1].clone());
                 added.await.map_err(|error| Failure::of(error, first))?;
                 done
             }
@@ -206,7 +201,7 @@ impl Shell {
             // A `redo` with a valid index was already replaced by its history entry.
             "redo" => Err(Failure::Usage("Command index out of range".into())),
             "quit" => {
-                self.over = true;
+                self.has_quit = true;
                 done
             }
             name => {

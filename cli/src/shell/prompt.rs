@@ -60,7 +60,7 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
         return shell.report_error(error);
     }
     let mut code = 0;
-    while !shell.over {
+    while !shell.has_quit {
         let state = match &shell.session {
             Some(session) => {
                 let connected = async {
@@ -86,7 +86,7 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
             Ok(line) if line.trim().is_empty() => {}
             Ok(line) => {
                 let last = runtime.block_on(shell.line(line));
-                code = if shell.over { code } else { last };
+                code = if shell.has_quit { code } else { last };
             }
             // Ctrl-C discards the line and any input typed or pasted after it.
             Err(ReadlineError::Interrupted) => is_pasting.store(false, Ordering::Relaxed),

@@ -25,7 +25,8 @@ const KINDS: [(char, &str); 4] = [
     ('B', "byteHardLimit"),
 ];
 
-/// The content of both nodes: `count=1,bytes=2=;byteHardLimit=3;countHardLimit=4`. -1: no limit.
+/// The content of a limits or stats node, such as
+/// `count=1,bytes=2=;byteHardLimit=3;countHardLimit=4`. A limit of -1 means unlimited.
 struct Amounts(BTreeMap<String, i64>);
 
 impl Amounts {
@@ -63,11 +64,12 @@ impl fmt::Display for Amounts {
     }
 }
 
-/// Runs one of the three commands. The session and the path have no chroot.
+/// Runs `setquota`, `listquota` or `delquota`. `session` must have no chroot, and `path` must be
+/// absolute, because quotas are stored under `/zookeeper`.
 pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Reply, Failure> {
-    let wrong = |text: &str| Err(Failure::Usage(text.into()));
+    let usage_error = |text: &str| Err(Failure::Usage(text.into()));
     if path.is_empty() {
-        return wrong("The root cannot have a quota");
+        return usage_error("The root cannot have a quota");
     }
     let mut kinds = KINDS.iter().filter(|(flag, _)| line.has(*flag));
     let kind = kinds.next();
@@ -83,11 +85,13 @@ pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Reply, Fa
         ("delquota", kind) => delete(&session.client, path, kind.map(|(_, name)| *name)).await,
         (_, None) => Err(line.command.usage_error()),
         (_, Some(_)) if path.starts_with(QUOTA) => {
-            wrong(&format!("cannot set a quota under the path: {QUOTA}"))
+            usage_error(&format!("cannot set a quota under the path: {QUOTA}"))
         }
         (_, Some((flag, name))) => match line.number(*flag)?.expect("the flag was given") {
-            ..=0 if name.starts_with("count") => wrong("the num quota must be greater than zero"),
-            ..0 => wrong("the bytes quota must be greater than or equal to zero"),
+            ..=0 if name.starts_with("count") => {
+                usage_error("the num quota must be greater than zero")
+            }
+            ..0 => usage_error("the bytes quota must be greater than or equal to zero"),
             limit => set(session, path, name, limit).await,
         },
     }

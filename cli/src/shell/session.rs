@@ -4,8 +4,7 @@ use super::{Failure, ShellOptions};
 use crate::hosts;
 use gamekeeper_client::{Client, ClientConfig, ClientError, Output, State, Tap};
 use gamekeeper_protocol::{
-    DeleteRequest, ErrorCode, MultiOp, MultiResult, ReadRequest, Request, Response, WatchRequest,
-    WriteRequest,
+    DeleteRequest, ErrorCode, MultiOp, MultiResult, Request, Response, WriteRequest,
 };
 use gamekeeper_tokio::tls::{PeerCertificate, Tls, TlsFiles};
 use gamekeeper_tokio::{Encrypted, TokioRuntime};
@@ -19,7 +18,7 @@ use std::{fs, io};
 use tokio::sync::Notify;
 
 /// Backoff after every server has been tried without success, in ms.
-const REST_MS: u32 = 500;
+const BACKOFF_MS: u32 = 500;
 
 /// Maximum number of nodes that are deleted in one transaction.
 const DELETES_MAX: usize = 500;
@@ -80,11 +79,11 @@ impl Session {
         };
         let names: Vec<String> = hosts.split(',').map(with_port).collect();
         let servers = hosts::resolve(&names.join(",")).await;
-        let servers = servers.map_err(|error| Failure::Usage(error.to_string()))?;
+        let servers = servers.map_err(Failure::Usage)?;
         let config = ClientConfig {
             servers: servers.iter().map(|server| server.addr).collect(),
             timeout_ms: options.timeout,
-            rest_ms: REST_MS,
+            backoff_ms: BACKOFF_MS,
             read_only: options.read_only,
         };
         let unreachable = Arc::new(Notify::new());
@@ -135,6 +134,12 @@ impl Session {
         }
     }
 
+    /// Waits for a connection, then adds a credential.
+    pub async fn add_auth(&self, scheme: &str, secret: String) -> Result<(), ClientError> {
+        self.connected().await?;
+        self.client.add_auth(scheme, secret).await
+    }
+
     /// Returns this session without its chroot, and the corresponding absolute path, so that the
     /// caller can reach the nodes under `/zookeeper`. The root is returned as the empty path.
     pub fn at_root(&self, path: &str) -> (Session, String) {
@@ -164,12 +169,7 @@ impl Session {
     }
 
     pub async fn children(&self, path: &str, watch: bool) -> Result<Vec<String>, Failure> {
-        let (path, request) = (path.into(), path);
-        let reply = self.ask(
-            request,
-            Request::Read(ReadRequest::GetChildren(WatchRequest { path, watch })),
-        );
-        match reply.await? {
+        match self.ask(path, Request::get_children(path, watch)).await? {
             Response::GetChildren { children } => Ok(children),
             other => unreachable!("unexpected response type: {other:?}"),
         }
@@ -247,10 +247,8 @@ impl Tap for Notices {
         let (state, event) = match output {
             Output::Event(watched) => {
                 let event = self.chroot.inward_event(watched.clone()).event;
-                (
-                    "SyncConnected",
-                    format!("{:?} path:{}", event.kind, event.path),
-                )
+                let text = format!("{:?} path:{}", event.kind, event.path);
+                ("SyncConnected", text)
             }
             Output::State(state) => {
                 self.connected = matches!(state, State::Connected { .. });

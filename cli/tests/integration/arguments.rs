@@ -46,20 +46,9 @@ fn usage_errors_exit_with_2_and_print_one_line() {
 
 #[test]
 fn invalid_hosts_are_named() {
-    fails_with(
-        &["record", "--hosts", "nowhere", "--out", "/nowhere/h"],
-        "nowhere",
-    );
-    fails_with(
-        &[
-            "record",
-            "--hosts",
-            "127.0.0.1:99999",
-            "--out",
-            "/nowhere/h",
-        ],
-        "99999",
-    );
+    for (hosts, named) in [("nowhere", "nowhere"), ("127.0.0.1:99999", "99999")] {
+        fails_with(&["record", "--hosts", hosts, "--out", "/nowhere/h"], named);
+    }
 }
 
 #[test]

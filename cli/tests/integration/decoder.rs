@@ -18,7 +18,7 @@ pub fn framed(body: &[u8]) -> Vec<u8> {
     frame
 }
 
-fn hello(session: i64) -> Vec<u8> {
+fn connect_request(session: i64) -> Vec<u8> {
     let request = ConnectRequest {
         last_zxid_seen: 9,
         timeout_ms: 4000,
@@ -28,7 +28,7 @@ fn hello(session: i64) -> Vec<u8> {
     framed(&request.to_bytes())
 }
 
-fn welcome(session: i64, timeout_ms: i32, read_only: bool) -> Vec<u8> {
+pub fn connect_response(session: i64, timeout_ms: i32, read_only: bool) -> Vec<u8> {
     let reply = ConnectResponse {
         protocol_version: 0,
         timeout_ms,
@@ -39,23 +39,29 @@ fn welcome(session: i64, timeout_ms: i32, read_only: bool) -> Vec<u8> {
     framed(&reply.to_bytes())
 }
 
+/// An auth request.
+pub fn auth(scheme: &str, secret: Option<&'static str>) -> Request {
+    let (scheme, auth) = (Some(scheme.into()), secret.map(Into::into));
+    Request::Auth(AuthPacket { scheme, auth })
+}
+
 fn get(path: &str) -> Request {
     Request::get_data(path, true)
 }
 
-fn bare_reply(number: i32, code: Code) -> Vec<u8> {
+pub fn bare_reply(number: i32, code: Code) -> Vec<u8> {
     framed(&ReplyHeader::new(number, Zxid::from_wire(12), code).frame())
 }
 
 /// A decoder after a session was opened.
 fn open() -> Decoder {
     let mut decoder = Decoder::default();
-    decoder.from_client(&hello(0));
-    decoder.from_server(&welcome(7, 4000, false));
+    decoder.from_client(&connect_request(0));
+    decoder.from_server(&connect_response(7, 4000, false));
     decoder
 }
 
-fn raw(number: i32, op: i32, body: &[u8]) -> Vec<u8> {
+pub fn raw(number: i32, op: i32, body: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
     RequestHeader { xid: number, op }.write(&mut out);
     out.raw(body);
@@ -76,12 +82,9 @@ fn password(bytes: &[u8]) -> Password {
 
 #[test]
 fn conversation_is_decoded_from_chunks_of_any_size() {
-    let secret = Request::Auth(AuthPacket {
-        scheme: Some("digest".into()),
-        auth: Some("ann:owl".into()),
-    });
+    let secret = auth("digest", Some("ann:owl"));
     let client = [
-        hello(5),
+        connect_request(5),
         framed(&secret.frame(xid::AUTH)),
         framed(&get("/a").frame(1)),
         framed(&Request::Ping.frame(xid::PING)),
@@ -93,7 +96,7 @@ fn conversation_is_decoded_from_chunks_of_any_size() {
         path: "/a".into(),
     };
     let server = [
-        welcome(5, 4000, false),
+        connect_response(5, 4000, false),
         bare_reply(xid::AUTH, Code::Ok),
         bare_reply(1, Code::NoNode),
         framed(&event.frame(-1)),
@@ -104,15 +107,13 @@ fn conversation_is_decoded_from_chunks_of_any_size() {
     let mut first = None;
     for chunk in [1, 2, 3, 7, 4096] {
         let mut decoder = Decoder::default();
-        let from_client: Vec<Decoded> = client
-            .chunks(chunk)
-            .flat_map(|bytes| decoder.from_client(bytes))
-            .collect();
-        let from_server: Vec<Decoded> = server
-            .chunks(chunk)
-            .flat_map(|bytes| decoder.from_server(bytes))
-            .collect();
-        let decoded = [from_client, from_server].concat();
+        let mut decoded = Vec::new();
+        for bytes in client.chunks(chunk) {
+            decoded.extend(decoder.from_client(bytes));
+        }
+        for bytes in server.chunks(chunk) {
+            decoded.extend(decoder.from_server(bytes));
+        }
         assert_eq!(
             first.get_or_insert(decoded.clone()),
             &decoded,
@@ -176,15 +177,15 @@ fn conversation_is_decoded_from_chunks_of_any_size() {
 fn expired_and_read_only_sessions_are_reported() {
     let reply = |bytes: Vec<u8>| {
         let mut decoder = Decoder::default();
-        decoder.from_client(&hello(5));
+        decoder.from_client(&connect_request(5));
         decoder.from_server(&bytes)
     };
     assert_eq!(
-        reply(welcome(0, 0, false)),
+        reply(connect_response(0, 0, false)),
         [Decoded::Expired { session: 5 }]
     );
     assert_eq!(
-        reply(welcome(5, 4000, true)),
+        reply(connect_response(5, 4000, true)),
         [Decoded::LeftOut(LeftOutReason::ReadOnly)]
     );
 }
@@ -227,7 +228,7 @@ fn create(path: &str, flags: i32, ttl_ms: Option<i64>) -> Vec<u8> {
     out.finish().to_vec()
 }
 
-fn made(path: &str, sequential: bool, server_deletion: Option<ServerDeletion>, stat: bool) -> Op {
+fn create_op(path: &str, sequential: bool, server_deletion: Option<ServerDeletion>) -> Op {
     Op::Create {
         path: path.into(),
         data: Some("x".into()),
@@ -235,7 +236,7 @@ fn made(path: &str, sequential: bool, server_deletion: Option<ServerDeletion>, s
         ephemeral: false,
         server_deletion,
         sequential,
-        stat,
+        stat: true,
     }
 }
 
@@ -243,41 +244,17 @@ fn made(path: &str, sequential: bool, server_deletion: Option<ServerDeletion>, s
 fn containers_and_ttl_nodes_are_decoded() {
     let mut decoder = open();
     let ttl = Some(ServerDeletion::Ttl(5000));
-    for (number, op, body, wanted) in [
-        (
-            1,
-            19,
-            create("/c", 4, None),
-            made("/c", false, Some(ServerDeletion::Container), true),
-        ),
+    let container = Some(ServerDeletion::Container);
+    for (xid, code, flags, ttl_ms, sequential, deletion) in [
+        (1, 19, 4, None, false, container),
         // The operation code makes it a container; the flags only say whether it is sequential.
-        (
-            2,
-            19,
-            create("/c", 3, None),
-            made("/c", true, Some(ServerDeletion::Container), true),
-        ),
-        (
-            3,
-            21,
-            create("/t", 5, Some(5000)),
-            made("/t", false, ttl, true),
-        ),
-        (
-            4,
-            21,
-            create("/t", 6, Some(5000)),
-            made("/t", true, ttl, true),
-        ),
+        (2, 19, 3, None, true, container),
+        (3, 21, 5, Some(5000), false, ttl),
+        (4, 21, 6, Some(5000), true, ttl),
     ] {
-        let decoded = decoder.from_client(&raw(number, op, &body));
-        assert_eq!(
-            decoded,
-            [Decoded::Invoke {
-                xid: number,
-                op: wanted
-            }]
-        );
+        let decoded = decoder.from_client(&raw(xid, code, &create("/c", flags, ttl_ms)));
+        let op = create_op("/c", sequential, deletion);
+        assert_eq!(decoded, [Decoded::Invoke { xid, op }]);
     }
     let mut reply = Writer::new();
     ReplyHeader::new(1, Zxid::from_wire(12), Code::Ok).write(&mut reply);
@@ -332,17 +309,12 @@ fn flags_decide_the_kind_of_node_in_a_multi() {
     ];
     let decoded = decoder.from_client(&raw(1, 14, &multi(&parts)));
     let ops = vec![
-        made("/c", false, Some(ServerDeletion::Container), true),
-        made("/p", true, None, true),
-        made("/t", false, Some(ServerDeletion::Ttl(7)), true),
+        create_op("/c", false, Some(ServerDeletion::Container)),
+        create_op("/p", true, None),
+        create_op("/t", false, Some(ServerDeletion::Ttl(7))),
     ];
-    assert_eq!(
-        decoded,
-        [Decoded::Invoke {
-            xid: 1,
-            op: Op::Multi { ops }
-        }]
-    );
+    let op = Op::Multi { ops };
+    assert_eq!(decoded, [Decoded::Invoke { xid: 1, op }]);
     let decoded = decoder.from_client(&raw(2, 14, &multi(&[(1, create("/t", 5, None))])));
     assert_eq!(
         decoded,
@@ -369,22 +341,10 @@ fn connection_is_ignored_after_unknown_identities_and_malformed_bytes() {
         }
     };
     assert_eq!(reason(raw(1, 102, &[])), LeftOutReason::UnknownIdentity);
-    let other = Request::Auth(AuthPacket {
-        scheme: Some("sasl".into()),
-        auth: None,
-    });
-    assert_eq!(
-        reason(framed(&other.frame(xid::AUTH))),
-        LeftOutReason::UnknownIdentity
-    );
-    let above_all = Request::Auth(AuthPacket {
-        scheme: Some("digest".into()),
-        auth: Some("super:owl".into()),
-    });
-    assert_eq!(
-        reason(framed(&above_all.frame(xid::AUTH))),
-        LeftOutReason::UnknownIdentity
-    );
+    for request in [auth("sasl", None), auth("digest", Some("super:owl"))] {
+        let bytes = framed(&request.frame(xid::AUTH));
+        assert_eq!(reason(bytes), LeftOutReason::UnknownIdentity);
+    }
     let malformed = |bytes: Vec<u8>| assert!(matches!(reason(bytes), LeftOutReason::Malformed(_)));
     malformed(framed(&[1, 2, 3]));
     malformed(vec![0xff, 0, 0, 0]);
@@ -396,15 +356,10 @@ fn connection_is_ignored_after_unknown_identities_and_malformed_bytes() {
 #[test]
 fn credentials_and_watches_may_have_normal_xids() {
     let mut decoder = open();
-    let secret = Request::Auth(AuthPacket {
-        scheme: Some("digest".into()),
-        auth: Some("ann:owl".into()),
-    });
+    let secret = auth("digest", Some("ann:owl"));
     let watches = Request::SetWatches(SetWatches {
         relative_zxid: 9,
         data: vec!["/a".into()],
-        exist: Vec::new(),
-        child: Vec::new(),
         ..SetWatches::default()
     });
     assert!(matches!(
@@ -446,12 +401,12 @@ fn persistent_watches_are_decoded() {
     let mode = WatchMode::Recursive;
     let path = "/a".into();
     let op = Op::AddWatch { path, mode };
-    let asked = decoder.from_client(&raw(4, 106, &about("/a", 1)));
-    assert_eq!(asked, [Decoded::Invoke { xid: 4, op }]);
+    let decoded = decoder.from_client(&raw(4, 106, &about("/a", 1)));
+    assert_eq!(decoded, [Decoded::Invoke { xid: 4, op }]);
     let (path, watches) = ("/".into(), WatchKind::Any);
     let op = Op::RemoveWatches { path, watches };
-    let asked = decoder.from_client(&raw(5, 18, &about("/", 3)));
-    assert_eq!(asked, [Decoded::Invoke { xid: 5, op }]);
+    let decoded = decoder.from_client(&raw(5, 18, &about("/", 3)));
+    assert_eq!(decoded, [Decoded::Invoke { xid: 5, op }]);
     // The response to addWatch has an error code in its body too, which is always the same.
     let mut reply = ReplyHeader::new(4, Zxid::from_wire(12), Code::Ok)
         .frame()
@@ -480,8 +435,8 @@ fn persistent_watches_are_decoded() {
         child: vec!["/c".into()],
         persistent: WatchMode::join(vec!["/p".into()], vec!["/r".into(), "/".into()]),
     };
-    let asked = decoder.from_client(&raw(xid::SET_WATCHES, 105, &lists.finish()));
-    assert_eq!(asked, [Decoded::Session(again)]);
+    let decoded = decoder.from_client(&raw(xid::SET_WATCHES, 105, &lists.finish()));
+    assert_eq!(decoded, [Decoded::Session(again)]);
 }
 
 /// After a malformed watch request, other requests and responses are still decoded.
@@ -544,7 +499,7 @@ fn other_protocol_may_write_once_the_server_responds() {
 }
 
 /// Generates chunks of bytes. The flag is true for chunks from the client.
-fn anything() -> impl Strategy<Value = Vec<(bool, Vec<u8>)>> {
+fn chunks() -> impl Strategy<Value = Vec<(bool, Vec<u8>)>> {
     let noise = prop::collection::vec(any::<u8>(), 0..40);
     let frame = (any::<i32>(), -15..110, noise.clone()).prop_map(|(number, op, body)| {
         let number = if number % 2 == 0 { number } else { number % 12 };
@@ -553,8 +508,8 @@ fn anything() -> impl Strategy<Value = Vec<(bool, Vec<u8>)>> {
     let bytes = prop_oneof![
         3 => frame,
         1 => noise,
-        1 => Just(hello(5)),
-        1 => Just(welcome(5, 4000, false)),
+        1 => Just(connect_request(5)),
+        1 => Just(connect_response(5, 4000, false)),
     ];
     prop::collection::vec((any::<bool>(), bytes), 0..30)
 }
@@ -562,7 +517,7 @@ fn anything() -> impl Strategy<Value = Vec<(bool, Vec<u8>)>> {
 proptest! {
     /// Random bytes never cause a panic, and a connection that is ignored stays ignored.
     #[test]
-    fn random_bytes_never_panic(bytes in anything(), connected in any::<bool>()) {
+    fn random_bytes_never_panic(bytes in chunks(), connected in any::<bool>()) {
         let mut decoder = if connected { open() } else { Decoder::default() };
         let (mut ignored, mut completed_before) = (false, false);
         for (client, bytes) in bytes {

@@ -2,6 +2,7 @@
 //! the proxy must record at least what the clients behind it record.
 
 use crate::cluster::{Cluster, SYNC_LIMIT, TICK_MS};
+use crate::proxy::count;
 use gamekeeper_checker::history::{self, Body, History, World};
 use gamekeeper_checker::{Options, Verdict, check_verified};
 use gamekeeper_cli::arguments::{ProxyArguments, RecordArguments, Service, ServiceArguments};
@@ -45,12 +46,24 @@ fn recording(hosts: &[SocketAddr], out: &Path, workload: Vec<WorkloadKind>) -> R
     }
 }
 
+fn proxying(servers: &[SocketAddr], out: &Path) -> ProxyArguments {
+    let route = |server| format!("127.0.0.1:0={server}");
+    ProxyArguments {
+        listen: servers.iter().map(route).collect(),
+        out: out.to_owned(),
+        seconds: None,
+        exclusive: true,
+        auth_file: None,
+        service: service(),
+    }
+}
+
 fn read(path: &Path) -> History {
     let file = File::open(path).expect("the history was written");
     history::read(BufReader::new(file)).expect("the history is well formed")
 }
 
-fn valid(history: &History) {
+fn assert_valid(history: &History) {
     match check_verified(history, &Options::default()) {
         Verdict::Valid(_) => {}
         other => panic!("{other}"),
@@ -59,12 +72,10 @@ fn valid(history: &History) {
 
 /// Counts the responses that have a zxid.
 fn replies(history: &History) -> usize {
-    let completed = |body: &Body| matches!(body, Body::Return { zxid, .. } if *zxid > 0);
-    history
-        .records
-        .iter()
-        .filter(|r| completed(&r.body))
-        .count()
+    count(
+        history,
+        |body| matches!(body, Body::Return { zxid, .. } if *zxid > 0),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,45 +84,25 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
     let servers = cluster.clients();
     let dir = tempfile::tempdir().expect("a directory");
     let file = |name: &str| dir.path().join(name);
-    let route = |server| format!("127.0.0.1:0={server}");
-    let arguments = ProxyArguments {
-        listen: servers.iter().map(route).collect(),
-        out: file("proxy"),
-        seconds: None,
-        exclusive: true,
-        auth_file: None,
-        service: service(),
-    };
+    let arguments = proxying(&servers, &file("proxy"));
     let proxy = Proxy::open(&arguments).await.expect("the proxy starts");
-    let some = vec![
-        WorkloadKind::Mix,
-        WorkloadKind::Sessions,
-        WorkloadKind::Watches,
-    ];
-    let others = vec![
-        WorkloadKind::Register,
-        WorkloadKind::Lock,
-        WorkloadKind::Multi,
-        WorkloadKind::Acls,
-    ];
-    let straight = tokio::spawn(record::run(recording(&servers, &file("straight"), some)));
-    let behind = tokio::spawn(record::run(recording(
-        &proxy.addrs,
-        &file("behind"),
-        others,
-    )));
+    use WorkloadKind::{Acls, Lock, Mix, Multi, Register, Sessions, Watches};
+    let direct = recording(&servers, &file("direct"), vec![Mix, Sessions, Watches]);
+    let workloads = vec![Register, Lock, Multi, Acls];
+    let behind = recording(&proxy.addrs, &file("behind"), workloads);
+    let [direct, behind] = [direct, behind].map(|run| tokio::spawn(record::run(run)));
 
     tokio::time::sleep(Duration::from_secs(SECONDS / 3)).await;
     cluster.kill(ServerId(3)).await;
     tokio::time::sleep(Duration::from_secs(SECONDS / 3)).await;
     cluster.boot(ServerId(3));
 
-    for recording in [straight, behind] {
+    for recording in [direct, behind] {
         let recorded = recording.await.expect("no panic").expect("a recording");
         assert!(recorded.stats.ok > 50, "{recorded}");
         assert_eq!(recorded.read.missed, Vec::<u32>::new());
         // This includes nodes whose ACL forbids deletion.
-        assert_eq!(recorded.left, None);
+        assert_eq!(recorded.not_deleted, None);
     }
     let summary = proxy.close().await.expect("a recording");
     assert!(
@@ -119,15 +110,11 @@ async fn both_recorders_write_valid_histories_while_a_server_is_killed() {
         "{summary}"
     );
 
-    let (straight, behind, proxied) = (
-        read(&file("straight")),
-        read(&file("behind")),
-        read(&file("proxy")),
-    );
+    let [direct, behind, proxied] = ["direct", "behind", "proxy"].map(|name| read(&file(name)));
     assert_eq!(proxied.header.world, World::Closed);
-    valid(&straight);
-    valid(&behind);
-    valid(&proxied);
+    assert_valid(&direct);
+    assert_valid(&behind);
+    assert_valid(&proxied);
     // The proxy also records the responses to the session that created the run's root node.
     assert!(replies(&proxied) >= replies(&behind));
     assert!(replies(&behind) > 100);
@@ -146,7 +133,7 @@ async fn missing_chroot_is_named() {
     let error = record::run(arguments)
         .await
         .expect_err("the chroot does not exist");
-    assert_eq!(error.to_string(), "--chroot: \"/not/there\" does not exist");
+    assert_eq!(error, "--chroot: \"/not/there\" does not exist");
 }
 
 /// Nodes that only their owner may read can be read with `--auth-file`.
@@ -154,12 +141,7 @@ async fn missing_chroot_is_named() {
 async fn protected_nodes_are_read_with_credentials() {
     let cluster = Cluster::new(3);
     let dir = tempfile::tempdir().expect("a directory");
-    let config = ClientConfig {
-        servers: cluster.clients(),
-        timeout_ms: 3000,
-        rest_ms: 100,
-        read_only: false,
-    };
+    let config = ClientConfig::new(cluster.clients(), 3000);
     let (client, _) = Client::open(&TokioRuntime::new(), config, ());
     client.ready().await;
     client.add_auth("digest", "ann:owl").await.expect("digest");
@@ -167,22 +149,15 @@ async fn protected_nodes_are_read_with_credentials() {
     let made = client.create("/secret", &b""[..], CreateMode::default(), owner);
     made.await.expect("a node");
     let file = dir.path().join("credentials");
-    let mut arguments = ProxyArguments {
-        listen: vec![format!("127.0.0.1:0={}", cluster.clients()[0])],
-        out: dir.path().join("proxy"),
-        seconds: None,
-        exclusive: true,
-        auth_file: None,
-        service: service(),
-    };
-    let error = Proxy::open(&arguments).await.unwrap_err().to_string();
+    let mut arguments = proxying(&cluster.clients()[..1], &dir.path().join("proxy"));
+    let error = Proxy::open(&arguments).await.unwrap_err();
     assert!(
         error.contains("NoAuth at /secret (use --auth-file"),
         "{error}"
     );
     std::fs::write(&file, "ann\n").unwrap();
     arguments.auth_file = Some(file.clone());
-    let error = Proxy::open(&arguments).await.unwrap_err().to_string();
+    let error = Proxy::open(&arguments).await.unwrap_err();
     assert!(error.ends_with("line 1 is not USER:PASSWORD"), "{error}");
     std::fs::write(&file, "ann:owl\n").unwrap();
     let proxy = Proxy::open(&arguments)
@@ -196,12 +171,7 @@ async fn protected_nodes_are_read_with_credentials() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn persistent_watches_survive_a_move_to_another_server() {
     let cluster = Cluster::new(3);
-    let config = ClientConfig {
-        servers: cluster.clients(),
-        timeout_ms: 3000,
-        rest_ms: 100,
-        read_only: false,
-    };
+    let config = ClientConfig::new(cluster.clients(), 3000);
     let (client, mut events) = Client::open(&TokioRuntime::new(), config, ());
     client.ready().await;
     let (path, mode) = ("/".into(), AddWatchMode::PersistentRecursive);

@@ -1,7 +1,7 @@
 //! The client side of a ZooKeeper session, as a state machine.
 //!
 //! ```text
-//!            Start                Linked                   connect response
+//!            Start               Connected                 connect response
 //!   Idle ───────────▶ Dialing ───────────▶ Handshaking ─────────────────▶ Live
 //!                      ▲   ▲      connection lost, deadline    │           │
 //!                      │   └───────────────────────────────────┴───────────┤
@@ -12,7 +12,7 @@
 //!
 //! The caller passes an [`Input`] with the current time, executes every [`Output`] in order, and
 //! passes [`Input::Timer`] at [`ClientSession::deadline`]. The state machine uses no socket, clock
-//! or task. Servers are identified by their index in the caller's list.
+//! or task. Servers are identified by their index in [`ClientConfig::servers`].
 //!
 //! Invariants:
 //!
@@ -22,9 +22,10 @@
 //!   all relative to the same zxid), then requests (ZOOKEEPER-204, ZOOKEEPER-706).
 //! * Replies arrive in the order of the requests. Any other reply ends the connection.
 //! * `last_zxid_seen` never decreases, and only replies to requests increase it. A server that is
-//!   behind what this session has read must reject the session. Replies to setWatches do not count:
-//!   if they did, and the connection was lost between two such frames, the client would miss the
-//!   changes in between.
+//!   behind what this session has read must reject the session. A reply to setWatches does not
+//!   increase it, because the watches may be split across several frames: if the connection were
+//!   lost between two of them, the remaining watches would be registered relative to the later zxid
+//!   and would miss the changes before it.
 //!
 //! In ZooKeeper: `ClientCnxn`.
 
@@ -35,7 +36,7 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
-pub use types::{Input, Output, Reason, RequestId, Sent, SessionConfig, State, Watched};
+pub use types::{ClientConfig, Input, Output, Reason, RequestId, Sent, State, Watched};
 pub use watches::WatchLists;
 
 use crate::error::ClientError;
@@ -44,15 +45,17 @@ use bytes::Bytes;
 use gamekeeper_io::Mono;
 use gamekeeper_protocol::FRAME_BYTES_MAX;
 use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
-use gamekeeper_protocol::{ErrorCode, Request, Response, WriteRequest};
+use gamekeeper_protocol::jute::Record;
+use gamekeeper_protocol::{
+    ConnectResponse, ErrorCode, ReplyHeader, Request, Response, WatcherEvent, WriteRequest, xid,
+};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use watches::WatchBook;
-use wire::Reply;
+use watches::ActiveWatches;
 
 #[derive(Debug)]
 pub struct ClientSession {
-    config: SessionConfig,
+    config: ClientConfig,
     phase: ConnectionPhase,
     /// `NONE` before the first connect response.
     id: SessionId,
@@ -73,7 +76,7 @@ pub struct ClientSession {
     credentials: Vec<Credential>,
     /// Indices of the credentials that await a response on this connection, oldest first.
     credentials_sent: VecDeque<usize>,
-    watches: WatchBook,
+    watches: ActiveWatches,
     /// A closeSession was sent: further requests are rejected.
     closing: bool,
 }
@@ -119,8 +122,8 @@ impl ClientSession {
     /// # Panics
     ///
     /// When there is no server.
-    pub fn new(config: SessionConfig) -> ClientSession {
-        assert!(config.servers > 0, "a session needs a server");
+    pub fn new(config: ClientConfig) -> ClientSession {
+        assert!(!config.servers.is_empty(), "a session needs a server");
         ClientSession {
             phase: ConnectionPhase::Idle,
             id: SessionId::NONE,
@@ -134,7 +137,7 @@ impl ClientSession {
             pending: VecDeque::new(),
             credentials: Vec::new(),
             credentials_sent: VecDeque::new(),
-            watches: WatchBook::default(),
+            watches: ActiveWatches::default(),
             closing: false,
             config,
         }
@@ -169,7 +172,7 @@ impl ClientSession {
     /// Handles one input and appends the outputs, which the caller must execute in order.
     pub fn step(&mut self, now: Mono, input: Input, out: &mut Vec<Output>) {
         if let ConnectionPhase::Over { state } = self.phase {
-            return step_over(state, input, out);
+            return step_after_end(state, input, out);
         }
         match input {
             Input::Start => {
@@ -179,7 +182,7 @@ impl ClientSession {
             }
             Input::Submit { id, request } => self.submit(now, id, Arc::new(request), out),
             Input::AddAuth { id, scheme, secret } => self.add_auth(now, id, scheme, secret, out),
-            Input::Linked => self.send_handshake(now, out),
+            Input::Connected => self.send_handshake(now, out),
             Input::Frame(frame) => self.frame(now, frame, out),
             Input::Disconnected => self.connection_lost(now, Reason::Broken, out),
             Input::Timer => self.timer(now, out),
@@ -194,7 +197,7 @@ impl ClientSession {
     }
 
     fn connect_timeout_ms(&self) -> u64 {
-        (self.timeout_ms / self.config.servers as u64).max(1)
+        (self.timeout_ms / self.config.servers.len() as u64).max(1)
     }
 
     fn ping_due(&self, sent: Mono) -> Mono {
@@ -219,13 +222,7 @@ impl ClientSession {
             "connected without dialling"
         );
         self.phase = ConnectionPhase::Handshaking { since: now };
-        let frame = wire::connect(
-            self.last_zxid_seen,
-            self.config.timeout_ms,
-            self.id,
-            &self.password,
-            self.config.read_only,
-        );
+        let frame = wire::connect(&self.config, self.id, &self.password, self.last_zxid_seen);
         let what = Sent::Connect {
             session: self.id,
             last_zxid_seen: self.last_zxid_seen,
@@ -255,18 +252,23 @@ impl ClientSession {
     }
 
     fn handshake_replied(&mut self, now: Mono, frame: Bytes, out: &mut Vec<Output>) {
-        let Ok(response) = wire::read_connect(&frame) else {
+        let Ok(response) = ConnectResponse::from_slice(&frame) else {
             return self.connection_lost(now, Reason::Garbled, out);
         };
+        // A timeout of zero or less means that the session has expired.
+        let timeout_ms = u64::try_from(response.timeout_ms).unwrap_or(0);
+        if timeout_ms > 0 && response.session == SessionId::NONE {
+            return self.connection_lost(now, Reason::Garbled, out);
+        }
         let reattached = self.id != SessionId::NONE;
         // A server that responds with a different session no longer knows this one. The new session
-        // has none of our ephemeral nodes and watches (CH-116690).
-        if response.timeout_ms == 0 || (reattached && response.session != self.id) {
+        // has none of this session's ephemeral nodes and watches (CH-116690).
+        if timeout_ms == 0 || (reattached && response.session != self.id) {
             return self.end(State::Expired, Reason::Expired, out);
         }
         self.id = response.session;
         self.password = response.password;
-        self.timeout_ms = response.timeout_ms;
+        self.timeout_ms = timeout_ms;
         self.phase = ConnectionPhase::Live {
             sent: now,
             received: now,
@@ -419,25 +421,27 @@ impl ClientSession {
 
     /// Handles a frame of an open connection. `Err` says why the connection must end.
     fn reply(&mut self, frame: Bytes, out: &mut Vec<Output>) -> Result<(), Reason> {
-        let Ok((reply, body)) = wire::read_reply(&frame) else {
-            return Err(Reason::Garbled);
-        };
-        match reply {
-            Reply::Notification { zxid } => {
-                let event = wire::read_event(body).map_err(|_| Reason::Garbled)?;
+        let (header, body) = ReplyHeader::split(&frame).map_err(|_| Reason::Garbled)?;
+        let code = ErrorCode::from_wire(header.err).ok_or(Reason::Garbled)?;
+        let error = (code != ErrorCode::Ok).then_some(code);
+        let zxid = Zxid::from_wire(header.zxid.max(0));
+        match header.xid {
+            xid::NOTIFICATION => {
+                let event = WatcherEvent::from_slice(body).map_err(|_| Reason::Garbled)?;
                 self.watches.on_event(event.kind, &event.path);
+                let zxid = header.zxid;
                 out.push(Output::Event(Watched { zxid, event }));
             }
-            Reply::Ping { zxid } => {
+            xid::PING => {
                 self.attempts = 0;
                 out.push(Output::PingReply { zxid });
             }
-            Reply::Auth { error } => return self.auth_replied(error, out),
-            Reply::SetWatches { zxid } => match self.pending.pop_front() {
+            xid::AUTH => return self.auth_replied(error, out),
+            xid::SET_WATCHES => match self.pending.pop_front() {
                 Some(Pending::SetWatches) => out.push(Output::SetWatchesReply { zxid }),
                 Some(Pending::Request { .. }) | None => return Err(Reason::OutOfOrder),
             },
-            Reply::Request { xid, zxid, error } => self.completed(xid, zxid, error, body, out)?,
+            other => self.completed(Xid(other), zxid, error, body, out)?,
         }
         Ok(())
     }
@@ -466,14 +470,15 @@ impl ClientSession {
         body: &[u8],
         out: &mut Vec<Output>,
     ) -> Result<(), Reason> {
-        let fits =
+        let is_oldest =
             matches!(self.pending.front(), Some(Pending::Request { xid: x, .. }) if *x == xid);
-        let Some(Pending::Request { id, request, .. }) = self.pending.pop_front_if(|_| fits) else {
+        let Some(Pending::Request { id, request, .. }) = self.pending.pop_front_if(|_| is_oldest)
+        else {
             return Err(Reason::OutOfOrder);
         };
         let result = match error {
             Some(error) => Err(error),
-            None => match wire::read_response(&request, body) {
+            None => match Response::decode(request.op(), body) {
                 Ok(response) => Ok(response),
                 Err(_) => {
                     // The response cannot be decoded, so the outcome is unknown.
@@ -511,10 +516,10 @@ impl ClientSession {
         if was_live {
             out.push(Output::State(State::Disconnected));
         }
-        self.server = (self.server + 1) % self.config.servers;
+        self.server = (self.server + 1) % self.config.servers.len();
         self.attempts += 1;
-        if self.attempts.is_multiple_of(self.config.servers) {
-            let until = now.plus_ms(u64::from(self.config.rest_ms.max(1)));
+        if self.attempts.is_multiple_of(self.config.servers.len()) {
+            let until = now.plus_ms(u64::from(self.config.backoff_ms.max(1)));
             self.phase = ConnectionPhase::Backoff { until };
         } else {
             self.dial(now, out);
@@ -564,14 +569,14 @@ impl ClientSession {
 }
 
 /// Handles input after the session has ended: rejects requests and ignores everything else.
-fn step_over(state: State, input: Input, out: &mut Vec<Output>) {
+fn step_after_end(state: State, input: Input, out: &mut Vec<Output>) {
     match input {
         Input::Submit { id, .. } | Input::AddAuth { id, .. } | Input::Close { id } => {
             let error = state.request_error();
             out.push(Output::Rejected { id, error });
         }
         Input::Start
-        | Input::Linked
+        | Input::Connected
         | Input::Frame(_)
         | Input::Disconnected
         | Input::Timer

@@ -23,11 +23,9 @@ struct TestSession {
 
 impl TestSession {
     fn new() -> TestSession {
-        let config = SessionConfig {
-            servers: 3,
-            timeout_ms: 6000,
-            rest_ms: 500,
-            read_only: false,
+        let config = ClientConfig {
+            backoff_ms: 500,
+            ..ClientConfig::new(vec![([127, 0, 0, 1], 2181).into(); 3], 6000)
         };
         let mut client = TestSession {
             session: ClientSession::new(config),
@@ -42,7 +40,7 @@ impl TestSession {
     /// A session connected to server 0, without pending outputs.
     fn attached() -> TestSession {
         let mut client = TestSession::new();
-        client.step(Input::Linked);
+        client.step(Input::Connected);
         client.accept_handshake();
         client.outputs();
         client
@@ -53,10 +51,14 @@ impl TestSession {
     }
 
     fn accept_handshake(&mut self) {
+        self.accept_handshake_as(SESSION);
+    }
+
+    fn accept_handshake_as(&mut self, session: SessionId) {
         self.frame(&ConnectResponse {
             protocol_version: 0,
             timeout_ms: 6000,
-            session: SESSION,
+            session,
             password: Bytes::from_static(b"sixteen bytes ok"),
             read_only: Some(false),
         });
@@ -86,13 +88,10 @@ impl TestSession {
         self.outputs.drain(..).map(|output| line(&output)).collect()
     }
 
-    /// Advances the time to the session's deadline.
-    fn sleep(&mut self) {
+    /// Advances the time to the session's deadline, and returns that time in ms.
+    fn sleep(&mut self) -> u64 {
         self.now = self.session.deadline().expect("there is a deadline");
         self.step(Input::Timer);
-    }
-
-    fn ms(&self) -> u64 {
         self.now.ms_since(Mono(0))
     }
 }
@@ -116,13 +115,8 @@ fn line(output: &Output) -> String {
         Output::SetWatchesReply { .. } => "watches set".into(),
         Output::PingReply { .. } => "pong".into(),
         Output::Event(watched) => format!("{:?} {}", watched.event.kind, watched.event.path),
-        Output::State(State::Connected { reattached, .. }) => {
-            if *reattached {
-                "reattached".into()
-            } else {
-                "new session".into()
-            }
-        }
+        Output::State(State::Connected { reattached, .. }) if *reattached => "reattached".into(),
+        Output::State(State::Connected { .. }) => "new session".into(),
         Output::State(state) => format!("{state:?}").to_lowercase(),
     }
 }
@@ -140,7 +134,7 @@ fn sent(frame: &Bytes, what: &Sent) -> String {
         assert_eq!(request.session, *session);
         assert_eq!(request.last_zxid_seen, last_zxid_seen.to_wire());
         assert_eq!(request.read_only, Some(false));
-        return format!("greeting {} seen {}", session.0 & 0xff, last_zxid_seen.0);
+        return format!("handshake {} seen {}", session.0 & 0xff, last_zxid_seen.0);
     }
     let (header, body) = RequestHeader::split(body).expect("a header");
     let request = Request::decode(header.op, body).expect("a request");
@@ -188,8 +182,8 @@ fn data() -> Response {
 fn a_new_session_connects() {
     let mut client = TestSession::new();
     assert_eq!(client.outputs(), ["connecting", "connect 0"]);
-    client.step(Input::Linked);
-    assert_eq!(client.outputs(), ["send greeting 0 seen 0"]);
+    client.step(Input::Connected);
+    assert_eq!(client.outputs(), ["send handshake 0 seen 0"]);
     client.accept_handshake();
     assert_eq!(client.outputs(), ["new session"]);
 }
@@ -198,7 +192,7 @@ fn a_new_session_connects() {
 fn requests_submitted_before_the_handshake_wait_for_it() {
     let mut client = TestSession::new();
     client.submit(delete("/a"));
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.outputs();
     client.accept_handshake();
     assert_eq!(client.outputs(), ["new session", "send Delete as 1"]);
@@ -223,12 +217,12 @@ fn requests_on_a_lost_connection_are_never_resent() {
             "connect 1"
         ]
     );
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.accept_handshake();
-    assert_eq!(client.outputs(), ["send greeting 7 seen 5", "reattached"]);
+    assert_eq!(client.outputs(), ["send handshake 7 seen 5", "reattached"]);
     assert_eq!(client.session.outstanding(), 0);
     client.submit(delete("/d"));
-    assert_eq!(client.outputs(), ["send Delete as 4"], "xids continue");
+    assert_eq!(client.outputs(), ["send Delete as 4"], "xids are not reset");
 }
 
 #[test]
@@ -248,9 +242,9 @@ fn a_moved_session_sends_the_last_zxid_seen_to_the_next_server() {
         [""; 0],
         "the session is already connecting"
     );
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.accept_handshake();
-    assert_eq!(client.outputs(), ["send greeting 7 seen 5", "reattached"]);
+    assert_eq!(client.outputs(), ["send handshake 7 seen 5", "reattached"]);
 }
 
 #[test]
@@ -258,7 +252,7 @@ fn expiry_fails_all_waiting_requests() {
     let mut client = TestSession::attached();
     client.step(Input::Disconnected);
     client.submit(delete("/a"));
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.outputs();
     client.frame(&ConnectResponse::expired(true));
     assert_eq!(
@@ -275,25 +269,19 @@ fn expiry_fails_all_waiting_requests() {
 fn a_response_with_another_session_means_that_ours_has_expired() {
     let mut client = TestSession::attached();
     client.step(Input::Disconnected);
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.outputs();
-    client.frame(&ConnectResponse {
-        protocol_version: 0,
-        timeout_ms: 6000,
-        session: SessionId(99),
-        password: Bytes::from_static(&[1; 16]),
-        read_only: Some(false),
-    });
+    client.accept_handshake_as(SessionId(99));
     assert_eq!(client.outputs(), ["drop Expired", "expired"]);
 }
 
 #[test]
-fn servers_that_lag_behind_are_skipped_until_a_pause() {
+fn lagging_servers_are_skipped_with_a_backoff_after_the_last() {
     let mut client = TestSession::attached();
     client.submit(delete("/a"));
     client.reply(1, 9, Response::Empty);
     client.step(Input::Disconnected);
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.outputs();
     // The server closes the connection because it has not applied zxid 9.
     client.step(Input::Disconnected);
@@ -302,15 +290,12 @@ fn servers_that_lag_behind_are_skipped_until_a_pause() {
     assert_eq!(
         client.outputs(),
         ["drop Broken"],
-        "every server was tried: pause first"
+        "the session backs off after trying every server"
     );
-    client.sleep();
-    assert_eq!(
-        (client.outputs(), client.ms()),
-        (vec!["connect 0".into()], 500)
-    );
-    client.step(Input::Linked);
-    assert_eq!(client.outputs(), ["send greeting 7 seen 9"]);
+    assert_eq!(client.sleep(), 500);
+    assert_eq!(client.outputs(), ["connect 0"]);
+    client.step(Input::Connected);
+    assert_eq!(client.outputs(), ["send handshake 7 seen 9"]);
 }
 
 #[test]
@@ -331,7 +316,7 @@ fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     }
     client.step(Input::Disconnected);
     client.submit(delete("/a"));
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.outputs();
     client.accept_handshake();
     assert_eq!(
@@ -350,8 +335,8 @@ fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     // The connection is lost between the two responses, so the second list is still relative to
     // 239.
     client.step(Input::Disconnected);
-    client.step(Input::Linked);
-    assert_eq!(client.outputs().pop().unwrap(), "send greeting 7 seen 239");
+    client.step(Input::Connected);
+    assert_eq!(client.outputs().pop().unwrap(), "send handshake 7 seen 239");
     client.accept_handshake();
     assert_eq!(
         client.outputs()[2..],
@@ -375,7 +360,7 @@ fn fired_watches_are_not_registered_again_but_persistent_ones_are() {
     client.step(Input::Frame(WatcherEvent { kind, path }.frame(6)));
     assert_eq!(client.outputs().pop().unwrap(), "NodeDataChanged /a");
     client.step(Input::Disconnected);
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.accept_handshake();
     let lists = client.outputs.iter().find_map(|output| match output {
         Output::Send {
@@ -403,7 +388,7 @@ fn only_replies_to_requests_raise_last_zxid_seen() {
     assert_eq!(seen(&client), 0);
     client.submit(delete("/a"));
     client.bare_reply(1, 9, ErrorCode::NoNode);
-    assert_eq!(seen(&client), 9, "an error is a reply");
+    assert_eq!(seen(&client), 9, "an error reply counts too");
     client.submit(delete("/a"));
     let (xid, zxid, err) = (2, -1, 0);
     client.frame(&ReplyHeader { xid, zxid, err });
@@ -413,21 +398,14 @@ fn only_replies_to_requests_raise_last_zxid_seen() {
 #[test]
 fn an_idle_session_pings_and_disconnects_from_an_unresponsive_server() {
     let mut client = TestSession::attached();
-    client.sleep();
-    assert_eq!(
-        (client.outputs(), client.ms()),
-        (vec!["send ping".into()], 2000)
-    );
+    assert_eq!(client.sleep(), 2000);
+    assert_eq!(client.outputs(), ["send ping"]);
     client.bare_reply(xid::PING, 1, ErrorCode::Ok);
     client.outputs();
-    client.sleep();
-    assert_eq!(
-        (client.outputs(), client.ms()),
-        (vec!["send ping".into()], 4000)
-    );
+    assert_eq!(client.sleep(), 4000);
+    assert_eq!(client.outputs(), ["send ping"]);
     // No response; the last frame arrived at 2000.
-    client.sleep();
-    assert_eq!(client.ms(), 6000);
+    assert_eq!(client.sleep(), 6000);
     assert_eq!(
         client.outputs(),
         ["drop ReadTimeout", "disconnected", "connect 1"]
@@ -441,25 +419,20 @@ fn a_request_delays_the_next_ping() {
     client.submit(delete("/a"));
     client.reply(1, 5, Response::Empty);
     client.outputs();
-    client.sleep();
-    assert_eq!(
-        (client.outputs(), client.ms()),
-        (vec!["send ping".into()], 3500)
-    );
+    assert_eq!(client.sleep(), 3500);
+    assert_eq!(client.outputs(), ["send ping"]);
 }
 
 #[test]
 fn connecting_and_the_handshake_time_out() {
     let mut client = TestSession::new();
     client.outputs();
-    client.sleep();
-    assert_eq!(client.ms(), 2000);
+    assert_eq!(client.sleep(), 2000);
     assert_eq!(client.outputs(), ["drop ConnectTimeout", "connect 1"]);
     client.now = client.now.plus_ms(1000);
-    client.step(Input::Linked);
+    client.step(Input::Connected);
     client.outputs();
-    client.sleep();
-    assert_eq!(client.ms(), 5000);
+    assert_eq!(client.sleep(), 5000);
     assert_eq!(client.outputs(), ["drop ConnectTimeout", "connect 2"]);
 }
 
@@ -467,15 +440,11 @@ fn connecting_and_the_handshake_time_out() {
 fn a_request_that_finds_no_connection_for_a_whole_timeout_is_not_sent() {
     let mut client = TestSession::new();
     client.submit(delete("/a"));
-    let mut rejected_at = None;
-    while rejected_at.is_none() {
-        client.sleep();
-        let outputs = client.outputs();
-        rejected_at = outputs
-            .contains(&"rejected 1 NotSent".into())
-            .then_some(client.ms());
+    let mut now_ms = 0;
+    while !client.outputs().contains(&"rejected 1 NotSent".into()) {
+        now_ms = client.sleep();
     }
-    assert_eq!(rejected_at, Some(6000));
+    assert_eq!(now_ms, 6000);
 }
 
 #[test]

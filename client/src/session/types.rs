@@ -5,18 +5,33 @@ use crate::error::ClientError;
 use bytes::Bytes;
 use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
 use gamekeeper_protocol::{ErrorCode, Request, Response, WatcherEvent};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SessionConfig {
-    /// Number of servers.
-    pub servers: usize,
+/// The servers and timeouts of a session.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ClientConfig {
+    /// The servers, in the order in which they are tried. Shuffle them, or all clients connect to
+    /// the first.
+    pub servers: Vec<SocketAddr>,
     /// The requested session timeout, in ms.
     pub timeout_ms: u32,
     /// Backoff after every server has been tried without success, in ms.
-    pub rest_ms: u32,
+    pub backoff_ms: u32,
     /// Allows connecting to a read-only server that has lost contact with the quorum.
     pub read_only: bool,
+}
+
+impl ClientConfig {
+    /// Creates the configuration of a read-write session with a backoff of 100 ms.
+    pub fn new(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
+        ClientConfig {
+            servers,
+            timeout_ms,
+            backoff_ms: 100,
+            read_only: false,
+        }
+    }
 }
 
 /// Identifies a request to its caller; never sent to the server.
@@ -40,9 +55,9 @@ pub enum Input {
         scheme: String,
         secret: Bytes,
     },
-    /// The connection of [`Output::Connect`] is open.
-    Linked,
-    /// A frame without its length.
+    /// The connection that [`Output::Connect`] requested is open.
+    Connected,
+    /// A frame from the server, without its length prefix.
     Frame(Bytes),
     /// The connection has ended, or could not be opened.
     Disconnected,
@@ -62,7 +77,7 @@ pub enum Input {
 /// An action to execute or an event to report. Outputs are emitted in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
-    /// Connect to a server, then pass [`Input::Linked`] or [`Input::Disconnected`].
+    /// Connect to a server, then pass [`Input::Connected`] or [`Input::Disconnected`].
     Connect {
         /// The server's index.
         server: usize,
@@ -121,7 +136,7 @@ pub enum Sent {
     Connect {
         /// `NONE` for a new session.
         session: SessionId,
-        /// The server must have applied at least this.
+        /// The server accepts the session only if it has applied this zxid.
         last_zxid_seen: Zxid,
     },
     Request {
@@ -161,6 +176,7 @@ pub enum Reason {
     Closed,
 }
 
+/// A watch event with its zxid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watched {
     /// The zxid of the triggering transaction, or -1 if the server does not send it.
@@ -200,7 +216,7 @@ impl State {
         }
     }
 
-    /// The error for requests in this state.
+    /// The error for a request that cannot be sent because the session has ended in this state.
     pub(crate) fn request_error(self) -> ClientError {
         match self {
             State::Expired => ClientError::SessionExpired,

@@ -41,8 +41,9 @@ impl WatchLists {
     }
 }
 
+/// The paths on which the server holds a watch for this session, by kind of watch.
 #[derive(Clone, Debug, Default)]
-pub(super) struct WatchBook {
+pub(super) struct ActiveWatches {
     data: BTreeSet<Arc<str>>,
     exist: BTreeSet<Arc<str>>,
     child: BTreeSet<Arc<str>>,
@@ -50,7 +51,7 @@ pub(super) struct WatchBook {
     recursive: BTreeSet<Arc<str>>,
 }
 
-impl WatchBook {
+impl ActiveWatches {
     /// Updates the watches after a reply, mirroring what the server did.
     pub(super) fn on_reply(&mut self, request: &Request, result: &Result<Response, ErrorCode>) {
         let (list, path) = match (request, result) {
@@ -145,10 +146,10 @@ mod tests {
 
     #[test]
     fn exists_sets_an_exist_watch_on_no_node_but_not_on_other_errors() {
-        let mut book = WatchBook::default();
-        book.on_reply(&exists("/a"), &Err(ErrorCode::NoNode));
-        book.on_reply(&exists("/b"), &Err(ErrorCode::NoAuth));
-        let lists = book.batches();
+        let mut watches = ActiveWatches::default();
+        watches.on_reply(&exists("/a"), &Err(ErrorCode::NoNode));
+        watches.on_reply(&exists("/b"), &Err(ErrorCode::NoAuth));
+        let lists = watches.batches();
         assert_eq!(lists.len(), 1);
         assert_eq!(*lists[0].exist[0], *"/a");
         assert_eq!(lists[0].len(), 1);
@@ -156,46 +157,46 @@ mod tests {
 
     #[test]
     fn deletion_removes_all_watches_of_the_path_and_a_data_change_keeps_child_watches() {
-        let full = WatchBook {
+        let full = ActiveWatches {
             data: BTreeSet::from(["/a".into()]),
             child: BTreeSet::from(["/a".into(), "/b".into()]),
-            ..WatchBook::default()
+            ..ActiveWatches::default()
         };
-        let mut book = full.clone();
-        book.on_event(EventType::NodeDeleted, "/a");
-        assert_eq!(*book.batches()[0].child[0], *"/b");
-        assert_eq!(book.batches()[0].len(), 1);
-        let mut book = full;
-        book.on_event(EventType::NodeDataChanged, "/a");
-        assert_eq!(book.batches()[0].child.len(), 2);
-        assert_eq!(book.batches()[0].len(), 2);
+        let mut watches = full.clone();
+        watches.on_event(EventType::NodeDeleted, "/a");
+        assert_eq!(*watches.batches()[0].child[0], *"/b");
+        assert_eq!(watches.batches()[0].len(), 1);
+        let mut watches = full;
+        watches.on_event(EventType::NodeDataChanged, "/a");
+        assert_eq!(watches.batches()[0].child.len(), 2);
+        assert_eq!(watches.batches()[0].len(), 2);
     }
 
     #[test]
     fn persistent_watches_stay_until_they_are_removed() {
-        let mut book = WatchBook::default();
+        let mut watches = ActiveWatches::default();
         let path: Arc<str> = "/a".into();
         for mode in [AddWatchMode::Persistent, AddWatchMode::PersistentRecursive] {
             let path = path.clone();
-            book.on_reply(
+            watches.on_reply(
                 &Request::Read(ReadRequest::AddWatch { path, mode }),
                 &Ok(Response::AddWatch),
             );
         }
-        book.on_event(EventType::NodeDeleted, &path);
+        watches.on_event(EventType::NodeDeleted, &path);
         let lists = WatchLists {
             persistent: vec![path.clone()],
             recursive: vec![path.clone()],
             ..WatchLists::default()
         };
-        assert_eq!(book.batches(), vec![lists.clone()]);
+        assert_eq!(watches.batches(), vec![lists.clone()]);
         let mut remove = |kind, result: Result<Response, ErrorCode>| {
             let path = path.clone();
-            book.on_reply(
+            watches.on_reply(
                 &Request::Read(ReadRequest::RemoveWatches { path, kind }),
                 &result,
             );
-            book.batches()
+            watches.batches()
         };
         let rejected = remove(WatcherType::Any, Err(ErrorCode::NoWatcher));
         assert_eq!(rejected, vec![lists.clone()]);
@@ -207,12 +208,12 @@ mod tests {
 
     #[test]
     fn batches_are_limited_and_complete() {
-        let mut book = WatchBook::default();
+        let mut watches = ActiveWatches::default();
         for i in 0..3000 {
-            book.data.insert(format!("/{i:0>100}").into());
-            book.child.insert(format!("/{i:0>100}").into());
+            watches.data.insert(format!("/{i:0>100}").into());
+            watches.child.insert(format!("/{i:0>100}").into());
         }
-        let batches = book.batches();
+        let batches = watches.batches();
         assert!(batches.len() > 4);
         for lists in &batches {
             let bytes: usize = [&lists.data, &lists.exist, &lists.child]

@@ -1,60 +1,10 @@
-//! Encodes and decodes the frames of a session.
-//!
-//! Encoded frames include their 4-byte length; frames to be decoded come without it.
+//! Encodes the frames that a session sends, including their 4-byte length prefix.
 
-use super::WatchLists;
+use super::{ClientConfig, WatchLists};
 use bytes::Bytes;
 use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
-use gamekeeper_protocol::jute::{JuteError, Record, Writer};
-use gamekeeper_protocol::{
-    AuthPacket, ConnectRequest, ConnectResponse, ErrorCode, ReplyHeader, Request, RequestHeader,
-    Response, SetWatches, WatcherEvent, xid,
-};
-use thiserror::Error;
-
-/// Why a frame cannot be decoded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub(super) enum Garbled {
-    #[error("{0}")]
-    Jute(#[from] JuteError),
-    /// An error code that the protocol does not have.
-    #[error("unknown error code {0}")]
-    Code(i32),
-    /// A session without an id, or a negative timeout.
-    #[error("invalid connect response")]
-    Handshake,
-}
-
-/// The connect response.
-#[derive(Debug)]
-pub(super) struct ConnectReply {
-    /// 0 when the session has expired.
-    pub(super) timeout_ms: u64,
-    pub(super) session: SessionId,
-    pub(super) password: Bytes,
-}
-
-/// A reply's header, by the kind of request.
-#[derive(Debug)]
-pub(super) enum Reply {
-    Notification {
-        zxid: i64,
-    },
-    Ping {
-        zxid: Zxid,
-    },
-    Auth {
-        error: Option<ErrorCode>,
-    },
-    SetWatches {
-        zxid: Zxid,
-    },
-    Request {
-        xid: Xid,
-        zxid: Zxid,
-        error: Option<ErrorCode>,
-    },
-}
+use gamekeeper_protocol::jute::{Record, Writer};
+use gamekeeper_protocol::{AuthPacket, ConnectRequest, Request, RequestHeader, SetWatches, xid};
 
 fn framed(body: impl FnOnce(&mut Writer)) -> Bytes {
     let mut out = Writer::with_capacity(64);
@@ -71,19 +21,18 @@ fn with_header(xid: i32, request: &Request) -> Bytes {
 }
 
 pub(super) fn connect(
-    seen: Zxid,
-    timeout_ms: u32,
+    config: &ClientConfig,
     session: SessionId,
     password: &Bytes,
-    read_only: bool,
+    seen: Zxid,
 ) -> Bytes {
     let request = ConnectRequest {
         protocol_version: 0,
         last_zxid_seen: seen.to_wire(),
-        timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX),
+        timeout_ms: i32::try_from(config.timeout_ms).unwrap_or(i32::MAX),
         session,
         password: Some(password.clone()),
-        read_only: Some(read_only),
+        read_only: Some(config.read_only),
     };
     framed(|out| request.write(out))
 }
@@ -122,49 +71,4 @@ pub(super) fn auth(scheme: &str, secret: &Bytes) -> Bytes {
 
 pub(super) fn ping() -> Bytes {
     with_header(xid::PING, &Request::Ping)
-}
-
-pub(super) fn read_connect(frame: &[u8]) -> Result<ConnectReply, Garbled> {
-    let response = ConnectResponse::from_slice(frame)?;
-    // Zero or less means that the session has expired.
-    let timeout_ms = u64::try_from(response.timeout_ms).unwrap_or(0);
-    if timeout_ms > 0 && response.session == SessionId::NONE {
-        return Err(Garbled::Handshake);
-    }
-    Ok(ConnectReply {
-        timeout_ms,
-        session: response.session,
-        password: response.password,
-    })
-}
-
-/// Splits a frame into header and body. Negative zxids become zero, except in notifications.
-pub(super) fn read_reply(frame: &[u8]) -> Result<(Reply, &[u8]), Garbled> {
-    let (header, body) = ReplyHeader::split(frame)?;
-    let error = match ErrorCode::from_wire(header.err) {
-        Some(ErrorCode::Ok) => None,
-        Some(error) => Some(error),
-        None => return Err(Garbled::Code(header.err)),
-    };
-    let zxid = Zxid::from_wire(header.zxid.max(0));
-    let reply = match header.xid {
-        xid::NOTIFICATION => Reply::Notification { zxid: header.zxid },
-        xid::PING => Reply::Ping { zxid },
-        xid::AUTH => Reply::Auth { error },
-        xid::SET_WATCHES => Reply::SetWatches { zxid },
-        other => Reply::Request {
-            xid: Xid(other),
-            zxid,
-            error,
-        },
-    };
-    Ok((reply, body))
-}
-
-pub(super) fn read_event(body: &[u8]) -> Result<WatcherEvent, Garbled> {
-    Ok(WatcherEvent::from_slice(body)?)
-}
-
-pub(super) fn read_response(request: &Request, body: &[u8]) -> Result<Response, Garbled> {
-    Ok(Response::decode(request.op(), body)?)
 }

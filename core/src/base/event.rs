@@ -46,13 +46,14 @@ impl Role {
     }
 }
 
-/// The state in which recovery found the data directory. It decides whether this server may vote.
+/// The state in which recovery found the data directory, which determines whether this server may
+/// vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskCondition {
     /// Nothing is lost: every promised epoch and every acknowledged record is present.
     Intact,
     /// The directory is empty or holds only imported data: a new server, or a wiped disk (rows D15,
-    /// D16).
+    /// D16 of the fault model in `docs/SIMULATION.md`).
     Empty,
     /// A record that was durable is corrupt (rows D10, D11, D13, D14). The server has a new incarnation, and
     /// cannot vote until a reconfiguration admits it.

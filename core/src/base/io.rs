@@ -78,7 +78,8 @@ pub enum Input {
         link: LinkId,
     },
     Disk(DiskDone),
-    /// The files now list the members of an [`Event::RewriteFile`].
+    /// The server's configuration files now list the members requested by an
+    /// [`Event::RewriteFile`].
     FileRewritten(Members),
     /// The operator resets the server's request counters.
     ResetServerStats,
@@ -106,8 +107,8 @@ pub enum Output {
         conn: ConnId,
         pause: bool,
     },
-    /// The client's next response is large, or other clients take precedence. The response is
-    /// produced after [`Input::ClientReads`].
+    /// The client's next response is deferred, because it is large or because this step has already
+    /// done its share of reads. The server produces it after [`Input::ClientReads`].
     ClientNeedsCapacity {
         conn: ConnId,
     },
@@ -121,7 +122,8 @@ pub enum Output {
     },
     /// The addresses at which the peers are expected from now on, for checking their certificates.
     PeerAddresses(Addresses),
-    /// A reconfiguration has changed this server's line: move the listeners to its ports.
+    /// Move the listeners to these ports, because a reconfiguration has changed this server's
+    /// `server.N` line.
     Listen(Member),
     /// Send a message on a link.
     LinkSend {

@@ -116,8 +116,8 @@ pub const EPOCH_ENDS_MAX: usize = 256;
 /// [`peer_frame_bytes_max`] for the default frame size.
 pub const PEER_FRAME_BYTES_MAX: usize = peer_frame_bytes_max(FRAME_BYTES_MAX);
 
-/// Maximum number of bytes queued for a client that does not read, not counting its largest
-/// response. Beyond it the connection is closed.
+/// Maximum number of bytes queued for a client that does not read its responses, not counting its
+/// largest response. Beyond it the connection is closed.
 pub const CLIENT_BACKLOG_BYTES_MAX: usize = 16 << 20;
 
 /// The backpressure threshold: a client's requests are paused while more than this many bytes of
@@ -126,8 +126,9 @@ pub const fn unread_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 16
 }
 
-/// Total size of the read responses that a connection gets immediately, in bytes. Further responses
-/// wait for buffer capacity, unless a later write is in flight.
+/// Total size of the read responses that a connection gets immediately, in bytes. Further reads
+/// wait for buffer capacity. A read that has a later write in flight behind it cannot wait, because
+/// it must not see that write.
 pub const fn immediate_response_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 256
 }
@@ -160,8 +161,9 @@ pub const CLIENTS_MAX: usize = 16 * 1024;
 pub const LINKS_ACCEPTED_MAX: usize = 256;
 
 /// How far a peer's epoch may be ahead of both the greatest epoch that this server knows and the
-/// epoch of an import at the current time. The bound exists because advancing by one epoch takes an
-/// election, and accepting an epoch cannot be undone.
+/// epoch of an import at the current time. Each epoch takes an election, so a correct peer is never
+/// this far ahead. Without the bound, a faulty peer could use up all epochs, because accepting an
+/// epoch cannot be undone.
 pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 
 /// The greatest usable epoch, because clients read zxids as signed integers.

@@ -17,7 +17,9 @@ pub enum Problem {
         id_list(.0)
     )]
     BootstrapListsDiffer(Vec<ServerId>),
-    #[error("this server is empty and listens for an ensemble that lists it before it bootstraps")]
+    #[error(
+        "this server is empty and delays its bootstrap in case an existing ensemble contacts it"
+    )]
     BootstrapListens,
     #[error(
         "this server is empty and gamekeeper.bootstrap=false: it waits for an existing ensemble. Remove the \
@@ -48,8 +50,8 @@ pub enum Problem {
     )]
     OtherEnsemble(Vec<ServerId>),
     #[error(
-        "servers {} have no address in common with this server, so they are taken for another deployment. If they \
-         are members, use the same server.N lines in every zoo.cfg",
+        "servers {} have no address in common with this server, so they are assumed to belong to another \
+         deployment. If they are members, use the same server.N lines in every zoo.cfg",
         id_list(.0)
     )]
     OtherDeployment(Vec<ServerId>),

@@ -1,6 +1,11 @@
 //! The configuration in the log: the ensemble id, the membership, and the definition of a quorum.
 //!
-//! `docs/ZAB.md` has the safety argument. In Raft: section 6, joint consensus. In etcd: `quorum.JointConfig`.
+//! A joint configuration has two *sides*, the incoming and the outgoing members; any other
+//! configuration has one. A *draft* is a configuration that has not been proposed yet. A member's
+//! *line* is its `server.N` line, and its *file* is its `zoo.cfg`.
+//!
+//! `docs/ZAB.md` has the safety argument. In Raft: section 6, joint consensus. In etcd:
+//! `quorum.JointConfig`.
 
 use super::{Fingerprint, Member, Members, Roles};
 use crate::base::{EnsembleId, Incarnation, ReplicaId, ServerId, Zxid};
@@ -10,7 +15,7 @@ use std::collections::BTreeMap;
 /// How many earlier ensemble ids a recovered ensemble remembers.
 const RETIRED_MAX: usize = 8;
 
-/// One member of a configuration.
+/// What a configuration records about one member: its role, its incarnation and its address.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Seat {
     /// True for an observer.
@@ -20,10 +25,13 @@ pub struct Seat {
     pub incarnation: Option<Incarnation>,
     /// The member's addresses, if they are known.
     pub line: Option<Member>,
-    /// A `reconfig` request has set the line, so it replaces those in the files. Other lines were copied from one
-    /// file, and may not be valid on another host, for example behind NAT.
+    /// True if a `reconfig` request set `line`, which then overrides the line in each server's
+    /// file. Otherwise `line` was copied from one server's file and may not be valid on other
+    /// hosts, for example behind NAT.
     pub is_requested: bool,
-    /// The member may use the addresses in this configuration while its file has one of these fingerprints.
+    /// The fingerprints of the member's file. The member uses the addresses in this configuration
+    /// only if its file matches one, so that a restored copy with another `zoo.cfg` never contacts
+    /// the original ensemble.
     pub files: Vec<Fingerprint>,
 }
 
@@ -34,7 +42,7 @@ pub type Seats = BTreeMap<ServerId, Seat>;
 pub struct Configuration {
     /// The zxid of the entry. Until a draft is proposed, this is the zxid of the entry that it replaces.
     pub zxid: Zxid,
-    /// The zxid of the last entry that changed what clients see.
+    /// The version that clients see: the zxid of the last entry that changed `/zookeeper/config`.
     pub version: Zxid,
     pub ensemble: EnsembleId,
     /// The ensembles that `gamekeeper recover` replaced with this one, oldest first.
@@ -71,8 +79,9 @@ impl Configuration {
         }
     }
 
-    /// Drafts the joint configuration that leads to `roles`. Voters get the incarnation with which they are
-    /// `synced`, or keep the one that they have.
+    /// Drafts the joint configuration that leads to `roles`. `synced` lists the replicas that are
+    /// caught up. A voter in that list gets the incarnation listed there, and any other voter keeps
+    /// its current one.
     pub fn joint(&self, roles: &Roles, synced: &BTreeMap<ServerId, Incarnation>) -> Configuration {
         let seat = |id: &ServerId| {
             let old = self.members.get(id).cloned().unwrap_or_default();
@@ -111,7 +120,7 @@ impl Configuration {
         self.outgoing.is_some()
     }
 
-    /// The seat of a member; the incoming one if it has two.
+    /// The seat of a member. If the member is on both sides, this is its incoming seat.
     pub fn seat(&self, server: ServerId) -> Option<&Seat> {
         self.sides().find_map(|seats| seats.get(&server))
     }

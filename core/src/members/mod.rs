@@ -76,7 +76,7 @@ impl Member {
         is_wildcard(&self.host)
     }
 
-    /// Every host and port that the line claims, except wildcard addresses.
+    /// Every host and port that the line uses, except wildcard addresses.
     fn endpoints(&self) -> impl Iterator<Item = (String, u16)> {
         let client = self.client.as_ref().map(|(host, port)| {
             let host = host.as_ref().filter(|host| !is_wildcard(host));

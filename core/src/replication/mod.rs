@@ -55,14 +55,15 @@ pub struct Replication {
     zab: Option<Zab>,
     /// The result of recovery, held while the service loads its snapshot.
     recovered: Option<Recovered>,
-    /// What the directory will hold once an unused first configuration is removed from it.
+    /// Set while an unused first configuration is being removed (see `Boot::is_unused`): the state
+    /// of the directory afterwards.
     emptied: Option<Recovered>,
     new_incarnation: Incarnation,
     codec: StatusCache,
     incoming: Option<IncomingSnapshot>,
     schedule: SnapshotSchedule,
     /// True if a snapshot chunk has already been requested in this step.
-    chunk_asked: bool,
+    chunk_requested: bool,
     /// The number of learners that this leader has synchronised from its log.
     pub diffs_sent: u64,
     store_out: StoreOut,
@@ -95,7 +96,7 @@ impl Replication {
             codec: StatusCache::default(),
             incoming: None,
             schedule: SnapshotSchedule::new(snapshot_txns, snapshot_log_bytes, store.segment_bytes),
-            chunk_asked: false,
+            chunk_requested: false,
             diffs_sent: 0,
             store_out,
             outputs: Vec::new(),
@@ -157,7 +158,7 @@ impl Replication {
         match self.codec.decode(message) {
             Ok(message) => self.step(now, ZabInput::Message { link, message }),
             Err(_) => {
-                // The checksum was valid, so the sender must be running another version.
+                // The checksum was valid, so the sender must be running another protocol version.
                 out.push(Output::LinkClose { link });
                 self.link_down(now, link);
             }
@@ -248,13 +249,13 @@ impl Replication {
                     return Ok(Some(Update::Load { zxid, snapshot }));
                 }
                 ZabOutput::Log(command) => self.store.log(command, &mut self.store_out),
-                ZabOutput::Store(command) => self.write(command),
+                ZabOutput::Store(command) => self.store_command(command),
                 ZabOutput::Send { link, message } => self.send(link, &message, out),
                 ZabOutput::Out(output) => out.push(output),
                 ZabOutput::Halt { reason } => return Err(ReplicationError::Halted(reason)),
             }
         }
-        Ok(self.own_snapshot())
+        Ok(self.advance_local_snapshot())
     }
 
     /// Returns Zab's next output. If there is none, passes the store's events to Zab, which may
@@ -274,7 +275,7 @@ impl Replication {
             }
             let mut events = take(&mut self.store_out.events);
             for event in events.drain(..) {
-                self.stored(now, event, out)?;
+                self.store_event(now, event, out)?;
             }
             if self.store_out.events.is_empty() {
                 self.store_out.events = events;
@@ -286,15 +287,15 @@ impl Replication {
     /// chunk is requested per step, and none while more than one chunk waits for the disk. Client
     /// requests therefore never wait for a whole snapshot, and memory stays bounded. Each disk
     /// completion triggers another step.
-    fn own_snapshot(&mut self) -> Option<Update> {
+    fn advance_local_snapshot(&mut self) -> Option<Update> {
         let reader = SnapshotReader::Disk;
-        let had_its_chunk = take(&mut self.chunk_asked);
-        let usual = self.config.snapshot_chunk_bytes;
-        if let Some(bytes_max) = self.schedule.chunk_bytes_max(usual) {
+        let already_requested = take(&mut self.chunk_requested);
+        let chunk_bytes = self.config.snapshot_chunk_bytes;
+        if let Some(bytes_max) = self.schedule.chunk_bytes_max(chunk_bytes) {
             let has_capacity = self.store.snapshot_backlog_bytes() <= bytes_max;
-            self.chunk_asked = has_capacity && !had_its_chunk;
+            self.chunk_requested = has_capacity && !already_requested;
             let next = Update::SnapshotNext { reader, bytes_max };
-            return self.chunk_asked.then_some(next);
+            return self.chunk_requested.then_some(next);
         }
         let zxid = self.zab()?.delivered();
         if !self.schedule.is_due() || self.store.snapshot_busy() {
@@ -313,7 +314,7 @@ impl Replication {
         out.push(Output::LinkSend { link, message });
     }
 
-    fn write(&mut self, command: StoreCommand) {
+    fn store_command(&mut self, command: StoreCommand) {
         match &command {
             StoreCommand::InstallBegin { zxid } => {
                 self.incoming = Some(IncomingSnapshot {
@@ -355,7 +356,7 @@ impl Replication {
                 }
             }
             (None, Err(_)) => {
-                self.write(StoreCommand::InstallAbort);
+                self.store_command(StoreCommand::InstallAbort);
                 let reason = "the leader's snapshot does not load";
                 self.step(now, ZabInput::Log(LogEvent::InstallFailed { reason }));
             }
@@ -385,7 +386,7 @@ impl Replication {
             self.emptied = Some(emptied);
             self.outputs
                 .push(Event::Probe("unused first configuration discarded").into());
-            return self.write(StoreCommand::SaveEpochs(EpochRecord::default()));
+            return self.store_command(StoreCommand::SaveEpochs(EpochRecord::default()));
         }
         let recovered = Event::Recovered {
             snapshot: boot.snapshot,
@@ -428,7 +429,12 @@ impl Replication {
         }
     }
 
-    fn stored(&mut self, now: Now, event: StoreEvent, out: &mut Outbox) -> Result<(), StoreError> {
+    fn store_event(
+        &mut self,
+        now: Now,
+        event: StoreEvent,
+        out: &mut Outbox,
+    ) -> Result<(), StoreError> {
         match event {
             StoreEvent::Recovered(found) => match found.snapshot.clone() {
                 Some((zxid, snapshot)) => {
@@ -439,7 +445,7 @@ impl Replication {
                 None => self.recover(now, found, Lineage::default()),
             },
             StoreEvent::Log(event) => {
-                self.logged(&event, out);
+                self.log_event(&event, out);
                 if self.emptied.is_some() {
                     self.empty_directory(now, &event);
                 } else {
@@ -462,14 +468,16 @@ impl Replication {
         Ok(())
     }
 
-    fn logged(&mut self, event: &LogEvent, out: &mut Outbox) {
+    fn log_event(&mut self, event: &LogEvent, out: &mut Outbox) {
         match event {
             LogEvent::Installed { zxid } => {
                 let incoming = self.incoming.take().expect("a snapshot was installed");
                 assert_eq!(*zxid, incoming.zxid, "another snapshot was installed");
                 self.schedule.loaded(incoming.len);
                 self.outputs.push(Update::Restore.into());
-                let loaded = incoming.loaded.expect("it was loaded first");
+                let loaded = incoming
+                    .loaded
+                    .expect("a snapshot is loaded before it is installed");
                 let (zxid, digest) = (*zxid, loaded.digest);
                 if let Some(zab) = &mut self.zab {
                     zab.loaded(loaded.lineage);

@@ -9,11 +9,11 @@ use crate::committed_log::Entry;
 use crate::replication::log::record_bytes;
 use std::mem::take;
 
-/// The maximum factor by which a large snapshot may stretch the interval, in entries, to the next
-/// one.
+/// After a large snapshot the next one is delayed, but at most until this many times `entries_min`
+/// entries have been logged.
 const DELAY_MAX: u64 = 10;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct SnapshotSchedule {
     /// Minimum number of entries between two snapshots, unless the entries are large.
     entries_min: u64,
@@ -37,11 +37,7 @@ impl SnapshotSchedule {
             entries_min,
             log_bytes_max,
             segment_bytes,
-            entries: 0,
-            log_bytes: 0,
-            snapshot_bytes: 0,
-            written: None,
-            log_full: false,
+            ..SnapshotSchedule::default()
         }
     }
 
@@ -50,8 +46,9 @@ impl SnapshotSchedule {
         self.log_bytes += record_bytes(entry.payload.len());
     }
 
-    /// True if a snapshot should start. A large log or many entries slow down startup, but the
-    /// snapshots of a large tree should not cost more I/O than the log.
+    /// True if a snapshot should start. Frequent snapshots shorten recovery, but a large tree is
+    /// expensive to write. A snapshot therefore normally waits until the log has grown as large as
+    /// the previous snapshot.
     pub fn is_due(&self) -> bool {
         let long = self.snapshot_bytes + self.segment_bytes;
         let many = self.entries >= self.entries_min
@@ -68,9 +65,9 @@ impl SnapshotSchedule {
     }
 
     /// The maximum size of the next chunk; `None` if no snapshot is being written.
-    pub fn chunk_bytes_max(&self, usual: usize) -> Option<usize> {
+    pub fn chunk_bytes_max(&self, normal: usize) -> Option<usize> {
         let behind = self.log_bytes.saturating_sub(self.written?);
-        Some(usual.max(behind.min(self.segment_bytes) as usize))
+        Some(normal.max(behind.min(self.segment_bytes) as usize))
     }
 
     pub fn chunk(&mut self, bytes: usize, last: bool) {
@@ -142,8 +139,8 @@ mod tests {
     #[test]
     fn the_configured_limit_can_only_lower_the_bound() {
         let schedule = |bytes| SnapshotSchedule::new(100_000, bytes, 5000);
-        let (usual, _) = run(schedule(u64::MAX), 10_000, 100, 10_000);
-        assert_eq!(run(schedule(usual * 2), 10_000, 100, 10_000).0, usual);
+        let (normal, _) = run(schedule(u64::MAX), 10_000, 100, 10_000);
+        assert_eq!(run(schedule(normal * 2), 10_000, 100, 10_000).0, normal);
         // The log keeps growing while the snapshot is written.
         assert!(run(schedule(1000), 10_000, 100, 10_000).0 <= 11_000);
     }

@@ -201,7 +201,7 @@ impl Machine for Server {
         }
         let before = out.len();
         let (replication, service) = (&mut self.replication, &mut self.service);
-        service.awake(now, out);
+        service.begin_step(now, out);
         match input {
             Input::Timer => {
                 replication.timer(now);

@@ -10,8 +10,8 @@ use crate::txn::{Txn, TxnHeader};
 use thiserror::Error;
 
 /// The minimum increase of the epoch. The lost servers may have had later epochs, and clients
-/// reject a server whose zxid is below one that they have seen. The jump is small because a later
-/// import must exceed it in turn.
+/// reject a server whose zxid is below one that they have seen. The jump is small because the epoch
+/// of a later import, which is derived from the wall clock, must still exceed the new epoch.
 const EPOCH_JUMP: u32 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]

@@ -92,12 +92,13 @@ fn users(write: &ForwardedWrite, guard: Option<&Node>) -> String {
         }
         _ => id.id.to_string(),
     });
-    let mut users = plain(&users.collect::<Vec<_>>().join(","));
+    let mut users = sanitise(&users.collect::<Vec<_>>().join(","));
     users.truncate(users.floor_char_boundary(USERS_BYTES_MAX));
     users
 }
 
-/// The path of the node whose ACL vouches for user names, and the description of the operation.
+/// An audit line in two parts: the path of the node whose ACL is used to verify digest user names,
+/// and the description of the operation.
 type Line<'a> = (&'a str, String);
 
 fn lines<'a>(request: &'a WriteRequest, result: &'a Result<Response, ErrorCode>) -> Vec<Line<'a>> {
@@ -167,13 +168,13 @@ fn line<'a>(operation: &str, path: &'a str, more: &str, done: bool) -> Line<'a> 
         "setData" => path,
         _ => path::parent(path).unwrap_or(path),
     };
-    let (path, result) = (plain(path), if done { "success" } else { "failure" });
+    let (path, result) = (sanitise(path), if done { "success" } else { "failure" });
     let text = format!("operation={operation}\tznode={path}{more}\tresult={result}");
     (guard, text)
 }
 
 fn entry(acl: &Acl) -> String {
-    let mut text = plain(&format!("{}:{}:", acl.id.scheme, acl.id.id));
+    let mut text = sanitise(&format!("{}:{}:", acl.id.scheme, acl.id.id));
     for (bit, letter) in [
         (perms::CREATE, 'c'),
         (perms::DELETE, 'd'),
@@ -189,6 +190,6 @@ fn entry(acl: &Acl) -> String {
 }
 
 /// Replaces control characters, so that clients cannot forge log lines through names they choose.
-fn plain(text: &str) -> String {
+fn sanitise(text: &str) -> String {
     text.replace(char::is_control, "?")
 }

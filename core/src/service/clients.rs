@@ -24,7 +24,7 @@ use super::conn::{Conn, ConnectionStage};
 use super::credit::Credit;
 use super::forwarding::{ForwardedRequest, RequestId};
 use super::lease::Freshness;
-use super::reads::ChildrenNumbers;
+use super::reads::DescendantCounts;
 use super::request_queue::RequestQueue;
 use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
@@ -45,8 +45,9 @@ use std::net::SocketAddr;
 /// Which requests this server currently serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Serving {
-    /// Clients wait. Once `decided_at` is applied, every previously forwarded write either is
-    /// applied or never will be. It is `None` until a leader has reported that zxid.
+    /// No requests are served, and clients wait. `decided_at` is the new leader's last proposal,
+    /// once the leader has reported it. When that zxid is applied, every previously forwarded write
+    /// either is applied or never will be.
     Nothing {
         decided_at: Option<Zxid>,
     },
@@ -85,7 +86,7 @@ pub struct ClientConnections {
     conns: BTreeMap<ConnId, Conn>,
     by_session: BTreeMap<SessionId, ConnId>,
     watches: WatchTable,
-    children_numbers: ChildrenNumbers,
+    descendant_counts: DescendantCounts,
     next_request: u32,
     credit: Credit,
     /// Fair queue of the connections whose next request waits for credit from the leader.
@@ -134,7 +135,7 @@ impl ClientConnections {
             conns: BTreeMap::new(),
             by_session: BTreeMap::new(),
             watches: WatchTable::new(limits.watches, config.hash_key),
-            children_numbers: ChildrenNumbers::default(),
+            descendant_counts: DescendantCounts::default(),
             next_request: 0,
             credit: Credit::new(&limits),
             fair_queue: FairQueue::default(),
@@ -290,7 +291,8 @@ impl ClientConnections {
         }
         let is_due = self.reads_from.take_if(|at| *at <= now.mono).is_some();
         if is_due && !self.by_session.is_empty() {
-            // Read-only mode would disconnect the clients that are held.
+            // Entering read-only mode would disconnect the clients that are waiting for a leader,
+            // so postpone it.
             let later = now.mono.plus_ms(LEADER_WAIT_MS_MAX);
             self.reads_from = Some(self.release_at.unwrap_or(later));
         } else if is_due {
@@ -304,7 +306,7 @@ impl ClientConnections {
     pub fn opened(&mut self, now: Now, conn: ConnId, addr: SocketAddr) {
         let queue = RequestQueue::new(unread_bytes(self.limits.client_backlog_bytes));
         let mut c = Conn::new(addr, now, queue);
-        self.expiries.insert((self.end_of(&c).0, conn));
+        self.expiries.insert((self.deadline_of(&c).0, conn));
         auth::promote(&mut c.identities, &self.accounts);
         self.conns.insert(conn, c);
         self.watches.add_conn(conn, addr.ip());
@@ -315,7 +317,7 @@ impl ClientConnections {
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
-        if c.identities.prove(Id::new("x509", subject)).is_err() {
+        if c.identities.add_verified(Id::new("x509", subject)).is_err() {
             let reason = "the subject of the client's certificate is too long";
             return self.reject(conn, reason, outbox);
         }
@@ -327,7 +329,7 @@ impl ClientConnections {
     /// their outcome is known.
     pub fn closed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         self.traffic.dropped += 1;
-        let too_much = self.queued_bytes >= self.limits.request_bytes;
+        let is_over_limit = self.queued_bytes >= self.limits.request_bytes;
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
@@ -337,7 +339,7 @@ impl ClientConnections {
         self.queued_bytes += c.queue.bytes();
         self.watches.remove_conn(conn);
         self.send_waiting(conn, out);
-        if too_much || self.conns[&conn].queue.is_empty() {
+        if is_over_limit || self.conns[&conn].queue.is_empty() {
             self.remove(conn);
         }
     }

@@ -47,12 +47,12 @@ pub struct Conn {
     /// When the last frame arrived.
     pub received_at: Mono,
     pub opened_at: Mono,
-    /// Expired until the session is requested.
+    /// The session lease. It starts out expired, and is set when the handshake begins.
     pub lease: SessionLease,
     pub queue: RequestQueue,
     /// The connection is in the fair queue for forwarding to the leader.
     pub in_fair_queue: bool,
-    /// `server` does not read from this connection.
+    /// True while reading from this connection is paused.
     pub paused: bool,
     pub traffic: ConnTraffic,
 }

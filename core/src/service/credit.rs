@@ -1,8 +1,9 @@
 //! Flow control between a server and the leader.
 //!
 //! Each server has credit for a limited number of requests and bytes that the leader has not yet
-//! handled. When half of the credit is used, the server sends a mark, and the leader's reply
-//! returns the credit of everything before the mark.
+//! handled. When half of the credit is used, the server sends a *mark*, an empty message that the
+//! leader acknowledges once it has handled all earlier requests. That acknowledgement returns their
+//! credit.
 
 use crate::base::limits::Limits;
 

@@ -10,7 +10,7 @@
 //!
 //! In ZooKeeper: `ZKDatabase` and `FinalRequestProcessor.applyRequest`.
 
-use super::snapshot_body::BodyWriter;
+use super::snapshot_body::{BodyWriter, DatabaseLoader};
 use crate::base::{SessionId, SessionOwner, Zxid};
 use crate::committed_log::Lineage;
 use crate::members::Configuration;
@@ -23,7 +23,7 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use super::snapshot_body::{DatabaseLoader, SnapshotError};
+pub use super::snapshot_body::SnapshotError;
 pub use crate::service::tree::SnapshotId;
 
 /// Why a committed transaction cannot be applied. The server must stop.
@@ -247,9 +247,7 @@ impl Database {
     /// # Errors
     /// When the bytes are not exactly what a database wrote.
     pub fn load(body: &[u8]) -> Result<Database, SnapshotError> {
-        let mut loader = DatabaseLoader::new(0);
-        loader.feed(body)?;
-        loader.finish()
+        DatabaseLoader::load(body, 0)
     }
 }
 

@@ -142,12 +142,21 @@ const TOUCHED: u8 = 11;
 const MARK: u8 = 12;
 const MARKED: u8 = 13;
 
-fn begin(kind: u8, id: RequestId) -> Writer {
+fn header(kind: u8) -> Writer {
     let mut w = Writer::new();
     w.byte(kind);
+    w
+}
+
+fn header_with_id(kind: u8, id: RequestId) -> Writer {
+    let mut w = header(kind);
     w.long(id.conn.0 as i64);
     w.int(id.number as i32);
     w
+}
+
+fn unknown_kind(kind: u8) -> JuteError {
+    JuteError::BadValue(kind.into(), "kind of forwarded message")
 }
 
 fn request_id(r: &mut Reader<'_>) -> Result<RequestId, JuteError> {
@@ -178,8 +187,7 @@ impl ForwardedRequest {
     pub fn encode(&self) -> Bytes {
         match self {
             ForwardedRequest::Begin { at } => {
-                let mut w = Writer::new();
-                w.byte(BEGIN);
+                let mut w = header(BEGIN);
                 w.long(at.0 as i64);
                 w.finish()
             }
@@ -191,7 +199,7 @@ impl ForwardedRequest {
                 timeout_ms,
                 password,
             } => {
-                let mut w = begin(OPEN_SESSION, *id);
+                let mut w = header_with_id(OPEN_SESSION, *id);
                 w.long(session.0);
                 w.int(*timeout_ms as i32);
                 Password::write(*password, &mut w);
@@ -203,20 +211,19 @@ impl ForwardedRequest {
                 timeout_ms,
                 password,
             } => {
-                let mut w = begin(ATTACH_SESSION, *id);
+                let mut w = header_with_id(ATTACH_SESSION, *id);
                 w.long(session.0);
                 w.int(*timeout_ms as i32);
                 Password::write(Some(*password), &mut w);
                 w.finish()
             }
             ForwardedRequest::Sync { id, session } => {
-                let mut w = begin(SYNC, *id);
+                let mut w = header_with_id(SYNC, *id);
                 w.long(session.0);
                 w.finish()
             }
             ForwardedRequest::Touch { sessions, at } => {
-                let mut w = Writer::new();
-                w.byte(TOUCH);
+                let mut w = header(TOUCH);
                 w.long(at.0 as i64);
                 w.vector(sessions, |w, session| w.long(session.0));
                 w.finish()
@@ -251,19 +258,14 @@ impl ForwardedRequest {
                 let sessions = sessions(r)?;
                 ForwardedRequest::Touch { sessions, at }
             }
-            kind => {
-                return Err(JuteError::BadValue(
-                    i64::from(kind),
-                    "kind of forwarded message",
-                ));
-            }
+            kind => return Err(unknown_kind(kind)),
         })
     }
 }
 
 impl ForwardedWrite {
     fn encode(&self) -> Bytes {
-        let mut w = begin(WRITE, self.id);
+        let mut w = header_with_id(WRITE, self.id);
         w.long(self.session.0);
         w.int(self.cxid);
         w.count(self.identities.len());
@@ -305,8 +307,7 @@ impl LeaderReply {
                 last_proposed,
                 led_at,
             } => {
-                w = Writer::new();
-                w.byte(BEGUN);
+                w = header(BEGUN);
                 w.long(last_proposed.to_wire());
                 w.long(led_at.0 as i64);
             }
@@ -316,16 +317,15 @@ impl LeaderReply {
                 at,
                 committed,
             } => {
-                w = Writer::new();
-                w.byte(TOUCHED);
+                w = header(TOUCHED);
                 w.long(at.0 as i64);
                 w.long(committed.to_wire());
                 w.vector(sessions, |w, session| w.long(session.0));
             }
-            LeaderReply::Rejected { id } => w = begin(REJECTED, *id),
-            LeaderReply::SessionUnknown { id } => w = begin(SESSION_UNKNOWN, *id),
+            LeaderReply::Rejected { id } => w = header_with_id(REJECTED, *id),
+            LeaderReply::SessionUnknown { id } => w = header_with_id(SESSION_UNKNOWN, *id),
             LeaderReply::Synced { id, upto } => {
-                w = begin(SYNCED, *id);
+                w = header_with_id(SYNCED, *id);
                 w.long(upto.to_wire());
             }
         }
@@ -351,12 +351,7 @@ impl LeaderReply {
                 id: request_id(r)?,
                 upto: zxid(r)?,
             },
-            kind => {
-                return Err(JuteError::BadValue(
-                    i64::from(kind),
-                    "kind of forwarded message",
-                ));
-            }
+            kind => return Err(unknown_kind(kind)),
         })
     }
 }

@@ -1,15 +1,15 @@
 //! The two conditions under which a server may serve a client from its local state.
 //!
 //! A [`SessionLease`] proves that no leader has expired the session. [`Freshness`] proves that the
-//! applied state is recent. Both are advanced only by statements that a quorum has confirmed, and
-//! both use only this server's monotonic clock: the leader returns the time at which this server
-//! sent the request. `docs/ZAB.md` has the argument.
+//! applied state is recent. Both are extended only by replies from a leader that a quorum has
+//! confirmed, and both use only this server's monotonic clock: the leader returns the time at which
+//! this server sent the request. `docs/ZAB.md` has the argument.
 
 use crate::base::{Mono, Zxid};
 use std::collections::VecDeque;
 
-/// The share of the timeout by which a lease is shorter than the session, in parts per million. Two
-/// servers' clocks may differ in rate by this much.
+/// The tolerated difference in rate between two servers' clocks, in parts per million. A lease is
+/// shorter than its session's timeout by this fraction.
 pub const CLOCK_DRIFT_PPM_MAX: u64 = 10_000;
 
 /// The time during which a session cannot have expired.

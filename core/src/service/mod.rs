@@ -47,11 +47,12 @@ use crate::committed_log::{Command, Entry, LoadFailure, Loaded, SnapshotReader, 
 use crate::service::auth::Accounts;
 use bytes::Bytes;
 use clients::ClientConnections;
-use database::{Database, DatabaseError, DatabaseLoader, SnapshotId};
+use database::{Database, DatabaseError, SnapshotId};
 use expiry::Expiry;
 use forwarding::{ForwardedRequest, LeaderReply};
 use proposer::{Proposer, Term};
 use reconfig::MemberConfig;
+use snapshot_body::DatabaseLoader;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::net::SocketAddr;
@@ -116,7 +117,7 @@ pub struct StepContext<'a> {
 /// The server to which this server forwards its clients' writes.
 #[derive(Debug)]
 enum Leader {
-    Nobody,
+    None,
     This(Box<Proposer>),
     Other(ServerId),
 }
@@ -163,7 +164,7 @@ impl Service {
             config,
             loaded: None,
             snapshots: BTreeMap::new(),
-            leader: Leader::Nobody,
+            leader: Leader::None,
             requests: Vec::new(),
             replies: Vec::new(),
             commands: Vec::new(),
@@ -183,16 +184,16 @@ impl Service {
     pub fn proposer(&self) -> Option<&Proposer> {
         match &self.leader {
             Leader::This(proposer) => Some(proposer),
-            Leader::Nobody | Leader::Other(_) => None,
+            Leader::None | Leader::Other(_) => None,
         }
     }
 
     // --- inputs -----------------------------------------------------------------------------
 
     /// Must be called first in each step.
-    pub fn awake(&mut self, now: Now, out: &mut Outbox) {
+    pub fn begin_step(&mut self, now: Now, out: &mut Outbox) {
         if let Leader::This(proposer) = &mut self.leader {
-            proposer.awake(now);
+            proposer.detect_pause(now);
         }
         self.clients.begin_step(now.mono, out);
     }
@@ -297,9 +298,7 @@ impl Service {
         match update {
             Update::Committed(entry) => self.apply(now, &entry, out)?,
             Update::Load { zxid, snapshot } => {
-                let mut loader = DatabaseLoader::new(self.config.hash_key);
-                let fed = loader.feed(&snapshot);
-                let loaded = match fed.and_then(|()| loader.finish()) {
+                let loaded = match DatabaseLoader::load(&snapshot, self.config.hash_key) {
                     Ok(database) if database.last_zxid() == zxid => {
                         let lineage = database.lineage().clone();
                         let digest = self.loaded.insert(database).digest();
@@ -347,7 +346,7 @@ impl Service {
                 clients.leader_found(false, &mut context);
             }
             Update::Stop => {
-                self.leader = Leader::Nobody;
+                self.leader = Leader::None;
                 self.loaded = None;
                 self.clients.leader_lost(now);
             }
@@ -370,7 +369,7 @@ impl Service {
             }
             Update::Pinged => {
                 let (clients, leader, mut context) = self.parts(now, out);
-                if !matches!(leader, Leader::Nobody) {
+                if !matches!(leader, Leader::None) {
                     clients.report_activity(&mut context);
                 }
             }
@@ -411,7 +410,7 @@ impl Service {
         let zxid = entry.zxid;
         let proposed = match &mut self.leader {
             Leader::This(proposer) => proposer.committed(),
-            Leader::Nobody | Leader::Other(_) => None,
+            Leader::None | Leader::Other(_) => None,
         };
         // A quorum has committed this entry, so a server that cannot apply it must stop.
         let applied = match proposed {
@@ -440,7 +439,7 @@ impl Service {
             Leader::Other(leader) if leader == from => {
                 LeaderReply::decode(message).map(|reply| self.reply(now, self.me, &reply, out))
             }
-            Leader::Other(_) | Leader::Nobody => Ok(()),
+            Leader::Other(_) | Leader::None => Ok(()),
         };
         if result.is_err() {
             let probe = "forwarded request of another protocol version dropped";
@@ -486,7 +485,7 @@ impl Service {
         let (_, leader, mut context) = self.parts(now, out);
         match leader {
             Leader::This(proposer) => proposer.request(origin, request, &mut context),
-            Leader::Other(_) | Leader::Nobody => self.send_to_leader(&request),
+            Leader::Other(_) | Leader::None => self.send_to_leader(&request),
         }
     }
 

@@ -204,7 +204,7 @@ pub struct Draft<'a> {
     /// Quotas that these changes newly exceed.
     exceeded: BTreeSet<Arc<str>>,
     pub budget: usize,
-    /// How many nodes the servers may count for new quotas.
+    /// How many nodes this request may make the servers count, to initialise new quotas.
     pub countable: usize,
     /// Reject what would exceed a hard limit (`enforceQuota`).
     pub enforces_quotas: bool,
@@ -255,7 +255,8 @@ impl Draft<'_> {
         }
     }
 
-    /// Charges the cost of a new quota: every server counts its nodes in one step.
+    /// Charges the cost of a new quota on the path `limited`. The cost is rate-limited because
+    /// every server counts the whole subtree in one step, during which it serves no client.
     ///
     /// # Errors
     /// [`ErrorCode::MarshallingError`] if the rate limit for counting nodes is exceeded.

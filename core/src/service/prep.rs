@@ -1,7 +1,8 @@
 //! Turns a write request into a transaction, after all checks, in ZooKeeper's order.
 //!
-//! Only the draft is changed here. A rejected write becomes an error transaction, which has a zxid
-//! like any other. Everything that can fail fails here, so applying a transaction never does.
+//! These functions change only the [`Draft`], the leader's tentative record of the request's
+//! effects. A rejected write becomes an error transaction, which has a zxid like any other.
+//! Everything that can fail fails here, so applying a transaction never does.
 //!
 //! In ZooKeeper: `PrepRequestProcessor`.
 
@@ -23,8 +24,8 @@ use std::sync::Arc;
 /// In a multi each operation also has a type and a length.
 const MULTI_PART_BYTES: usize = 8;
 
-/// Checks a write. On `Ok` the draft holds its changes. On `Err` the draft must be dropped; the
-/// transaction in it holds the error.
+/// Checks a write. On `Ok` the draft holds its changes. `Err` holds the error transaction, and the
+/// caller must undo the draft.
 pub fn prepare(draft: &mut Draft<'_>, requester: &ForwardedWrite) -> Result<Txn, Txn> {
     let txn = match &requester.request {
         WriteRequest::Create(r) => create(draft, requester, r),
@@ -33,7 +34,7 @@ pub fn prepare(draft: &mut Draft<'_>, requester: &ForwardedWrite) -> Result<Txn,
         WriteRequest::SetAcl(r) => set_acl(draft, requester, r),
         WriteRequest::Multi(ops) => return multi(draft, requester, ops),
         WriteRequest::CloseSession => return Ok(close_session(draft, requester.session)),
-        // Needs more than a draft; see `Proposer::reconfig`.
+        // `Proposer::reconfig` handles this request, because it needs the configuration.
         WriteRequest::Reconfig(_) => Err(ErrorCode::Unimplemented),
     };
     txn.and_then(|txn| charge_txn(draft, txn))

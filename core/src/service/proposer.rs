@@ -2,9 +2,9 @@
 //! leader.
 //!
 //! The proposer is created when an epoch is established, with every session at its full timeout,
-//! and is dropped when the leadership ends, so no state of an older leadership remains
-//! (ETCD-12528). It owns the session tracker, the outstanding changes, and the replies that wait
-//! until a quorum has confirmed the leadership.
+//! and is dropped when the leadership ends, so no state of an older leadership remains (etcd issue
+//! 12528). It owns the session tracker, the outstanding changes, and the replies that wait until a
+//! quorum has confirmed the leadership.
 //!
 //! Invariants: zxids are assigned in the order in which requests are checked; a closing session
 //! gets no further transaction; a request from a connection that does not own the session is
@@ -97,7 +97,8 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Starts a leadership. Every session gets its full timeout again (GEN-expire-after-election).
+    /// Starts a leadership. Every session gets its full timeout again, because the new leader does
+    /// not know when its client was last active.
     pub fn new(
         me: ServerId,
         Term { epoch, elected_at }: Term,
@@ -171,15 +172,15 @@ impl Proposer {
         &self.tracker
     }
 
-    /// Must be called in each step; see [`SessionTracker::awake`].
-    pub fn awake(&mut self, now: Now) {
-        self.tracker.awake(now.mono);
+    /// Must be called in each step; see [`SessionTracker::detect_pause`].
+    pub fn detect_pause(&mut self, now: Now) {
+        self.tracker.detect_pause(now.mono);
     }
 
     /// When [`Proposer::timer`] is needed next.
     pub fn deadline(&self) -> Option<Mono> {
         let expiry = self.tracker.deadline().filter(|_| !self.stopping)?;
-        Some(expiry.min(self.tracker.awake_by()))
+        Some(expiry.min(self.tracker.pause_check_at()))
     }
 
     /// Proposes the closing of sessions that have expired.
@@ -267,7 +268,9 @@ impl Proposer {
             if let Some(close) = self.closes.pop_front_if(|_| is_close_due) {
                 self.write(self.me, &close, context);
                 if !self.may_propose(context.database) {
-                    // Requests that arrive while the leader waits are counted when it continues.
+                    // Let the whole backlog precede the next close, including requests that arrive
+                    // before the leader can propose again. The branch below lowers this to the
+                    // length of the backlog.
                     self.requests_before_close = usize::MAX;
                 }
             } else if let Some((origin, request)) = self.backlog.pop_front() {
@@ -360,8 +363,9 @@ impl Proposer {
         self.unconfirmed.push_back(Some((origin, reply)));
     }
 
-    /// A quorum still followed this leader at `at`: confirms the reports that had arrived by then.
-    /// A deposed leader must not renew a lease, because its successor does not know of the report.
+    /// Confirms the session activity reports that had arrived by `at`, a time at which a quorum
+    /// still followed this leader. A deposed leader must not renew a lease, because its successor
+    /// does not know of the report.
     pub fn followed(
         &mut self,
         at: Mono,
@@ -420,7 +424,8 @@ impl Proposer {
         self.queue_close(write);
     }
 
-    /// Makes the close of a session the leader's own work.
+    /// Queues the close of a session as a request of the leader itself, so that it completes even
+    /// if the client disconnects.
     fn queue_close(&mut self, close: &ForwardedWrite) {
         self.closes.push_back(ForwardedWrite {
             id: RequestId::LEADER,
@@ -518,7 +523,7 @@ impl Proposer {
             && self.outstanding.bytes() < CHANGES_BYTES_MAX
             && self.outstanding_bytes < limits.proposal_bytes
             && proposed < limits.epoch_txns
-            // Writes are checked against the applied quotas.
+            // Writes are checked against the applied quotas, so wait while a quota is changing.
             && !(self.enforces_quotas && self.outstanding.changes_quota())
     }
 
@@ -553,7 +558,7 @@ impl Proposer {
         // later leader lets the client reattach to a session that has lost some of its nodes.
         if write.request == WriteRequest::CloseSession
             && matches!(prepared, Ok(Txn::Multi(_)))
-            && let Some(password) = self.tracker.begin_end(write.session)
+            && let Some(password) = self.tracker.begin_batched_close(write.session)
         {
             draft.undo();
             return Txn::CreateSession {

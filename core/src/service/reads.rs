@@ -1,5 +1,5 @@
-//! Serves reads from the applied state. The watch is registered in the same step, so no change can
-//! fall between the two (GEN-watch-after-read).
+//! Serves reads from the applied state. A read registers its watch in the same step, so no change
+//! can fall between the read and the watch.
 //!
 //! In ZooKeeper: `FinalRequestProcessor`.
 
@@ -25,14 +25,14 @@ use super::reply;
 /// Caches the results of getAllChildrenNumber at one zxid. Counting visits every descendant, so a
 /// client that repeats the request must not cause the work to be repeated.
 #[derive(Debug, Default)]
-pub struct ChildrenNumbers {
+pub struct DescendantCounts {
     zxid: Zxid,
     numbers: BTreeMap<Arc<str>, i32>,
-    /// Nodes visited since the last [`ChildrenNumbers::take_visited`].
+    /// Nodes visited since the last [`DescendantCounts::take_visited`].
     visited: usize,
 }
 
-impl ChildrenNumbers {
+impl DescendantCounts {
     fn of(&mut self, tree: &DataTree, path: &Arc<str>) -> i32 {
         if self.zxid != tree.last_zxid() {
             self.zxid = tree.last_zxid();
@@ -56,7 +56,7 @@ impl ChildrenNumbers {
 pub struct ReadContext<'a> {
     pub database: &'a Database,
     pub watches: &'a mut WatchTable,
-    pub children_numbers: &'a mut ChildrenNumbers,
+    pub descendant_counts: &'a mut DescendantCounts,
     /// The maximum size of the response, in bytes.
     pub capacity: usize,
     pub conn: ConnId,
@@ -217,7 +217,7 @@ fn read(
             Response::Multi(results)
         }
         ReadRequest::GetEphemerals { prefix } => {
-            let visited = &mut context.children_numbers.visited;
+            let visited = &mut context.descendant_counts.visited;
             let paths = tree.ephemerals(context.session).inspect(|_| *visited += 1);
             let paths = paths.filter(|path| path.starts_with(&**prefix)).cloned();
             let paths: Vec<Arc<str>> = paths.collect();
@@ -226,7 +226,7 @@ fn read(
         }
         ReadRequest::GetAllChildrenNumber { path } => {
             readable(tree, path, perms::READ, context.identities)?;
-            let number = context.children_numbers.of(tree, path);
+            let number = context.descendant_counts.of(tree, path);
             Response::GetAllChildrenNumber { number }
         }
         ReadRequest::WhoAmI => {
@@ -237,8 +237,8 @@ fn read(
     context.check_capacity(reply.len())
 }
 
-fn found(is_there: bool) -> Result<Response, ErrorCode> {
-    if is_there {
+fn found(exists: bool) -> Result<Response, ErrorCode> {
+    if exists {
         Ok(Response::Empty)
     } else {
         Err(ErrorCode::NoWatcher)

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub struct MemberConfig {
     /// Minimum number of voters after a `reconfig`: 2, or 1 without `standaloneEnabled`.
     pub voters_min: usize,
-    /// `reconfigEnabled`. Set by [`Server::new`](crate::server::Server::new), like the next field.
+    /// `reconfigEnabled`. [`Server::new`](crate::server::Server::new) sets this field and `file`.
     pub(crate) may_change: bool,
     /// The fingerprint of the server lines at the start of the process.
     pub(crate) file: Option<Fingerprint>,

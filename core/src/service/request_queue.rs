@@ -58,8 +58,9 @@ pub enum Waiting {
     Rejected,
 }
 
-/// What a write to a quota costs in credit and in fair queueing: as much as the largest write. The leader proposes
-/// nothing else until it is applied, so only a few may be ahead of other clients' requests.
+/// The size that is charged for a write to a quota node, in credit and in fair queueing. It is as
+/// high as for the largest write, because the leader proposes nothing else until such a write is
+/// applied, and many of them would delay other clients.
 const QUOTA_WRITE_COST_BYTES: usize = 1 << 20;
 
 fn changes_quota(request: &WriteRequest) -> bool {
@@ -69,12 +70,9 @@ fn changes_quota(request: &WriteRequest) -> bool {
         WriteRequest::Delete(delete) => is_quota(&delete.path),
         WriteRequest::SetData(set) => is_quota(&set.path),
         WriteRequest::SetAcl(set) => is_quota(&set.path),
-        WriteRequest::Multi(ops) => ops.iter().any(|op| match op {
-            MultiOp::Create(create) => is_quota(&create.path),
-            MultiOp::Delete(delete) => is_quota(&delete.path),
-            MultiOp::SetData(set) => is_quota(&set.path),
-            MultiOp::Check(_) => false,
-        }),
+        WriteRequest::Multi(ops) => {
+            (ops.iter()).any(|op| !matches!(op, MultiOp::Check(_)) && is_quota(op.path()))
+        }
         WriteRequest::CloseSession | WriteRequest::Reconfig(_) => false,
     }
 }
@@ -152,11 +150,12 @@ impl PendingRequest {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct RequestQueue {
     /// Oldest first.
     requests: VecDeque<PendingRequest>,
-    /// The number of requests at the front of the queue that were forwarded or need no forwarding.
+    /// The number of *passed* requests: those at the front of the queue that were forwarded or need
+    /// no forwarding.
     passed: usize,
     /// The number of requests that must complete before the next write is forwarded.
     barrier: usize,
@@ -177,15 +176,8 @@ pub struct RequestQueue {
 impl RequestQueue {
     pub fn new(response_bytes_max: usize) -> RequestQueue {
         RequestQueue {
-            requests: VecDeque::new(),
-            passed: 0,
-            barrier: 0,
-            bytes: 0,
-            write_bytes_max: 0,
-            reserved_bytes: 0,
-            unread_bytes: 0,
             response_bytes_max,
-            needs_capacity: false,
+            ..RequestQueue::default()
         }
     }
 
@@ -327,7 +319,10 @@ impl RequestQueue {
     /// Marks a write that the leader rejected, and all later requests, as rejected, so that they
     /// are not resent without it. Returns false if the write is not in the queue.
     pub fn reject_from(&mut self, id: RequestId) -> bool {
-        let is_earlier = |request: &&mut PendingRequest| !matches!(&request.waiting, Waiting::Write(write) if write.id == id);
+        let is_earlier = |request: &&mut PendingRequest| match &request.waiting {
+            Waiting::Write(write) => write.id != id,
+            _ => true,
+        };
         let rejected = self.requests.iter_mut().skip_while(is_earlier);
         rejected.fold(false, |_, request| {
             request.waiting = Waiting::Rejected;

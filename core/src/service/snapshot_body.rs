@@ -4,9 +4,8 @@
 //! every node, End. A snapshot on disk and one sent to a learner have the same content; the file
 //! and the link add checksums. A Pad record is written when a step would otherwise return no bytes.
 //!
-//! Invariants: [`DatabaseLoader`] accepts only a complete snapshot whose records are in order and
-//! match the digests in it. Malformed bytes are a [`SnapshotError`], never a panic. The loader
-//! buffers at most one incomplete record.
+//! Invariants: [`Database::load`] accepts only a complete snapshot whose records are in order and
+//! match the digests in it. Malformed bytes are a [`SnapshotError`], never a panic.
 
 use super::database::Database;
 use crate::base::limits::SNAPSHOT_RECORD_BYTES_MAX;
@@ -142,11 +141,9 @@ struct BodyHeader {
     digest: u64,
 }
 
-/// Loads a snapshot that may arrive in pieces.
-#[derive(Clone, Debug, Default)]
-pub struct DatabaseLoader {
-    /// The start of a record that is not complete yet.
-    pending: Vec<u8>,
+/// Builds a database from the records of a snapshot.
+#[derive(Debug, Default)]
+pub(super) struct DatabaseLoader {
     started: Option<(BodyHeader, TreeLoader)>,
     sessions: SessionTable,
     last_session: Option<SessionId>,
@@ -156,26 +153,13 @@ pub struct DatabaseLoader {
 }
 
 impl DatabaseLoader {
-    /// Creates a loader. `hash_key` is the path hashing key from the configuration.
-    pub fn new(hash_key: u64) -> DatabaseLoader {
-        DatabaseLoader {
+    pub fn load(body: &[u8], hash_key: u64) -> Result<Database, SnapshotError> {
+        let mut loader = DatabaseLoader {
             hash_key,
             ..DatabaseLoader::default()
-        }
-    }
-
-    pub fn feed(&mut self, piece: &[u8]) -> Result<(), SnapshotError> {
-        if self.pending.is_empty() {
-            let used = self.take_records(piece)?;
-            self.pending.extend_from_slice(&piece[used..]);
-            return Ok(());
-        }
-        let mut bytes = std::mem::take(&mut self.pending);
-        bytes.extend_from_slice(piece);
-        let used = self.take_records(&bytes)?;
-        bytes.drain(..used);
-        self.pending = bytes;
-        Ok(())
+        };
+        let used = loader.take_records(body)?;
+        loader.finish(&body[used..])
     }
 
     /// Loads the complete records at the front of `bytes` and returns their length.
@@ -240,15 +224,12 @@ impl DatabaseLoader {
         Ok(())
     }
 
-    /// The loaded database.
-    pub fn finish(self) -> Result<Database, SnapshotError> {
-        let Some((header, tree)) = self.started else {
+    /// Verifies and returns the loaded database. `rest` is what follows the last complete record.
+    fn finish(self, rest: &[u8]) -> Result<Database, SnapshotError> {
+        let Some((header, tree)) = self.started.filter(|_| self.ended) else {
             return Err(SnapshotError::Truncated);
         };
-        if !self.ended {
-            return Err(SnapshotError::Truncated);
-        }
-        if !self.pending.is_empty() {
+        if !rest.is_empty() {
             return Err(SnapshotError::Unexpected {
                 tag: TAG_PAD,
                 place: "after the end",

@@ -338,7 +338,7 @@ fn read_multi(from: &mut Reader<'_>) -> Result<Txn, TxnError> {
     let mut txns = Vec::with_capacity(parts.len());
     for (kind, body) in parts {
         if kind == OpCode::Multi.to_wire() {
-            // ZooKeeper has none either, and this decoder need not be recursive.
+            // ZooKeeper never nests a multi, and rejecting one bounds the recursion.
             return Err(TxnError::Unsupported(kind));
         }
         txns.push(Txn::read(kind, &mut Reader::new(body))?);

@@ -1,5 +1,6 @@
 //! Tests the codecs: values round-trip, and malformed bytes produce errors instead of panics.
 
+use crate::database;
 use bytes::Bytes;
 use gamekeeper_core::base::{ConnId, ServerId, SessionId, SessionOwner, Zxid};
 use gamekeeper_core::jute::{JuteError, Record, Writer};
@@ -109,9 +110,7 @@ fn watch() -> impl Strategy<Value = WatchRequest> {
 fn request() -> impl Strategy<Value = Request> {
     prop_oneof![
         create(any::<i32>()).prop_map(|r| WriteRequest::Create(r).into()),
-        (path(), any::<i32>()).prop_map(|(path, version)| Request::Write(WriteRequest::Delete(
-            DeleteRequest { path, version }
-        ))),
+        (path(), any::<i32>()).prop_map(|(path, version)| Request::delete(&path, version)),
         watch().prop_map(|r| ReadRequest::Exists(r).into()),
         watch().prop_map(|r| ReadRequest::GetData(r).into()),
         set_data().prop_map(|r| WriteRequest::SetData(r).into()),
@@ -372,6 +371,10 @@ fn create_is_laid_out_as_zookeeper_does() {
     assert_eq!(&request.frame(5)[..], expected);
 }
 
+fn is_malformed(decoded: Result<Request, DecodeError>) -> bool {
+    matches!(decoded, Err(DecodeError::Marshalling(_)))
+}
+
 #[test]
 fn an_empty_multi_is_legal() {
     let body = b"\xff\xff\xff\xff\x01\xff\xff\xff\xff";
@@ -379,10 +382,7 @@ fn an_empty_multi_is_legal() {
         Request::decode(14, body),
         Ok(Request::Write(WriteRequest::Multi(Vec::new())))
     );
-    assert!(matches!(
-        Request::decode(14, &body[..5]),
-        Err(DecodeError::Marshalling(_))
-    ));
+    assert!(is_malformed(Request::decode(14, &body[..5])));
 }
 
 #[test]
@@ -403,20 +403,16 @@ fn a_multi_with_a_malformed_operation_fails_as_a_whole() {
     // TTL flags require the createTTL opcode.
     for flags in [-1, 5, 6, 7] {
         let got = part(create(flags, Some(Acl::open())));
-        assert!(matches!(got, Err(DecodeError::Marshalling(_))), "{flags}");
+        assert!(is_malformed(got), "{flags}");
     }
-    let got = part(create(0, None));
-    assert!(matches!(got, Err(DecodeError::Marshalling(_))));
+    assert!(is_malformed(part(create(0, None))));
     let Ok(Request::Write(WriteRequest::Multi(ops))) = part(create(4, Some(Acl::open()))) else {
         panic!("a create with container flags must decode");
     };
     assert_eq!(ops[0].op(), OpCode::CreateContainer);
     // A read within a multi: getData of "/a" without a watch.
     let read = b"\0\0\0\x04\0\xff\xff\xff\xff\0\0\0\x02/a\0\xff\xff\xff\xff\x01\xff\xff\xff\xff";
-    assert!(matches!(
-        Request::decode(14, read),
-        Err(DecodeError::Marshalling(_))
-    ));
+    assert!(is_malformed(Request::decode(14, read)));
 }
 
 #[test]
@@ -479,20 +475,7 @@ fn set_watches2_has_two_more_lists() {
 
 #[test]
 fn records_of_older_and_newer_logs_are_read() {
-    let header = TxnHeader {
-        session: SessionId(1),
-        cxid: 2,
-        zxid: Zxid(3),
-        time_ms: 4,
-    };
-    let create = Txn::Create(CreateTxn {
-        op: CreateOp::Create,
-        path: "/a".into(),
-        data: None,
-        acl: Acl::open(),
-        ephemeral: false,
-        parent_cversion: -1,
-    });
+    let (header, create) = (database::header(1, 1), database::create("/a"));
     let bytes = txn::encode(&header, &create);
     // Version 0 of the record ends before the parent's counter.
     assert_eq!(
@@ -517,16 +500,7 @@ fn records_of_older_and_newer_logs_are_read() {
 #[test]
 fn unsupported_transactions_are_errors() {
     for kind in [16, 4, 777] {
-        let mut bytes = txn::encode(
-            &TxnHeader {
-                session: SessionId(1),
-                cxid: 2,
-                zxid: Zxid(3),
-                time_ms: 4,
-            },
-            &Txn::Delete { path: "/a".into() },
-        )
-        .to_vec();
+        let mut bytes = txn::encode(&database::header(1, 1), &database::delete("/a")).to_vec();
         bytes[28..32].copy_from_slice(&i32::to_be_bytes(kind));
         assert_eq!(txn::decode(&bytes), Err(TxnError::Unsupported(kind)));
     }

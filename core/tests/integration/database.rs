@@ -7,14 +7,14 @@ use gamekeeper_core::proto::{
     Acl, CreateOp, ErrorCode, EventType, Id, MultiResult, OpCode, Password, Response, Stat,
 };
 use gamekeeper_core::service::database::{
-    Database, DatabaseError, DatabaseLoader, SnapshotError, SnapshotId,
+    AppliedTxn, Database, DatabaseError, SnapshotError, SnapshotId,
 };
 use gamekeeper_core::txn::{self, CreateTxn, Txn, TxnHeader};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// A node of the model. Children are found by searching all paths.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Default)]
 struct ModelNode {
     data: Option<Vec<u8>>,
     acl: Vec<Acl>,
@@ -39,27 +39,15 @@ impl Model {
     fn new() -> Model {
         let mut model = Model::default();
         for path in ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"] {
-            let config = path == "/zookeeper/config";
-            model.nodes.insert(
-                path.to_owned(),
-                ModelNode {
-                    data: Some(Vec::new()),
-                    acl: if config {
-                        Acl::read_only()
-                    } else {
-                        Acl::open()
-                    },
-                    czxid: 0,
-                    mzxid: 0,
-                    pzxid: 0,
-                    ctime: 0,
-                    mtime: 0,
-                    version: if config { -1 } else { 0 },
-                    creates: 0,
-                    aversion: if config { -1 } else { 0 },
-                    owner: 0,
-                },
-            );
+            let mut node = ModelNode {
+                data: Some(Vec::new()),
+                acl: Acl::open(),
+                ..ModelNode::default()
+            };
+            if path == "/zookeeper/config" {
+                (node.acl, node.version, node.aversion) = (Acl::read_only(), -1, -1);
+            }
+            model.nodes.insert(path.to_owned(), node);
         }
         model
     }
@@ -97,7 +85,7 @@ impl Model {
         }
     }
 
-    fn create(&mut self, path: &str, data: Option<Vec<u8>>, acl: Vec<Acl>, by: i64, z: u64) {
+    fn create(&mut self, path: &str, data: Option<Vec<u8>>, acl: Vec<Acl>, owner: i64, z: u64) {
         let parent = self.nodes.get_mut(&Model::parent(path)).unwrap();
         parent.creates += 1;
         parent.pzxid = z;
@@ -110,10 +98,8 @@ impl Model {
             pzxid: z,
             ctime: time,
             mtime: time,
-            version: 0,
-            creates: 0,
-            aversion: 0,
-            owner: by,
+            owner,
+            ..ModelNode::default()
         };
         assert!(self.nodes.insert(path.to_owned(), node).is_none());
     }
@@ -261,14 +247,8 @@ impl Pair {
                 let node = self.model.nodes.get_mut(path)?;
                 node.acl = acl(*kind);
                 node.aversion += 1;
-                Some((
-                    1,
-                    Txn::SetAcl {
-                        path: path.into(),
-                        acl: acl(*kind),
-                        version: node.aversion,
-                    },
-                ))
+                let (path, acl, version) = (path.into(), acl(*kind), node.aversion);
+                Some((1, Txn::SetAcl { path, acl, version }))
             }
             Step::Open(session) => {
                 self.model.sessions.insert(*session, 4000);
@@ -392,6 +372,7 @@ struct OpenSnapshot {
     expected: Database,
 }
 
+/// Reads an open snapshot to its end.
 fn take(database: &mut Database, id: SnapshotId, bytes_max: usize) -> Vec<u8> {
     let mut body = Vec::new();
     loop {
@@ -475,21 +456,6 @@ proptest! {
         pair.check();
     }
 
-    #[test]
-    fn a_body_may_arrive_in_chunks_of_any_size(
-        steps in prop::collection::vec(step(), 0..40), piece in 1usize..60,
-    ) {
-        let mut pair = Pair::new();
-        steps.iter().for_each(|step| pair.run(step));
-        let id = pair.database.snapshot_begin();
-        let body = take(&mut pair.database, id, 1000);
-        let mut loader = DatabaseLoader::new(0);
-        for piece in body.chunks(piece) {
-            loader.feed(piece).unwrap();
-        }
-        prop_assert_eq!(&loader.finish().unwrap(), &pair.database);
-    }
-
     /// After one flipped byte, a truncation or trailing bytes, loading must neither panic nor
     /// return a different state.
     #[test]
@@ -525,7 +491,7 @@ proptest! {
     }
 }
 
-fn header(counter: u32, session: i64) -> TxnHeader {
+pub fn header(counter: u32, session: i64) -> TxnHeader {
     TxnHeader {
         session: SessionId(session),
         cxid: 1,
@@ -534,22 +500,36 @@ fn header(counter: u32, session: i64) -> TxnHeader {
     }
 }
 
-fn create(path: &str) -> Txn {
+pub fn create_with(path: &str, acl: Vec<Acl>, ephemeral: bool) -> Txn {
     Txn::Create(CreateTxn {
         op: CreateOp::Create,
         path: path.into(),
         data: None,
-        acl: Acl::open(),
-        ephemeral: false,
+        acl,
+        ephemeral,
         parent_cversion: -1,
     })
 }
 
-fn apply(database: &mut Database, session: i64, txn: &Txn) -> Result<(), DatabaseError> {
+pub fn create(path: &str) -> Txn {
+    create_with(path, Acl::open(), false)
+}
+
+pub fn delete(path: &str) -> Txn {
+    Txn::Delete { path: path.into() }
+}
+
+pub fn set(path: &str, version: i32) -> Txn {
+    Txn::SetData {
+        path: path.into(),
+        data: None,
+        version,
+    }
+}
+
+fn apply(database: &mut Database, session: i64, txn: &Txn) -> Result<AppliedTxn, DatabaseError> {
     let header = header(database.last_zxid().counter() + 1, session);
-    database
-        .apply(header.zxid, &txn::encode(&header, txn))
-        .map(drop)
+    database.apply(header.zxid, &txn::encode(&header, txn))
 }
 
 #[test]
@@ -569,18 +549,13 @@ fn a_failed_multi_returns_its_results_and_changes_nothing() {
     let mut database = Database::new();
     let digest = database.digest();
     let header = header(1, 1);
-    let failed = Txn::Multi(
-        [
-            0,
-            ErrorCode::NoNode.to_wire(),
-            ErrorCode::RuntimeInconsistency.to_wire(),
-        ]
-        .map(|code| Txn::Error { code })
-        .into(),
-    );
-    let applied = database
-        .apply(header.zxid, &txn::encode(&header, &failed))
-        .unwrap();
+    let codes = [
+        0,
+        ErrorCode::NoNode.to_wire(),
+        ErrorCode::RuntimeInconsistency.to_wire(),
+    ];
+    let failed = Txn::Multi(codes.map(|code| Txn::Error { code }).into());
+    let applied = apply(&mut database, 1, &failed).unwrap();
     let errs = [0, -101, -2].map(|err| MultiResult::Error { err });
     assert_eq!(applied.result, Ok(Response::Multi(errs.into())));
     assert_eq!(applied.kind, OpCode::Multi);
@@ -591,22 +566,16 @@ fn a_failed_multi_returns_its_results_and_changes_nothing() {
 
 #[test]
 fn an_inconsistent_transaction_is_an_error() {
-    let misfits = [
+    let inconsistent = [
         create("/a/b"),
         create("/zookeeper"),
         create("/"),
         create("a"),
         create("/a/"),
-        Txn::Delete { path: "/".into() },
-        Txn::Delete {
-            path: "/zookeeper/config".into(),
-        },
-        Txn::Delete { path: "/a".into() },
-        Txn::SetData {
-            path: "/".into(),
-            data: None,
-            version: 2,
-        },
+        delete("/"),
+        delete("/zookeeper/config"),
+        delete("/a"),
+        set("/", 2),
         Txn::SetAcl {
             path: "/".into(),
             acl: Acl::open(),
@@ -622,7 +591,7 @@ fn an_inconsistent_transaction_is_an_error() {
         Txn::Multi(vec![create("/x"), Txn::Error { code: 0 }]),
         Txn::Multi(vec![Txn::CloseSession { paths: None }]),
     ];
-    for txn in misfits {
+    for txn in inconsistent {
         let got = apply(&mut Database::new(), 1, &txn);
         assert!(matches!(got, Err(DatabaseError::Apply(_))), "{txn:?}");
     }
@@ -652,19 +621,13 @@ fn closing_a_session_deletes_all_its_ephemeral_nodes() {
     let mut database = Database::new();
     apply(&mut database, 7, &open(7)).unwrap();
     for path in ["/e1", "/e2", "/e3"] {
-        let Txn::Create(mut ephemeral) = create(path) else {
-            unreachable!()
-        };
-        ephemeral.ephemeral = true;
-        apply(&mut database, 7, &Txn::Create(ephemeral)).unwrap();
+        apply(&mut database, 7, &create_with(path, Acl::open(), true)).unwrap();
     }
     let header = header(5, 7);
     let close = Txn::CloseSession {
         paths: Some(vec!["/e2".into()]),
     };
-    let applied = database
-        .apply(header.zxid, &txn::encode(&header, &close))
-        .unwrap();
+    let applied = apply(&mut database, 7, &close).unwrap();
     assert_eq!(applied.closed_session, Some(SessionId(7)));
     let deleted: Vec<&str> = applied
         .events
@@ -695,24 +658,20 @@ fn deep_trees_need_no_stack() {
     let loaded = Database::load(&take(&mut database, id, 1 << 20)).unwrap();
     assert_eq!(loaded, database);
     while !path.is_empty() {
-        let delete = Txn::Delete {
-            path: path.as_str().into(),
-        };
-        apply(&mut database, 1, &delete).unwrap();
+        apply(&mut database, 1, &delete(&path)).unwrap();
         path.truncate(path.len() - 2);
     }
     assert_eq!(database.tree().node_count(), 4);
 }
 
 #[test]
-fn only_writes_ahead_of_a_snapshot_cost_memory() {
+fn a_snapshot_omits_nodes_created_after_its_start() {
     let mut database = Database::new();
     for i in 0..100 {
         apply(&mut database, 1, &create(&format!("/n{i:03}"))).unwrap();
     }
     let id = database.snapshot_begin();
-    // Nodes created after the start are not part of the snapshot, also in a step that visits only
-    // such nodes.
+    // These nodes must add nothing to the size of the snapshot.
     for i in 0..5000 {
         apply(&mut database, 1, &create(&format!("/zz{i:05}"))).unwrap();
     }

@@ -1,6 +1,6 @@
 //! Legal but large or unusual requests. They must neither crash a server nor get a wrong response.
 
-use crate::server::ONE;
+use crate::server::{CLOSE, ONE};
 use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
 use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, IDENTITIES_MAX, Limits};
@@ -10,6 +10,7 @@ use gamekeeper_core::proto::{
     ReadRequest, Request, SetWatches, WriteRequest, perms,
 };
 use gamekeeper_core::service::auth::{self, Identities};
+use std::net::Ipv4Addr;
 
 fn create(path: &str, acl: Vec<Acl>) -> CreateRequest {
     CreateRequest {
@@ -21,8 +22,12 @@ fn create(path: &str, acl: Vec<Acl>) -> CreateRequest {
     }
 }
 
+fn create_with(path: &str, acl: Vec<Acl>) -> Request {
+    WriteRequest::Create(create(path, acl)).into()
+}
+
 fn create_node(path: &str) -> Request {
-    WriteRequest::Create(create(path, Acl::open())).into()
+    create_with(path, Acl::open())
 }
 
 fn add_identity(c: &mut Cluster, to: ServerId, conn: ConnId, credential: String) {
@@ -44,12 +49,8 @@ fn other_clients_are_served(c: &mut Cluster) {
     for server in (1..=3).map(ServerId) {
         let (conn, _, _) = c.connect(server);
         let path = format!("/by-{server}");
-        let (header, _) = c.ask(server, conn, 1, &create_node(&path));
-        assert_eq!(header.err, 0);
-        assert_eq!(
-            c.error_of(server, conn, 2, &Request::exists(&path, false)),
-            0
-        );
+        c.expect_ok(server, conn, 1, &create_node(&path));
+        c.expect_ok(server, conn, 2, &Request::exists(&path, false));
     }
 }
 
@@ -59,15 +60,10 @@ fn identities_are_limited_in_bytes() {
         let mut c = ensemble();
         let (conn, _, _) = c.connect(server);
         for i in 0..3 {
-            add_identity(
-                &mut c,
-                server,
-                conn,
-                format!("{i}{}:p", "a".repeat(900_000)),
-            );
+            let credential = format!("{i}{}:p", "a".repeat(900_000));
+            add_identity(&mut c, server, conn, credential);
         }
-        let request = Request::Write(WriteRequest::Create(create("/one", Acl::creator_all())));
-        c.send(server, conn, 1, &request);
+        c.send(server, conn, 1, &create_with("/one", Acl::creator_all()));
         c.run_until_idle();
         let (header, _) = c.reply(conn).expect("a response to the first auth packet");
         assert_eq!(header.err, ErrorCode::AuthFailed.to_wire());
@@ -105,30 +101,31 @@ fn a_transaction_too_large_for_the_log_is_rejected() {
 #[test]
 fn the_cost_of_an_acl_is_linear_in_its_length() {
     // If every entry were compared with every other, this would take minutes.
-    let entry = |i: u32| {
-        Acl::new(
-            perms::READ,
-            Id::new("ip", std::net::Ipv4Addr::from(i).to_string()),
-        )
-    };
+    let entry = |i: u32| Acl::new(perms::READ, Id::new("ip", Ipv4Addr::from(i).to_string()));
     let acl: Vec<Acl> = (0..300_000).map(entry).collect();
-    let asker = Identities::default();
-    assert_eq!(auth::normalise(&acl, &asker), Err(ErrorCode::InvalidAcl));
+    let requester = Identities::default();
     assert_eq!(
-        auth::normalise(&acl[..200], &asker).as_deref(),
+        auth::normalise(&acl, &requester),
+        Err(ErrorCode::InvalidAcl)
+    );
+    assert_eq!(
+        auth::normalise(&acl[..200], &requester).as_deref(),
         Ok(&acl[..200])
     );
     let repeated = vec![acl[0].clone(); 200];
-    assert_eq!(auth::normalise(&repeated, &asker).as_deref(), Ok(&acl[..1]));
+    assert_eq!(
+        auth::normalise(&repeated, &requester).as_deref(),
+        Ok(&acl[..1])
+    );
 }
 
 #[test]
 fn a_multi_with_too_many_acl_comparisons_is_rejected() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ONE);
-    let acl = (0..190).map(|i| Acl::new(perms::ALL, Id::new("digest", format!("u{i}:x"))));
-    let request = Request::Write(WriteRequest::Create(create("/closed", acl.collect())));
-    assert_eq!(c.error_of(ONE, conn, 1, &request), 0);
+    let entry = |id: String| Acl::new(perms::ALL, Id::new("digest", id));
+    let mut acl: Vec<Acl> = (0..190).map(|i| entry(format!("u{i}:x"))).collect();
+    c.expect_ok(ONE, conn, 1, &create_with("/closed", acl.clone()));
     let check = MultiOp::Check(CheckRequest {
         path: "/closed".into(),
         version: 0,
@@ -139,15 +136,8 @@ fn a_multi_with_too_many_acl_comparisons_is_rejected() {
     add_identity(&mut c, ONE, conn, "me:p".into());
     c.run_until_idle();
     c.reply(conn);
-    let mut acl: Vec<Acl> = (0..190)
-        .map(|i| Acl::new(perms::ALL, Id::new("digest", format!("u{i}:x"))))
-        .collect();
-    acl.push(Acl::new(
-        perms::ALL,
-        Id::new("digest", auth::digest_id(b"me:p")),
-    ));
-    let request = Request::Write(WriteRequest::Create(create("/mine", acl)));
-    assert_eq!(c.error_of(ONE, conn, 1, &request), 0);
+    acl.push(entry(auth::digest_id(b"me:p")));
+    c.expect_ok(ONE, conn, 1, &create_with("/mine", acl));
     let mine = MultiOp::Check(CheckRequest {
         path: "/mine".into(),
         version: 0,
@@ -190,8 +180,7 @@ fn an_unknown_operation_gets_an_error_and_closes_the_connection() {
         let (conn, _, _) = c.connect(ONE);
         c.send(ONE, conn, 1, &Request::exists("/", false));
         c.send_raw(ONE, conn, 2, op, b"");
-        let write = create_node("/never");
-        c.send(ONE, conn, 3, &write);
+        c.send(ONE, conn, 3, &create_node("/never"));
         c.run_until_idle();
         assert_eq!(c.reply(conn).expect("a response").0.xid, 1);
         let (header, _) = c.reply(conn).expect("a response");
@@ -211,12 +200,7 @@ fn an_unauthenticated_client_may_only_authenticate() {
     });
     let (server, rejected) = (ONE, ErrorCode::SessionClosedRequireSaslAuth);
     let write = || create_node("/a");
-    for request in [
-        write(),
-        Request::exists("/", false),
-        Request::Ping,
-        Request::Write(WriteRequest::CloseSession),
-    ] {
+    for request in [write(), Request::exists("/", false), Request::Ping, CLOSE] {
         let (conn, _, _) = c.connect(server);
         c.send(server, conn, 2, &request);
         c.send(server, conn, 3, &write());
@@ -229,7 +213,7 @@ fn an_unauthenticated_client_may_only_authenticate() {
     add_identity(&mut c, server, conn, "u:p".to_string());
     c.run_until_idle();
     assert_eq!(c.reply(conn).expect("a response").0.err, 0);
-    assert_eq!(c.error_of(server, conn, 1, &write()), 0);
+    c.expect_ok(server, conn, 1, &write());
 }
 
 #[test]
@@ -251,7 +235,7 @@ fn an_unsupported_operation_leaves_the_connection_open() {
 fn a_read_after_close_session_gets_no_response() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ONE);
-    c.send(ONE, conn, 1, &Request::Write(WriteRequest::CloseSession));
+    c.send(ONE, conn, 1, &CLOSE);
     c.send(ONE, conn, 2, &Request::exists("/", false));
     c.run_until_idle();
     assert_eq!(c.reply(conn).expect("a response").0.xid, 1);
@@ -285,7 +269,7 @@ fn the_child_names_in_a_multi_read_response_are_limited() {
     let mut c = ensemble();
     let (conn, _, _) = c.connect(ONE);
     let child = create_node(&format!("/{}", "n".repeat(1000)));
-    assert_eq!(c.error_of(ONE, conn, 1, &child), 0);
+    c.expect_ok(ONE, conn, 1, &child);
     for (xid, reads, code) in [(2, 1000, 0), (3, 30_000, -5)] {
         let read = ReadOp::GetChildren { path: "/".into() };
         let request = Request::Read(ReadRequest::MultiRead(vec![read; reads]));
@@ -302,17 +286,12 @@ fn large_responses_to_one_client_take_several_steps() {
     let child = create_node(&format!("/{}", "n".repeat(1000)));
     c.send(server, conn, 0, &child);
     let read = ReadOp::GetChildren { path: "/".into() };
+    let reads = ReadRequest::MultiRead(vec![read; 500]).into();
     for xid in 1..=10 {
-        c.send(
-            server,
-            conn,
-            xid,
-            &Request::Read(ReadRequest::MultiRead(vec![read.clone(); 500])),
-        );
+        c.send(server, conn, xid, &reads);
     }
     // The reads must not see this write.
-    let later = create_node("/later");
-    c.send(server, conn, 11, &later);
+    c.send(server, conn, 11, &create_node("/later"));
     c.responses_per_step_max = 0;
     c.run_until_idle();
     assert!(
@@ -383,8 +362,7 @@ fn an_oversized_response_is_an_error() {
 fn identities_count_as_bytes_of_each_write() {
     let mut c = ensemble();
     let leader = c.leader().expect("a leader");
-    let follower = (1..=3).map(ServerId).find(|id| *id != leader);
-    let follower = follower.expect("two of them");
+    let follower = c.others(leader)[0];
     let (conn, _, _) = c.connect(follower);
     add_identity(&mut c, follower, conn, format!("{}:p", "a".repeat(60_000)));
     c.run_until_idle();
@@ -393,8 +371,7 @@ fn identities_count_as_bytes_of_each_write() {
     let bytes_max = Limits::default().conn_bytes;
     for xid in 0..=(bytes_max / 60_000) as i32 {
         assert!(!is_paused(&c), "{xid} writes");
-        let request = create_node("/one");
-        c.send(follower, conn, xid, &request);
+        c.send(follower, conn, xid, &create_node("/one"));
         c.run_until_idle();
     }
     assert!(is_paused(&c));
@@ -429,13 +406,12 @@ fn a_flood_of_writes_barely_delays_other_clients() {
             others.push((server, c.connect(server).0));
         }
         let before = c.server(leader).database().last_zxid().counter();
-        let write = |path: String| create_node(&path);
         for xid in 0..FLOOD {
             let conn = flood[xid as usize % flood.len()];
-            c.send(flooded, conn, xid, &write(format!("/flood-{xid}")));
+            c.send(flooded, conn, xid, &create_node(&format!("/flood-{xid}")));
         }
         for (server, conn) in &others {
-            c.send(*server, *conn, 1, &write(format!("/other-{server}")));
+            c.send(*server, *conn, 1, &create_node(&format!("/other-{server}")));
         }
         c.run_until_idle();
         for (server, conn) in others {
@@ -444,20 +420,21 @@ fn a_flood_of_writes_barely_delays_other_clients() {
             assert_eq!(header.err, 0);
             assert!(
                 earlier < 60,
-                "{earlier} writes came before that at {server}"
+                "{earlier} writes came first on server {server}"
             );
         }
         for xid in 0..FLOOD {
             let (header, _) = c
                 .reply(flood[xid as usize % flood.len()])
                 .expect("a response");
-            assert_eq!((header.xid, header.err), (xid, 0), "in their order");
+            assert_eq!((header.xid, header.err), (xid, 0), "in request order");
         }
     }
 }
 
-/// The client may have been connected to another server in between, where the first of several
-/// queued writes was rejected. The others must not take effect without it.
+/// Between the two connections, the client may have been attached to another server, which makes
+/// the leader reject the first of its queued writes. The later writes must not take effect without
+/// that one.
 #[test]
 fn writes_queued_at_the_leader_are_dropped_when_the_client_reconnects() {
     let limits = Limits {
@@ -467,24 +444,22 @@ fn writes_queued_at_the_leader_are_dropped_when_the_client_reconnects() {
     let mut c = Cluster::with_limits(5, limits);
     c.run(5_000);
     let leader = c.leader().expect("a leader");
-    let mut others: Vec<ServerId> = (1..=5).map(ServerId).filter(|id| *id != leader).collect();
+    let mut others = c.others(leader);
     let follower = others.remove(0);
     let (conn, session, password) = c.connect(follower);
     others.iter().for_each(|id| c.pause(*id));
     for name in ["/proposed", "/waiting"] {
-        let request = create_node(name);
-        c.send(follower, conn, 1, &request);
+        c.send(follower, conn, 1, &create_node(name));
         c.run_until_idle();
     }
-    let again = reattach(session, password);
-    c.handshake(follower, &again);
+    c.handshake(follower, &reattach(session, password));
     others.iter().for_each(|id| c.resume(*id));
     c.run_until_idle();
     let exists = |name| c.server(leader).database().tree().get(name).is_some();
     assert_eq!(["/proposed", "/waiting"].map(exists), [true, false]);
 }
 
-/// Nodes that one request can create.
+/// The number of nodes that each multi creates.
 const PART: usize = 5000;
 
 /// ZooKeeper closes a session in one transaction, which takes seconds with this many nodes.
@@ -493,7 +468,7 @@ fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
     let mut c = ensemble();
     let leader = c.leader().expect("a leader");
     let (conn, session, password) = c.connect(leader);
-    let most = 8 * PART;
+    let total = 8 * PART;
     for part in 0..8 {
         let node = |i| CreateRequest {
             flags: 1,
@@ -501,17 +476,16 @@ fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
         };
         let nodes = (0..PART).map(|i| MultiOp::Create(node(i)));
         let request = Request::Write(WriteRequest::Multi(nodes.collect()));
-        assert_eq!(c.error_of(leader, conn, 1, &request), 0);
+        c.expect_ok(leader, conn, 1, &request);
     }
     let left = |c: &Cluster, at| {
         let tree = c.server(at).database().tree();
         tree.ephemerals(session).count()
     };
     let (other, _, _) = c.connect(leader);
-    c.send(leader, conn, 2, &Request::Write(WriteRequest::CloseSession));
-    assert!(c.run_until(|c| left(c, leader) < most));
-    let write = create_node("/other");
-    c.send(leader, other, 1, &write);
+    c.send(leader, conn, 2, &CLOSE);
+    assert!(c.run_until(|c| left(c, leader) < total));
+    c.send(leader, other, 1, &create_node("/other"));
     assert!(c.run_until(|c| c.inbox[&other].len() == 1));
     assert!(
         left(&c, leader) > 0,
@@ -528,8 +502,7 @@ fn a_session_with_many_ephemeral_nodes_closes_in_batches() {
     }
     let next = c.leader().expect("a new leader");
     assert!(left(&c, next) > 0);
-    let again = reattach(session, password);
-    assert!(c.handshake(next, &again).is_none());
+    assert!(c.handshake(next, &reattach(session, password)).is_none());
     c.run(1000);
     assert_eq!(left(&c, next), 0);
     assert!(!c.server(next).database().sessions().contains(session));
@@ -541,23 +514,15 @@ fn guarded_node(c: &mut Cluster) -> (ServerId, ConnId) {
     let server = c.leader().expect("a leader");
     let (owner, _, _) = c.connect(server);
     add_identity(c, server, owner, "ann:p".into());
-    let own = Acl {
-        perms: perms::ALL,
-        id: Id::new("auth", ""),
-    };
-    let create = Request::Write(WriteRequest::Create(create("/mine", vec![own])));
-    assert_eq!(c.error_of(server, owner, 1, &create), 0);
+    c.expect_ok(server, owner, 1, &create_with("/mine", Acl::creator_all()));
     (server, c.connect(server).0)
 }
 
 #[test]
 fn quotas_require_write_permission_on_the_limited_node() {
     let mut c = ensemble();
-    let (server, stranger) = guarded_node(&mut c);
-    let mut create = |xid, path: &str| {
-        let request = create_node(path);
-        c.error_of(server, stranger, xid, &request)
-    };
+    let (server, anonymous) = guarded_node(&mut c);
+    let mut create = |xid, path: &str| c.error_of(server, anonymous, xid, &create_node(path));
     assert_eq!(create(1, "/zookeeper/quota/mine"), 0);
     let rejected = ErrorCode::NoAuth.to_wire();
     assert_eq!(
@@ -572,7 +537,7 @@ fn quotas_require_write_permission_on_the_limited_node() {
 #[test]
 fn set_watches_reveals_nothing_about_unreadable_nodes() {
     let mut c = ensemble();
-    let (server, stranger) = guarded_node(&mut c);
+    let (server, anonymous) = guarded_node(&mut c);
     let lists = SetWatches {
         relative_zxid: 0,
         data: vec!["/mine".into()],
@@ -580,8 +545,8 @@ fn set_watches_reveals_nothing_about_unreadable_nodes() {
         child: vec!["/mine".into()],
         ..SetWatches::default()
     };
-    c.send(server, stranger, -8, &Request::SetWatches(lists));
+    c.send(server, anonymous, -8, &Request::SetWatches(lists));
     c.run_until_idle();
-    let (header, _) = c.reply(stranger).expect("a response");
+    let (header, _) = c.reply(anonymous).expect("a response");
     assert_eq!((header.xid, header.err), (-8, 0));
 }

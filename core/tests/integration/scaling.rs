@@ -4,10 +4,10 @@
 //! Work that is linear in the number of nodes gives a ratio near 200. Cache misses and the depth
 //! of the ordered maps explain a ratio of up to about 3.
 
-use crate::server::{ONE, create, set};
+use crate::server::{ONE, create, create_node, set};
 use crate::testbed::Cluster;
 use gamekeeper_core::base::ConnId;
-use gamekeeper_core::proto::{CreateOp, DeleteRequest, MultiOp, Request, WriteRequest};
+use gamekeeper_core::proto::{CreateOp, MultiOp, Request, WriteRequest};
 use std::time::Duration;
 
 const NODES: [usize; 2] = [1_000, 200_000];
@@ -55,8 +55,7 @@ impl Loaded {
     }
 
     fn call(&mut self, conn: ConnId, request: impl Into<Request>) {
-        let (header, _) = self.cluster.ask(ONE, conn, 1, &request.into());
-        assert_eq!(header.err, 0);
+        self.cluster.expect_ok(ONE, conn, 1, &request.into());
     }
 
     fn set_data(&mut self) {
@@ -64,11 +63,8 @@ impl Loaded {
     }
 
     fn create_and_delete(&mut self) {
-        let (path, version) = ("/app/new".into(), -1);
-        let node = create("/app/new", EPHEMERAL);
-        self.call(self.conn, WriteRequest::Create(node));
-        let delete = DeleteRequest { path, version };
-        self.call(self.conn, WriteRequest::Delete(delete));
+        self.call(self.conn, create_node("/app/new", EPHEMERAL));
+        self.call(self.conn, Request::delete("/app/new", -1));
     }
 
     fn open_and_close_session(&mut self) {
@@ -94,7 +90,7 @@ impl Loaded {
 }
 
 #[test]
-#[ignore = "a measurement of speed; the nightly run has it"]
+#[ignore = "a performance measurement; part of ci/nightly.sh"]
 fn work_for_one_transaction_does_not_grow_with_the_tree() {
     let [mut small, mut large] = NODES.map(Loaded::new);
     let mut compare = |name: &str, operation: fn(&mut Loaded)| {

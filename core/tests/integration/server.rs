@@ -42,6 +42,7 @@ pub fn set(path: &str, data: &str) -> Request {
 }
 
 pub const ONE: ServerId = ServerId(1);
+pub const CLOSE: Request = Request::Write(WriteRequest::CloseSession);
 
 #[test]
 fn a_single_server_starts_and_serves() {
@@ -57,7 +58,7 @@ fn a_single_server_starts_and_serves() {
     let (header, body) = c.ask(ONE, conn, 2, &get("/a", false));
     assert_eq!(header.err, 0);
     let Ok(Response::GetData { data, .. }) = Response::decode(OpCode::GetData, &body) else {
-        panic!("not data");
+        panic!("expected a getData response");
     };
     assert_eq!(data.as_deref(), Some(&b"v"[..]));
     let (header, _) = c.ask(ONE, conn, 3, &create_node("/a", 0));
@@ -75,16 +76,14 @@ fn snapshots_become_less_frequent_as_they_grow_but_within_a_bound() {
             let mut node = create(&format!("/{i}"), 0);
             node.data = Some(vec![0; data].into());
             let request = Request::Write(WriteRequest::Create(node));
-            assert_eq!(c.error_of(ONE, conn, i, &request), 0);
+            c.expect_ok(ONE, conn, i, &request);
         }
         let taken = |(_, event): &&(ServerId, Event)| matches!(event, Event::SnapshotTaken { .. });
         c.events.iter().filter(taken).count()
     };
-    let (growing, _, long) = (
-        taken(0..200, 1),
-        taken(200..201, 100_000),
-        taken(201..401, 1),
-    );
+    let growing = taken(0..200, 1);
+    taken(200..201, 100_000);
+    let long = taken(201..401, 1);
     assert!((3..30).contains(&growing), "{growing} snapshots");
     assert!((10..30).contains(&long), "{long} snapshots");
 }
@@ -110,8 +109,8 @@ fn three_servers_elect_commit_through_any_of_them_and_agree() {
 fn a_crashed_leader_is_replaced_and_nothing_is_lost() {
     let (mut c, leader) = Cluster::with_leader(3);
     let (conn, session, password) = c.connect(leader);
-    assert_eq!(c.error_of(leader, conn, 1, &create_node("/kept", 0)), 0);
-    assert_eq!(c.error_of(leader, conn, 2, &create_node("/mine", 1)), 0);
+    c.expect_ok(leader, conn, 1, &create_node("/kept", 0));
+    c.expect_ok(leader, conn, 2, &create_node("/mine", 1));
     c.crash(leader);
     c.run(20_000);
     let next = c.leader().expect("another leader");
@@ -119,11 +118,11 @@ fn a_crashed_leader_is_replaced_and_nothing_is_lost() {
     let request = reattach(session, password);
     let (conn, again, _) = c.handshake(next, &request).expect("the session survives");
     assert_eq!(again, session);
-    assert_eq!(c.error_of(next, conn, 3, &get("/kept", false)), 0);
-    assert_eq!(c.error_of(next, conn, 4, &get("/mine", false)), 0);
+    c.expect_ok(next, conn, 3, &get("/kept", false));
+    c.expect_ok(next, conn, 4, &get("/mine", false));
     c.boot(leader);
     c.run(20_000);
-    assert_eq!(c.error_of(next, conn, 5, &set("/kept", "w")), 0);
+    c.expect_ok(next, conn, 5, &set("/kept", "w"));
     assert!(c.agrees(), "the old leader has caught up");
 }
 
@@ -132,7 +131,7 @@ fn a_crashed_leader_is_replaced_and_nothing_is_lost() {
 fn clients_of_other_servers_do_not_notice_a_failover() {
     for comes_back in [false, true] {
         let (mut c, leader) = Cluster::with_leader(3);
-        let follower = (1..=3).map(ServerId).find(|id| *id != leader).unwrap();
+        let follower = c.others(leader)[0];
         let (conn, _, _) = c.connect(follower);
         let (leaving, _, _) = c.connect(follower);
         let sequential = create_node("/s-", 2);
@@ -149,8 +148,7 @@ fn clients_of_other_servers_do_not_notice_a_failover() {
             c.crash(leader);
         }
         c.send(follower, conn, 10, &get("/s-0000000000", false));
-        let end = Request::Write(WriteRequest::CloseSession);
-        c.send(follower, leaving, 2, &end);
+        c.send(follower, leaving, 2, &CLOSE);
         c.hang_up(follower, leaving);
         c.run(1_500);
         if comes_back {
@@ -208,9 +206,7 @@ fn exactly_one_server_audits_the_deletion_of_an_ephemeral_node() {
             let (conn, session, _) = c.connect(server);
             c.ask(server, conn, 1, &create_node(path, 1));
             match path {
-                "/closed" => {
-                    drop(c.ask(server, conn, 2, &Request::Write(WriteRequest::CloseSession)))
-                }
+                "/closed" => c.expect_ok(server, conn, 2, &CLOSE),
                 _ => c.run(40_000),
             }
             let lines = c.events.iter().filter_map(|(_, event)| match event {
@@ -229,7 +225,7 @@ fn a_leader_sends_no_more_than_the_limit_before_it_is_acknowledged() {
     let mut c = Cluster::new(3);
     c.run(5_000);
     let leader = c.leader().unwrap();
-    let followers: Vec<_> = (1..=3).map(ServerId).filter(|id| *id != leader).collect();
+    let followers = c.others(leader);
     let (conn, _, _) = c.connect(leader);
     c.ask(leader, conn, 1, &create_node("/a", 0));
     followers.iter().for_each(|id| c.pause(*id));
@@ -291,14 +287,14 @@ fn a_write_after_a_sync_waits_for_the_sync_response() {
     clients.leader_replied(&begun, &mut out);
     let (conn, session) = (ConnId(1), SessionId(7));
     clients.opened(Now::default(), conn, "10.0.0.9:5000".parse().unwrap());
-    let hello = ConnectRequest {
+    let connect = ConnectRequest {
         session,
         password: Some(Password::computed(session).to_bytes().to_vec().into()),
         ..ConnectRequest::default()
     };
-    clients.frame(conn, hello.to_bytes(), Mono::default(), &mut out);
+    clients.frame(conn, connect.to_bytes(), Mono::default(), &mut out);
     let Some(ForwardedRequest::AttachSession { id, .. }) = out.requests.pop() else {
-        panic!("no attach")
+        panic!("expected an AttachSession request")
     };
     let zxid = Zxid::new(Epoch(1), 1);
     let header = TxnHeader {
@@ -316,7 +312,7 @@ fn a_write_after_a_sync_waits_for_the_sync_response() {
         }),
     };
     let attached = Database::default().apply_txn(zxid, header, attached);
-    clients.applied(zxid, &attached.expect("the first one"), &mut out);
+    clients.applied(zxid, &attached.expect("the transaction applies"), &mut out);
     out.requests.clear();
     for (xid, request) in [
         (1, Request::Sync { path: "/".into() }),
@@ -327,13 +323,8 @@ fn a_write_after_a_sync_waits_for_the_sync_response() {
     let [ForwardedRequest::Sync { id, .. }] = out.requests[..] else {
         panic!("{:?}", out.requests)
     };
-    clients.leader_replied(
-        &LeaderReply::Synced {
-            id,
-            upto: Zxid::ZERO,
-        },
-        &mut out,
-    );
+    let upto = Zxid::ZERO;
+    clients.leader_replied(&LeaderReply::Synced { id, upto }, &mut out);
     let [
         ForwardedRequest::Sync { .. },
         ForwardedRequest::Write(write),
@@ -347,9 +338,8 @@ fn a_write_after_a_sync_waits_for_the_sync_response() {
 #[test]
 fn a_stopping_server_drains_its_requests_and_is_replaced_immediately() {
     for stopped in 1..=3 {
-        let mut c = Cluster::new(3);
-        c.run(2000);
-        let (stopped, leader) = (ServerId(stopped), c.leader().expect("a leader"));
+        let (mut c, leader) = Cluster::with_leader(3);
+        let stopped = ServerId(stopped);
         let (conn, _, _) = c.connect(stopped);
         let (idle, _, _) = c.connect(stopped);
         for xid in 1..=20 {
@@ -368,7 +358,7 @@ fn a_stopping_server_drains_its_requests_and_is_replaced_immediately() {
         c.run(10);
         let next = c.leader().expect("a successor");
         let (conn, _, _) = c.connect(next);
-        assert_eq!(c.error_of(next, conn, 1, &get("/20", false)), 0);
+        c.expect_ok(next, conn, 1, &get("/20", false));
         assert!(c.agrees());
     }
 }
@@ -377,7 +367,7 @@ fn a_stopping_server_drains_its_requests_and_is_replaced_immediately() {
 fn a_server_without_a_quorum_can_be_stopped() {
     let (mut c, leader) = Cluster::with_leader(3);
     let (conn, _, _) = c.connect(leader);
-    for other in (1..=3).map(ServerId).filter(|id| *id != leader) {
+    for other in c.others(leader) {
         c.mute(other);
     }
     c.send(leader, conn, 1, &create_node("/never", 0));
@@ -427,12 +417,7 @@ fn container_and_ttl_nodes_are_deleted_by_the_leader() {
             op,
             ..create(path, flags)
         };
-        c.error_of(
-            leader,
-            conn,
-            1,
-            &Request::Write(WriteRequest::Create(request)),
-        )
+        c.error_of(leader, conn, 1, &WriteRequest::Create(request).into())
     };
     let ttl = |ttl_ms| CreateOp::CreateTtl { ttl_ms };
     assert_eq!(make(&mut c, CreateOp::CreateContainer, "/used", 4), 0);
@@ -449,7 +434,7 @@ fn container_and_ttl_nodes_are_deleted_by_the_leader() {
     assert!(exists(&c, "/used") && exists(&c, "/unused"));
     let (conn, _, _) = c.connect(leader);
     let delete = Request::delete("/used/child", -1);
-    assert_eq!(c.error_of(leader, conn, 2, &delete), 0);
+    c.expect_ok(leader, conn, 2, &delete);
     c.run(300_000);
     assert!(!exists(&c, "/used") && !exists(&c, "/long"));
     assert!(exists(&c, "/unused"), "it never had a child");
@@ -457,7 +442,7 @@ fn container_and_ttl_nodes_are_deleted_by_the_leader() {
 }
 
 #[test]
-fn reads_without_a_watch_flag() {
+fn the_less_common_reads_return_their_results() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
     for (path, flags) in [("/a", 0), ("/a/b", 1), ("/a/bc", 1), ("/a/d", 0)] {
@@ -496,34 +481,15 @@ fn reads_without_a_watch_flag() {
         panic!("every client has an identity");
     };
     assert_eq!(ids[0].scheme, "ip");
-    let kind = WatcherType::Any;
+    let (kind, mode) = (WatcherType::Any, AddWatchMode::Persistent);
+    let add = ReadRequest::AddWatch { path: path(), mode };
+    let check = ReadRequest::CheckWatches { path: path(), kind };
+    let remove = ReadRequest::RemoveWatches { path: path(), kind };
     let missing = Err(ErrorCode::NoWatcher.to_wire());
-    assert_eq!(
-        ask(Request::Read(ReadRequest::RemoveWatches {
-            path: path(),
-            kind
-        })),
-        missing
-    );
-    let mode = AddWatchMode::Persistent;
-    assert_eq!(
-        ask(Request::Read(ReadRequest::AddWatch { path: path(), mode })),
-        Ok(Response::AddWatch)
-    );
-    assert!(
-        ask(Request::Read(ReadRequest::CheckWatches {
-            path: path(),
-            kind
-        }))
-        .is_ok()
-    );
-    assert!(
-        ask(Request::Read(ReadRequest::RemoveWatches {
-            path: path(),
-            kind
-        }))
-        .is_ok()
-    );
+    assert_eq!(ask(remove.clone().into()), missing);
+    assert_eq!(ask(add.into()), Ok(Response::AddWatch));
+    assert!(ask(check.into()).is_ok());
+    assert!(ask(remove.into()).is_ok());
 }
 
 /// ZooKeeper checks only against the applied tree, so pipelined writes and the operations of a
@@ -533,21 +499,17 @@ fn a_hard_limit_holds_for_pipelined_requests() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
     let quota = "/zookeeper/quota/app";
-    let (limits, stats) = (
-        format!("{quota}/zookeeper_limits"),
-        format!("{quota}/zookeeper_stats"),
-    );
+    let limits = format!("{quota}/zookeeper_limits");
+    let stats = format!("{quota}/zookeeper_stats");
     for path in ["/app", quota, &limits, &stats] {
-        let (header, _) = c.ask(ONE, conn, 1, &create_node(path, 0));
-        assert_eq!(header.err, 0, "{path}");
+        c.expect_ok(ONE, conn, 1, &create_node(path, 0));
     }
-    let (header, _) = c.ask(
+    c.expect_ok(
         ONE,
         conn,
         2,
         &set(&limits, "countHardLimit=4,byteHardLimit=9"),
     );
-    assert_eq!(header.err, 0);
     for i in 0..5 {
         c.send(ONE, conn, i, &create_node(&format!("/app/{i}"), 0));
     }
@@ -574,7 +536,7 @@ fn a_hard_limit_holds_for_pipelined_requests() {
     assert_eq!(results, Ok(expected));
     let (_, body) = c.ask(ONE, conn, 9, &get(&stats, false));
     let Ok(Response::GetData { data, .. }) = Response::decode(OpCode::GetData, &body) else {
-        panic!("not data");
+        panic!("expected a getData response");
     };
     assert_eq!(data.as_deref(), Some(&b"count=4,bytes=4"[..]));
 }

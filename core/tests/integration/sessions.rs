@@ -1,6 +1,6 @@
 //! How clients open, keep and lose their sessions, including while there is no leader.
 
-use crate::server::{ONE, create, create_node, get, set};
+use crate::server::{CLOSE, ONE, create, create_node, get, set};
 use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
 use gamekeeper_core::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, SessionId};
@@ -39,7 +39,7 @@ fn only_a_leader_with_a_quorum_reports_a_session_as_expired() {
     );
 }
 
-fn again(session: SessionId, password: &[u8]) -> ConnectRequest {
+fn attach_request(session: SessionId, password: &[u8]) -> ConnectRequest {
     ConnectRequest {
         timeout_ms: 9_000,
         session,
@@ -51,7 +51,7 @@ fn again(session: SessionId, password: &[u8]) -> ConnectRequest {
 #[test]
 fn taking_over_a_session_requires_its_password() {
     let (mut c, leader) = Cluster::with_leader(3);
-    let followers: Vec<_> = (1..=3).map(ServerId).filter(|id| *id != leader).collect();
+    let followers = c.others(leader);
     let [here, behind] = followers[..] else {
         panic!("two followers")
     };
@@ -64,13 +64,16 @@ fn taking_over_a_session_requires_its_password() {
         (here, &password[..15]),
         (leader, &[]),
     ]) {
-        assert_eq!(c.handshake(server, &again(session, wrong)), None);
+        assert_eq!(c.handshake(server, &attach_request(session, wrong)), None);
         let write = create_node(&format!("/{xid}"), 0);
         let (header, _) = c.ask(here, conn, xid, &write);
         assert_eq!((header.xid, header.err), (xid, 0), "still open");
     }
     // The attach request is forwarded before this server has applied the session's creation.
-    assert_eq!(c.handshake(behind, &again(session, &password)), None);
+    assert_eq!(
+        c.handshake(behind, &attach_request(session, &password)),
+        None
+    );
     assert!(!c.server(behind).database().sessions().contains(session));
     c.resume(behind);
     c.run_until_idle();
@@ -84,11 +87,14 @@ fn taking_over_a_session_requires_its_password() {
 #[test]
 fn requests_on_an_older_connection_are_rejected_after_a_reattach() {
     let (mut c, leader) = Cluster::with_leader(3);
-    let follower = (1..=3).map(ServerId).find(|id| *id != leader).unwrap();
+    let follower = c.others(leader)[0];
     let (older, session, password) = c.connect(follower);
     c.pause(leader);
     c.send(follower, older, 1, &create_node("/before", 0));
-    assert_eq!(c.handshake(follower, &again(session, &password)), None);
+    assert_eq!(
+        c.handshake(follower, &attach_request(session, &password)),
+        None
+    );
     c.send(follower, older, 2, &create_node("/after", 0));
     c.run_until_idle();
     c.resume(leader);
@@ -102,9 +108,9 @@ fn requests_on_an_older_connection_are_rejected_after_a_reattach() {
 #[test]
 fn an_abandoned_session_expires_with_its_ephemeral_nodes() {
     let (mut c, leader) = Cluster::with_leader(3);
-    let follower = (1..=3).map(ServerId).find(|id| *id != leader).unwrap();
+    let follower = c.others(leader)[0];
     let (conn, _, _) = c.connect(follower);
-    assert_eq!(c.error_of(follower, conn, 1, &create_node("/e", 1)), 0);
+    c.expect_ok(follower, conn, 1, &create_node("/e", 1));
     c.run(40_000);
     let (conn, _, _) = c.connect(leader);
     assert_eq!(c.error_of(leader, conn, 1, &get("/e", false)), -101);
@@ -117,7 +123,7 @@ fn a_client_of_the_leader_that_only_reads_keeps_its_session() {
     let (conn, _, _) = c.connect(ONE);
     for xid in 1..10 {
         c.run(20_000);
-        assert_eq!(c.error_of(ONE, conn, xid, &get("/", false)), 0);
+        c.expect_ok(ONE, conn, xid, &get("/", false));
     }
 }
 
@@ -127,7 +133,7 @@ fn a_paused_leader_expires_no_session_that_pinged() {
         let mut c = Cluster::new(3);
         c.run(5_000);
         let leader = c.leader().unwrap();
-        let follower = (1..=3).map(ServerId).find(|id| *id != leader).unwrap();
+        let follower = c.others(leader)[0];
         let request = ConnectRequest {
             timeout_ms: 3_000,
             ..ConnectRequest::default()
@@ -151,7 +157,7 @@ fn a_closing_session_gets_no_further_transaction() {
     let mut c = Cluster::new(1);
     let (conn, _, _) = c.connect(ONE);
     c.send(ONE, conn, 1, &create_node("/e", 1));
-    c.send(ONE, conn, 2, &Request::Write(WriteRequest::CloseSession));
+    c.send(ONE, conn, 2, &CLOSE);
     c.send(ONE, conn, 3, &create_node("/late", 1));
     c.run_until_idle();
     assert_eq!(c.reply(conn).unwrap().0.xid, 1);
@@ -169,8 +175,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     let mut c = Cluster::new(3);
     c.run(2000);
     let (conn, session, password) = c.connect(ONE);
-    let (header, _) = c.ask(ONE, conn, 1, &create_node("/a", 0));
-    assert_eq!(header.err, 0);
+    c.expect_ok(ONE, conn, 1, &create_node("/a", 0));
     c.crash(ServerId(2));
     c.crash(ServerId(3));
     let reader = ConnectRequest {
@@ -207,8 +212,7 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     let mut conns = Vec::new();
     for request in [old, new] {
         let (conn, _, _) = c.handshake(ONE, &request).expect("a read-only session");
-        let (header, _) = c.ask(ONE, conn, 1, &get("/a", true));
-        assert_eq!(header.err, 0);
+        c.expect_ok(ONE, conn, 1, &get("/a", true));
         for write in [set("/a", "2"), Request::Sync { path: "/a".into() }] {
             let (header, _) = c.ask(ONE, conn, 2, &write);
             assert_eq!(header.err, ErrorCode::NotReadOnly.to_wire());
@@ -217,30 +221,24 @@ fn without_a_leader_clients_may_read_if_they_allow_it() {
     }
     // Only the new session is local to this server, so only it can be closed.
     for (conn, expected) in conns.into_iter().zip([ErrorCode::NotReadOnly.to_wire(), 0]) {
-        assert_eq!(
-            c.error_of(ONE, conn, 3, &Request::Write(WriteRequest::CloseSession)),
-            expected
-        );
+        assert_eq!(c.error_of(ONE, conn, 3, &CLOSE), expected);
     }
     c.boot(ServerId(2));
     c.run(20_000);
     let (conn, _, _) = c
         .handshake(ONE, &connect(session, &password, false))
         .expect("the session survives");
-    let (header, _) = c.ask(ONE, conn, 1, &set("/a", "3"));
-    assert_eq!(header.err, 0);
+    c.expect_ok(ONE, conn, 1, &set("/a", "3"));
 }
 
 /// In ZooKeeper, a new leader knows only the timeout with which the session was created.
 #[test]
 fn a_new_leader_uses_the_most_recently_negotiated_timeout() {
-    let mut c = Cluster::new(3);
-    c.run(2000);
+    let (mut c, leader) = Cluster::with_leader(3);
     let short = ConnectRequest {
         timeout_ms: 2000,
         ..ConnectRequest::default()
     };
-    let leader = c.leader().expect("a leader");
     let (_, session, password) = c.handshake(leader, &short).expect("a session");
     let longer = reattach(session, password);
     assert!(c.handshake(leader, &longer).is_some());
@@ -288,10 +286,7 @@ fn sessions_on_an_idle_server_expire_with_a_short_tick() {
         });
         c.run(2000);
         let (_, session, _) = c.connect(ONE);
-        let is_open = |c: &Cluster| {
-            let mut sessions = c.server(ONE).database().sessions().iter();
-            sessions.any(|(open, _)| open == session)
-        };
+        let is_open = |c: &Cluster| c.server(ONE).database().sessions().contains(session);
         assert!(is_open(&c));
         // The longest session timeout is 20 ticks.
         c.run(u64::from(25 * tick_ms));
@@ -314,7 +309,7 @@ fn large_reads_between_two_writes_are_all_served() {
     let mut c = Cluster::new(1);
     c.run(2000);
     let (conn, ..) = c.connect(ONE);
-    let node = WriteRequest::Create(create("/x", 0)).into();
+    let node = create_node("/x", 0);
     let large = set("/x", &"o".repeat(900_000));
     let mut requests = vec![node, large];
     requests.extend(vec![get("/x", false); 20]);
@@ -348,7 +343,7 @@ fn a_hard_quota_applies_to_the_writes_pipelined_behind_it() {
 #[test]
 fn a_stopping_leader_expires_no_session() {
     let (mut c, leader) = Cluster::with_leader(3);
-    let others: Vec<ServerId> = (1..=3).map(ServerId).filter(|id| *id != leader).collect();
+    let others = c.others(leader);
     let short = ConnectRequest {
         timeout_ms: 2000,
         ..ConnectRequest::default()

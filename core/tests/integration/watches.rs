@@ -1,15 +1,16 @@
 //! Which watches each transaction fires.
 
+use crate::database::{create, create_with, delete, header, set};
+use gamekeeper_core::base::ConnId;
 use gamekeeper_core::base::limits::WatchLimits;
-use gamekeeper_core::base::{ConnId, Epoch, SessionId, Zxid};
 use gamekeeper_core::proto::EventType::{
     self, NodeChildrenChanged, NodeCreated, NodeDataChanged, NodeDeleted,
 };
-use gamekeeper_core::proto::{Acl, CreateOp, Id, perms};
+use gamekeeper_core::proto::{Acl, Id, perms};
 use gamekeeper_core::service::tree::DataTree;
 use gamekeeper_core::service::watch::WatchKind::{self, Child, Data};
 use gamekeeper_core::service::watch::WatchTable;
-use gamekeeper_core::txn::{CreateTxn, Txn, TxnHeader};
+use gamekeeper_core::txn::Txn;
 
 const C1: ConnId = ConnId(1);
 const C2: ConnId = ConnId(2);
@@ -36,12 +37,7 @@ impl WatchedTree {
     }
 
     fn apply(&mut self, txn: Txn) {
-        let header = TxnHeader {
-            session: SessionId(7),
-            cxid: 0,
-            zxid: Zxid::new(Epoch(1), self.tree.last_zxid().counter() + 1),
-            time_ms: 0,
-        };
+        let header = header(self.tree.last_zxid().counter() + 1, 7);
         for event in self.tree.apply(&header, &txn).unwrap().events {
             for conn in self.watches.trigger(event.kind, &event.path) {
                 self.notified
@@ -61,145 +57,118 @@ impl WatchedTree {
     }
 }
 
-fn create_with(path: &str, acl: Vec<Acl>, ephemeral: bool) -> Txn {
-    Txn::Create(CreateTxn {
-        op: CreateOp::Create,
-        path: path.into(),
-        data: None,
-        acl,
-        ephemeral,
-        parent_cversion: -1,
-    })
-}
-
-fn create(path: &str) -> Txn {
-    create_with(path, Acl::open(), false)
-}
-
-fn delete(path: &str) -> Txn {
-    Txn::Delete { path: path.into() }
-}
-
-fn set(path: &str, version: i32) -> Txn {
-    Txn::SetData {
-        path: path.into(),
-        data: None,
-        version,
-    }
-}
-
 #[test]
 fn an_exist_watch_fires_once_on_creation() {
-    let mut world = WatchedTree::new();
-    world.watch(C1, Data, "/a");
-    world.apply(create("/a"));
-    assert_eq!(world.notifications(), [(1, NodeCreated, "/a".into())]);
-    world.apply(set("/a", 1));
-    assert_eq!(world.notifications(), []);
+    let mut tree = WatchedTree::new();
+    tree.watch(C1, Data, "/a");
+    tree.apply(create("/a"));
+    assert_eq!(tree.notifications(), [(1, NodeCreated, "/a".into())]);
+    tree.apply(set("/a", 1));
+    assert_eq!(tree.notifications(), []);
 }
 
 #[test]
 fn a_data_watch_fires_on_a_change() {
-    let mut world = WatchedTree::new();
-    world.apply(create("/a"));
-    world.watch(C1, Data, "/a");
-    world.apply(set("/a", 1));
-    assert_eq!(world.notifications(), [(1, NodeDataChanged, "/a".into())]);
+    let mut tree = WatchedTree::new();
+    tree.apply(create("/a"));
+    tree.watch(C1, Data, "/a");
+    tree.apply(set("/a", 1));
+    assert_eq!(tree.notifications(), [(1, NodeDataChanged, "/a".into())]);
 }
 
 #[test]
 fn a_deletion_notifies_a_client_with_both_watches_once() {
-    let mut world = WatchedTree::new();
-    world.apply(create("/a"));
-    world.watch(C1, Data, "/a");
-    world.watch(C1, Child, "/a");
-    world.watch(C2, Child, "/a");
-    world.watch(C3, Child, "/");
-    world.apply(delete("/a"));
+    let mut tree = WatchedTree::new();
+    tree.apply(create("/a"));
+    tree.watch(C1, Data, "/a");
+    tree.watch(C1, Child, "/a");
+    tree.watch(C2, Child, "/a");
+    tree.watch(C3, Child, "/");
+    tree.apply(delete("/a"));
     let expected = [
         (1, NodeDeleted, "/a".into()),
         (2, NodeDeleted, "/a".into()),
         (3, NodeChildrenChanged, "/".into()),
     ];
-    assert_eq!(world.notifications(), expected);
-    assert!(world.watches.is_empty());
+    assert_eq!(tree.notifications(), expected);
+    assert!(tree.watches.is_empty());
 }
 
 #[test]
 fn a_child_watch_fires_on_children_and_not_on_their_data() {
-    let mut world = WatchedTree::new();
-    world.apply(create("/a"));
-    world.watch(C1, Child, "/a");
-    world.apply(create("/a/b"));
+    let mut tree = WatchedTree::new();
+    tree.apply(create("/a"));
+    tree.watch(C1, Child, "/a");
+    tree.apply(create("/a/b"));
     assert_eq!(
-        world.notifications(),
+        tree.notifications(),
         [(1, NodeChildrenChanged, "/a".into())]
     );
-    world.watch(C1, Child, "/a");
-    world.apply(set("/a/b", 1));
-    world.apply(create("/a/b/c"));
-    world.apply(set("/a", 1));
-    assert_eq!(world.notifications(), []);
-    world.apply(delete("/a/b/c"));
-    world.apply(delete("/a/b"));
+    tree.watch(C1, Child, "/a");
+    tree.apply(set("/a/b", 1));
+    tree.apply(create("/a/b/c"));
+    tree.apply(set("/a", 1));
+    assert_eq!(tree.notifications(), []);
+    tree.apply(delete("/a/b/c"));
+    tree.apply(delete("/a/b"));
     assert_eq!(
-        world.notifications(),
+        tree.notifications(),
         [(1, NodeChildrenChanged, "/a".into())]
     );
 }
 
 #[test]
 fn create_and_delete_in_one_multi_both_fire() {
-    let mut world = WatchedTree::new();
-    world.watch(C1, Data, "/a");
-    world.watch(C1, Child, "/");
-    world.watch(C2, Child, "/a");
-    world.apply(Txn::Multi(vec![create("/a"), delete("/a")]));
+    let mut tree = WatchedTree::new();
+    tree.watch(C1, Data, "/a");
+    tree.watch(C1, Child, "/");
+    tree.watch(C2, Child, "/a");
+    tree.apply(Txn::Multi(vec![create("/a"), delete("/a")]));
     let expected = [
         (1, NodeCreated, "/a".into()),
         (1, NodeChildrenChanged, "/".into()),
         (2, NodeDeleted, "/a".into()),
     ];
-    assert_eq!(world.notifications(), expected);
+    assert_eq!(tree.notifications(), expected);
 }
 
 #[test]
 fn failed_writes_checks_and_acl_changes_fire_nothing() {
-    let mut world = WatchedTree::new();
-    world.apply(create("/a"));
-    world.watch(C1, Data, "/a");
-    world.watch(C1, Child, "/a");
-    world.apply(Txn::Error { code: -101 });
-    world.apply(Txn::SetAcl {
+    let mut tree = WatchedTree::new();
+    tree.apply(create("/a"));
+    tree.watch(C1, Data, "/a");
+    tree.watch(C1, Child, "/a");
+    tree.apply(Txn::Error { code: -101 });
+    tree.apply(Txn::SetAcl {
         path: "/a".into(),
         acl: Acl::read_only(),
         version: 1,
     });
-    world.apply(Txn::Multi(vec![Txn::Error { code: 0 }]));
-    world.apply(Txn::Multi(vec![Txn::Check {
+    tree.apply(Txn::Multi(vec![Txn::Error { code: 0 }]));
+    tree.apply(Txn::Multi(vec![Txn::Check {
         path: "/a".into(),
         version: 0,
     }]));
-    assert_eq!(world.notifications(), []);
-    assert_eq!(world.watches.len(), 2);
+    assert_eq!(tree.notifications(), []);
+    assert_eq!(tree.watches.len(), 2);
 }
 
 #[test]
 fn closing_a_session_fires_the_watches_of_its_ephemeral_nodes() {
-    let mut world = WatchedTree::new();
+    let mut tree = WatchedTree::new();
     for path in ["/a", "/b"] {
-        world.apply(create_with(path, Acl::open(), true));
+        tree.apply(create_with(path, Acl::open(), true));
     }
-    world.watch(C1, Data, "/b");
-    world.watch(C2, Child, "/");
-    world.apply(Txn::CloseSession {
+    tree.watch(C1, Data, "/b");
+    tree.watch(C2, Child, "/");
+    tree.apply(Txn::CloseSession {
         paths: Some(vec!["/b".into(), "/a".into()]),
     });
     let expected = [
         (1, NodeDeleted, "/b".into()),
         (2, NodeChildrenChanged, "/".into()),
     ];
-    assert_eq!(world.notifications(), expected);
+    assert_eq!(tree.notifications(), expected);
 }
 
 /// The check before delivery needs the ACL of the node, of the deleted node, or of the parent.
@@ -212,12 +181,7 @@ fn every_event_has_the_acl_that_decides_who_gets_it() {
         (delete("/s"), NodeDeleted),
     ];
     for (i, (txn, kind)) in steps.into_iter().enumerate() {
-        let header = TxnHeader {
-            session: SessionId(7),
-            cxid: 0,
-            zxid: Zxid::new(Epoch(1), i as u32 + 1),
-            time_ms: 0,
-        };
+        let header = header(i as u32 + 1, 7);
         let events = tree.apply(&header, &txn).unwrap().events;
         let notified: Vec<_> = events
             .iter()

@@ -43,9 +43,9 @@ impl Key {
         ((u128::from(self.word()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number in `0..=most`.
-    pub fn upto(self, most: u64) -> u64 {
-        match most.checked_add(1) {
+    /// A number in `0..=max`.
+    pub fn upto(self, max: u64) -> u64 {
+        match max.checked_add(1) {
             Some(bound) => self.below(bound),
             None => self.word(),
         }

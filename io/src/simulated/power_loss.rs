@@ -1,4 +1,5 @@
-//! The effect of a power loss on unsynced data (rows D2, D3, D4, D9).
+//! The effect of a power loss on unsynced data (rows D2, D3, D4, D9 of the fault model in
+//! `docs/SIMULATION.md`).
 //!
 //! Each pending write is kept, dropped, or torn at sector boundaries. A dropped write may still
 //! have extended the file, with zeros or random bytes. Truncations are kept or dropped. Directory
@@ -79,7 +80,7 @@ impl Store {
             file.live.clone_from(&file.durable);
         }
         self.names.clone_from(&self.durable_names);
-        self.collect();
+        self.remove_orphans();
     }
 
     fn lose_names(&mut self, key: Key) -> Vec<String> {

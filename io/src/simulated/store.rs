@@ -1,8 +1,8 @@
 //! The files of one directory, with visible and durable content tracked separately.
 //!
-//! Each file is an inode with live bytes, durable bytes, and the ordered changes between them. The
-//! directory likewise has live names, durable names, and the ordered changes between them. A
-//! successful sync leaves no change pending.
+//! Each file is an inode with live bytes (what a read returns), durable bytes (what survives a
+//! power loss), and the pending changes that lead from the durable to the live bytes. The directory
+//! tracks its names in the same way. A successful sync leaves no change pending.
 
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -148,6 +148,10 @@ impl Store {
         Ok(file.expect("every name refers to an inode"))
     }
 
+    fn durable_file_mut(&mut self, name: &str) -> Option<&mut Inode> {
+        self.inodes.get_mut(self.durable_names.get(name)?)
+    }
+
     fn file(&self, name: &str) -> Result<&Inode, Error> {
         let inode = self.names.get(name).ok_or(Error::NotFound)?;
         Ok(&self.inodes[inode])
@@ -165,7 +169,7 @@ impl Store {
         let inode = self.next_inode;
         self.next_inode += 1;
         self.inodes.insert(inode, Inode::default());
-        self.rename_by(NameChange::Link {
+        self.change_names(NameChange::Link {
             name: name.to_string(),
             inode,
         });
@@ -190,8 +194,9 @@ impl Store {
         Ok(())
     }
 
-    /// Simulates a failed sync (row D5): `keeps` decides whether each pending change is kept or
-    /// dropped. Afterwards no change is pending, and the live bytes are unchanged.
+    /// Simulates a failed sync (row D5 of the fault model in `docs/SIMULATION.md`): `keeps` decides
+    /// whether each pending change is kept or dropped. Afterwards no change is pending, and the
+    /// live bytes are unchanged.
     pub fn sync_badly(
         &mut self,
         name: &str,
@@ -209,7 +214,7 @@ impl Store {
     pub fn rename(&mut self, from: &str, to: &str) -> Result<(), Error> {
         let inode = *self.names.get(from).ok_or(Error::NotFound)?;
         if from != to {
-            self.rename_by(NameChange::Rename {
+            self.change_names(NameChange::Rename {
                 from: from.to_string(),
                 to: to.to_string(),
                 inode,
@@ -220,13 +225,13 @@ impl Store {
 
     pub fn delete(&mut self, name: &str) -> Result<(), Error> {
         self.file(name)?;
-        self.rename_by(NameChange::Unlink {
+        self.change_names(NameChange::Unlink {
             name: name.to_string(),
         });
         Ok(())
     }
 
-    fn rename_by(&mut self, change: NameChange) {
+    fn change_names(&mut self, change: NameChange) {
         change.apply(&mut self.names);
         self.name_changes.push(change);
     }
@@ -235,7 +240,7 @@ impl Store {
         for change in self.name_changes.drain(..) {
             change.apply(&mut self.durable_names);
         }
-        self.collect();
+        self.remove_orphans();
     }
 
     /// Simulates a failed directory sync: `keeps` decides whether each pending directory change is
@@ -246,7 +251,7 @@ impl Store {
                 change.apply(&mut self.durable_names);
             }
         }
-        self.collect();
+        self.remove_orphans();
     }
 
     pub fn read(&self, name: &str, offset: u64, len: u64) -> Result<Bytes, Error> {
@@ -312,13 +317,9 @@ impl Store {
         range: Range<u64>,
         mut change: impl FnMut(&mut [u8]),
     ) -> bool {
-        let Some(inode) = self.durable_names.get(name) else {
+        let Some(file) = self.durable_file_mut(name) else {
             return false;
         };
-        let file = self
-            .inodes
-            .get_mut(inode)
-            .expect("every name refers to an inode");
         let start = range.start as usize;
         let end = (range.end as usize).min(file.durable.len());
         if start >= end {
@@ -335,13 +336,9 @@ impl Store {
 
     /// Makes the sectors of a range unreadable. Returns false if the range has no durable bytes.
     pub fn make_unreadable(&mut self, name: &str, range: Range<u64>) -> bool {
-        let Some(inode) = self.durable_names.get(name) else {
+        let Some(file) = self.durable_file_mut(name) else {
             return false;
         };
-        let file = self
-            .inodes
-            .get_mut(inode)
-            .expect("every name refers to an inode");
         let end = range.end.min(file.durable.len() as u64);
         if range.start >= end {
             return false;
@@ -352,7 +349,7 @@ impl Store {
     }
 
     /// Removes inodes that no name refers to.
-    pub(super) fn collect(&mut self) {
+    pub(super) fn remove_orphans(&mut self) {
         let mut reached: BTreeSet<u64> = self.names.values().copied().collect();
         reached.extend(self.durable_names.values());
         for change in &self.name_changes {

@@ -167,7 +167,12 @@ pub enum DiskCondition {
 
 impl fmt::Display for DiskCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
+        f.write_str(match self {
+            DiskCondition::Intact => "intact",
+            DiskCondition::Empty => "empty",
+            DiskCondition::Corrupt => "corrupt",
+            DiskCondition::PromisesLost => "has lost its epoch records",
+        })
     }
 }
 

@@ -25,7 +25,10 @@ mod scenario;
 mod trace;
 
 pub use event::{DiskCondition, Event, Role, ServerEvent, Zxid};
-pub use outcome::{HALTED, Ops, Outcome, Verdict, counted, counts, mask_numbers};
+pub use outcome::{
+    HALTED, OPERATOR_STOP, Ops, Outcome, Verdict, counted, counts, mask_numbers,
+    parse_stall_record, seconds, stall_record,
+};
 pub use scenario::{Cluster, Phases, Timing};
 pub use trace::{TraceDetail, TraceEvent, TraceKind, millionths};
 
@@ -81,6 +84,12 @@ impl Error {
     }
 }
 
+impl From<Error> for String {
+    fn from(error: Error) -> String {
+        error.to_string()
+    }
+}
+
 /// A run directory of the current [`VERSION`]. Its files are read on demand.
 #[derive(Clone, Debug)]
 pub struct RunDir(PathBuf);
@@ -123,7 +132,7 @@ impl RunDir {
     pub fn outcome(&self) -> Result<Outcome, Error> {
         let file = self.file(OUTCOME)?;
         let outcome = serde_json::from_slice(&file.bytes);
-        outcome.map_err(|error| file.malformed(error.line().max(1), plain(&error)))
+        outcome.map_err(|error| file.malformed(error.line().max(1), without_position(&error)))
     }
 
     /// Returns the revision, or `unknown` for an old directory without that file.
@@ -136,8 +145,9 @@ impl RunDir {
 
     /// Reads the events that servers reported, one per line.
     pub fn events(&self) -> Result<Vec<ServerEvent>, Error> {
-        self.file(EVENTS)?
-            .parse_lines(|line| serde_json::from_str(line).map_err(|error| plain(&error)))
+        self.file(EVENTS)?.parse_lines(|line| {
+            serde_json::from_str(line).map_err(|error| without_position(&error))
+        })
     }
 
     /// Reads the trace of the simulated world, skipping the optional comment about dropped lines.
@@ -200,8 +210,9 @@ fn line_of(head: &[u8]) -> usize {
     head.iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
-/// Removes "at line 1 column n", which would be mistaken for a line of the file.
-pub(crate) fn plain(error: &serde_json::Error) -> String {
+/// Formats a JSON error without its suffix "at line 1 column n", which would be mistaken for a line
+/// of the file.
+pub(crate) fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     text.split(" at line ").next().unwrap_or(&text).to_string()
 }

@@ -2,9 +2,10 @@
 //!
 //! Every field except `cpu_ns` and `checker_ns` is a function of the scenario.
 
+use super::millionths;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "verdict", rename_all = "kebab-case")]
@@ -106,6 +107,26 @@ impl fmt::Display for Verdict {
 /// Separates a server's status from the reason for which its previous process halted.
 pub const HALTED: &str = "; halted before: ";
 
+/// The line in `trace.log` that marks the simultaneous end of a process as deliberate.
+pub const OPERATOR_STOP: &str = "is stopped by the operator";
+
+const STALL: &str = "the stall began at ";
+
+/// Formats the record of a liveness failure that says when progress stopped.
+pub fn stall_record(ns: u64) -> String {
+    format!("{STALL}{} s", crate::timeline::seconds(ns))
+}
+
+/// Returns the time in a [`stall_record`], in nanoseconds.
+pub fn parse_stall_record(record: &str) -> Option<u64> {
+    millionths(record.strip_prefix(STALL)?.strip_suffix(" s")?)?.checked_mul(1000)
+}
+
+/// Formats a time or a duration as `1.250 s`.
+pub fn seconds(ns: u64) -> String {
+    format!("{}.{:03} s", ns / 1_000_000_000, ns / 1_000_000 % 1000)
+}
+
 /// Keeps the first 20 words, and replaces every word that contains a digit with `#`.
 pub fn mask_numbers(text: &str) -> String {
     const WORDS_MAX: usize = 20;
@@ -156,9 +177,12 @@ pub struct Outcome {
     /// Duration of the phase with faults, in virtual time.
     pub chaos_ns: u64,
     pub elections: u64,
-    /// Killed processes, including servers that halted themselves.
+    /// Server processes that ended, for any reason: killed by a fault, halted, or stopped.
     pub crashes: u64,
-    /// Recoveries after a crash.
+    /// The part of `crashes` that was deliberate: stops by the operator, and exits after SIGTERM.
+    #[serde(default)]
+    pub stops: u64,
+    /// Restarts after which the server recovered its state from disk.
     pub recoveries: u64,
     /// Injected faults, by kind.
     pub faults: BTreeMap<String, u64>,
@@ -167,7 +191,7 @@ pub struct Outcome {
     /// Executed operator actions, by kind.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub actions: BTreeMap<String, u64>,
-    /// For each liveness check, the virtual time in which it was armed.
+    /// For each liveness check, the virtual time during which its preconditions held.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub armed_ns: BTreeMap<String, u64>,
     pub ops: Ops,
@@ -207,28 +231,34 @@ impl Outcome {
         }
     }
 
-    pub fn happened(&self) -> String {
-        let (elections, crashes) = (self.elections, self.crashes);
-        let text = format!("{elections} elections, {crashes} crashes");
-        match self.commits {
-            // Not every system counts commits and recoveries.
-            0 if self.ops == Ops::default() => text,
-            commits => format!("{text}, {} recoveries, {commits} commits", self.recoveries),
+    /// Formats the numbers of commits, elections, crashes, stops and restarts.
+    pub fn totals(&self) -> String {
+        let (elections, stops) = (self.elections, self.stops);
+        let crashes = self.crashes.saturating_sub(stops);
+        let mut text = format!("elections {elections}, crashes {crashes}");
+        if stops > 0 {
+            text += &format!(", stops by the operator or SIGTERM {stops}");
         }
+        // Not every system counts restarts and commits.
+        if self.commits > 0 || self.ops != Ops::default() {
+            text += &format!(", restarts {}, commits {}", self.recoveries, self.commits);
+        }
+        text
     }
 
     /// Formats the summary of the run. `replay` is the command that replays it.
     pub fn print(&self, replay: &str) -> String {
         let mut out = String::new();
-        let mut line = |name: &str, text: &str| {
-            writeln!(out, "{name:<10} {text}").expect("writing to a String cannot fail");
-        };
+        let mut line = |name: &str, text: &str| out += &format!("{name:<10} {text}\n");
         line("verdict", &self.verdict.to_string());
         for record in self.records() {
             line("", &format!("- {record}"));
         }
-        line("happened", &self.happened());
+        line("totals", &self.totals());
         line("faults", &counts(&self.faults));
+        if !self.actions.is_empty() {
+            line("operator", &counts(&self.actions));
+        }
         if !self.skipped.is_empty() {
             line("skipped", &counts(&self.skipped));
         }
@@ -251,16 +281,11 @@ impl Outcome {
     }
 
     fn time(&self) -> String {
-        let seconds = |ns: u64| format!("{}.{:01} s", ns / 1_000_000_000, ns / 100_000_000 % 10);
-        let mut text = format!(
-            "{} virtual, {} events",
-            seconds(self.virtual_ns),
-            self.events
-        );
+        let (duration, events) = (seconds(self.virtual_ns), self.events);
+        let mut text = format!("{duration} of virtual time, {events} events");
         if let Some(speed) = self.virtual_ns.checked_div(self.cpu_ns) {
-            let cpu_ms = self.cpu_ns / 1_000_000;
-            write!(text, ", {cpu_ms} ms of CPU time, {speed} times real time")
-                .expect("writing to a String cannot fail");
+            let cpu = seconds(self.cpu_ns);
+            text += &format!(", {cpu} of CPU time, {speed} times real time");
         }
         text
     }
@@ -274,6 +299,7 @@ pub fn counted(number: impl Into<u64>, thing: &str) -> String {
     }
 }
 
+/// Formats a map as `kill 2, pause 1`.
 pub fn counts(of: &BTreeMap<String, u64>) -> String {
     if of.is_empty() {
         return "none".into();
@@ -292,10 +318,8 @@ mod tests {
         outcome.verdict = Verdict::invalid("P5", vec!["session 2 read /a=1 after /a=2".into()]);
         let text = outcome.to_json();
         assert!(!text.contains('\n'));
-        let value: serde_json::Value = serde_json::from_str(&text).unwrap();
+        assert!(text.starts_with(r#"{"seed":7,"verdict":"invalid","#));
         for key in [
-            "seed",
-            "verdict",
             "fingerprint",
             "commits",
             "events",
@@ -303,9 +327,8 @@ mod tests {
             "elections",
             "faults",
         ] {
-            assert!(value.get(key).is_some(), "{key} is missing in {text}");
+            assert!(text.contains(&format!("\"{key}\":")), "{key}: {text}");
         }
-        assert_eq!(value["verdict"], "invalid");
         assert_eq!(serde_json::from_str::<Outcome>(&text).unwrap(), outcome);
     }
 

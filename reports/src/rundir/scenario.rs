@@ -26,15 +26,21 @@ impl Cluster {
         self.voters.saturating_add(self.observers)
     }
 
-    /// Describes the initial members: `3 servers`, or `3 voters, 1 observer`.
+    /// Describes the cluster at the start of a run: `3 servers`, or `3 voters, 1 observer`,
+    /// followed by any spares.
     pub fn describe(&self) -> String {
-        match self.observers {
+        let mut text = match self.observers {
             0 => counted(self.voters, "server"),
             observers => {
                 let voters = counted(self.voters, "voter");
                 format!("{voters}, {}", counted(observers, "observer"))
             }
+        };
+        if self.spares > 0 {
+            let spares = counted(self.spares, "spare server");
+            text += &format!(" at the start, and {spares} that the operator may add");
         }
+        text
     }
 
     /// Returns `f`, the number of voters that may fail while the others still form a quorum.
@@ -76,6 +82,6 @@ pub struct Phases {
     pub chaos_ms: u64,
     /// Time allowed after the faults end for the cluster to commit and for all trees to converge.
     pub converge_ms_max: u64,
-    /// When the faults end, restart only f + 1 voters and leave the others down.
+    /// When the faults end, keep up to f voters down, so that a bare quorum has to recover alone.
     pub heal_core_only: bool,
 }

@@ -36,17 +36,18 @@ impl TraceEvent {
     }
 }
 
-/// The kind of a trace event. Each variant documents its detail numbers; unused numbers are 0.
+/// The kind of a trace event. An event has three numbers or a text as its detail. Each variant
+/// lists the meaning of its numbers in order; unused numbers are 0.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TraceKind {
-    /// Number of the process on this host, from 1.
+    /// A process started. Number of the process on this host, from 1.
     Start,
     /// The process exited. Number of the process.
     Exit,
-    /// Number of the process.
+    /// The process was killed. Number of the process.
     Crash,
-    /// Number of the process.
+    /// The machine lost power. Number of the process.
     #[serde(rename = "power-cut")]
     PowerLoss,
     Pause,
@@ -59,13 +60,13 @@ pub enum TraceKind {
     Refuse,
     /// A connection request was lost. Host, port, number of the attempt.
     Lost,
-    /// Connection, bytes, time of arrival.
+    /// Data was sent. Connection, bytes, time of arrival.
     Send,
-    /// Connection, side, bytes.
+    /// Data was read. Connection, side, bytes.
     Receive,
     /// One side learns that its connection is broken. Connection, side, time.
     Reset,
-    /// Connection, side.
+    /// One side closed its connection. Connection, side.
     Close,
     /// A network fault began or ended.
     Network,

@@ -1,6 +1,7 @@
 //! Disk conformance tests, one for each row of the table in `gamekeeper_io::disk`.
 //!
-//! Every test has its own directory, named after `dir`, which must not exist.
+//! Every test creates its own directory, whose name starts with `dir`. These directories must not
+//! exist yet. A lane is one of the disk's queues: each lane executes its operations in order.
 
 use crate::{Disk, Runtime};
 use bytes::Bytes;
@@ -65,13 +66,13 @@ impl<D: Disk> TestDisk<D> {
         self.ok(write(name, 0, content)).await;
     }
 
-    async fn holds(&mut self, name: &str, content: &str) {
+    async fn assert_content(&mut self, name: &str, content: &str) {
         let content = Bytes::copy_from_slice(content.as_bytes());
         let read = self.run(read(name, 0, 1 << 20)).await;
         assert_eq!(read, Ok(DiskValue::Bytes(content)), "{name}");
     }
 
-    async fn lists(&mut self, expected: &[(&str, u64)]) {
+    async fn assert_listing(&mut self, expected: &[(&str, u64)]) {
         let listing = expected.iter().map(|&(n, len)| (n.to_string(), len));
         let listing = DiskValue::Listing(listing.collect());
         assert_eq!(self.run(DiskOp::List).await, Ok(listing));
@@ -116,12 +117,12 @@ fn delete(file: &str) -> DiskOp {
 /// `Create` makes an empty file. If the name exists, it fails and leaves the file alone.
 pub async fn create_makes_an_empty_file_once<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "create");
-    disk.lists(&[]).await;
+    disk.assert_listing(&[]).await;
     disk.ok(create("a")).await;
-    disk.holds("a", "").await;
+    disk.assert_content("a", "").await;
     disk.ok(write("a", 0, "kept")).await;
     assert_eq!(disk.run(create("a")).await, Err(DiskError::Exists));
-    disk.holds("a", "kept").await;
+    disk.assert_content("a", "kept").await;
 }
 
 /// `Write` overwrites, extends, and leaves a gap that reads as zeroes.
@@ -129,11 +130,11 @@ pub async fn write_lands_at_its_offset<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "write");
     disk.file("a", "hello world").await;
     disk.ok(write("a", 6, "there, you")).await;
-    disk.holds("a", "hello there, you").await;
+    disk.assert_content("a", "hello there, you").await;
     disk.ok(write("a", 18, "!")).await;
-    disk.holds("a", "hello there, you\0\0!").await;
+    disk.assert_content("a", "hello there, you\0\0!").await;
     disk.ok(write("a", 3, "")).await;
-    disk.holds("a", "hello there, you\0\0!").await;
+    disk.assert_content("a", "hello there, you\0\0!").await;
 }
 
 /// `Read` stops at the end of the file, and does not allocate the full requested length.
@@ -160,9 +161,9 @@ pub async fn truncate_shrinks_and_extends<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "truncate");
     disk.file("a", "0123456789").await;
     disk.ok(truncate("a", 4)).await;
-    disk.holds("a", "0123").await;
+    disk.assert_content("a", "0123").await;
     disk.ok(truncate("a", 6)).await;
-    disk.holds("a", "0123\0\0").await;
+    disk.assert_content("a", "0123\0\0").await;
 }
 
 /// `Rename` removes the old name and replaces a file with the new name.
@@ -171,13 +172,13 @@ pub async fn rename_replaces<R: Runtime>(runtime: &R, dir: &str) {
     disk.file("old", "new content").await;
     disk.file("target", "x").await;
     disk.ok(rename("old", "target")).await;
-    disk.holds("target", "new content").await;
-    disk.lists(&[("target", 11)]).await;
+    disk.assert_content("target", "new content").await;
+    disk.assert_listing(&[("target", 11)]).await;
     disk.ok(write("target", 0, "NEW")).await;
     disk.ok(sync("target")).await;
-    disk.holds("target", "NEW content").await;
+    disk.assert_content("target", "NEW content").await;
     disk.file("old", "another").await;
-    disk.holds("target", "NEW content").await;
+    disk.assert_content("target", "NEW content").await;
 }
 
 /// After `Delete` the name can be used again, without any old bytes.
@@ -185,9 +186,9 @@ pub async fn delete_removes<R: Runtime>(runtime: &R, dir: &str) {
     let mut disk = TestDisk::open(runtime, dir, "delete");
     disk.file("a", "first content").await;
     disk.ok(delete("a")).await;
-    disk.lists(&[]).await;
+    disk.assert_listing(&[]).await;
     disk.ok(create("a")).await;
-    disk.holds("a", "").await;
+    disk.assert_content("a", "").await;
 }
 
 /// `List` returns every file with its length, sorted by name.
@@ -197,7 +198,7 @@ pub async fn list_is_sorted_with_lengths<R: Runtime>(runtime: &R, dir: &str) {
         disk.file(name, content).await;
     }
     disk.ok(DiskOp::SyncDir).await;
-    disk.lists(&[("a", 3), ("b", 2), ("log.10", 1), ("log.2", 0)])
+    disk.assert_listing(&[("a", 3), ("b", 2), ("log.10", 1), ("log.2", 0)])
         .await;
 }
 
@@ -218,7 +219,7 @@ pub async fn missing_files_are_errors<R: Runtime>(runtime: &R, dir: &str) {
             "{op:?}"
         );
     }
-    disk.lists(&[]).await;
+    disk.assert_listing(&[]).await;
 }
 
 /// Once an operation on one lane completes, the other lane sees its effect, even if a name now
@@ -229,11 +230,11 @@ pub async fn name_means_the_same_file_to_both_lanes<R: Runtime>(runtime: &R, dir
     for op in [delete("a"), create("a"), write("a", 0, "second file")] {
         assert_eq!(disk.on(DiskLane::Snapshot, op).await, Ok(DiskValue::Done));
     }
-    disk.holds("a", "second file").await;
+    disk.assert_content("a", "second file").await;
     for op in [create("b"), write("b", 0, "third"), rename("b", "a")] {
         assert_eq!(disk.on(DiskLane::Snapshot, op).await, Ok(DiskValue::Done));
     }
-    disk.holds("a", "third").await;
+    disk.assert_content("a", "third").await;
 }
 
 /// Operations take effect and complete in lane order, even if some fail.
@@ -262,7 +263,11 @@ pub async fn lane_completes_in_order<R: Runtime>(runtime: &R, dir: &str) {
         } else {
             &mut snapshot
         };
-        assert_eq!(lane.next(), Some(done.token), "out of its lane's order");
+        assert_eq!(
+            lane.next(),
+            Some(done.token),
+            "a completion is out of order within its lane"
+        );
         match done.result {
             Ok(DiskValue::Bytes(bytes)) => lengths.push(bytes.len()),
             Ok(DiskValue::Done) | Err(DiskError::NotFound) => {}
@@ -284,6 +289,6 @@ pub async fn reopened_directory_has_what_was_synced<R: Runtime>(runtime: &R, dir
     disk.ok(DiskOp::SyncDir).await;
     drop(disk);
     let mut disk = TestDisk::open(runtime, dir, "reopened");
-    disk.holds("a", "content").await;
-    disk.lists(&[("a", 7)]).await;
+    disk.assert_content("a", "content").await;
+    disk.assert_listing(&[("a", 7)]).await;
 }

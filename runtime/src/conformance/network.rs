@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Upper bound on the bytes that a connection may buffer while the receiver does not read. It
 /// exceeds the largest socket buffers in use.
-const SWALLOWED_BYTES_MAX: usize = 256 << 20;
+const BUFFERED_BYTES_MAX: usize = 256 << 20;
 
 /// Runs all tests of this module, each with its own listener on the same address.
 pub async fn all<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) {
@@ -36,7 +36,7 @@ async fn pair<R: Runtime>(listener: &R, dialler: &R, addr: SocketAddr) -> (Halve
     ((read, write), dialled.expect("connects"))
 }
 
-/// Bytes whose order can be checked.
+/// Returns a byte pattern in which reordering can be detected.
 fn pattern(len: usize) -> Vec<u8> {
     (0..len).map(|i| (i % 251) as u8).collect()
 }
@@ -53,7 +53,7 @@ pub async fn echo_round_trips<R: Runtime>(listener: &R, dialler: &R, addr: Socke
             }
         }
     };
-    let talk = async move {
+    let send = async move {
         for len in [1, 7, 1000, 300_000] {
             let message = pattern(len);
             let mut reply = vec![0; len];
@@ -63,7 +63,7 @@ pub async fn echo_round_trips<R: Runtime>(listener: &R, dialler: &R, addr: Socke
             assert!(message == reply, "{len} bytes came back changed");
         }
     };
-    both(echo, talk).await;
+    both(echo, send).await;
 }
 
 /// Two connections of one listener are independent.
@@ -90,18 +90,18 @@ pub async fn bytes_written_before_a_close_arrive<R: Runtime>(
 ) {
     let ((read, mut write), (mut back, _out)) = pair(listener, dialler, addr).await;
     let message = pattern(200_000);
-    let speak = async {
+    let send = async {
         write.write_all(&message).await.expect("sends");
         drop((read, write));
     };
-    let listen = async {
+    let receive = async {
         let mut arrived = Vec::new();
         back.read_to_end(&mut arrived)
             .await
             .expect("ends with EOF, not an error");
         arrived
     };
-    let ((), arrived) = both(speak, listen).await;
+    let ((), arrived) = both(send, receive).await;
     assert!(
         arrived == message,
         "{} of {} bytes",
@@ -117,12 +117,12 @@ pub async fn pending_read_sees_eof_after_a_close<R: Runtime>(
     addr: SocketAddr,
 ) {
     let (accepted, (mut back, _out)) = pair(listener, dialler, addr).await;
-    let leave = async {
+    let close = async {
         listener.sleep_until(listener.now().mono.plus_ms(5)).await;
         drop(accepted);
     };
     let mut buffer = [0; 16];
-    let (count, ()) = both(back.read(&mut buffer), leave).await;
+    let (count, ()) = both(back.read(&mut buffer), close).await;
     assert_eq!(count.expect("ends with EOF, not an error"), 0);
 }
 
@@ -142,13 +142,13 @@ pub async fn unread_bytes_apply_backpressure<R: Runtime>(
     addr: SocketAddr,
 ) {
     let ((mut read, _write), (_back, mut out)) = pair(listener, dialler, addr).await;
-    let mut swallowed = 0;
+    let mut buffered = 0;
     loop {
-        let before = swallowed;
-        swallowed += write_until_full(&mut out, swallowed).await;
+        let before = buffered;
+        buffered += write_until_full(&mut out, buffered).await;
         // Bytes in flight may still fit into the receiver's buffers.
         dialler.sleep_until(dialler.now().mono.plus_ms(30)).await;
-        if swallowed == before {
+        if buffered == before {
             break;
         }
     }
@@ -157,14 +157,14 @@ pub async fn unread_bytes_apply_backpressure<R: Runtime>(
         out.write_all(&last).await.expect("resumes");
         drop((out, _back));
     };
-    let listen = async {
+    let receive = async {
         let mut arrived = Vec::new();
         read.read_to_end(&mut arrived).await.expect("ends");
         arrived
     };
-    let ((), arrived) = both(finish, listen).await;
-    assert_eq!(arrived.len(), swallowed + 100_000);
-    let (first, last) = arrived.split_at(swallowed);
+    let ((), arrived) = both(finish, receive).await;
+    assert_eq!(arrived.len(), buffered + 100_000);
+    let (first, last) = arrived.split_at(buffered);
     let in_order = |bytes: &[u8]| bytes.iter().zip(0..).all(|(&b, i)| b == (i % 251) as u8);
     assert!(in_order(first) && in_order(last), "corrupted in transit");
 }
@@ -175,21 +175,14 @@ async fn write_until_full(out: &mut (impl AsyncWrite + Unpin), from: usize) -> u
     let mut written = 0;
     loop {
         assert!(
-            from + written < SWALLOWED_BYTES_MAX,
+            from + written < BUFFERED_BYTES_MAX,
             "the writer never saw backpressure"
         );
         let at = (from + written) % 251;
-        let count = poll_fn(|cx| {
-            let polled = Pin::new(&mut *out).poll_write(cx, &chunk[at..]);
-            Poll::Ready(match polled {
-                Poll::Ready(count) => Some(count.expect("writes")),
-                Poll::Pending => None,
-            })
-        })
-        .await;
-        match count {
-            Some(count) => written += count,
-            None => return written,
+        let poll_once = poll_fn(|cx| Poll::Ready(Pin::new(&mut *out).poll_write(cx, &chunk[at..])));
+        match poll_once.await {
+            Poll::Ready(count) => written += count.expect("writes"),
+            Poll::Pending => return written,
         }
     }
 }
@@ -210,7 +203,10 @@ pub async fn connect_without_a_listener_fails<R: Runtime>(
 pub async fn address_is_bound_only_once<R: Runtime>(listener: &R, addr: SocketAddr) {
     let first = listener.listen(addr).await.expect("listens");
     let addr = first.local_addr().expect("has an address");
-    assert!(listener.listen(addr).await.is_err(), "two at one address");
+    assert!(
+        listener.listen(addr).await.is_err(),
+        "two listeners share an address"
+    );
     drop(first);
     listener.listen(addr).await.expect("it is free again");
 }

@@ -1,4 +1,4 @@
-//! Timers and clocks.
+//! Conformance tests for timers and clocks.
 
 use crate::{Runtime, Timer};
 use gamekeeper_io::Mono;
@@ -33,7 +33,7 @@ pub async fn sleep_is_never_early<R: Runtime>(runtime: &R) {
 
 /// A new timer does not fire.
 pub async fn unset_timer_does_not_fire<R: Runtime>(runtime: &R) {
-    assert_eq!(look(&mut runtime.timer()), Poll::Pending);
+    assert_eq!(poll_once(&mut runtime.timer()), Poll::Pending);
 }
 
 /// A timer set to a past time fires immediately, even if that time is zero.
@@ -41,7 +41,7 @@ pub async fn timer_in_the_past_fires_immediately<R: Runtime>(runtime: &R) {
     let mut timer = runtime.timer();
     for past in [runtime.now().mono, Mono(0)] {
         timer.arm(past);
-        ring(&mut timer).await;
+        wait_until_due(&mut timer).await;
     }
 }
 
@@ -50,10 +50,10 @@ pub async fn timer_fires_once_and_not_early<R: Runtime>(runtime: &R) {
     let mut timer = runtime.timer();
     let at = runtime.now().mono.plus_ms(20);
     timer.arm(at);
-    assert_eq!(look(&mut timer), Poll::Pending, "it fired 20 ms early");
-    ring(&mut timer).await;
+    assert_eq!(poll_once(&mut timer), Poll::Pending, "it fired 20 ms early");
+    wait_until_due(&mut timer).await;
     assert!(runtime.now().mono >= at);
-    assert_eq!(look(&mut timer), Poll::Pending, "it fired twice");
+    assert_eq!(poll_once(&mut timer), Poll::Pending, "it fired twice");
 }
 
 /// A timer fires at the earliest time that was set, whether that was set first or last.
@@ -64,18 +64,18 @@ pub async fn timer_fires_at_the_earliest_time_set<R: Runtime>(runtime: &R) {
         let now = runtime.now().mono;
         for ms in order {
             timer.arm(now.plus_ms(ms));
-            assert_eq!(look(&mut timer), Poll::Pending);
+            assert_eq!(poll_once(&mut timer), Poll::Pending);
         }
-        ring(&mut timer).await;
-        let rang = runtime.now().mono;
-        assert!(rang >= now.plus_ms(soon) && rang < now.plus_ms(late));
+        wait_until_due(&mut timer).await;
+        let fired = runtime.now().mono;
+        assert!(fired >= now.plus_ms(soon) && fired < now.plus_ms(late));
     }
 }
 
-async fn ring(timer: &mut impl Timer) {
+async fn wait_until_due(timer: &mut impl Timer) {
     poll_fn(|cx| timer.poll_due(cx)).await;
 }
 
-fn look(timer: &mut impl Timer) -> Poll<()> {
+fn poll_once(timer: &mut impl Timer) -> Poll<()> {
     timer.poll_due(&mut Context::from_waker(Waker::noop()))
 }

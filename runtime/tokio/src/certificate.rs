@@ -1,7 +1,8 @@
 //! Reads X.509 certificate fields: the subject, host names, extended key usage and the CA flag.
 //!
-//! A malformed extension is an error, never the same as an absent one, because an absent extension
-//! often grants more.
+//! A malformed extension is an error and is never treated as absent, because a certificate without
+//! an extension often has more rights: without extended key usage, for example, it may be used for
+//! any purpose.
 
 use rustls::pki_types::CertificateDer;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -74,7 +75,7 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 }
 
 /// Whether a name in a certificate matches this host. A `*` matches any characters except dots.
-pub(crate) fn is_host(name: &str, host: &str) -> bool {
+pub(crate) fn matches_host(name: &str, host: &str) -> bool {
     let (name, host) = (name.to_lowercase(), host.trim_matches(['[', ']']));
     if let Ok(ip) = host.parse::<IpAddr>() {
         return name == ip.to_string();
@@ -148,7 +149,7 @@ mod tests {
             ("fd00::1", "[FD00:0::1]", true),
             ("fd00::1", "fd00::2", false),
         ] {
-            assert_eq!(is_host(name, host), same, "{name} {host}");
+            assert_eq!(matches_host(name, host), same, "{name} {host}");
         }
     }
 }

@@ -1,8 +1,9 @@
-//! A server's directory as files, with one thread per lane.
+//! A server's data directory on the real file system. Each lane (a queue of disk operations that
+//! execute in order) has its own thread.
 //!
-//! Blocking I/O runs on these threads, so it never blocks a task. Operations are queued and
-//! executed in lane order, and a completion wakes the driver. There is no caching, batching or
-//! retrying: a failed sync is reported (row D5 of the fault model).
+//! Blocking I/O runs on these threads, so it never blocks a task. A completed operation wakes the
+//! server's event loop. There is no caching, batching or retrying: a failed sync is reported (row
+//! D5 of the fault model).
 //!
 //! Invariants: a lock file ensures that only one process uses a directory. Once the disk is
 //! dropped, nothing touches the directory, so the same process can start another server on it.
@@ -30,18 +31,19 @@ const FILES_OPEN_MAX: usize = 16;
 /// How much of a deleted file is freed at a time.
 const FREED_BYTES: u64 = 2 << 20;
 
-/// Records the location of a separate log directory, so that a changed configuration is detected
-/// before the server starts without its log.
+/// The file that records the location of a separate log directory, so that a changed configuration
+/// is detected before the server starts without its log.
 const LOG_DIR_FILE: &str = ".log-dir";
 
-/// Holds the same random number in a data directory and in its log directory.
+/// The file that ties a data directory to its log directory: it holds the same random number in
+/// both.
 const PAIR_FILE: &str = ".pair";
 
 /// A sync that takes longer than this is logged (`fsync.warningthresholdms`).
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 
-/// Locked by the process that uses the directory. `List` does not return names that begin with a
-/// dot.
+/// The file that a process locks while it uses the directory. `List` omits it, like every name that
+/// begins with a dot.
 const LOCK_FILE: &str = ".lock";
 
 /// A directory and its threads.
@@ -56,11 +58,11 @@ pub struct TokioDisk {
 }
 
 impl TokioDisk {
-    /// Opens a directory, and one for the log if it has its own disk; creates them if necessary;
-    /// starts the threads.
+    /// Opens the data directory and, if given, a separate log directory. Creates them if necessary,
+    /// and starts the threads.
     ///
-    /// Fails when a directory cannot be created or is in use by another server, or when the first
-    /// directory still contains the log.
+    /// Fails when a directory cannot be created or is in use by another server, or when the log is
+    /// not where the configuration says it is.
     pub fn open(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
         let mut locks = Vec::new();
@@ -70,7 +72,7 @@ impl TokioDisk {
                 File::open(parent)?.sync_all()?;
             }
             locks.push(lock(dir)?);
-            if let Err(error) = close_to_others(dir) {
+            if let Err(error) = restrict_to_owner(dir) {
                 let dir = dir.display();
                 tracing::warn!(%dir, %error, "cannot make the data unreadable to other users");
             }
@@ -82,11 +84,9 @@ impl TokioDisk {
             let name = format!("disk-{lane:?}").to_lowercase();
             Lane::start(&name, &directory, &stop, &done_tx)
         };
+        let lanes = DiskLane::ALL.into_iter().map(start);
         Ok(TokioDisk {
-            lanes: DiskLane::ALL
-                .into_iter()
-                .map(start)
-                .collect::<Result<_, _>>()?,
+            lanes: lanes.collect::<Result<_, _>>()?,
             done,
             stop,
             _locks: locks,
@@ -137,7 +137,7 @@ impl Drop for TokioDisk {
 
 /// Restricts access to the owner. The log contains session passwords, and earlier versions left it
 /// world-readable.
-fn close_to_others(dir: &Path) -> io::Result<()> {
+fn restrict_to_owner(dir: &Path) -> io::Result<()> {
     fs::set_permissions(dir, Permissions::from_mode(0o700))?;
     for (name, _) in files_of(dir)? {
         fs::set_permissions(dir.join(name), Permissions::from_mode(0o600))?;
@@ -161,7 +161,8 @@ fn lock(dir: &Path) -> io::Result<File> {
     }
 }
 
-/// The server chooses the names, so an invalid one is a bug.
+/// Asserts that an operation uses only plain file names. The server chooses the names, so an
+/// invalid one is a bug.
 fn check_names(op: &DiskOp) {
     for name in names_of(op) {
         assert!(
@@ -202,8 +203,8 @@ impl Lane {
         let (directory, stop, done) = (directory.clone(), stop.clone(), done.clone());
         let work = move || {
             while let Ok(request) = requests.recv() {
-                // A write and the next operation, usually its sync, share one wake-up of the
-                // driver.
+                // Report a write together with the next operation, usually its sync, so that the
+                // server's event loop is woken only once.
                 let next = match request.op {
                     DiskOp::Write { .. } => requests.try_recv().ok(),
                     _ => None,
@@ -231,10 +232,13 @@ impl Lane {
     }
 
     fn submit(&self, request: DiskRequest) {
-        let queue = self.queue.as_ref().expect("only a dropped disk is closed");
+        let queue = self
+            .queue
+            .as_ref()
+            .expect("the queue is open until the disk is dropped");
         queue
             .send(request)
-            .expect("a lane's thread never ends first");
+            .expect("a lane's thread runs until the disk is dropped");
     }
 
     fn join(&mut self) {
@@ -261,8 +265,8 @@ struct Directory {
 struct OpenFile {
     name: String,
     file: Arc<File>,
-    /// Written since its last sync. It stays open until then, because the kernel reports a failed
-    /// write-back only through handles that were open at that time.
+    /// True if the file was written since its last sync. Such a file stays open, because the kernel
+    /// reports a failed write-back only through handles that were open at that time.
     dirty: bool,
 }
 
@@ -278,22 +282,23 @@ impl Directory {
             },
             open: Mutex::new(Vec::new()),
         };
-        let note = path.join(LOG_DIR_FILE);
+        let log_dir_file = path.join(LOG_DIR_FILE);
         let current = if files.iter().any(|(name, _)| is_log(name)) {
             Some(path.to_path_buf())
         } else {
-            fs::read_to_string(&note).ok().map(PathBuf::from)
+            fs::read_to_string(&log_dir_file).ok().map(PathBuf::from)
         };
         let wanted = log.unwrap_or(path);
         if let Some(current) = current.filter(|current| current != wanted) {
-            let (from, to, note) = (current.display(), wanted.display(), note.display());
+            let (from, to, log_dir_file) =
+                (current.display(), wanted.display(), log_dir_file.display());
             return Err(io::Error::other(format!(
                 "the log is in {from}: set dataLogDir accordingly, or move log.* and mark to {to} \
-                 and delete {note} if it exists"
+                 and delete {log_dir_file} if it exists"
             )));
         }
         if let Some(log) = log {
-            let has_data = !files.is_empty() && note.exists();
+            let has_data = !files.is_empty() && log_dir_file.exists();
             if has_data && !files_of(log)?.iter().any(|(name, _)| is_log(name)) {
                 let (log, path) = (log.display(), path.display());
                 return Err(io::Error::other(format!(
@@ -302,9 +307,10 @@ impl Directory {
                      left with `gamekeeper export --accept-loss`"
                 )));
             }
-            // Recovery would treat such a log as corrupt and replace it.
+            // Reject a log without the rest of the data, because recovery would treat it as corrupt
+            // and replace it.
             let has_state = |name: &str| name.starts_with("epoch.") || name.starts_with("snap.");
-            if !note.exists()
+            if !log_dir_file.exists()
                 && !files.iter().any(|(name, _)| has_state(name))
                 && files_of(log)?
                     .iter()
@@ -320,9 +326,9 @@ impl Directory {
                 TokioDisk::check_pair(path, log)?;
             } else {
                 let pair = RandomState::new().hash_one(SystemTime::now()).to_string();
-                write_note(log, PAIR_FILE, pair.as_bytes())?;
-                write_note(path, PAIR_FILE, pair.as_bytes())?;
-                write_note(path, LOG_DIR_FILE, log.as_os_str().as_encoded_bytes())?;
+                write_atomically(log, PAIR_FILE, pair.as_bytes())?;
+                write_atomically(path, PAIR_FILE, pair.as_bytes())?;
+                write_atomically(path, LOG_DIR_FILE, log.as_os_str().as_encoded_bytes())?;
             }
         }
         Ok(directory)
@@ -373,8 +379,8 @@ impl Directory {
             .write(true)
             .create_new(true)
             .open(self.path_of(name))?;
-        forget(&mut open, name);
-        keep(&mut open, name, Arc::new(file), false);
+        evict_file(&mut open, name);
+        cache_file(&mut open, name, Arc::new(file), false);
         Ok(DiskValue::Done)
     }
 
@@ -388,7 +394,7 @@ impl Directory {
         Ok(DiskValue::Done)
     }
 
-    /// `fdatasync`: data and length, but not the file's times.
+    /// Calls `fdatasync`, which makes a file's data and length durable, but not its timestamps.
     fn sync(&self, name: &str) -> io::Result<DiskValue> {
         let file = self.file(name, false)?;
         let begun = Instant::now();
@@ -409,7 +415,7 @@ impl Directory {
         fs::rename(self.path_of(from), self.path_of(to))?;
         // This also drops a handle that another lane has meanwhile opened under the old name.
         let mut open = self.files();
-        forget(&mut open, to);
+        evict_file(&mut open, to);
         if let Some(moved) = open.iter_mut().find(|f| f.name == from) {
             moved.name = to.to_string();
         }
@@ -420,7 +426,7 @@ impl Directory {
         let path = self.path_of(name);
         let file = OpenOptions::new().write(true).open(&path)?;
         fs::remove_file(path)?;
-        let closed = forget(&mut self.files(), name);
+        let closed = evict_file(&mut self.files(), name);
         // Free the blocks incrementally. Freeing an old log segment in one step, when its last
         // handle is closed, would stall syncs on other lanes for tens of milliseconds.
         let mut len = file.metadata()?.len();
@@ -434,8 +440,8 @@ impl Directory {
 
     fn read(&self, name: &str, offset: u64, len: u64) -> io::Result<DiskValue> {
         let file = self.file(name, false)?;
-        let there = file.metadata()?.len().saturating_sub(offset);
-        let wanted = usize::try_from(len.min(there)).unwrap_or(usize::MAX);
+        let available = file.metadata()?.len().saturating_sub(offset);
+        let wanted = usize::try_from(len.min(available)).unwrap_or(usize::MAX);
         let mut bytes = vec![0; wanted];
         let mut filled = 0;
         while filled < wanted {
@@ -472,7 +478,7 @@ impl Directory {
         }
         let path = self.path_of(name);
         let file = Arc::new(OpenOptions::new().read(true).write(true).open(path)?);
-        keep(&mut open, name, file.clone(), dirty);
+        cache_file(&mut open, name, file.clone(), dirty);
         Ok(file)
     }
 
@@ -482,7 +488,7 @@ impl Directory {
 }
 
 /// Replaces a small file atomically and durably.
-fn write_note(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let temp = dir.join(format!("{name}.tmp"));
     fs::write(&temp, content)?;
     File::open(&temp)?.sync_all()?;
@@ -514,7 +520,7 @@ fn files_of(path: &Path) -> io::Result<Vec<(String, u64)>> {
     Ok(files)
 }
 
-fn keep(open: &mut Vec<OpenFile>, name: &str, file: Arc<File>, dirty: bool) {
+fn cache_file(open: &mut Vec<OpenFile>, name: &str, file: Arc<File>, dirty: bool) {
     if open.len() >= FILES_OPEN_MAX
         && let Some(oldest) = open.iter().position(|f| !f.dirty)
     {
@@ -527,7 +533,7 @@ fn keep(open: &mut Vec<OpenFile>, name: &str, file: Arc<File>, dirty: bool) {
     });
 }
 
-fn forget(open: &mut Vec<OpenFile>, name: &str) -> Vec<OpenFile> {
+fn evict_file(open: &mut Vec<OpenFile>, name: &str) -> Vec<OpenFile> {
     open.extract_if(.., |f| f.name == name).collect()
 }
 

@@ -37,7 +37,7 @@ const WAIT_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 pub enum Encryption {
     Plain,
     Tls(Arc<Tls>),
-    /// Either, as the other side chooses.
+    /// Plaintext or TLS, as the connecting side chooses.
     Both(Arc<Tls>),
 }
 
@@ -49,8 +49,8 @@ pub struct Encrypted {
     pub listen: BTreeMap<SocketAddr, Vec<(SocketAddr, Encryption)>>,
     /// The TLS settings for all outgoing connections.
     pub connect: Option<Arc<Tls>>,
-    /// The host that the certificate of the server at an address has to name. For others, callers
-    /// use [`Runtime::check_host`].
+    /// For each server address, the host name that its certificate must contain. For an address
+    /// that is not listed, the caller must use [`Runtime::check_host`].
     pub hosts: BTreeMap<SocketAddr, String>,
     /// The runtime for TLS handshakes, so that they do not delay established connections.
     pub handshakes: Option<Handle>,
@@ -144,7 +144,7 @@ impl Runtime for TokioRuntime {
         })
     }
 
-    /// The socket keeps its encryption, and further sockets of the listener stay where they are.
+    /// Moves only the listener's first socket, which keeps its encryption setting.
     async fn rebind(&self, listener: &mut TokioListener, addr: SocketAddr) -> io::Result<()> {
         listener.sockets[0].0 = bind(addr).await?;
         Ok(())
@@ -203,13 +203,11 @@ fn wall_ms() -> i64 {
     }
 }
 
-fn in_use(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::AddrInUse
-}
-
 async fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
     match TcpListener::bind(addr).await {
-        Err(error) if addr.ip() == Ipv6Addr::UNSPECIFIED && !in_use(&error) => {
+        Err(error)
+            if addr.ip() == Ipv6Addr::UNSPECIFIED && error.kind() != io::ErrorKind::AddrInUse =>
+        {
             TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await
         }
         bound => bound,

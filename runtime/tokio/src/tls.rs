@@ -32,7 +32,7 @@ use tracing::warn;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerCertificate {
     Needed,
-    /// Checked if there is one.
+    /// A certificate is optional, but is verified if the peer presents one.
     Wanted,
     Ignored,
 }
@@ -44,7 +44,7 @@ pub struct TlsFiles {
     pub keys: Option<PathBuf>,
     /// Trusted peer certificates or CA certificates, in one PEM file.
     pub trust: Option<PathBuf>,
-    /// Only for the accepting side.
+    /// Whether the peer must present a certificate. Applies only to accepted connections.
     pub peer: PeerCertificate,
     /// The peer is a member of the same ensemble, so its certificate must allow both server and
     /// client authentication.
@@ -218,8 +218,9 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     }
 }
 
-/// The first byte of a TLS record that begins a handshake. No plain connection begins with it: a
-/// client's first frame is short, and four-letter words and hellos are letters.
+/// The first byte of a TLS record that begins a handshake. No plaintext connection begins with this
+/// byte: a client starts with a small frame length, and both four-letter commands and the hello
+/// between servers start with a letter.
 const HANDSHAKE: u8 = 22;
 
 /// A connection on a port with TLS.
@@ -227,7 +228,8 @@ pub struct Connection {
     state: State,
     /// Set after the handshake, if the other side has a certificate.
     pub(crate) identity: Arc<OnceLock<Identity>>,
-    /// The waker of a writer that waits for the handshake, which only reading advances.
+    /// The waker of a task that waits to write. Only reads advance the handshake, so the reader
+    /// wakes this task afterwards.
     writer: Option<Waker>,
 }
 
@@ -249,7 +251,7 @@ struct Accepted {
 }
 
 impl Connection {
-    /// Returns when the certificate of the other side is accepted.
+    /// Performs the TLS handshake on an outgoing connection, which verifies the peer's certificate.
     pub(crate) async fn connect(
         stream: TcpStream,
         tls: Arc<Tls>,
@@ -261,8 +263,8 @@ impl Connection {
         Ok(connection)
     }
 
-    /// An accepted connection; the handshake is part of the first read. With `plain_too` the other
-    /// side chooses.
+    /// Wraps an accepted connection. The TLS handshake is part of the first read. If `plain_too` is
+    /// set, the peer may use plaintext instead.
     pub(crate) fn accepted(
         stream: TcpStream,
         tls: Arc<Tls>,

@@ -3,7 +3,7 @@
 //!
 //! The host name is verified later, once the peer has identified itself.
 
-use crate::certificate::{CLIENT_AUTH, Certificate, SERVER_AUTH, is_host};
+use crate::certificate::{CLIENT_AUTH, Certificate, SERVER_AUTH, matches_host};
 use crate::tls::{PeerCertificate, TlsFiles};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -43,16 +43,18 @@ impl Identity {
     /// Checks that the certificate names one of the `wanted` hosts.
     ///
     /// # Errors
-    /// The hosts that it names instead.
+    /// The certificate names none of them. The error lists the hosts that it does name.
     pub(crate) fn check(&self, wanted: &[&str]) -> Result<(), String> {
         let Some(hosts) = &self.hosts else {
             return Ok(());
         };
-        let right = |name: &String| wanted.iter().any(|host| is_host(name, host));
-        match hosts.iter().any(right) {
-            true => Ok(()),
-            false if hosts.is_empty() => Err("no host".to_string()),
-            false => Err(hosts.join(", ")),
+        let is_wanted = |name: &String| wanted.iter().any(|host| matches_host(name, host));
+        if hosts.iter().any(is_wanted) {
+            Ok(())
+        } else if hosts.is_empty() {
+            Err("no host".to_string())
+        } else {
+            Err(hosts.join(", "))
         }
     }
 }

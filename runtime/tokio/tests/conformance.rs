@@ -7,17 +7,11 @@ use gamekeeper_tokio::TokioRuntime;
 use std::fs;
 use std::net::SocketAddr;
 
-/// A directory for one test, removed when dropped.
-struct TempDir(tempfile::TempDir);
-
-impl TempDir {
-    fn new() -> TempDir {
-        TempDir(tempfile::tempdir().expect("makes a directory"))
-    }
-
-    fn dir(&self) -> String {
-        self.0.path().join("disk").display().to_string()
-    }
+/// Creates a temporary directory, and returns it with an unused path inside it.
+fn temp_path() -> (tempfile::TempDir, String) {
+    let temp = tempfile::tempdir().expect("makes a directory");
+    let path = temp.path().join("disk").display().to_string();
+    (temp, path)
 }
 
 fn anywhere() -> SocketAddr {
@@ -43,16 +37,16 @@ async fn connections_conform_on_several_threads() {
 
 #[tokio::test]
 async fn the_disk_conforms() {
-    let dir = TempDir::new();
-    disk::all(&TokioRuntime::new(), &dir.dir()).await;
+    let (_temp, dir) = temp_path();
+    disk::all(&TokioRuntime::new(), &dir).await;
 }
 
 #[tokio::test]
 async fn a_log_directory_contains_the_log() {
-    let dir = TempDir::new();
+    let (_temp, dir) = temp_path();
     let runtime = TokioRuntime::new();
-    let log_dir = format!("{}-log", dir.dir());
-    let mut disk = runtime.disk(&dir.dir(), Some(&log_dir)).expect("opens");
+    let log_dir = format!("{dir}-log");
+    let mut disk = runtime.disk(&dir, Some(&log_dir)).expect("opens");
     let names = ["epoch.a", "log.1", "mark", "snap.1"].map(str::to_string);
     let creates = names.clone().map(|file| DiskOp::Create { file });
     let ops = creates.into_iter().chain([DiskOp::SyncDir, DiskOp::List]);
@@ -66,31 +60,27 @@ async fn a_log_directory_contains_the_log() {
         }
     }
     assert_eq!(listed, names);
-    for (name, dir) in names
-        .iter()
-        .zip([dir.dir(), log_dir.clone(), log_dir, dir.dir()])
-    {
+    for (name, dir) in names.iter().zip([&dir, &log_dir, &log_dir, &dir]) {
         assert!(
             fs::exists(format!("{dir}/{name}")).expect("is accessible"),
             "{name}"
         );
     }
     drop(disk);
-    fs::write(format!("{}/log.1", dir.dir()), "").expect("writes");
-    let log_dir = format!("{}-log", dir.dir());
+    fs::write(format!("{dir}/log.1"), "").expect("writes");
     let error = runtime
-        .disk(&dir.dir(), Some(&log_dir))
+        .disk(&dir, Some(&log_dir))
         .expect_err("both directories contain a log");
     assert!(error.to_string().contains("the log is in"), "{error}");
 }
 
 #[tokio::test]
 async fn a_directory_can_be_used_by_one_server_only() {
-    let dir = TempDir::new();
+    let (_temp, dir) = temp_path();
     let runtime = TokioRuntime::new();
-    let first = runtime.disk(&dir.dir(), None).expect("opens");
-    let second = runtime.disk(&dir.dir(), None).expect_err("is in use");
+    let first = runtime.disk(&dir, None).expect("opens");
+    let second = runtime.disk(&dir, None).expect_err("is in use");
     assert!(second.to_string().contains("in use"), "{second}");
     drop(first);
-    runtime.disk(&dir.dir(), None).expect("is free again");
+    runtime.disk(&dir, None).expect("is free again");
 }

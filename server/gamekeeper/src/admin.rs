@@ -8,8 +8,8 @@
 //! | `/healthz` | 200 as long as the process responds |
 //! | `/readyz` | 200 while this server serves clients (which needs a quorum) and has its vote, otherwise 503 |
 //!
-//! The driver computes the responses between two steps of the state machine. A snapshot is read
-//! from disk.
+//! The server's event loop (the driver) computes the responses between two steps of the state
+//! machine. A snapshot is read from disk.
 
 use crate::server_stats::readiness;
 use crate::zoo_cfg::{HttpPort, ZooCfg};
@@ -19,7 +19,7 @@ use gamekeeper_core::base::{Input, Now};
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::digest_id;
-use gamekeeper_server::Question;
+use gamekeeper_server::Query;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -51,33 +51,27 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct Admin {
-    pub questions: mpsc::Sender<Question>,
+    pub queries: mpsc::Sender<Query>,
     pub cfg: Arc<ZooCfg>,
     pub store: StoreConfig,
-    /// One permit: a snapshot takes as much memory as the server.
+    /// Allows one snapshot download at a time, because building a snapshot takes as much memory as
+    /// the server itself.
     pub snapshots: Arc<Semaphore>,
 }
 
 /// Holds the permit of the snapshot that a connection downloads.
 type Download = Arc<OnceLock<OwnedSemaphorePermit>>;
 
+/// The status, content type and body of a response.
 type Page = (StatusCode, &'static str, String);
-
-const TEXT: &str = "text/plain; charset=utf-8";
 
 impl Admin {
     /// Opens a port and serves it as long as the process runs.
     pub async fn listen(&self, port: &HttpPort) -> Result<(), String> {
-        let HttpPort {
-            addr,
-            key,
-            commands,
-        } = *port;
+        let (addr, commands) = (port.addr, port.commands);
         let listener = TcpListener::bind(addr).await.map_err(|error| {
-            format!(
-                "{key}={}: cannot listen on {addr}: {error}: choose another port",
-                addr.port()
-            )
+            let setting = format!("{}={}", port.key, addr.port());
+            format!("{setting}: cannot listen on {addr}: {error}: choose another port")
         })?;
         let admin = self.clone();
         tokio::spawn(async move {
@@ -136,34 +130,26 @@ impl Admin {
 
     async fn page(&self, request: &Request<Incoming>, commands: bool) -> Page {
         if ![Method::GET, Method::HEAD, Method::POST].contains(request.method()) {
-            return (
-                StatusCode::METHOD_NOT_ALLOWED,
-                TEXT,
-                "use GET\n".to_string(),
-            );
+            return text(StatusCode::METHOD_NOT_ALLOWED, "use GET");
         }
         let path = request.uri().path().trim_end_matches('/');
         match path {
-            "/healthz" => (StatusCode::OK, TEXT, "ok\n".to_string()),
+            "/healthz" => text(StatusCode::OK, "ok"),
             "/readyz" => match self.ask(|server, now| (readiness(server, now), None)).await {
-                Some(Ok(())) => (StatusCode::OK, TEXT, "ok\n".to_string()),
-                Some(Err(why)) => unavailable(&why),
-                None => unavailable("the server is not responding"),
+                Some(Ok(())) => text(StatusCode::OK, "ok"),
+                Some(Err(reason)) => text(StatusCode::SERVICE_UNAVAILABLE, &reason),
+                None => not_responding(),
             },
             "/metrics" => {
-                let text = self
-                    .ask(|server, now| (metrics::prometheus(server, now), None))
-                    .await;
+                let body = self.ask(|server, now| (metrics::prometheus(server, now), None));
                 let kind = "text/plain; version=0.0.4; charset=utf-8";
-                text.map_or_else(
-                    || unavailable("the server is not responding"),
-                    |text| (StatusCode::OK, kind, text),
-                )
+                body.await
+                    .map_or_else(not_responding, |body| (StatusCode::OK, kind, body))
             }
             "/commands" if commands => (StatusCode::OK, "text/html; charset=utf-8", links()),
             _ => match path.strip_prefix("/commands/").filter(|_| commands) {
                 Some(name) => self.command(name.to_string()).await,
-                None => (StatusCode::NOT_FOUND, TEXT, format!("not found: {path}\n")),
+                None => text(StatusCode::NOT_FOUND, &format!("not found: {path}")),
             },
         }
     }
@@ -173,7 +159,7 @@ impl Admin {
         request: &Request<Incoming>,
         download: &Download,
     ) -> Result<Response<Full<Bytes>>, Page> {
-        let rejected = |status, why: &str| Err((status, TEXT, format!("{why}\n")));
+        let rejected = |status, reason: &str| Err(text(status, reason));
         let Some(credential) = request.headers().get(AUTHORIZATION) else {
             let hint = "add the header Authorization: digest super:PASSWORD";
             return rejected(StatusCode::UNAUTHORIZED, hint);
@@ -212,43 +198,42 @@ impl Admin {
 
     async fn command(&self, name: String) -> Page {
         let cfg = Arc::clone(&self.cfg);
-        let response = self
-            .ask(move |server, now| admin_commands::respond(&name, &cfg, server, now))
-            .await;
-        response.map_or_else(
-            || unavailable("the server is not responding"),
-            |response| {
-                (
-                    StatusCode::OK,
-                    "application/json",
-                    format!("{response:#}\n"),
-                )
-            },
-        )
+        let response =
+            self.ask(move |server, now| admin_commands::respond(&name, &cfg, server, now));
+        let page = |json| (StatusCode::OK, "application/json", format!("{json:#}\n"));
+        response.await.map_or_else(not_responding, page)
     }
 
     /// Runs a query on the driver. Returns `None` if the driver does not respond, because it is
     /// still opening the data directory or has ended.
     async fn ask<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&Server, Now) -> (T, Option<Input>) + Send + 'static,
+        query: impl FnOnce(&Server, Now) -> (T, Option<Input>) + Send + 'static,
     ) -> Option<T> {
         let (sender, receiver) = oneshot::channel();
-        let question: Question = Box::new(move |server, now| {
-            let (value, input) = question(server, now);
+        let query: Query = Box::new(move |server, now| {
+            let (value, input) = query(server, now);
             let _ = sender.send(value);
             input
         });
         let asked = async {
-            self.questions.send(question).await.ok()?;
+            self.queries.send(query).await.ok()?;
             receiver.await.ok()
         };
         timeout(RESPONSE_TIMEOUT, asked).await.ok()?
     }
 }
 
-fn unavailable(why: &str) -> Page {
-    (StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{why}\n"))
+/// A plain-text page with one line.
+fn text(status: StatusCode, line: &str) -> Page {
+    (status, "text/plain; charset=utf-8", format!("{line}\n"))
+}
+
+fn not_responding() -> Page {
+    text(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "the server is not responding",
+    )
 }
 
 fn links() -> String {

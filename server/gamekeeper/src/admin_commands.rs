@@ -6,11 +6,11 @@ use crate::environment::ENVIRONMENT;
 use crate::metrics::{rows, snake_case};
 use crate::server_stats::{
     NOT_SERVING, VERSION, dir_sizes, mean_ms, mode, ms, node_count, op_name, outstanding,
-    proposal_bytes, votes, watches_by_session,
+    proposal_bytes, unix_ms, votes, watches_by_session,
 };
 use crate::zoo_cfg::{MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Input, Mono, Now, ServerId, SessionId};
+use gamekeeper_core::base::{Input, Now, ServerId, SessionId};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::zab::Zab;
 use gamekeeper_core::server::Server;
@@ -63,7 +63,7 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Value, O
         "stat_reset" => Some(Input::ResetServerStats),
         _ => None,
     };
-    let mut response = result(command, &cfg.now(server), server, now);
+    let mut response = result(command, &cfg.with_current_members(server), server, now);
     response["command"] = json!(command);
     response["error"] = Value::Null;
     (response, input)
@@ -107,12 +107,8 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
                 .collect();
             let tree = database.tree();
             let ephemerals: BTreeMap<i64, Vec<&str>> = (tree.owners())
-                .map(|owner| {
-                    (
-                        owner.0,
-                        tree.ephemerals(owner).map(|path| &**path).collect(),
-                    )
-                })
+                .map(|owner| (owner.0, tree.ephemerals(owner).map(|path| &**path)))
+                .map(|(owner, paths)| (owner, paths.collect()))
                 .collect();
             json!({
                 "expiry_time_to_session_ids": expiring,
@@ -208,11 +204,6 @@ fn setting(line: &str, name: impl Fn(&str) -> String) -> Option<(String, Value)>
         .parse()
         .map_or_else(|_| json!(value), |number: i64| json!(number));
     Some((name(key), value))
-}
-
-/// A monotonic time as Unix ms.
-fn unix_ms(at: Mono, now: Now) -> i64 {
-    now.wall_ms + ms(at.0) as i64 - ms(now.mono.0) as i64
 }
 
 fn connection(conn: &Conn, brief: bool, now: Now) -> Value {

@@ -1,7 +1,7 @@
 //! Writes the audit log. `gamekeeper_core::service::audit` formats its records.
 //!
-//! Every successful write is recorded, or counted as lost if the disk is full. Any client can cause
-//! rejected writes without needing a permission, so their records are rate-limited and truncated.
+//! Every successful write is recorded, or counted as lost if the disk is full. Any client, even one
+//! without permissions, can cause rejected writes, so their records are rate-limited and truncated.
 
 use crate::environment::user;
 use crate::zoo_cfg::{AuditTarget, ZooCfg};
@@ -16,8 +16,8 @@ use tracing::{error, info, warn};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-/// Rejected writes that are recorded per address and [`PERIOD`]. After that, only the 128th, the
-/// 256th and so on are recorded.
+/// Number of rejected writes that are recorded per address and [`PERIOD`]. After that, only the
+/// 128th, the 256th and so on are recorded.
 const REJECTED_RECORDS_MAX: u64 = 100;
 const PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of addresses tracked individually. Further addresses share one counter.
@@ -64,7 +64,7 @@ impl AuditLog {
 
     pub fn write(&self, line: &str) {
         if let Some(log) = &mut *self.log()
-            && let Some(line) = log.listed(line)
+            && let Some(line) = log.rate_limit(line)
         {
             log.append(&line);
         }
@@ -107,7 +107,7 @@ impl Log {
     }
 
     /// Applies rate limiting and truncation. Returns the line to write, if any.
-    fn listed<'a>(&mut self, line: &'a str) -> Option<Cow<'a, str>> {
+    fn rate_limit<'a>(&mut self, line: &'a str) -> Option<Cow<'a, str>> {
         let end = "\tresult=failure";
         let Some(what) = line.strip_suffix(end) else {
             return Some(line.into());
@@ -188,17 +188,17 @@ mod tests {
         let mut bytes = 0;
         let mut last = None;
         for _ in 0..1 << 10 {
-            last = log.listed(&rejected("10.0.0.1")).map(Cow::into_owned);
+            last = log.rate_limit(&rejected("10.0.0.1")).map(Cow::into_owned);
             bytes += last.as_ref().map_or(0, String::len);
         }
         assert!(bytes < 200_000, "{bytes}");
         let last = last.expect("a power of two");
         assert!(last.ends_with("\tresult=failure\tcount=1024"), "{last}");
-        assert!(log.listed(&rejected("10.0.0.2")).is_some());
+        assert!(log.rate_limit(&rejected("10.0.0.2")).is_some());
         let done = "user=a\tip=10.0.0.1\tznode=/a\tresult=success";
-        assert_eq!(log.listed(done).as_deref(), Some(done));
+        assert_eq!(log.rate_limit(done).as_deref(), Some(done));
         for ip in 0..100_000 {
-            log.listed(&format!("ip={ip}\tresult=failure"));
+            log.rate_limit(&format!("ip={ip}\tresult=failure"));
         }
         assert!(log.rejected.len() <= ADDRESSES_MAX + 1);
     }

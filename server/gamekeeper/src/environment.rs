@@ -19,7 +19,8 @@ pub fn user() -> String {
 }
 
 /// The response to `envi`. It has all of ZooKeeper's keys, including the JVM's, because tools
-/// expect them. It is computed at startup, because an account lookup would block clients.
+/// expect them. It is computed at startup, because looking up the user account would block the
+/// thread that serves clients.
 pub static ENVIRONMENT: LazyLock<String> = LazyLock::new(|| {
     let kernel = uname().ok();
     let kernel = |name: fn(&UtsName) -> &OsStr| {

@@ -8,7 +8,7 @@ use crate::environment::ENVIRONMENT;
 use crate::metrics;
 use crate::server_stats::{
     NOT_SERVING, VERSION, dir_sizes, mean_ms, mode, ms, node_count, op_name, outstanding,
-    proposal_bytes, watches_by_session,
+    proposal_bytes, unix_ms, watches_by_session,
 };
 use crate::zoo_cfg::{FOUR_LETTER_COMMANDS, ZooCfg};
 use gamekeeper_core::base::{Input, Mono, Now, SessionId, Zxid};
@@ -45,11 +45,15 @@ pub fn respond(
         "envi" => write!(out, "{}", *ENVIRONMENT),
         "isro" if read_only => write!(out, "ro"),
         "isro" => write!(out, "{}", if serves { "rw" } else { "null" }),
-        // ZooKeeper's default. Nothing here depends on it.
+        // ZooKeeper's default trace mask. Gamekeeper has no trace mask.
         "gtmk" => write!(out, "306"),
         "stmk" => writeln!(out, "{word} is not supported by this server."),
         _ if !serves => writeln!(out, "{NOT_SERVING}"),
-        "conf" => write!(out, "{}", cfg.now(server).conf(dir_sizes(cfg))),
+        "conf" => write!(
+            out,
+            "{}",
+            cfg.with_current_members(server).conf(dir_sizes(cfg))
+        ),
         "srvr" => srvr(&mut out, server, false),
         "stat" => srvr(&mut out, server, true),
         "cons" => cons(&mut out, server),
@@ -118,7 +122,8 @@ fn srvr(out: &mut String, server: &Server, with_clients: bool) -> Written {
 
 fn connection(out: &mut String, conn: &Conn, brief: bool) -> Written {
     let all = &conn.traffic.all;
-    // ZooKeeper prints the selector's interest in reading; a paused connection has none.
+    // ZooKeeper prints the connection's NIO interest set: 1 while it is being read, 0 while it is
+    // paused.
     let interest = i32::from(!conn.paused);
     write!(
         out,
@@ -140,11 +145,8 @@ fn connection(out: &mut String, conn: &Conn, brief: bool) -> Written {
             write!(out, ",lzxid={},lresp={at},llat={latency}", last.zxid)?;
         }
         let latency = &all.latency;
-        let (min, mean, max) = (
-            ms(latency.min_ns),
-            mean_ms(latency) as u64,
-            ms(latency.max_ns),
-        );
+        let (min, max) = (ms(latency.min_ns), ms(latency.max_ns));
+        let mean = mean_ms(latency) as u64;
         write!(out, ",minlat={min},avglat={mean},maxlat={max}")?;
     }
     writeln!(out, ")")
@@ -170,10 +172,9 @@ fn mntr(out: &mut String, server: &Server, now: Now) -> Written {
 /// The last moment of the year 9999.
 const MS_MAX: u64 = 253_402_300_799_999;
 
-/// A monotonic time as a date.
+/// Formats a monotonic time as a UTC date, in Java's format.
 fn date(at: Mono, now: Now) -> String {
-    let from_now = ms(at.0) as i64 - ms(now.mono.0) as i64;
-    let since_1970 = u64::try_from(now.wall_ms + from_now).unwrap_or(0);
+    let since_1970 = u64::try_from(unix_ms(at, now)).unwrap_or(0);
     let at = fmt_http_date(UNIX_EPOCH + Duration::from_millis(since_1970.min(MS_MAX)));
     // "Sun, 06 Nov 1994 08:49:37 GMT"
     let (weekday, day, month, year, time) =

@@ -26,7 +26,7 @@ use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::{Server, ServerConfig};
 use gamekeeper_core::service::TimeoutBounds;
 use gamekeeper_runtime::Runtime;
-use gamekeeper_server::{HostConfig, Monitor, Question, serve};
+use gamekeeper_server::{HostConfig, Monitor, Query, serve};
 use gamekeeper_tokio::tls::Tls;
 use gamekeeper_tokio::{Encrypted, Encryption, TokioRuntime};
 use nix::sys::stat::{Mode, umask};
@@ -44,15 +44,15 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::block_in_place;
 use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
-use zoo_cfg::{AuditTarget, Notes, ZooCfg};
+use zoo_cfg::{AuditTarget, Diagnostics, ZooCfg};
 
-/// A write allocates a few dozen times, and takes a sixth less time with mimalloc than with glibc's
-/// allocator.
+/// The allocator. A write request allocates a few dozen times, and takes about 17% less time with
+/// mimalloc than with glibc's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Maximum number of operator queries that wait for the driver.
-const QUESTIONS_MAX: usize = 16;
+/// Maximum number of operator queries that wait for the server's event loop.
+const QUERIES_MAX: usize = 16;
 
 /// After this long without a leader, the server assumes that its peers have not been started yet.
 const ELECTION_TIME_USUAL: Duration = Duration::from_secs(3);
@@ -97,8 +97,8 @@ enum Command {
         /// The dataLogDir of Apache ZooKeeper [default: --from if given, else as in ZOO.CFG]
         #[arg(long, value_name = "DIR")]
         from_logs: Option<PathBuf>,
-        /// Close all sessions. Use this to restore a backup, which lacks the locks acquired since
-        /// it was taken
+        /// Close all sessions. Use this when restoring a backup, so that no client keeps a session
+        /// whose more recent locks are missing from the backup
         #[arg(long)]
         end_sessions: bool,
     },
@@ -168,9 +168,9 @@ fn main() -> ExitCode {
 #[tokio::main(flavor = "current_thread")]
 async fn execute(command: &Command) -> Result<ExitCode, String> {
     let read = |path: &PathBuf| {
-        ZooCfg::read(path, &mut Notes::default()).map_err(|error| error.to_string())
+        ZooCfg::read(path, &mut Diagnostics::default()).map_err(|error| error.to_string())
     };
-    let store = |cfg| peer_config(cfg, Now::default()).store;
+    let store = |cfg| server_config(cfg, Now::default()).store;
     match command {
         Command::Check { config } => check(config)?,
         Command::Import {
@@ -187,7 +187,7 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
-            say(&data::import(&cfg, store(&cfg), from, from_logs, *end_sessions).await?);
+            print_line(&data::import(&cfg, store(&cfg), from, from_logs, *end_sessions).await?);
         }
         Command::Export {
             config,
@@ -196,7 +196,7 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
         } => {
             let cfg = read(config)?;
             let to = to.as_ref().unwrap_or(&cfg.data_dir);
-            say(&data::export(&cfg, store(&cfg), to, *accept_loss).await?);
+            print_line(&data::export(&cfg, store(&cfg), to, *accept_loss).await?);
         }
         Command::Recover {
             config,
@@ -209,9 +209,9 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
         }
         Command::Dump { file } => data::dump(file, &mut io::stdout().lock())?,
         Command::Status { config } => {
-            let (text, sound) = status::status(&read(config)?)?;
-            say(text.trim_end());
-            return Ok(ExitCode::from(u8::from(!sound)));
+            let (text, healthy) = status::status(&read(config)?)?;
+            print_line(text.trim_end());
+            return Ok(ExitCode::from(u8::from(!healthy)));
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -220,41 +220,40 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
 /// Validates a configuration file and prints its warnings.
 fn check(path: &Path) -> Result<(), String> {
     let shown = path.display();
-    let mut notes = Notes::default();
-    let cfg = ZooCfg::read(path, &mut notes);
-    for warning in &notes.warnings {
-        say(&format!("{shown}: {warning}"));
+    let mut diagnostics = Diagnostics::default();
+    let cfg = ZooCfg::read(path, &mut diagnostics);
+    for warning in &diagnostics.warnings {
+        print_line(&format!("{shown}: {warning}"));
     }
-    if !notes.irrelevant.is_empty() {
-        let keys = notes.irrelevant.join(", ");
-        say(&format!(
+    if !diagnostics.irrelevant.is_empty() {
+        let keys = diagnostics.irrelevant.join(", ");
+        print_line(&format!(
             "{shown}: ignored, not needed by Gamekeeper: {keys}"
         ));
     }
     let java = path.with_file_name("java.env");
     if java.exists() {
         let java = java.display();
-        say(&format!(
+        print_line(&format!(
             "{java} is not read: move each -Dzookeeper.KEY=VALUE to {shown} as KEY=VALUE"
         ));
     }
     encrypted(&cfg.map_err(|error| error.to_string())?)?;
-    say(&format!("{shown}: the configuration is valid"));
+    print_line(&format!("{shown}: the configuration is valid"));
     Ok(())
 }
 
-fn say(line: &str) {
+fn print_line(line: &str) {
     let _ = writeln!(io::stdout(), "{line}");
 }
 
 fn start(arguments: &Arguments) -> Result<ExitCode, String> {
-    let mut notes = Notes::default();
+    let mut diagnostics = Diagnostics::default();
     let cfg = match &arguments.config {
-        Some(path) => ZooCfg::read(path, &mut notes).map_err(|error| error.to_string()),
-        None => Ok(ZooCfg::alone()),
+        Some(path) => ZooCfg::read(path, &mut diagnostics).map_err(|error| error.to_string())?,
+        None => ZooCfg::without_file(),
     };
-    let cfg = cfg?;
-    for warning in notes.warnings {
+    for warning in diagnostics.warnings {
         warn!(%warning, "configuration warning");
     }
     if cfg.audit == Some(AuditTarget::ServerLog) && arguments.log_level < LevelFilter::INFO {
@@ -358,19 +357,19 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
         1024
     });
     let runtime = TokioRuntime::with_tls(encrypted);
-    let cfg = &without_unusable_line(cfg, &runtime).await;
-    let peer = Server::new(peer_config(cfg, runtime.now()));
+    let cfg = &check_quorum_port(cfg, &runtime).await;
+    let server = Server::new(server_config(cfg, runtime.now()));
     let mut config = host_config(cfg);
     // Reserve half of the file descriptors for the log, peers and operators.
     let for_clients = usize::try_from(files / 2).unwrap_or(usize::MAX);
     config.clients_max = config.clients_max.min(for_clients);
-    let (questions, asked) = mpsc::channel(QUESTIONS_MAX);
+    let (queries, query_receiver) = mpsc::channel(QUERIES_MAX);
     let (rewrites, wanted) = watch::channel(None);
-    operators.spawn(rewrite_files(cfg.clone(), wanted, questions.clone()));
+    operators.spawn(rewrite_files(cfg.clone(), wanted, queries.clone()));
     let admin = Admin {
-        questions,
+        queries,
         cfg: Arc::new(cfg.clone()),
-        store: peer_config(cfg, Now::default()).store,
+        store: server_config(cfg, Now::default()).store,
         snapshots: Arc::new(Semaphore::new(1)),
     };
     for port in &cfg.http {
@@ -385,14 +384,14 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
             reopened.reopen(&file);
         }
     });
-    let operator = Operator {
+    let monitor = ProductionMonitor {
         cfg: Arc::clone(&admin.cfg),
         clients: None,
-        questions: asked,
+        queries: query_receiver,
         rewrites,
         audit: audit.clone(),
     };
-    let halted = serve(runtime, config, peer, operator, stop).await;
+    let halted = serve(runtime, config, server, monitor, stop).await;
     match &halted {
         Ok(_) => audit.server("serverStop", "invoked"),
         Err(_) => audit.server("serverStart", "failure"),
@@ -410,7 +409,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
 async fn rewrite_files(
     cfg: ZooCfg,
     mut wanted: watch::Receiver<Option<(Members, Zxid)>>,
-    questions: mpsc::Sender<Question>,
+    queries: mpsc::Sender<Query>,
 ) {
     let mut listed = cfg.members();
     while wanted.changed().await.is_ok() {
@@ -420,17 +419,16 @@ async fn rewrite_files(
         };
         let file = path.display();
         let rewrite = || {
-            members
-                .0
-                .get(&cfg.me)
-                .map_or(Ok(()), |line| check_is_local(line, &cfg))?;
+            if let Some(line) = members.0.get(&cfg.me) {
+                check_is_local(line, &cfg)?;
+            }
             zoo_cfg::rewrite::rewrite(path, &listed, &members, version)
         };
         match block_in_place(rewrite) {
             Ok(()) => {
                 info!(%file, %version, "rewrote the server lines");
                 listed.clone_from(&members);
-                let reported = questions.send(Box::new(|_, _| Some(Input::FileRewritten(members))));
+                let reported = queries.send(Box::new(|_, _| Some(Input::FileRewritten(members))));
                 let _stopped = reported.await;
             }
             Err(error) => warn!(%file, %version, %error, "cannot rewrite the server lines"),
@@ -438,8 +436,8 @@ async fn rewrite_files(
     }
 }
 
-/// Fails if a line makes this server listen on an address that its host does not have. A file with
-/// that line would prevent the next start.
+/// Fails if a `server.N` line makes this server listen on an address that its host does not have. A
+/// file with that line would prevent the next start.
 fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     let client = line.client.as_ref().and_then(|(host, _)| host.as_ref());
     // For a host name, the quorum port listens on all interfaces.
@@ -482,9 +480,9 @@ fn encrypted(cfg: &ZooCfg) -> Result<Encrypted, String> {
     Ok(encrypted)
 }
 
-fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
-    // Session ids do not repeat, because a later start has a later timestamp. Servers whose ids
-    // have the same low byte are distinguished by their start times.
+fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
+    // Session ids are derived from the start time, so they do not repeat after a restart. The start
+    // time also distinguishes two servers whose ids have the same low byte.
     let session_seed = (now.wall_ms as u64) << 16 | u64::from(rand::random::<u16>());
     let mut config = ServerConfig::new(cfg.me, cfg.members(), cfg.tick_ms, session_seed);
     config.service.hash_key = rand::random();
@@ -515,9 +513,10 @@ fn peer_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config
 }
 
-/// A standalone server with a line opens its quorum port, so that new servers can join it.
-/// ZooKeeper ignores that line, so an address that cannot be bound must not prevent the start.
-async fn without_unusable_line(cfg: &ZooCfg, runtime: &TokioRuntime) -> ZooCfg {
+/// Returns the configuration to run with. A standalone server that has a `server.N` line opens its
+/// quorum port, so that new servers can join it. ZooKeeper ignores that line, so if the port cannot
+/// be bound, the line is dropped instead of failing the start.
+async fn check_quorum_port(cfg: &ZooCfg, runtime: &TokioRuntime) -> ZooCfg {
     let mut cfg = cfg.clone();
     if cfg.is_standalone()
         && !cfg.members().0.is_empty()
@@ -547,9 +546,10 @@ fn host_config(cfg: &ZooCfg) -> HostConfig {
     config
 }
 
-/// Notifies systemd that the server has started. The first server of an ensemble counts as started
-/// while it waits for its peers, because they may be started only after it.
-fn started() {
+/// Notifies systemd that the server has started. A server that is still waiting for its peers
+/// counts as started, because an operator who starts the servers in sequence would otherwise wait
+/// forever for the first.
+fn notify_systemd() {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         warn!(%error, "cannot notify systemd of the start");
     }
@@ -557,18 +557,18 @@ fn started() {
 
 /// The production monitor. It logs how to connect once the server accepts clients, writes the audit
 /// log, handles four-letter commands and forwards the queries of [`Admin`].
-struct Operator {
+struct ProductionMonitor {
     cfg: Arc<ZooCfg>,
     clients: Option<SocketAddr>,
-    questions: mpsc::Receiver<Question>,
+    queries: mpsc::Receiver<Query>,
     rewrites: watch::Sender<Option<(Members, Zxid)>>,
     audit: AuditLog,
 }
 
-impl Monitor for Operator {
-    fn poll_question(&mut self, cx: &mut Context<'_>) -> Poll<Question> {
-        match self.questions.poll_recv(cx) {
-            Poll::Ready(Some(question)) => Poll::Ready(question),
+impl Monitor for ProductionMonitor {
+    fn poll_query(&mut self, cx: &mut Context<'_>) -> Poll<Query> {
+        match self.queries.poll_recv(cx) {
+            Poll::Ready(Some(query)) => Poll::Ready(query),
             Poll::Ready(None) | Poll::Pending => Poll::Pending,
         }
     }
@@ -576,10 +576,10 @@ impl Monitor for Operator {
     fn four_letter_command(
         &mut self,
         word: [u8; 4],
-        peer: &Server,
+        server: &Server,
         now: Now,
     ) -> Option<(String, Option<Input>)> {
-        four_letter_commands::respond(word, &self.cfg, peer, now)
+        four_letter_commands::respond(word, &self.cfg, server, now)
     }
 
     fn listening(&mut self, clients: SocketAddr, _servers: Option<SocketAddr>) {
@@ -598,7 +598,7 @@ impl Monitor for Operator {
         if *event == Event::Role(Role::Looking) && self.clients.is_some() {
             tokio::spawn(async {
                 tokio::time::sleep(ELECTION_TIME_USUAL).await;
-                started();
+                notify_systemd();
             });
         }
         if let Event::Role(role) = event
@@ -606,7 +606,7 @@ impl Monitor for Operator {
             && let Some(clients) = self.clients.take()
         {
             let data_dir = path::absolute(&self.cfg.data_dir).unwrap_or_default();
-            started();
+            notify_systemd();
             let (ip, port) = (clients.ip(), clients.port());
             let host = if ip.is_unspecified() {
                 [127, 0, 0, 1].into()

@@ -4,7 +4,8 @@
 //! In ZooKeeper: `ZooKeeperServer.registerMetrics`, `ServerMetrics`, `PrometheusMetricsProvider`.
 
 use crate::server_stats::{
-    VERSION, is_alone, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
+    VERSION, is_single_member, mean_ms, mode, ms, node_count, outstanding, peer_state,
+    proposal_bytes,
 };
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::proto::OpCode;
@@ -170,7 +171,7 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         .collect()
 }
 
-/// For example `op_count_get_data`.
+/// The name of the counter for an operation, such as `op_count_get_data`.
 fn op_metric(op: OpCode) -> String {
     format!("op_count{}", snake_case(&format!("{op:?}")))
 }
@@ -187,8 +188,8 @@ pub fn snake_case(name: &str) -> String {
     snake
 }
 
-/// Returns the number of open file descriptors and the limit. Counting blocks clients, so the count
-/// is cached for a second.
+/// Returns the number of open file descriptors and the limit. Counting blocks the thread that
+/// serves clients, so the count is cached for a second.
 fn file_descriptors(now: Now) -> Option<(usize, u64)> {
     static COUNTED: Mutex<Option<(Mono, usize)>> = Mutex::new(None);
     let mut counted = COUNTED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -203,14 +204,15 @@ fn file_descriptors(now: Now) -> Option<(usize, u64)> {
     Some((open, max))
 }
 
-/// One number or text for each name, as in `mntr` (there with the prefix `zk_`).
+/// Returns the metrics as names and single values, for `mntr` and `monitor`. `mntr` adds the prefix
+/// `zk_`.
 pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
     let version = json!(VERSION);
     let mut rows = vec![
         ("version".to_string(), version),
         ("server_state".to_string(), json!(mode(server))),
     ];
-    if !is_alone(server) {
+    if !is_single_member(server) {
         rows.push(("peer_state".to_string(), json!(peer_state(server))));
     }
     for (name, metric) in metrics(server, now) {
@@ -226,13 +228,11 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
                     (format!("cnt_{name}"), json!(all.count)),
                     (format!("sum_{name}"), json!(ms(all.total_ns))),
                 ]);
-                let parts = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999)];
-                rows.extend(parts.map(|(prefix, part)| {
-                    (
-                        format!("{prefix}_{name}"),
-                        json!(times.quantile_ms(part) as u64),
-                    )
-                }));
+                let quantiles = [("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("p999", 0.999)];
+                for (prefix, quantile) in quantiles {
+                    let ms = times.quantile_ms(quantile) as u64;
+                    rows.push((format!("{prefix}_{name}"), json!(ms)));
+                }
             }
         }
     }
@@ -248,9 +248,9 @@ pub fn prometheus(server: &Server, now: Now) -> String {
             Metric::Counter(count) => ("counter", format!("{name} {count}")),
             Metric::Summary(times) => {
                 let (count, total_ms) = (times.all.count, times.all.total_ns as f64 / 1e6);
-                let quantiles = [0.5, 0.9, 0.99].map(|part| {
-                    let ms = times.quantile_ms(part);
-                    format!("{name}{{quantile=\"{part}\"}} {ms}\n")
+                let quantiles = [0.5, 0.9, 0.99].map(|quantile| {
+                    let ms = times.quantile_ms(quantile);
+                    format!("{name}{{quantile=\"{quantile}\"}} {ms}\n")
                 });
                 let sums = format!("{name}_count {count}\n{name}_sum {total_ms}");
                 ("summary", quantiles.concat() + &sums)

@@ -2,7 +2,7 @@
 
 use crate::data::{self, ServerData};
 use crate::zoo_cfg::ZooCfg;
-use crate::{host_config, say};
+use crate::{host_config, print_line};
 use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId};
 use gamekeeper_core::members::Configuration;
 use gamekeeper_core::replication::log::StoreConfig;
@@ -43,7 +43,7 @@ pub async fn recover(
     report(&data, &old, &survey);
     check(me, position(&data), &old, &survey)?;
     if !accept_loss {
-        say("Nothing was changed. Run the command again with --accept-loss to continue.");
+        print_line("Nothing was changed. Run the command again with --accept-loss to continue.");
         return Ok(());
     }
     let now_ms = runtime.now().wall_ms;
@@ -56,18 +56,19 @@ pub async fn recover(
     let record = record.map_err(|error| error.to_string())?;
     drop(lock);
     data::replace(cfg, store, data.database, record).await?;
-    say(&format!(
+    print_line(&format!(
         "Created ensemble {id} in epoch {}, with server {} as its only voter. Ensemble {} is retired.",
         record.current, cfg.me, old.ensemble
     ));
-    say(
+    print_line(
         "Start this server. If zoo.cfg lists other voters, it serves once a majority of that list has joined: \
          start them with the same server.N lines and nothing but myid in their data directories.",
     );
     Ok(())
 }
 
-/// Queries every server in the file, and every member whose stored address this server may use.
+/// Queries the status of the other servers: those in `zoo.cfg`, the members whose address in the
+/// stored configuration this server may use, and those whose addresses the queried servers report.
 async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Survey {
     let mut file = ServerFile::new(cfg.me, cfg.members());
     file.reconfig_enabled = cfg.may_reconfigure;
@@ -87,24 +88,15 @@ async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Su
                     addresses.entry(id).or_default().extend(relayed);
                 }
             }
-            survey.insert(
-                server,
-                status.map_err(|error| format!("{address}: {error}")),
-            );
+            let status = status.map_err(|error| format!("{address}: {error}"));
+            survey.insert(server, status);
         }
     }
-    for server in old
-        .sides()
-        .flat_map(|seats| seats.keys())
-        .filter(|id| **id != cfg.me)
-    {
-        let unknown = || {
-            Err(
-                "NOT CHECKED, because zoo.cfg has no address for it; make sure that it is stopped"
-                    .into(),
-            )
-        };
-        survey.entry(*server).or_insert_with(unknown);
+    let members = old.sides().flat_map(|seats| seats.keys());
+    for server in members.filter(|id| **id != cfg.me) {
+        let error =
+            "NOT CHECKED, because zoo.cfg has no address for it; make sure that it is stopped";
+        survey.entry(*server).or_insert_with(|| Err(error.into()));
     }
     survey
 }
@@ -119,8 +111,8 @@ fn position(data: &ServerData) -> Position {
 fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
     let (last, tree) = (data.database.last_zxid(), data.database.tree());
     let own = position(data);
-    say(&format!("Ensemble {} has {}.", old.ensemble, old.roles()));
-    say(&format!(
+    print_line(&format!("Ensemble {} has {}.", old.ensemble, old.roles()));
+    print_line(&format!(
         "This server has {} nodes, up to zxid {last}.",
         tree.node_count()
     ));
@@ -142,9 +134,9 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
             Ok((_, PeerState::Unavailable)) => "running, and waiting for its disk".into(),
             Ok(_) => "has a leader".into(),
         };
-        say(&format!("Server {server}: {state}"));
+        print_line(&format!("Server {server}: {state}"));
     }
-    say(&format!(
+    print_line(&format!(
         "Every write after zxid {last} is lost, even if it was acknowledged. {} sessions end, and their {} ephemeral \
          nodes are deleted. Unreachable servers must stay stopped until their data is removed.",
         data.database.sessions().len(),

@@ -3,7 +3,7 @@
 use crate::data::own_dir;
 use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::event::Role;
-use gamekeeper_core::base::{Now, Problem, SessionId};
+use gamekeeper_core::base::{Mono, Now, Problem, SessionId};
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::traffic::Latency;
@@ -21,7 +21,7 @@ fn observes(server: &Server) -> bool {
 }
 
 /// True if the ensemble has one member.
-pub fn is_alone(server: &Server) -> bool {
+pub fn is_single_member(server: &Server) -> bool {
     let roles = server.roles();
     roles.voters.len() + roles.observers.len() == 1
 }
@@ -29,7 +29,7 @@ pub fn is_alone(server: &Server) -> bool {
 /// The server's role in ZooKeeper's terms.
 pub fn mode(server: &Server) -> &'static str {
     match server.role() {
-        Role::Leading { .. } if is_alone(server) => "standalone",
+        Role::Leading { .. } if is_single_member(server) => "standalone",
         Role::Leading { .. } => "leader",
         Role::Observing { .. } if observes(server) => "observer",
         Role::Following { .. } | Role::Observing { .. } => "follower",
@@ -75,11 +75,7 @@ pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
         "the disk is full: this server is waiting for free space"
     } else if server.role() == Role::Recovering {
         "this server is loading its data"
-    } else if let Some(problem) = server
-        .problems(now)
-        .iter()
-        .find(|problem| is_fatal(problem))
-    {
+    } else if let Some(problem) = server.problems(now).into_iter().find(is_fatal) {
         return Err(problem.to_string());
     } else if !zab.is_some_and(|zab| zab.has_quorum_contact(now)) {
         "this server is not in contact with a quorum"
@@ -95,6 +91,11 @@ pub fn ms(ns: u64) -> u64 {
     ns / 1_000_000
 }
 
+/// Converts a monotonic time to Unix time, in ms.
+pub fn unix_ms(at: Mono, now: Now) -> i64 {
+    now.wall_ms + ms(at.0) as i64 - ms(now.mono.0) as i64
+}
+
 /// The mean in ms, with up to four decimals.
 pub fn mean_ms(latency: &Latency) -> f64 {
     let mean = latency.total_ns as f64 / latency.count.max(1) as f64 / 1e6;
@@ -105,7 +106,8 @@ pub fn outstanding(server: &Server) -> usize {
     server.clients().conns().map(|conn| conn.queue.len()).sum()
 }
 
-/// ZooKeeper counts the root twice, because it stores it under two names.
+/// The number of nodes as ZooKeeper reports it. ZooKeeper counts the root twice, because it stores
+/// the root under two names.
 pub fn node_count(server: &Server) -> usize {
     server.database().tree().node_count() + 1
 }
@@ -150,7 +152,7 @@ pub fn op_name(op: i32) -> &'static str {
     }
 }
 
-/// The sessions with watches in the data table, and the paths that each watches.
+/// The sessions with data watches, and the paths that each watches.
 pub fn watches_by_session(server: &Server) -> BTreeMap<SessionId, Vec<&str>> {
     let mut watched: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (path, sessions) in server.clients().watched_paths() {

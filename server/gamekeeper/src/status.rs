@@ -24,11 +24,11 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
         let hint = "query each server's /readyz or admin server instead";
         return Err(format!("status needs a clientPort without TLS: {hint}"));
     }
-    let present = cfg.servers.iter().find_map(|(id, line)| {
+    let current = cfg.servers.iter().find_map(|(id, line)| {
         let conf = ask(&client_address(*id, line, cfg), "conf").ok()?;
         Members::parse(conf.split_once(MEMBERSHIP)?.1.lines())
     });
-    let mut servers = present.map_or_else(|| cfg.servers.clone(), |members| members.0);
+    let mut servers = current.map_or_else(|| cfg.servers.clone(), |members| members.0);
     let mut problems = Vec::new();
     if !cfg.may_reconfigure && !cfg.members().0.is_empty() {
         let (file, ensemble) = (cfg.members().roles(), Members(servers.clone()).roles());
@@ -38,7 +38,8 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
                 Problem::MembershipDiffers { file, ensemble }.to_string(),
             ));
         }
-        // The file has the addresses that are valid here, and the servers that wait to be added.
+        // Prefer the file's lines: their addresses are the ones that work from this host, and they
+        // include servers that are not members yet.
         let listed = cfg.servers.iter().filter(|(_, line)| !line.is_wildcard());
         servers.extend(listed.map(|(id, line)| (*id, line.clone())));
     }
@@ -83,10 +84,10 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     for (who, problem) in &problems {
         text += &format!("warning: {who}: {problem}\n");
     }
-    let sound = |(role, _): &(String, Zxid)| !role.ends_with("(non-voting)");
+    let is_healthy = |(role, _): &(String, Zxid)| !role.ends_with("(non-voting)");
     let all = responses
         .iter()
-        .all(|(_, _, state)| state.as_ref().is_ok_and(sound));
+        .all(|(_, _, state)| state.as_ref().is_ok_and(is_healthy));
     Ok((text, all && problems.is_empty()))
 }
 
@@ -121,7 +122,7 @@ fn state(srvr: &str, mntr: &str) -> io::Result<(String, Zxid)> {
     let (Some(mode), Some(zxid)) = (value("Mode: "), zxid) else {
         return Err(io::Error::other(srvr.lines().next().unwrap_or_default()));
     };
-    let lost = mode == "follower" && mntr.contains("\tobserving - ");
-    let vote = if lost { " (non-voting)" } else { "" };
+    let is_non_voting = mode == "follower" && mntr.contains("\tobserving - ");
+    let vote = if is_non_voting { " (non-voting)" } else { "" };
     Ok((format!("{mode}{vote}"), Zxid(zxid)))
 }

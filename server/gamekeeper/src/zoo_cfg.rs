@@ -1,8 +1,9 @@
 //! ZooKeeper's configuration file, `zoo.cfg`.
 //!
 //! A file that ZooKeeper accepts is accepted here too. Each setting has the same effect as in
-//! ZooKeeper, produces an entry in [`Notes::warnings`], or is irrelevant without a JVM. The
-//! exception is an unsupported feature that the operator relies on, which fails the start.
+//! ZooKeeper, produces an entry in [`Diagnostics::warnings`], or is irrelevant without a JVM. The
+//! exception is a security setting that is unsupported or misspelled. It prevents the start,
+//! because the server would otherwise run without a protection that the operator expects.
 //!
 //! In ZooKeeper: `QuorumPeerConfig`.
 
@@ -24,6 +25,7 @@ use gamekeeper_tokio::tls::TlsFiles;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::{self, Path, PathBuf};
 
 /// All four-letter commands.
@@ -32,6 +34,9 @@ pub const FOUR_LETTER_COMMANDS: [&str; 18] = [
     "srvr", "stat", "stmk", "wchc", "wchp", "wchs",
 ];
 
+/// The range of a setting that accepts every number.
+const ANY: RangeInclusive<i64> = i64::MIN..=i64::MAX;
+
 /// Why a configuration cannot be used, as one line of text.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -39,7 +44,7 @@ pub struct ConfigError(String);
 
 type Result<T> = std::result::Result<T, ConfigError>;
 
-fn wrong<T>(what: impl Into<String>) -> Result<T> {
+fn invalid<T>(what: impl Into<String>) -> Result<T> {
     Err(ConfigError(what.into()))
 }
 
@@ -82,7 +87,7 @@ pub struct HttpPort {
 
 /// Diagnostics about a file, collected even if it is invalid.
 #[derive(Default, Debug)]
-pub struct Notes {
+pub struct Diagnostics {
     /// Settings that have no effect, or a different one than in ZooKeeper.
     pub warnings: Vec<String>,
     /// Keys that are irrelevant to Gamekeeper.
@@ -127,7 +132,7 @@ pub struct ZooCfg {
     pub snapshot_log_bytes: u64,
     /// `znode.container.checkIntervalMs`.
     pub expiry_check_ms: u64,
-    /// False after `leaderServes=no`.
+    /// `leaderServes`: the leader accepts clients too.
     pub leader_serves: bool,
     /// `enforceQuota`.
     pub enforces_quotas: bool,
@@ -154,18 +159,18 @@ pub struct ZooCfg {
 
 impl ZooCfg {
     /// The configuration without a file: a single server in `./data` for clients on 127.0.0.1:2181.
-    pub fn alone() -> ZooCfg {
+    pub fn without_file() -> ZooCfg {
         let text = "dataDir=data\nclientPort=2181\nclientPortAddress=127.0.0.1\n\
                     4lw.commands.whitelist=*\ntickTime=2000";
-        ZooCfg::parse(text, &mut Notes::default()).expect("the text is valid")
+        ZooCfg::parse(text, &mut Diagnostics::default()).expect("the text is valid")
     }
 
     /// Reads a file, and the file `myid` in its `dataDir`.
-    pub fn read(path: &Path, notes: &mut Notes) -> Result<ZooCfg> {
+    pub fn read(path: &Path, diagnostics: &mut Diagnostics) -> Result<ZooCfg> {
         let shown = path.display();
         let text =
             fs::read(path).map_err(|error| ConfigError(format!("cannot read {shown}: {error}")))?;
-        let cfg = ZooCfg::parse(&text, notes).map_err(|ConfigError(errors)| {
+        let cfg = ZooCfg::parse(&text, diagnostics).map_err(|ConfigError(errors)| {
             let errors = errors.lines().map(|error| format!("{shown}: {error}"));
             ConfigError(errors.collect::<Vec<_>>().join("\n"))
         })?;
@@ -173,12 +178,12 @@ impl ZooCfg {
         Ok(ZooCfg { path, ..cfg })
     }
 
-    fn parse(text: impl AsRef<[u8]>, notes: &mut Notes) -> Result<ZooCfg> {
-        let mut file = File::parse(text.as_ref(), notes)?;
+    fn parse(text: impl AsRef<[u8]>, diagnostics: &mut Diagnostics) -> Result<ZooCfg> {
+        let mut file = File::parse(text.as_ref(), diagnostics)?;
         let settings = file.settings();
         let tick_ms: u32 = file.number("tickTime", 3000, 1..=3_600_000)?;
         let Some(data_dir) = file.text("dataDir") else {
-            return wrong("dataDir is missing: set it to the directory for the server's data");
+            return invalid("dataDir is missing: set it to the directory for the server's data");
         };
         let data_dir = PathBuf::from(data_dir);
         let servers = file.servers()?;
@@ -186,16 +191,17 @@ impl ZooCfg {
         let standalone = standalone.is_none_or(|text| !text.eq_ignore_ascii_case("false"));
         let me = match servers.len() {
             0 => standalone_id(&data_dir),
-            // A new pod with a stale file must not take the identity of the one server that the
-            // file lists.
+            // With a single `server.N` line, N is used only if there is no `myid`. Otherwise a new
+            // Kubernetes pod with an outdated file would take the identity of the listed server.
             1 if !data_dir.join("myid").exists() => *servers.keys().next().expect("one"),
             1 if standalone => standalone_id(&data_dir),
             _ => my_id(&data_dir, &servers)?,
         };
-        let this_server = servers.get(&me).or(servers
+        let only_line = servers
             .values()
             .next()
-            .filter(|_| standalone && servers.len() == 1));
+            .filter(|_| standalone && servers.len() == 1);
+        let this_server = servers.get(&me).or(only_line);
         let mut timeout_ms = |key, ticks| {
             // −1 selects the default.
             let ms = file.number(key, -1, -1..=i32::MAX)?;
@@ -204,7 +210,7 @@ impl ZooCfg {
         let min_ms = timeout_ms("minSessionTimeout", 2)?.max(1);
         let max_ms = timeout_ms("maxSessionTimeout", 20)?;
         if min_ms > max_ms {
-            return wrong(format!(
+            return invalid(format!(
                 "minSessionTimeout ({min_ms}) is greater than maxSessionTimeout ({max_ms})"
             ));
         }
@@ -220,7 +226,7 @@ impl ZooCfg {
             ticks => Ok(ticks.min(1_000_000) as u64),
         };
         let (init_limit, sync_limit) = (limit("initLimit", 10)?, limit("syncLimit", 5)?);
-        let cfg = ZooCfg {
+        Ok(ZooCfg {
             path: None,
             me,
             client_addr: file.client_addr(this_server, secure_addr)?,
@@ -234,19 +240,11 @@ impl ZooCfg {
             init_limit,
             sync_limit,
             session_timeout_ms: (min_ms, max_ms),
-            clients_per_addr_max: unbounded(file.number(
-                "maxClientCnxns",
-                60,
-                i64::MIN..=i64::MAX,
-            )?),
-            clients_max: unbounded(file.property("maxCnxns", 0, i64::MIN..=i64::MAX)),
+            clients_per_addr_max: unbounded(file.number("maxClientCnxns", 60, ANY)?),
+            clients_max: unbounded(file.property("maxCnxns", 0, ANY)),
             connect_ms_max: file.property("cnxTimeout", 5000, 1..=3_600_000),
             snapshot_txns: file.property("snapCount", 100_000, 0..=u64::MAX).max(2),
-            snapshot_log_bytes: match file.property(
-                "snapSizeLimitInKb",
-                4 << 20,
-                i64::MIN..=i64::MAX,
-            ) {
+            snapshot_log_bytes: match file.property("snapSizeLimitInKb", 4 << 20, ANY) {
                 ..=0 => u64::MAX,
                 kilobytes => (kilobytes as u64).saturating_mul(1024),
             },
@@ -287,8 +285,7 @@ impl ZooCfg {
             http: file.http()?,
             settings,
             servers,
-        };
-        Ok(cfg)
+        })
     }
 
     /// The effective server lines. A standalone server ignores a single line with another id.
@@ -305,20 +302,17 @@ impl ZooCfg {
     }
 
     /// This configuration with the current members, which may differ from those in the file.
-    pub fn now(&self, server: &Server) -> ZooCfg {
+    pub fn with_current_members(&self, server: &Server) -> ZooCfg {
         let mut cfg = self.clone();
         cfg.servers = server.members().0;
-        let own = cfg
-            .servers
-            .get(&cfg.me)
-            .and_then(|line| line.client.as_ref());
-        if let Some((_, port)) = own {
+        let own = cfg.servers.get(&cfg.me);
+        if let Some((_, port)) = own.and_then(|line| line.client.as_ref()) {
             cfg.client_addr.set_port(*port);
         }
         cfg
     }
 
-    /// The line of a member. A standalone server has none.
+    /// The `server.N` line of a member. A standalone server has none.
     pub fn member(&self, id: ServerId) -> Option<&Member> {
         self.servers.get(&id).filter(|_| !self.is_standalone())
     }
@@ -334,18 +328,14 @@ impl ZooCfg {
             bound => bound,
         };
         let secure = self.client_tls.as_ref().and_then(|tls| tls.addr);
+        let secure_port = secure.map_or(-1, |addr| i32::from(addr.port()));
+        let log_dir = self.log_dir.as_ref().unwrap_or(&self.data_dir);
         let mut lines = vec![
             ("clientPort", self.client_addr.port().to_string()),
-            (
-                "secureClientPort",
-                secure.map_or("-1".to_string(), |addr| addr.port().to_string()),
-            ),
+            ("secureClientPort", secure_port.to_string()),
             ("dataDir", dir(&self.data_dir)),
             ("dataDirSize", data_bytes.to_string()),
-            (
-                "dataLogDir",
-                dir(self.log_dir.as_ref().unwrap_or(&self.data_dir)),
-            ),
+            ("dataLogDir", dir(log_dir)),
             ("dataLogSize", log_bytes.to_string()),
             ("tickTime", self.tick_ms.to_string()),
             ("maxClientCnxns", per_addr.to_string()),
@@ -378,7 +368,7 @@ fn text_of(lines: &[(&str, String)]) -> String {
         .collect()
 }
 
-/// In ZooKeeper 0 and less mean unlimited.
+/// Converts a connection limit. As in ZooKeeper, zero or less means unlimited.
 fn unbounded(number: i64) -> usize {
     match usize::try_from(number) {
         Ok(0) | Err(_) => usize::MAX,
@@ -414,7 +404,7 @@ fn my_id(data_dir: &Path, servers: &BTreeMap<ServerId, Member>) -> Result<Server
     let known = |id: &ServerId| servers.contains_key(id);
     match first.parse().ok().map(ServerId).filter(known) {
         Some(id) => Ok(id),
-        None => wrong(format!(
+        None => invalid(format!(
             "{shown} contains {first:?}, but there is no server.{first} line"
         )),
     }
@@ -428,14 +418,14 @@ mod tests {
     const ONE: &str = "dataDir=/tmp/d\nclientPort=2181\n";
 
     fn parse(text: impl AsRef<[u8]>) -> Result<ZooCfg> {
-        ZooCfg::parse(text, &mut Notes::default())
+        ZooCfg::parse(text, &mut Diagnostics::default())
     }
 
     /// The warnings about a valid file.
     fn warnings(text: &str) -> Vec<String> {
-        let mut notes = Notes::default();
-        ZooCfg::parse(text, &mut notes).expect(text);
-        notes.warnings
+        let mut diagnostics = Diagnostics::default();
+        ZooCfg::parse(text, &mut diagnostics).expect(text);
+        diagnostics.warnings
     }
 
     fn error(lines: &str) -> String {
@@ -448,7 +438,7 @@ mod tests {
             "# The number of milliseconds of each tick\ntickTime=2000\ninitLimit=10\n\
              syncLimit=5\ndataDir=/tmp/zookeeper\nclientPort=2181\n#maxClientCnxns=60\n",
         )
-        .expect("good");
+        .unwrap();
         assert_eq!(cfg.client_addr, "[::]:2181".parse().unwrap());
         assert_eq!(cfg.session_timeout_ms, (4000, 40_000));
         assert_eq!(
@@ -534,7 +524,7 @@ mod tests {
     fn http_ports_follow_the_configuration() {
         let prometheus = "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
         let ports = |lines: &str| {
-            let cfg = parse(format!("{ONE}{lines}")).expect("good");
+            let cfg = parse(format!("{ONE}{lines}")).unwrap();
             let ports = cfg
                 .http
                 .iter()
@@ -564,7 +554,7 @@ mod tests {
         let text =
             "Server {\n  DigestLoginModule required\n  user_bob = \"a b\" user_eve=\"2\";\n};";
         fs::write(&path, format!("{quorum}{text}")).unwrap();
-        let cfg = parse(format!("{ONE}{line}")).expect("good");
+        let cfg = parse(format!("{ONE}{line}")).unwrap();
         let users = [("bob", "a b"), ("eve", "2")].map(|(u, p)| (u.to_string(), p.to_string()));
         assert_eq!(cfg.accounts.passwords, Passwords::from(users));
         fs::write(&path, quorum).unwrap();
@@ -575,7 +565,7 @@ mod tests {
     #[test]
     fn session_passwords_are_random_unless_set_to_computed() {
         let key = "gamekeeper.sessionPasswords";
-        let cfg = |line: &str| parse(format!("{ONE}{line}")).expect("good");
+        let cfg = |line: &str| parse(format!("{ONE}{line}")).unwrap();
         assert!(!cfg("").accounts.computed_passwords);
         assert!(cfg(&format!("{key}=computed")).accounts.computed_passwords);
         assert!(error(&format!("{key}=random")).contains("must be computed"));
@@ -584,7 +574,7 @@ mod tests {
     /// Each row has a key, a value that requests the feature, and a value that does not.
     #[test]
     fn unsupported_security_setting_fails_the_start() {
-        for (key, asks, harmless) in [
+        for (key, requested, not_requested) in [
             ("quorum.auth.enableSasl", "true", "false"),
             ("admin.needClientAuth", "true", "false"),
             ("admin.forceHttps", "TRUE", "no"),
@@ -597,10 +587,10 @@ mod tests {
             ("DigestAuthenticationProvider.enabled", "false", "true"),
             ("DigestAuthenticationProvider.digestAlg", "SHA-256", "SHA1"),
         ] {
-            let error = error(&format!("{key}={asks}"));
-            let expected = format!("line 3: {key}={asks} is not supported: ");
+            let error = error(&format!("{key}={requested}"));
+            let expected = format!("line 3: {key}={requested} is not supported: ");
             assert!(error.starts_with(&expected), "{error}");
-            let text = format!("{ONE}{key}={harmless}");
+            let text = format!("{ONE}{key}={not_requested}");
             assert_eq!(warnings(&text), [""; 0]);
         }
         let text = format!("{ONE}admin.enableServer=false\nadmin.forceHttps=true");
@@ -675,7 +665,7 @@ mod tests {
             "sslQuorum=true\nssl.quorum.keyStore.location=k\nssl.quorum.trustStore.location=t";
         for (line, names) in [("", true), ("=", true), ("=true", true), ("=False", false)] {
             let line = line.replace('=', "ssl.quorum.hostnameVerification=");
-            let cfg = parse(format!("{ONE}{tls}\n{line}")).expect("good");
+            let cfg = parse(format!("{ONE}{tls}\n{line}")).unwrap();
             assert_eq!(cfg.peer_tls.expect("is on").files.names, names, "{line}");
         }
     }
@@ -689,7 +679,7 @@ mod tests {
         )
         .unwrap();
         let text = format!("dataDir=/tmp/d\ndynamicConfigFile={}", path.display());
-        let cfg = parse(&text).expect("good");
+        let cfg = parse(&text).unwrap();
         assert_eq!(cfg.client_addr, "127.0.0.1:3".parse().unwrap());
         assert_eq!(cfg.me, ServerId(7));
         assert!(warnings(&text)[0].ends_with("line 3: group.1 is not supported"));

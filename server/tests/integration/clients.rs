@@ -1,29 +1,25 @@
 //! Client connections, on tokio and the loopback interface.
 
-use crate::common::{ScriptedMachine, Server, TempDir, TestConnection, config, framed};
+use crate::common::{ScriptedMachine, Server, TempDir, TestConnection, config, framed, sleep_ms};
+use gamekeeper_core::base::DiskOp;
 use gamekeeper_core::base::limits::FRAME_BYTES_MAX;
-use gamekeeper_core::base::{DiskOp, DiskRequest};
 use gamekeeper_core::server::Output;
 use gamekeeper_runtime::{Either, Runtime, race};
+use gamekeeper_server::{HostConfig, serve};
 use gamekeeper_tokio::TokioRuntime;
 use std::future::pending;
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-async fn pass_ms(ms: u64) {
-    let runtime = TokioRuntime::new();
-    runtime.sleep_until(runtime.now().mono.plus_ms(ms)).await;
-}
-
 #[tokio::test]
 async fn pipelined_frames_are_echoed_in_order() {
     for drain_max in [1, 4, 256] {
-        let dir = TempDir::new();
-        let mut config = config(1, &dir);
-        config.drain_max = drain_max;
-        config.peer_addr = None;
-        let mut server = Server::start(config).await;
+        let mut server = Server::with(|config| {
+            config.drain_max = drain_max;
+            config.peer_addr = None;
+        })
+        .await;
         assert_eq!(
             server.peer_addr, None,
             "a standalone server has no quorum port"
@@ -37,14 +33,13 @@ async fn pipelined_frames_are_echoed_in_order() {
             client.expect_text(&format!("echo {i}")).await;
         }
         drop(client);
-        server.notes("closed 1").await;
+        server.expect_note("closed 1").await;
     }
 }
 
 #[tokio::test]
 async fn frames_are_reassembled_from_any_fragmentation() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut client = server.client(1).await;
     for byte in framed("echo byte by byte") {
         client.send(&[byte]).await;
@@ -57,8 +52,7 @@ async fn frames_are_reassembled_from_any_fragmentation() {
 
 #[tokio::test]
 async fn bad_length_closes_that_client_and_no_other() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut other = server.client(1).await;
     let bad = [
         0,
@@ -73,26 +67,21 @@ async fn bad_length_closes_that_client_and_no_other() {
         bytes.extend(length.to_be_bytes());
         client.send(&bytes).await;
         client.expect_text("echo before").await;
-        client.is_over().await;
-        server.notes(&format!("closed {n}")).await;
+        client.expect_closed().await;
+        server.expect_note(&format!("closed {n}")).await;
     }
-    other.send_text("echo still here").await;
-    other.expect_text("echo still here").await;
+    other.expect_echo().await;
 }
 
 #[tokio::test]
 async fn frames_after_a_close_are_dropped() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut client = server.client(1).await;
-    let bytes: Vec<u8> = ["echo 1", "close", "echo 2", "halt late"]
-        .iter()
-        .flat_map(|text| framed(text))
-        .collect();
-    client.send(&bytes).await;
+    let commands = ["echo 1", "close", "echo 2", "halt late"];
+    client.send(&commands.map(framed).concat()).await;
     client.expect_text("echo 1").await;
     client.expect_text("bye").await;
-    client.is_over().await;
+    client.expect_closed().await;
     // The state machine closed the connection itself, so it is not notified. The next note is about
     // the next client.
     server.client(2).await;
@@ -100,8 +89,7 @@ async fn frames_after_a_close_are_dropped() {
 
 #[tokio::test]
 async fn pause_stops_frames_and_applies_backpressure_to_the_client() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut paused = server.client(1).await;
     let mut other = server.client(2).await;
     let mut bytes = framed("pause");
@@ -110,15 +98,15 @@ async fn pause_stops_frames_and_applies_backpressure_to_the_client() {
 
     // From here on the state machine asserts that it receives no frame from this client.
     let ignored = framed(&format!("ignore {}", "x".repeat(10_000)));
-    let mut swallowed = 0;
-    while swallowed < 1000 << 20 {
-        match race(paused.write.write_all(&ignored), pass_ms(200)).await {
+    let mut buffered = 0;
+    while buffered < 1000 << 20 {
+        match race(paused.write.write_all(&ignored), sleep_ms(200)).await {
             Either::First(sent) => sent.expect("sends"),
             Either::Second(()) => break,
         }
-        swallowed += ignored.len();
+        buffered += ignored.len();
     }
-    assert!(swallowed < 1000 << 20, "the client never saw backpressure");
+    assert!(buffered < 1000 << 20, "the client never saw backpressure");
     other.send_text("ignored").await;
     other.expect_text("0").await;
 
@@ -134,18 +122,17 @@ async fn pause_stops_frames_and_applies_backpressure_to_the_client() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn busy_client_does_not_starve_another() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut busy = server.client(1).await;
     let mut other = server.client(2).await;
     busy.send(&framed("work").repeat(500)).await;
     busy.send_text("echo done").await;
-    while other_asks(&mut other).await == 0 {}
-    assert!(other_asks(&mut other).await < 400, "the client was starved");
+    while work_done(&mut other).await == 0 {}
+    assert!(work_done(&mut other).await < 400, "the client was starved");
     busy.expect_text("echo done").await;
 }
 
-async fn other_asks(other: &mut TestConnection) -> usize {
+async fn work_done(other: &mut TestConnection) -> usize {
     other.send_text("worked").await;
     let worked = other.receive().await.expect("a response");
     worked.parse().expect("a number")
@@ -153,88 +140,64 @@ async fn other_asks(other: &mut TestConnection) -> usize {
 
 #[tokio::test]
 async fn client_that_does_not_read_is_closed() {
-    let dir = TempDir::new();
-    let mut config = config(1, &dir);
-    config.client_backlog_bytes_max = 64 << 10;
-    let mut server = Server::start(config).await;
+    let mut server = Server::with(|config| config.client_backlog_bytes_max = 64 << 10).await;
     let mut slow = server.client(1).await;
     let mut other = server.client(2).await;
     let flood = async {
         while slow.write.write_all(&framed("events 200")).await.is_ok() {
-            pass_ms(1).await;
+            sleep_ms(1).await;
         }
     };
-    race(server.notes("closed 1"), flood).await;
-    other.send_text("echo still here").await;
-    other.expect_text("echo still here").await;
+    race(server.expect_note("closed 1"), flood).await;
+    other.expect_echo().await;
 }
 
 #[tokio::test]
 async fn a_long_reply_does_not_close_the_client() {
-    let dir = TempDir::new();
-    let mut config = config(1, &dir);
-    config.client_backlog_bytes_max = 1000;
-    let mut server = Server::start(config).await;
+    let mut server = Server::with(|config| config.client_backlog_bytes_max = 1000).await;
     let mut client = server.client(1).await;
     client.send_text("flood 5000000").await;
-    assert_eq!(
-        client.receive().await.map(|text| text.len()),
-        Some(5_000_000)
-    );
+    client.expect_length(5_000_000).await;
 }
 
 #[tokio::test]
 async fn replies_before_a_close_arrive_at_a_slow_reader() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut client = server.client(1).await;
     client.send_text("flood 8000000").await;
     client.send_text("close").await;
-    pass_ms(50).await;
-    assert_eq!(
-        client.receive().await.map(|text| text.len()),
-        Some(8_000_000)
-    );
+    sleep_ms(50).await;
+    client.expect_length(8_000_000).await;
     client.expect_text("bye").await;
-    client.is_over().await;
+    client.expect_closed().await;
 }
 
 #[tokio::test]
 async fn clients_over_the_limit_are_closed_immediately() {
-    let dir = TempDir::new();
-    let mut config = config(1, &dir);
-    config.clients_max = 2;
-    let mut server = Server::start(config).await;
+    let mut server = Server::with(|config| config.clients_max = 2).await;
     let first = server.client(1).await;
     let mut second = server.client(2).await;
-    TestConnection::connect(server.client_addr)
-        .await
-        .is_over()
-        .await;
-    second.send_text("echo still here").await;
-    second.expect_text("echo still here").await;
+    let mut third = TestConnection::connect(server.client_addr).await;
+    third.expect_closed().await;
+    second.expect_echo().await;
     drop(first);
-    server.notes("closed 1").await;
+    server.expect_note("closed 1").await;
 }
 
 #[tokio::test]
 async fn all_responses_to_many_large_reads_arrive() {
-    let dir = TempDir::new();
-    let mut config = config(1, &dir);
-    config.client_backlog_bytes_max = 4 << 20;
-    let mut server = Server::start(config).await;
+    let mut server = Server::with(|config| config.client_backlog_bytes_max = 4 << 20).await;
     let mut client = server.client(1).await;
     let requests: Vec<u8> = (0..40).flat_map(|_| framed("flood 900000")).collect();
     client.send(&requests).await;
     for _ in 0..40 {
-        assert_eq!(client.receive().await.map(|text| text.len()), Some(900_000));
+        client.expect_length(900_000).await;
     }
 }
 
 #[tokio::test]
 async fn disk_completions_and_timers_are_delivered() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut client = server.client(1).await;
     client.send_text("store me").await;
     client.expect_text("me").await;
@@ -251,16 +214,11 @@ async fn a_halted_server_can_be_started_again() {
     let mut server = Server::start(config.clone()).await;
     let mut client = server.client(1).await;
     let mut idle = server.client(2).await;
-    let bytes = [
-        framed("echo last"),
-        framed("halt the disk is gone"),
-        framed("echo no"),
-    ]
-    .concat();
-    client.send(&bytes).await;
+    let commands = ["echo last", "halt the disk is gone", "echo no"];
+    client.send(&commands.map(framed).concat()).await;
     client.expect_text("echo last").await;
-    client.is_over().await;
-    idle.is_over().await;
+    client.expect_closed().await;
+    idle.expect_closed().await;
     (config.client_addr, config.peer_addr) = (server.client_addr, server.peer_addr);
     let halted = (&mut server.end).await.expect("no panic").expect("it ran");
     assert_eq!(halted.reason.as_deref(), Some("the disk is gone"));
@@ -268,53 +226,48 @@ async fn a_halted_server_can_be_started_again() {
 
     let mut again = Server::start(config).await;
     let mut client = again.client(1).await;
-    client.send_text("echo again").await;
-    client.expect_text("echo again").await;
+    client.expect_echo().await;
 }
 
 #[tokio::test]
 async fn a_dropped_server_closes_its_sockets() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut client = server.client(1).await;
     server.end.abort();
-    client.is_over().await;
+    client.expect_closed().await;
     let runtime = TokioRuntime::new();
     while runtime.connect(server.client_addr).await.is_ok() {
-        pass_ms(1).await;
+        sleep_ms(1).await;
     }
 }
 
 #[tokio::test]
 async fn crash_between_two_outputs_executes_only_the_first() {
     let dir = TempDir::new();
-    let at_sync = |output: &Output| {
-        matches!(
-            output,
-            Output::Disk(DiskRequest {
-                op: DiskOp::Sync { .. },
-                ..
-            })
-        )
+    let at_sync = |output: &Output| match output {
+        Output::Disk(request) => matches!(request.op, DiskOp::Sync { .. }),
+        _ => false,
     };
-    let mut server = Server::start_to_die(config(1, &dir), Some(at_sync)).await;
+    let runtime = TokioRuntime::new();
+    let mut server = Server::start_on(runtime, config(1, &dir), &[], Some(at_sync)).await;
     let mut client = server.client(1).await;
-    let bytes = [
-        framed("echo before"),
-        framed("store it"),
-        framed("echo after"),
-    ]
-    .concat();
-    client.send(&bytes).await;
+    let commands = ["echo before", "store it", "echo after"];
+    client.send(&commands.map(framed).concat()).await;
     client.expect_text("echo before").await;
     // The server neither replies nor closes the connection, like a crashed host.
-    let received = race(client.receive(), pass_ms(100)).await;
+    let received = race(client.receive(), sleep_ms(100)).await;
     assert_eq!(received, Either::Second(()));
     assert!(!server.end.is_finished());
     server.end.abort();
-    client.is_over().await;
+    client.expect_closed().await;
     let stored = std::fs::read_to_string(format!("{}/stored", dir.dir()));
     assert_eq!(stored.expect("written before"), "it");
+}
+
+async fn start_error(config: HostConfig) -> String {
+    let machine = ScriptedMachine::default();
+    let result = serve(TokioRuntime::new(), config, machine, (), pending()).await;
+    result.expect_err("the server must not start").to_string()
 }
 
 #[tokio::test]
@@ -323,13 +276,11 @@ async fn an_address_or_directory_in_use_is_an_error() {
     let server = Server::start(config(1, &dir)).await;
     let mut in_use = config(2, &dir);
     in_use.lock_ms_max = 100;
-    let error = gamekeeper_server::serve(TokioRuntime::new(), in_use, Nothing, (), pending()).await;
-    let error = error.expect_err("the directory is in use").to_string();
+    let error = start_error(in_use).await;
     assert!(error.contains("in use by another server"), "{error}");
     let mut taken = config(2, &other);
     taken.client_addr = server.client_addr;
-    let error = gamekeeper_server::serve(TokioRuntime::new(), taken, Nothing, (), pending()).await;
-    let error = error.expect_err("the address is in use").to_string();
+    let error = start_error(taken).await;
     assert!(error.contains("cannot listen on 127.0.0.1:"), "{error}");
 }
 
@@ -338,7 +289,7 @@ async fn the_server_waits_for_the_lock_of_its_directory() {
     let dir = TempDir::new();
     let killed = Server::start(config(1, &dir)).await;
     let next = tokio::spawn(Server::start(config(1, &dir)));
-    pass_ms(100).await;
+    sleep_ms(100).await;
     assert!(!next.is_finished());
     killed.end.abort();
     next.await.expect("it starts").client(1).await;
@@ -346,39 +297,31 @@ async fn the_server_waits_for_the_lock_of_its_directory() {
 
 #[tokio::test]
 async fn connections_per_address_are_limited() {
-    let dir = TempDir::new();
-    let mut config = config(1, &dir);
-    config.clients_per_addr_max = 2;
-    let mut server = Server::start(config).await;
+    let mut server = Server::with(|config| config.clients_per_addr_max = 2).await;
     let first = server.client(1).await;
     let _second = server.client(2).await;
-    TestConnection::connect(server.client_addr)
-        .await
-        .is_over()
-        .await;
+    let mut third = TestConnection::connect(server.client_addr).await;
+    third.expect_closed().await;
     drop(first);
-    server.notes("closed 1").await;
+    server.expect_note("closed 1").await;
     server.client(3).await;
 }
 
 #[tokio::test]
 async fn half_closed_client_keeps_its_slot_until_it_has_read_all_responses() {
-    let dir = TempDir::new();
-    let mut config = config(1, &dir);
-    (config.clients_per_addr_max, config.linger_ms_max) = (2, 3_600_000);
-    let mut server = Server::start(config).await;
+    let mut server = Server::with(|config| {
+        (config.clients_per_addr_max, config.linger_ms_max) = (2, 3_600_000);
+    })
+    .await;
     let mut first = server.client(1).await;
     let _second = server.client(2).await;
     first.send_text("flood 64000000").await;
     first.write.shutdown().await.expect("stops sending");
-    server.notes("closed 1").await;
+    server.expect_note("closed 1").await;
     let third = || TestConnection::connect(server.client_addr);
-    third().await.is_over().await;
-    assert_eq!(
-        first.receive().await.map(|text| text.len()),
-        Some(64_000_000)
-    );
-    first.is_over().await;
+    third().await.expect_closed().await;
+    first.expect_length(64_000_000).await;
+    first.expect_closed().await;
     let mut fourth = third().await;
     fourth.send_text("echo let in").await;
     while fourth.receive().await.is_none() {
@@ -396,70 +339,39 @@ async fn connect_from(addr: [u8; 4], to: SocketAddr) -> TcpStream {
 
 #[tokio::test]
 async fn large_responses_wait_until_their_address_has_read_earlier_ones() {
-    let dir = TempDir::new();
-    let mut config = config(1, &dir);
-    config.clients_backlog_bytes_max = 40_000_000;
-    let mut server = Server::start(config).await;
+    let mut server = Server::with(|config| config.clients_backlog_bytes_max = 40_000_000).await;
     let mut first = server.client(1).await;
     let mut second = server.client(2).await;
     let mut other = connect_from([127, 0, 0, 2], server.client_addr).await;
-    server.notes("opened 3 127.0.0.2").await;
+    server.expect_note("opened 3 127.0.0.2").await;
     first.send_text("long 30000000").await;
-    server.notes("granted 1").await;
+    server.expect_note("granted 1").await;
     second.send_text("long 30000000").await;
     // Small responses are not delayed.
-    second.send_text("echo and I?").await;
-    second.expect_text("echo and I?").await;
+    second.expect_echo().await;
     other.write_all(&framed("long 1000")).await.expect("sends");
-    server.notes("granted 3").await;
+    server.expect_note("granted 3").await;
     first.receive().await.expect("reads");
-    server.notes("granted 2").await;
-    assert_eq!(
-        second.receive().await.map(|text| text.len()),
-        Some(30_000_000)
-    );
+    server.expect_note("granted 2").await;
+    second.expect_length(30_000_000).await;
 }
 
 #[tokio::test]
 async fn read_progress_of_a_slow_client_is_reported() {
-    let dir = TempDir::new();
-    let mut server = Server::start(config(1, &dir)).await;
+    let mut server = Server::with(|_| ()).await;
     let mut client = server.client(1).await;
     client.send_text("flood 30000000").await;
     client.send_text("echo waits").await;
     let length = client.read.read_i32().await.expect("gets a response");
     let mut part = vec![0; length as usize / 2];
     client.read.read_exact(&mut part).await.expect("reads");
-    server.notes("reads 1").await;
+    server.expect_note("reads 1").await;
 }
 
 #[tokio::test]
 async fn server_stops_on_request() {
     let dir = TempDir::new();
-    let config = config(1, &dir);
-    let asks = std::future::ready(());
-    let server = gamekeeper_server::serve(
-        TokioRuntime::new(),
-        config,
-        ScriptedMachine::alone(),
-        (),
-        asks,
-    );
+    let (machine, stop) = (ScriptedMachine::default(), std::future::ready(()));
+    let server = serve(TokioRuntime::new(), config(1, &dir), machine, (), stop);
     assert_eq!(server.await.expect("it opens").reason, None);
-}
-
-struct Nothing;
-
-impl gamekeeper_core::server::Machine for Nothing {
-    fn start(&mut self, _: gamekeeper_core::base::Now, _: &mut Vec<Output>) {}
-    fn step(
-        &mut self,
-        _: gamekeeper_core::base::Now,
-        _: gamekeeper_core::server::Input,
-        _: &mut Vec<Output>,
-    ) {
-    }
-    fn deadline(&self) -> Option<gamekeeper_core::base::Mono> {
-        None
-    }
 }

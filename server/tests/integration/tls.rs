@@ -174,9 +174,9 @@ async fn member_is_accepted_only_with_its_own_certificate() {
         let replied = read.read_exact(&mut [0; HELLO_BYTES]).await.is_ok();
         assert_eq!(replied, good, "{what}");
         if good {
-            server.notes("up s2 Election").await;
+            server.expect_note("up s2 Election").await;
             drop((read, write));
-            server.notes("down s2").await;
+            server.expect_note("down s2").await;
         }
     }
 }
@@ -194,7 +194,7 @@ async fn member_sends_its_hello_only_to_the_verified_peer() {
         let introduced = read.read_exact(&mut [0; HELLO_BYTES]).await.is_ok();
         assert_eq!(introduced, good, "{what}");
         drop((read, _write));
-        server.notes("down").await;
+        server.expect_note("down").await;
     }
 }
 

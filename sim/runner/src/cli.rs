@@ -6,8 +6,8 @@
 
 use crate::rundir::{self, REVISION, Recorded, first_difference};
 use crate::scenario::{
-    INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Scenario, ScenarioError, ScenarioFile, binary_name,
-    command, permille, quoted, replay_line,
+    INTENSITY_PERMILLE_MAX, Scenario, ScenarioFile, binary_name, command, permille, quoted,
+    replay_line,
 };
 use crate::shrink;
 use crate::sweep::{self, SweepOptions};
@@ -16,7 +16,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::RunArguments;
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::results::SHARDS_MAX;
-use gamekeeper_reports::rundir::{RunDir, counted};
+use gamekeeper_reports::rundir::{RunDir, counted, seconds};
 use gamekeeper_reports::summary::Summary;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::fs;
@@ -84,15 +84,8 @@ struct ShrinkArgs {
     /// The run directory whose scenario to shrink.
     #[arg(value_name = "DIR", conflicts_with_all = ["seed", "scenario", "intensity"])]
     dir: Option<PathBuf>,
-    /// The seed of the failing run.
-    #[arg(long)]
-    seed: Option<u64>,
-    /// The scenario file of the failing run.
-    #[arg(long, value_name = "FILE")]
-    scenario: Option<PathBuf>,
-    /// The intensity of the failing run.
-    #[arg(long, value_name = "X", value_parser = parse_intensity)]
-    intensity: Option<u32>,
+    #[command(flatten)]
+    source: ScenarioArgs,
     /// Write the shrunk scenario to this file (default: a file in runs/).
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -102,16 +95,22 @@ struct ShrinkArgs {
 }
 
 #[derive(Args, Debug)]
-struct RunArgs {
+struct ScenarioArgs {
     /// Generate unspecified values from this seed (default: the seed in the scenario file, or 0).
     #[arg(long)]
     seed: Option<u64>,
-    /// Run this scenario file (TOML). Values that it does not set are generated from the seed.
+    /// Use this scenario file (TOML). Values that it does not set are generated from the seed.
     #[arg(long, value_name = "FILE")]
     scenario: Option<PathBuf>,
     /// Scale the number of faults: 1 is normal, 0 disables faults.
     #[arg(long, value_name = "X", value_parser = parse_intensity)]
     intensity: Option<u32>,
+}
+
+#[derive(Args, Debug)]
+struct RunArgs {
+    #[command(flatten)]
+    source: ScenarioArgs,
     /// Write the run directory here (default: under runs/, and only for a failure).
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -205,15 +204,29 @@ fn parse_error_line(text: &str) -> String {
     format!("{message} (see --help)")
 }
 
-fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
-    let file = args.scenario.as_deref();
-    if file.is_none() && args.seed.is_none() {
-        return Err("specify --seed N or --scenario FILE (see --help)".into());
+impl ScenarioArgs {
+    /// Builds the scenario. Fails with `usage` if there is neither a seed nor a file.
+    fn load<S: System>(&self, system: &S, usage: &str) -> Result<Scenario<S::Settings>, String> {
+        let file = match &self.scenario {
+            Some(path) => read_scenario(path)?,
+            None if self.seed.is_some() => ScenarioFile::default(),
+            None => return Err(format!("specify {usage} (see --help)")),
+        };
+        let prefix = self.file_name().map_or(String::new(), |name| name + ": ");
+        let scenario = file.resolve(system, self.seed, self.intensity);
+        scenario.map_err(|error| format!("{prefix}{error}"))
     }
-    let parsed = file.map(read_scenario).transpose()?.unwrap_or_default();
-    let scenario = complete(system, &parsed, file, args.seed, args.intensity)?;
+
+    fn file_name(&self) -> Option<String> {
+        Some(self.scenario.as_ref()?.display().to_string())
+    }
+}
+
+fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
+    let scenario = args.source.load(system, "--seed N or --scenario FILE")?;
+    let file = args.source.file_name();
     if let Some(dir) = &args.out {
-        rundir::check_writable(dir).map_err(|e| e.to_string())?;
+        rundir::check_writable(dir)?;
     }
     if args.verbose {
         outln!("{scenario}");
@@ -232,17 +245,20 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     let dir = match &args.out {
         Some(dir) => Some(dir.clone()),
         None if code != 0 => {
-            let file = file.map(|file| file.display().to_string());
             let name = sweep::run_name(scenario.seed, file.as_deref());
-            Some(rundir::place(system, Path::new(RUNS), &name, &scenario))
+            Some(rundir::choose_dir(
+                system,
+                Path::new(RUNS),
+                &name,
+                &scenario,
+            ))
         }
         None => None,
     };
     if args.json {
         outln!("{}", run.outcome.to_json());
     } else {
-        let name = file.map(|f| f.display().to_string());
-        let replay = replay_line(&scenario, name.as_deref());
+        let replay = replay_line(&scenario, file.as_deref());
         out!("{}", run.outcome.print(&replay));
     }
     // Printed before the directory is written: a full disk must not hide the verdict.
@@ -259,13 +275,13 @@ fn keep_run<S: System>(
     run: &Run,
     quiet: bool,
 ) -> Result<(), String> {
-    let explained = rundir::write(system, dir, scenario, run).map_err(|e| e.to_string())?;
+    let explained = rundir::write(system, dir, scenario, run)?;
     if quiet {
         return Ok(());
     }
-    outln!("written    {}", dir.display());
+    outln!("run dir    {}", dir.display());
     for file in explained {
-        outln!("explained  {}", file.display());
+        outln!("see also   {}", file.display());
     }
     print_timeline(system, dir)
 }
@@ -284,10 +300,8 @@ fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
 
 /// Prints the verdict of a saved run, and the events before the violation.
 fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
-    let outcome = rundir::read(system, dir)
-        .map_err(|e| e.to_string())?
-        .outcome;
-    outln!("kept       {}", dir.display());
+    let outcome = rundir::read(system, dir)?.outcome;
+    outln!("run dir    {}", dir.display());
     outln!("verdict    {}", outcome.verdict);
     for record in outcome.records() {
         outln!("           - {record}");
@@ -297,35 +311,25 @@ fn print_failure(system: &impl System, dir: &Path) -> Result<(), String> {
 
 /// Prints the events before the violation of a saved run, if it has one.
 fn print_timeline(system: &impl System, dir: &Path) -> Result<(), String> {
-    let run =
-        gamekeeper_reports::read::read(dir, system.interpreter()).map_err(|e| e.to_string())?;
+    let run = gamekeeper_reports::read::read(dir, system.interpreter())?;
     out!("{}", Summary::of(&run, &Lanes::of(&run)).timeline_text());
     Ok(())
 }
 
 fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
     let mut scenarios = Vec::new();
-    for path in args.scenario.iter().flat_map(|path| files_of(path)) {
-        let path = path?;
-        let file = read_scenario(&path)?;
-        // Reports an invalid scenario before the first run; whether it is valid does not depend on
-        // the seed.
-        complete(
-            system,
-            &file,
-            Some(&path),
-            Some(args.seeds.0),
-            args.intensity,
-        )?;
-        scenarios.push((path.display().to_string(), file));
+    let paths = args.scenario.as_deref().map(files_of).transpose()?;
+    for path in paths.unwrap_or_default() {
+        let (name, file) = (path.display().to_string(), read_scenario(&path)?);
+        // Report an invalid scenario before the first run. Validity does not depend on the seed.
+        file.resolve(system, Some(args.seeds.0), args.intensity)
+            .map_err(|error| format!("{name}: {error}"))?;
+        scenarios.push((name, file));
     }
     let (first, end) = args.seeds;
     let mut command = format!("{} sweep --seeds {first}..{end}", command());
     if let Some(path) = &args.scenario {
-        command.push_str(&format!(
-            " --scenario {}",
-            quoted(&path.display().to_string())
-        ));
+        command += &format!(" --scenario {}", quoted(&path.display().to_string()));
     }
     if let Some(intensity) = args.intensity {
         command.push_str(&format!(" --intensity {}", permille(intensity)));
@@ -370,19 +374,10 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
 
 /// Shrinks the scenario of a run directory.
 fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), String> {
-    let read = rundir::read(system, dir).map_err(|e| e.to_string())?;
-    let scenario = read.scenario;
-    let name = shrunk_name(dir);
-    let file = out.join(format!("{name}.toml"));
-    let origin = origin_of(dir);
-    shrink_to(
-        system,
-        &file,
-        (out, &name),
-        &scenario,
-        &origin,
-        shrink::RUNS_MAX,
-    )
+    let scenario = rundir::read(system, dir)?.scenario;
+    let (name, origin) = (shrunk_name(dir), origin_of(dir));
+    let (file, runs) = (out.join(format!("{name}.toml")), shrink::RUNS_MAX);
+    shrink_to(system, &file, (out, &name), &scenario, &origin, runs)
 }
 
 /// Reads a run directory for replay.
@@ -390,9 +385,8 @@ fn shrink_kept(system: &impl System, dir: &Path, out: &Path) -> Result<(), Strin
 /// # Errors
 ///
 /// Fails if the directory is invalid or was written by a different binary.
-fn repeatable<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, String> {
-    let outcome = RunDir::open(dir).and_then(|dir| dir.outcome());
-    let ran = outcome.map_err(|e| e.to_string())?.binary;
+fn read_for_replay<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>, String> {
+    let ran = RunDir::open(dir)?.outcome()?.binary;
     let this = system.name();
     if ran != this && !ran.is_empty() {
         return Err(format!(
@@ -400,31 +394,29 @@ fn repeatable<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Settings>
             dir.display()
         ));
     }
-    rundir::read(system, dir).map_err(|e| e.to_string())
+    Ok(rundir::read(system, dir)?)
 }
 
 fn replay(system: &impl System, dir: &Path) -> Result<u8, String> {
-    let recorded = repeatable(system, dir)?;
+    let recorded = read_for_replay(system, dir)?;
     outln!("{}", recorded.scenario);
     let run = system.run(&recorded.scenario, Keep::Everything);
     let path = quoted(&dir.display().to_string());
     let again = format!("{} replay {path}", command());
     out!("{}", run.outcome.print(&again));
     if run.outcome.fingerprint == recorded.outcome.fingerprint {
-        outln!("same       the fingerprint matches the recorded one");
+        outln!("result     the fingerprint matches the recorded one");
         return Ok(run.outcome.verdict.exit_code());
     }
-    outln!(
-        "differs    the recorded fingerprint is {}",
-        recorded.outcome.fingerprint
-    );
+    let expected = &recorded.outcome.fingerprint;
+    outln!("result     the fingerprint differs from the recorded one, {expected}");
     outln!(
         "binary     recorded by revision {}, replayed by revision {}",
         recorded.revision,
         *REVISION
     );
-    if let Some(difference) = first_difference(dir, &run).map_err(|e| e.to_string())? {
-        outln!("first      {difference}");
+    if let Some(difference) = first_difference(dir, &run)? {
+        outln!("diverges   at {difference}");
     }
     if recorded.revision != *REVISION {
         outln!(
@@ -439,17 +431,12 @@ fn replay(system: &impl System, dir: &Path) -> Result<u8, String> {
 fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
     let (scenario, origin, name) = match &args.dir {
         Some(dir) => {
-            let scenario = repeatable(system, dir)?.scenario;
+            let scenario = read_for_replay(system, dir)?.scenario;
             (scenario, origin_of(dir), shrunk_name(dir))
         }
         None => {
-            let file = args.scenario.as_deref();
-            if file.is_none() && args.seed.is_none() {
-                return Err("specify DIR or --seed N (see --help)".into());
-            }
-            let parsed = file.map(read_scenario).transpose()?.unwrap_or_default();
-            let scenario = complete(system, &parsed, file, args.seed, args.intensity)?;
-            let name = file.map(|f| f.display().to_string());
+            let scenario = args.source.load(system, "DIR or --seed N")?;
+            let name = args.source.file_name();
             let origin = format!("`{}`", replay_line(&scenario, name.as_deref()));
             let name = shrunk_name(Path::new(&sweep::run_name(scenario.seed, name.as_deref())));
             (scenario, origin, name)
@@ -485,15 +472,13 @@ fn shrink_to<S: System>(
     origin: &str,
     runs_max: u64,
 ) -> Result<(), String> {
-    if let Some(directory) = out
-        .parent()
-        .filter(|directory| !directory.as_os_str().is_empty())
-    {
+    if let Some(directory) = out.parent() {
         fs::create_dir_all(directory).map_err(|e| format!("{}: {e}", directory.display()))?;
     }
     let named = |e: std::io::Error| format!("{}: {e}", out.display());
     let keep = |text: &str| fs::write(out, text).map_err(named);
-    // `out` may be the file from which the scenario was read.
+    // Check that `out` is writable without truncating it, because it may be the file from which the
+    // scenario was read.
     let is_new = !out.exists();
     let mut options = fs::OpenOptions::new();
     options.append(true).create(true).open(out).map_err(named)?;
@@ -516,17 +501,18 @@ fn shrink_to<S: System>(
         ""
     };
     outln!("runs       {}{end}", shrunk.runs);
-    outln!("written    {}", out.display());
+    outln!("shrunk to  {}", out.display());
     let run = system.run(&shrunk.scenario, Keep::Everything);
-    let dir = rundir::place(system, runs, name, &shrunk.scenario);
-    rundir::write(system, &dir, &shrunk.scenario, &run).map_err(|e| e.to_string())?;
+    let dir = rundir::choose_dir(system, runs, name, &shrunk.scenario);
+    rundir::write(system, &dir, &shrunk.scenario, &run)?;
     print_failure(system, &dir)
 }
 
 fn sizes<S>(scenario: &Scenario<S>) -> String {
     let faults = counted(scenario.plan.len() as u64, "fault");
     let servers = counted(scenario.cluster.servers(), "server");
-    format!("{faults}, {servers}, {} ms", scenario.phases.chaos_ms)
+    let duration = seconds(scenario.phases.chaos_ms * 1_000_000);
+    format!("{faults}, {servers}, a fault phase of {duration}")
 }
 
 /// Shrinks with a progress bar if standard error is a terminal, and otherwise prints a line for
@@ -562,32 +548,6 @@ fn shrink_with_bar<S: System>(
     shrunk
 }
 
-/// Completes a scenario file. Flags take precedence over the file, the file over the defaults.
-fn complete<S: System>(
-    system: &S,
-    file: &ScenarioFile,
-    path: Option<&Path>,
-    seed: Option<u64>,
-    intensity: Option<u32>,
-) -> Result<Scenario<S::Settings>, String> {
-    let named = |e: ScenarioError| match path {
-        Some(path) => format!("{}: {e}", path.display()),
-        None => e.to_string(),
-    };
-    let seed = match seed {
-        Some(seed) => seed,
-        None => file.seed(system).map_err(named)?.unwrap_or(0),
-    };
-    let intensity = match intensity {
-        Some(intensity) => intensity,
-        None => file
-            .intensity_permille(system)
-            .map_err(named)?
-            .unwrap_or(INTENSITY_NORMAL),
-    };
-    file.complete(system, seed, intensity).map_err(named)
-}
-
 fn read_scenario(path: &Path) -> Result<ScenarioFile, String> {
     let at_path = |what: String| format!("{}: {what}", path.display());
     let hint = "a scenario is a TOML file, such as scenario.toml in a run directory";
@@ -607,25 +567,19 @@ fn read_scenario(path: &Path) -> Result<ScenarioFile, String> {
 }
 
 /// The file itself, or every `.toml` file of a directory, sorted by name.
-fn files_of(path: &Path) -> Vec<Result<PathBuf, String>> {
+fn files_of(path: &Path) -> Result<Vec<PathBuf>, String> {
     if !path.is_dir() {
-        return vec![Ok(path.to_path_buf())];
+        return Ok(vec![path.to_path_buf()]);
     }
-    let at_path = |what: &str| vec![Err(format!("{}: {what}", path.display()))];
-    let entries = match fs::read_dir(path) {
-        Ok(entries) => entries,
-        Err(error) => return at_path(&error.to_string()),
-    };
-    let mut files: Vec<PathBuf> = entries
-        .flatten()
-        .map(|entry| entry.path())
-        .filter(|file| file.extension().is_some_and(|e| e == "toml"))
-        .collect();
+    let name = path.display();
+    let entries = fs::read_dir(path).map_err(|error| format!("{name}: {error}"))?;
+    let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    files.retain(|file| file.extension().is_some_and(|e| e == "toml"));
     files.sort();
     if files.is_empty() {
-        return at_path("no .toml file in this directory");
+        return Err(format!("{name}: no .toml file in this directory"));
     }
-    files.into_iter().map(Ok).collect()
+    Ok(files)
 }
 
 fn default_jobs() -> usize {
@@ -635,39 +589,22 @@ fn default_jobs() -> usize {
 /// Parses a decimal number to thousandths without floating point, which could differ between
 /// machines.
 fn parse_intensity(text: &str) -> Result<u32, String> {
-    let wrong = || {
-        format!(
-            "`{text}` is not a number from 0 to {}",
-            INTENSITY_PERMILLE_MAX / 1000
-        )
-    };
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let digits = |part: &str| part.bytes().all(|b| b.is_ascii_digit());
-    if !digits(whole) || !digits(fraction) || fraction.len() > 3 || text.is_empty() || text == "." {
-        return Err(wrong());
+    let digits = format!("{whole}{fraction:0<3}");
+    let is_decimal = digits.bytes().all(|b| b.is_ascii_digit()) && !matches!(text, "" | ".");
+    let max = INTENSITY_PERMILLE_MAX;
+    match digits.parse::<u32>() {
+        Ok(permille) if is_decimal && fraction.len() <= 3 && permille <= max => Ok(permille),
+        _ => Err(format!("`{text}` is not a number from 0 to {}", max / 1000)),
     }
-    let whole: u32 = if whole.is_empty() {
-        0
-    } else {
-        whole.parse().map_err(|_| wrong())?
-    };
-    let thousandths: u32 = format!("{fraction:0<3}").parse().map_err(|_| wrong())?;
-    whole
-        .checked_mul(1000)
-        .and_then(|n| n.checked_add(thousandths))
-        .filter(|n| *n <= INTENSITY_PERMILLE_MAX)
-        .ok_or_else(wrong)
 }
 
 fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
-    let wrong = || format!("`{text}` is not a range of seeds; use A..B with A below B");
-    let (first, end) = text.split_once("..").ok_or_else(wrong)?;
-    let first: u64 = first.parse().map_err(|_| wrong())?;
-    let end: u64 = end.parse().map_err(|_| wrong())?;
-    if first < end {
-        Ok((first, end))
-    } else {
-        Err(wrong())
+    match text.split_once("..").map(|(a, b)| (a.parse(), b.parse())) {
+        Some((Ok(first), Ok(end))) if first < end => Ok((first, end)),
+        _ => Err(format!(
+            "`{text}` is not a range of seeds; use A..B with A below B"
+        )),
     }
 }
 

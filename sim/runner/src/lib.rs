@@ -16,4 +16,4 @@ mod system;
 #[cfg(test)]
 mod testing;
 
-pub use system::{Explanation, Keep, Milestones, Run, Subject, System, panicked};
+pub use system::{CoverageGoals, Explanation, Keep, Run, System, SystemParams, panicked};

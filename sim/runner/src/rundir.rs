@@ -1,5 +1,5 @@
-//! Writes run directories, and reads them to replay a run. [`gamekeeper_reports::rundir`] describes the
-//! files.
+//! Writes run directories, and reads them to replay a run. [`gamekeeper_reports::rundir`] describes
+//! the files.
 
 use crate::scenario::Scenario;
 use crate::{Run, System};
@@ -68,7 +68,7 @@ pub fn check_writable(dir: &Path) -> Result<(), Error> {
 
 /// Chooses the directory for a failing run: `name` under `out`, with a numeric suffix if that
 /// directory holds a run of another scenario or binary.
-pub fn place<S: System>(
+pub fn choose_dir<S: System>(
     system: &S,
     out: &Path,
     name: &str,
@@ -93,7 +93,8 @@ pub fn place<S: System>(
 ///
 /// Returns the files that explain an invalid history. Explanations of an earlier run are removed.
 ///
-/// The version is removed first and written last: a directory without it is incomplete.
+/// The file `version` is removed first and written last, so that readers reject a partly written
+/// directory.
 pub fn write<S: System>(
     system: &S,
     dir: &Path,
@@ -157,12 +158,9 @@ fn explain(system: &impl System, dir: &Path, run: &Run) -> Result<Vec<PathBuf>, 
         Verdict::Invalid { .. } => system.explain(run),
         Verdict::Valid | Verdict::Unknown { .. } | Verdict::Vacuous { .. } => None,
     };
-    let (words, reduced) = match why {
-        Some(why) => (Some(why.words.into_bytes()), why.reduced),
-        None => (None, None),
-    };
+    let (text, reduced) = why.map_or((None, None), |why| (Some(why.text.into()), why.reduced));
     let mut written = Vec::new();
-    for (name, bytes) in [(EXPLANATION, words), (REDUCED, reduced)] {
+    for (name, bytes) in [(EXPLANATION, text), (REDUCED, reduced)] {
         let path = dir.join(name);
         match &bytes {
             Some(bytes) => fs::write(&path, bytes).map_err(|error| Error::file(&path, error)),
@@ -185,72 +183,71 @@ fn remove(path: &Path) -> Result<(), Error> {
 mod tests {
     use super::*;
     use crate::scenario::INTENSITY_NORMAL;
-    use crate::testing::Plain;
-
-    fn fresh(name: &str) -> PathBuf {
-        let dir = std::env::temp_dir().join(format!("gamekeeper-{}-{name}", std::process::id()));
-        let _ = fs::remove_dir_all(&dir);
-        dir
-    }
+    use crate::testing::TestSystem;
+    use tempfile::TempDir;
 
     #[test]
     fn directory_reads_back_what_was_written() {
-        let dir = fresh("rundir-whole");
-        let scenario = Plain.generate(5, INTENSITY_NORMAL);
+        let temp = TempDir::new().unwrap();
+        let dir = temp.path();
+        let scenario = TestSystem.generate(5, INTENSITY_NORMAL);
         let mut run = Run::new(5);
-        run.outcome.binary = Plain.name();
-        write(&Plain, &dir, &scenario, &run).unwrap();
-        let read = read(&Plain, &dir).unwrap();
+        run.outcome.binary = TestSystem.name();
+        write(&TestSystem, dir, &scenario, &run).unwrap();
+        let read = read(&TestSystem, dir).unwrap();
         assert_eq!((read.scenario, read.outcome), (scenario, run.outcome));
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn failing_run_does_not_overwrite_that_of_another_scenario() {
-        let out = fresh("rundir-place");
-        let [first, second] = [1, 2].map(|seed| Plain.generate(seed, 0));
-        let dir = place(&Plain, &out, "seed-1", &first);
-        write(&Plain, &dir, &first, &Run::new(1)).unwrap();
-        assert_eq!(place(&Plain, &out, "seed-1", &first), dir);
-        assert_eq!(place(&Plain, &out, "seed-1", &second), out.join("seed-1-2"));
-        fs::remove_dir_all(&out).unwrap();
+        let temp = TempDir::new().unwrap();
+        let out = temp.path();
+        let [first, second] = [1, 2].map(|seed| TestSystem.generate(seed, 0));
+        let dir = choose_dir(&TestSystem, out, "seed-1", &first);
+        write(&TestSystem, &dir, &first, &Run::new(1)).unwrap();
+        assert_eq!(choose_dir(&TestSystem, out, "seed-1", &first), dir);
+        assert_eq!(
+            choose_dir(&TestSystem, out, "seed-1", &second),
+            out.join("seed-1-2")
+        );
     }
 
     #[test]
     fn unrelated_files_are_not_overwritten() {
-        let dir = fresh("rundir-unrelated");
-        check_writable(&dir).unwrap();
+        let temp = TempDir::new().unwrap();
+        let dir = temp.path();
+        check_writable(dir).unwrap();
         fs::write(dir.join("notes.txt"), "").unwrap();
-        check_writable(&dir).unwrap();
-        write(&Plain, &dir, &Plain.generate(5, 0), &Run::new(5)).unwrap();
-        check_writable(&dir).unwrap();
+        check_writable(dir).unwrap();
+        write(&TestSystem, dir, &TestSystem.generate(5, 0), &Run::new(5)).unwrap();
+        check_writable(dir).unwrap();
         fs::write(dir.join(VERSION_FILE), "3.9.4").unwrap();
-        let error = check_writable(&dir).unwrap_err().to_string();
+        let error = check_writable(dir).unwrap_err().to_string();
         assert!(error.contains("choose another --out"), "{error}");
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn first_differing_event_is_shown_before_its_consequences() {
-        let dir = fresh("rundir-differs");
-        let scenario = Plain.generate(5, INTENSITY_NORMAL);
+        let temp = TempDir::new().unwrap();
+        let dir = temp.path();
+        let scenario = TestSystem.generate(5, INTENSITY_NORMAL);
         let mut run = Run::new(5);
         run.events = b"{\"event\":1}\n{\"event\":2}\n".to_vec();
-        write(&Plain, &dir, &scenario, &run).unwrap();
-        assert_eq!(first_difference(&dir, &run).unwrap(), None);
+        write(&TestSystem, dir, &scenario, &run).unwrap();
+        assert_eq!(first_difference(dir, &run).unwrap(), None);
         run.events = b"{\"event\":1}\n".to_vec();
         run.trace = "more\n".into();
-        let shown = first_difference(&dir, &run).unwrap().expect("differs");
+        let shown = first_difference(dir, &run).unwrap().expect("differs");
         let place = format!("line 2 of {}", dir.join(EVENTS).display());
         assert!(shown.starts_with(&place), "{shown}");
         assert!(shown.ends_with("now      (end of file)"), "{shown}");
-        fs::remove_dir_all(&dir).unwrap();
     }
 
     #[test]
     fn corrupt_directory_gives_a_one_line_error_that_names_the_file() {
-        let dir = fresh("rundir-truncated");
-        let scenario = Plain.generate(5, INTENSITY_NORMAL);
+        let temp = TempDir::new().unwrap();
+        let dir = temp.path();
+        let scenario = TestSystem.generate(5, INTENSITY_NORMAL);
         for (name, bytes) in [
             (VERSION_FILE, Some("2")),
             (VERSION_FILE, None),
@@ -259,14 +256,13 @@ mod tests {
             (OUTCOME, Some("{\"seed\":5,")),
             (HISTORY, None),
         ] {
-            write(&Plain, &dir, &scenario, &Run::new(5)).unwrap();
+            write(&TestSystem, dir, &scenario, &Run::new(5)).unwrap();
             match bytes {
                 Some(bytes) => fs::write(dir.join(name), bytes).unwrap(),
                 None => fs::remove_file(dir.join(name)).unwrap(),
             }
-            let error = read(&Plain, &dir).unwrap_err().to_string();
+            let error = read(&TestSystem, dir).unwrap_err().to_string();
             assert!(error.contains(name) && !error.contains('\n'), "{error}");
         }
-        fs::remove_dir_all(&dir).unwrap();
     }
 }

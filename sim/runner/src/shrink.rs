@@ -43,15 +43,11 @@ pub fn shrink<S: System>(
     mut on_progress: impl FnMut(&Shrunk<S::Settings>),
 ) -> Result<Shrunk<S::Settings>, String> {
     let verdict = run_scenario(scenario);
-    let failure = match FailureMode::of(&verdict) {
-        Some(failure) => failure,
-        None => {
-            return Err(format!(
-                "seed {} is {}: only an invalid or unknown run can be shrunk",
-                scenario.seed,
-                verdict.name()
-            ));
-        }
+    let Some(failure) = FailureMode::of(&verdict) else {
+        let (seed, verdict) = (scenario.seed, verdict.name());
+        return Err(format!(
+            "seed {seed} is {verdict}: only an invalid or unknown run can be shrunk"
+        ));
     };
     let mut shrinker = Shrinker {
         system,
@@ -69,7 +65,7 @@ pub fn shrink<S: System>(
     };
     shrinker.run();
     Ok(Shrunk {
-        reached_limit: shrinker.spent(),
+        reached_limit: shrinker.is_at_limit(),
         ..shrinker.best
     })
 }
@@ -143,14 +139,14 @@ impl<S: System> Shrinker<'_, S> {
             self.system.shrink(self);
             self.drop_time();
             self.drop_servers();
-            self.make_plain();
-            if self.spent() || self.best.scenario == before {
+            self.drop_noise();
+            if self.is_at_limit() || self.best.scenario == before {
                 return;
             }
         }
     }
 
-    fn spent(&self) -> bool {
+    fn is_at_limit(&self) -> bool {
         self.best.runs >= self.runs_max
     }
 
@@ -167,7 +163,7 @@ impl<S: System> Shrinker<'_, S> {
         let Ok(candidate) = read else {
             return false;
         };
-        if candidate == self.best.scenario || self.spent() || !self.tried.insert(text) {
+        if candidate == self.best.scenario || self.is_at_limit() || !self.tried.insert(text) {
             return false;
         }
         self.best.runs += 1;
@@ -209,7 +205,8 @@ impl<S: System> Shrinker<'_, S> {
             }) {}
         }
         for at in 0..self.best.scenario.plan.len() {
-            // Remove the pause and shorten the phase by it; or only inject the faults earlier.
+            // Move this fault and all later ones earlier, by all or half of the pause before it.
+            // Try first to shorten the phase by the same amount, then to keep its length.
             for (part, shorter) in [(1, true), (2, true), (1, false), (2, false)] {
                 self.try_with(|s| {
                     let before_ms = at.checked_sub(1).map_or(0, |before| s.plan[before].at_ms);
@@ -239,13 +236,11 @@ impl<S: System> Shrinker<'_, S> {
     }
 
     /// Removes settings that make the scenario harder to read, such as clock drift.
-    fn make_plain(&mut self) {
+    fn drop_noise(&mut self) {
         self.try_with(|s| (s.clock.wall_offset_ms_max, s.clock.drift_ppm_max) = (0, 0));
         self.try_with(|s| {
-            (
-                s.network.peers.tail_permille,
-                s.network.clients.tail_permille,
-            ) = (0, 0);
+            s.network.peers.tail_permille = 0;
+            s.network.clients.tail_permille = 0;
         });
         self.try_with(|s| (s.disk.write.tail_permille, s.disk.sync.tail_permille) = (0, 0));
         self.try_with(|s| s.phases.heal_core_only = false);
@@ -262,19 +257,15 @@ pub fn to_file<S: Serialize + DeserializeOwned>(shrunk: &Shrunk<S>, origin: &str
     if let Verdict::Invalid { records, .. } = &shrunk.verdict {
         head.extend(records.iter().skip(1).map(|record| format!("- {record}")));
     }
-    let mut file = String::new();
-    for line in head.iter().flat_map(|line| line.lines()) {
-        file.push_str("# ");
-        file.push_str(line);
-        file.push('\n');
-    }
-    file + &shrunk.scenario.to_toml()
+    let lines = head.iter().flat_map(|line| line.lines());
+    let comment: String = lines.map(|line| format!("# {line}\n")).collect();
+    comment + &shrunk.scenario.to_toml()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::Plain;
+    use crate::testing::TestSystem;
 
     fn invalid(property: &str, record: &str) -> Verdict {
         Verdict::invalid(property, vec![record.into()])
@@ -312,7 +303,7 @@ mod tests {
     #[test]
     fn file_has_the_failure_as_comment_and_reads_back_equal() {
         let shrunk = Shrunk {
-            scenario: Plain.generate(3, 1000),
+            scenario: TestSystem.generate(3, 1000),
             verdict: Verdict::invalid("P5", vec!["first".into(), "second\nline".into()]),
             runs: 9,
             reached_limit: false,
@@ -320,6 +311,6 @@ mod tests {
         let text = to_file(&shrunk, "seed 3");
         assert!(text.starts_with("# Shrunk from seed 3, in 9 runs.\n# Fails as P5: first\n"));
         assert!(text.contains("\n# - second\n# line\n"), "{text}");
-        assert_eq!(Scenario::from_toml(&Plain, &text), Ok(shrunk.scenario));
+        assert_eq!(Scenario::from_toml(&TestSystem, &text), Ok(shrunk.scenario));
     }
 }

@@ -6,7 +6,7 @@
 
 use crate::plan::Family;
 use crate::rundir::{self, REVISION};
-use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioError, ScenarioFile, replay_line};
+use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, replay_line};
 use crate::{Keep, Run, System};
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
 use gamekeeper_reports::rundir::{Outcome, Verdict};
@@ -55,13 +55,12 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     }
     let mut sweep = Sweep::new(command, &revision, options.seeds, shard);
     sweep.files = options.scenarios.len().max(1) as u64;
-    let milestones = system.milestones();
-    (sweep.probes, sweep.messages) = (milestones.probes, milestones.messages);
+    let goals = system.coverage_goals();
+    (sweep.probes, sweep.messages) = (goals.probes, goals.messages);
     let mut tally = Tally::default();
     let part = tally.expect(&sweep, shard.0..shard.0 + 1, &options.out);
     let known = |run| tally.add(part, run);
-    let writer = ResultsWriter::open(&options.out, &sweep, options.resume, known)
-        .map_err(|error| error.to_string())?;
+    let writer = ResultsWriter::open(&options.out, &sweep, options.resume, known)?;
     let left = sweep.runs(shard.0).saturating_sub(tally.runs());
     let bar = progress_bar(left, options.quiet);
     let results = Mutex::new(SweepResults {
@@ -78,8 +77,8 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         interruption().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let stopped = AtomicBool::new(false);
     let should_continue = || {
-        let is_asked_to_end = [&*interrupted, &stopped].map(|flag| flag.load(Ordering::Relaxed));
-        is_asked_to_end == [false; 2] && deadline.is_none_or(|at| Instant::now() < at)
+        let is_stopped = interrupted.load(Ordering::Relaxed) || stopped.load(Ordering::Relaxed);
+        !is_stopped && deadline.is_none_or(|at| Instant::now() < at)
     };
     let work = || {
         while should_continue() {
@@ -118,12 +117,12 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
 /// summary. A second signal exits the process immediately.
 fn interruption() -> std::io::Result<Arc<AtomicBool>> {
     const EXIT_INTERRUPTED: i32 = 130;
-    let asked = Arc::new(AtomicBool::new(false));
+    let interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
-        flag::register_conditional_shutdown(signal, EXIT_INTERRUPTED, asked.clone())?;
-        flag::register(signal, asked.clone())?;
+        flag::register_conditional_shutdown(signal, EXIT_INTERRUPTED, interrupted.clone())?;
+        flag::register(signal, interrupted.clone())?;
     }
-    Ok(asked)
+    Ok(interrupted)
 }
 
 /// A scenario file with its name.
@@ -183,7 +182,7 @@ fn run_one(
     let is_wanted = results().tally.wants_directory(&result);
     if is_wanted {
         let name = run_name(seed, name);
-        let dir = rundir::place(system, &options.out, &name, &scenario);
+        let dir = rundir::choose_dir(system, &options.out, &name, &scenario);
         match rundir::write(system, &dir, &scenario, &run) {
             Ok(_) => result.dir = Some(dir.display().to_string()),
             Err(error) => result.not_kept = Some(error.to_string()),
@@ -224,16 +223,11 @@ pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first:
     let mut again = system.run(scenario, Keep::Everything);
     let (was, is) = (&first.outcome.fingerprint, &again.outcome.fingerprint);
     if was != is {
+        let [before, now] = [&first, &again].map(|run| run.outcome.verdict.signature());
         let records = vec![
             format!("the first run had fingerprint {was}, the replay {is}"),
-            format!(
-                "the verdict of the first run was {}",
-                first.outcome.verdict.signature()
-            ),
-            format!(
-                "the verdict of the replay was {}",
-                again.outcome.verdict.signature()
-            ),
+            format!("the verdict of the first run was {before}"),
+            format!("the verdict of the replay was {now}"),
         ];
         again.outcome.verdict = Verdict::invalid("determinism", records);
     }
@@ -250,15 +244,8 @@ fn scenario_of<S: System>(
         let intensity = options.intensity_permille.unwrap_or(INTENSITY_NORMAL);
         return Ok(system.generate(seed, intensity));
     };
-    let named_error = |e: ScenarioError| format!("{name}: {e}");
-    let intensity = match options.intensity_permille {
-        Some(intensity) => intensity,
-        None => file
-            .intensity_permille(system)
-            .map_err(named_error)?
-            .unwrap_or(INTENSITY_NORMAL),
-    };
-    file.complete(system, seed, intensity).map_err(named_error)
+    let scenario = file.resolve(system, Some(seed), options.intensity_permille);
+    scenario.map_err(|error| format!("{name}: {error}"))
 }
 
 fn progress_bar(runs: u64, quiet: bool) -> ProgressBar {

@@ -28,11 +28,13 @@ pub trait System: Sync + Sized {
     /// Reports every setting that is out of range or does not fit this ensemble.
     fn check(&self, scenario: &Scenario<Self::Settings>, cluster: Cluster, problems: &mut Problems);
 
-    /// Reports values with which even a correct system would fail. This check is skipped for a
-    /// scenario from a run directory, which may predate these rules.
-    fn check_sense(&self, _: &Scenario<Self::Settings>, _: Cluster, _: &mut Problems) {}
+    /// Reports combinations of values with which even a correct system would fail, such as a
+    /// timeout below the network latency. This check is skipped for a scenario from a run
+    /// directory, which may predate these rules.
+    fn check_constraints(&self, _: &Scenario<Self::Settings>, _: Cluster, _: &mut Problems) {}
 
-    fn subject(&self, scenario: &Scenario<Self::Settings>) -> Subject;
+    /// Returns the timeouts and capabilities to which faults are adapted.
+    fn params(&self, scenario: &Scenario<Self::Settings>) -> SystemParams;
 
     /// The name recorded in run directories. A system replays only runs with its own name.
     fn name(&self) -> String {
@@ -56,13 +58,13 @@ pub trait System: Sync + Sized {
     fn shrink(&self, _shrinker: &mut Shrinker<'_, Self>) {}
 
     /// The coverage goals that a sweep reports as missing if no run reached them.
-    fn milestones(&self) -> Milestones {
-        Milestones::default()
+    fn coverage_goals(&self) -> CoverageGoals {
+        CoverageGoals::default()
     }
 
     /// Generates the faults of a scenario whose other parts are complete.
     fn plan(&self, scenario: &Scenario<Self::Settings>) -> Vec<PlannedFault> {
-        generate::generate(scenario, &self.subject(scenario))
+        generate::generate(scenario, &self.params(scenario))
     }
 
     /// Generates a complete scenario from a seed.
@@ -75,20 +77,20 @@ pub trait System: Sync + Sized {
     }
 }
 
-/// The properties of the system under test that the nemesis needs.
+/// The parameters of the system under test that the plan generator and the nemesis need.
 #[derive(Clone, Copy, Debug)]
-pub struct Subject {
+pub struct SystemParams {
     /// How many voters may have corrupt disks, or stay down at the end.
     pub tolerated: u16,
     /// The delay before a process that has exited by itself is restarted.
     pub restart_ms: u64,
     /// The time without a response from its followers after which a leader steps down.
-    pub leader_timeout_ms: u64,
+    pub step_down_ms: u64,
     /// The time without a message from the leader after which its followers start an election.
     pub election_timeout_ms: u64,
-    /// If true, most machine faults are power losses. They occur at crash points, possibly several
-    /// times in a row, and in half of the runs all servers also lose power at the end. This is for
-    /// systems that use blocking I/O, which no other fault can interrupt between two operations.
+    /// Set this for a system that uses blocking I/O, because only a crash point can interrupt such
+    /// a system between two disk operations. Kills at crash points then become the most frequent
+    /// machine fault and may repeat, and in half of the runs all servers lose power at the end.
     pub loses_power_often: bool,
     /// The points at which a server can be killed.
     pub crash_points: &'static [CrashPoint],
@@ -98,7 +100,7 @@ pub struct Subject {
 
 /// Coverage goals: the rare code paths (probes) and the message types that a sweep should reach.
 #[derive(Clone, Debug, Default)]
-pub struct Milestones {
+pub struct CoverageGoals {
     pub probes: Vec<String>,
     pub messages: Vec<String>,
 }
@@ -137,7 +139,7 @@ impl Run {
 /// Why a history is invalid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Explanation {
-    pub words: String,
+    pub text: String,
     /// A smaller history with the same violation, in the checker's format, if one was found.
     pub reduced: Option<Vec<u8>>,
 }

@@ -2,12 +2,12 @@
 
 use crate::plan::CrashPoint;
 use crate::scenario::{NoSettings, Problems, Scenario};
-use crate::{Keep, Run, Subject, System};
+use crate::{Keep, Run, System, SystemParams};
 use gamekeeper_reports::rundir::Cluster;
 
-pub struct Plain;
+pub struct TestSystem;
 
-impl System for Plain {
+impl System for TestSystem {
     type Settings = NoSettings;
 
     fn sample(&self, seed: u64) -> Scenario<NoSettings> {
@@ -20,21 +20,20 @@ impl System for Plain {
     }
 
     fn smallest_cluster(&self) -> Cluster {
-        let (voters, observers) = (3, 0);
         Cluster {
-            voters,
-            observers,
+            voters: 3,
+            observers: 0,
             spares: 0,
         }
     }
 
     fn check(&self, _: &Scenario<NoSettings>, _: Cluster, _: &mut Problems) {}
 
-    fn subject(&self, scenario: &Scenario<NoSettings>) -> Subject {
-        Subject {
+    fn params(&self, scenario: &Scenario<NoSettings>) -> SystemParams {
+        SystemParams {
             tolerated: scenario.cluster.tolerated(),
             restart_ms: 20,
-            leader_timeout_ms: 1_000,
+            step_down_ms: 1_000,
             election_timeout_ms: 500,
             loses_power_often: false,
             crash_points: &[CrashPoint::AfterLogWrite, CrashPoint::AmongDiskOperations],

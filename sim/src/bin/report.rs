@@ -27,8 +27,8 @@ struct Cli {
 enum Command {
     /// Merge and summarise the results of several sweeps, or of all shards of one sweep.
     ///
-    /// Exit code: 1 if a run found a violation that is not listed as known, 3 if a run was
-    /// undecided, tested nothing or is missing, and 0 otherwise.
+    /// Exit code: 1 if a run found a violation that is not listed as known, 3 if a run was unknown,
+    /// vacuous or not executed, and 0 otherwise.
     Merge(MergeArguments),
     /// Compare two sweeps: list new failures, and runs whose fingerprint or verdict changed.
     ///
@@ -88,14 +88,11 @@ fn main() -> ExitCode {
 }
 
 fn report_merged(arguments: &MergeArguments) -> Result<u8, String> {
-    let mut summary = merge(&arguments.paths, |_| ()).map_err(|error| error.to_string())?;
-    let text = |error: gamekeeper_reports::rundir::Error| error.to_string();
+    let mut summary = merge(&arguments.paths, |_| ())?;
     let known = arguments.known.as_deref().map(nightly::listed);
-    let known = known.transpose().map_err(text)?;
+    let known = known.transpose()?;
     let earlier = match (&arguments.history, &arguments.nightly_run) {
-        (Some(file), Some(name)) => {
-            Some(nightly::record(file, summary.nightly_run(name)).map_err(text)?)
-        }
+        (Some(file), Some(name)) => Some(nightly::record(file, summary.nightly_run(name))?),
         _ => None,
     };
     if earlier.is_some() || known.is_some() {
@@ -111,7 +108,7 @@ fn report_merged(arguments: &MergeArguments) -> Result<u8, String> {
 }
 
 fn report_difference(old: &Path, new: &Path, json: bool) -> Result<u8, String> {
-    let difference = Difference::between(old, new).map_err(|error| error.to_string())?;
+    let difference = Difference::between(old, new)?;
     print(&if json {
         let text = serde_json::to_string(&difference).map_err(|error| error.to_string())?;
         format!("{text}\n")

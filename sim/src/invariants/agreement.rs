@@ -22,12 +22,10 @@ impl Invariant for Agreement {
         if first_hash == hash {
             return Ok(());
         }
-        Err(Violation::new(
+        Err(violation!(
             "Agreement",
-            vec![
-                format!("{by} delivered zxid {zxid} with content {hash:08x}"),
-                format!("{first} had delivered it with content {first_hash:08x}"),
-            ],
+            "{by} delivered zxid {zxid} with content {hash:08x}",
+            "{first} had delivered it with content {first_hash:08x}",
         ))
     }
 }

@@ -81,19 +81,20 @@ impl Invariants {
 
 impl Invariant for Invariants {
     fn observe(&mut self, by: EventSource, event: &Event) -> Result<(), Violation> {
-        let mut recovered = None;
+        // A new incarnation means that the server has lost data, even if it reports an intact disk:
+        // an earlier process may have detected the corruption and died before reporting it.
+        let mut corrected = None;
         if let Event::Recovered { incarnation, .. } = event {
-            // An earlier process may have detected the corruption and died before reporting it.
             let before = self.incarnations.insert(by.server, *incarnation);
             let is_new = before.is_some_and(|before| before != *incarnation);
-            recovered = is_new.then(|| event.clone());
+            corrected = is_new.then(|| event.clone());
         }
-        if let Some(Event::Recovered { condition, .. }) = &mut recovered
+        if let Some(Event::Recovered { condition, .. }) = &mut corrected
             && *condition == DiskCondition::Intact
         {
             *condition = DiskCondition::PromisesLost;
         }
-        let event = recovered.as_ref().unwrap_or(event);
+        let event = corrected.as_ref().unwrap_or(event);
         if self.suspended {
             // Commits and elections are still counted.
             let _commits = self.agreement.observe(by, event);
@@ -103,16 +104,17 @@ impl Invariant for Invariants {
         if let Event::Probe(name) = event
             && PROTOCOL_ERRORS.contains(name)
         {
-            return Err(Violation::new("Protocol", vec![format!("{by}: {name}")]));
+            return Err(violation!("Protocol", "{by}: {name}"));
         }
         self.quorums.observe(by, event)?;
-        // Early, because two different transactions at a zxid are clearer evidence than the gap
-        // that follows from them.
+        // Only the first violation is reported, so the order matters. `Agreement` comes early,
+        // because two different transactions at a zxid are clearer evidence than the gap that
+        // follows from them.
         self.agreement.observe(by, event)?;
         self.integrity.observe(by, event)?;
         self.total_order.observe(by, event)?;
-        // Checked before `PrefixConsistency`, which cannot determine which of two servers is right.
-        // The first configuration is logged before there is a leader.
+        // `PrimaryOrder` precedes `PrefixConsistency`, which cannot determine which of two servers
+        // is right. It ignores the proposal of the first configuration, which has no leader yet.
         if self.elections() > 0 || !matches!(event, Event::Proposed { .. }) {
             self.primary_order.observe(by, event)?;
         }
@@ -129,46 +131,34 @@ impl Invariant for Invariants {
 mod tests {
     use super::*;
     use crate::invariants::testing::*;
-    use gamekeeper_core::base::event::DiskCondition;
     use gamekeeper_core::base::{Epoch, Zxid};
 
     #[test]
     fn unexpected_message_is_a_violation() {
         let events = [(1, 1, Event::Probe("unexpected message from the leader"))];
-        let violation = observe_all(&mut Invariants::default(), &events).unwrap_err();
-        assert_eq!(violation.invariant, "Protocol");
+        assert_eq!(violated::<Invariants>(&events), Some("Protocol"));
     }
 
     #[test]
     fn disk_may_be_empty_only_after_it_was_replaced() {
-        let mut event = recovered(Zxid::ZERO, Zxid::ZERO, 0);
-        if let Event::Recovered { condition, .. } = &mut event {
-            *condition = DiskCondition::Empty;
-        }
+        let event = recovered_as(DiskCondition::Empty, Zxid::ZERO, Zxid::ZERO, 0);
         for replaced in [true, false] {
             let mut all = Invariants::default();
             let before = [
                 (1, 1, Event::EpochAccepted(Epoch(1))),
-                (1, 1, Event::Acked { zxid: z(1, 1) }),
+                (1, 1, acked(z(1, 1))),
             ];
             assert_eq!(observe_all(&mut all, &before), Ok(()));
             if replaced {
                 all.disk_replaced(ServerId(1));
             }
-            assert_eq!(
-                observe_all(&mut all, &[(1, 2, event.clone())]).is_ok(),
-                replaced
-            );
+            let result = observe_all(&mut all, &[(1, 2, event.clone())]);
+            assert_eq!(result.is_ok(), replaced);
         }
     }
 
     #[test]
     fn correct_run_with_two_leaders_violates_nothing() {
-        let established = |epoch, history_last| Event::Established {
-            epoch: Epoch(epoch),
-            history_last,
-        };
-        let acked = |zxid| Event::Acked { zxid };
         let mut events = Vec::new();
         for server in 1..=3 {
             events.push((server, 1, recovered(Zxid::ZERO, Zxid::ZERO, 0)));

@@ -35,13 +35,9 @@ impl Configuration {
             replicas.collect()
         };
         let observers = reported.members.iter().filter(|(_, seat)| seat.observes);
+        let sets = reported.outgoing.iter().chain([&reported.members]);
         let configuration = Configuration {
-            voter_sets: reported
-                .outgoing
-                .iter()
-                .chain([&reported.members])
-                .map(voters)
-                .collect(),
+            voter_sets: sets.map(voters).collect(),
             observers: observers.map(|(server, _)| *server).collect(),
         };
         Some((reported.zxid, configuration))
@@ -58,14 +54,10 @@ impl Configuration {
     }
 }
 
-/// The size of a majority of these voters. A voter counts only once its incarnation is admitted.
+/// The size of a majority of these voters. Voters whose incarnation is unknown are not counted.
 pub fn majority(voters: &BTreeSet<Replica>) -> usize {
-    voters
-        .iter()
-        .filter(|voter| voter.incarnation.is_some())
-        .count()
-        / 2
-        + 1
+    let admitted = voters.iter().filter(|voter| voter.incarnation.is_some());
+    admitted.count() / 2 + 1
 }
 
 impl fmt::Display for Replica {

@@ -53,22 +53,18 @@ impl Invariant for DurableAck {
     }
 
     fn recovered(&mut self, by: EventSource, found: Recovery) -> Result<(), Violation> {
-        let Recovery {
-            last, condition, ..
-        } = found;
+        let last = found.last;
         let Some((acked, when)) = self.acked.get(&by.server).copied() else {
             return Ok(());
         };
         self.acked.insert(by.server, (last, by));
-        match condition {
+        match found.condition {
             DiskCondition::Intact => {}
             DiskCondition::Empty => {
-                return Err(Violation::new(
+                return Err(violation!(
                     "DurableAck",
-                    vec![
-                        format!("{when} acknowledged zxid {acked} as durable"),
-                        format!("{by} found an empty disk"),
-                    ],
+                    "{when} acknowledged zxid {acked} as durable",
+                    "{by} found an empty disk",
                 ));
             }
             // The server knows that it has lost data.
@@ -78,15 +74,11 @@ impl Invariant for DurableAck {
             return Ok(());
         }
         match self.delivered.last_of(Zxid(last.0 + 1)..=acked) {
-            Some(lost) => Err(Violation::new(
+            Some(lost) => Err(violation!(
                 "DurableAck",
-                vec![
-                    format!("{when} acknowledged everything up to zxid {acked} as durable"),
-                    format!(
-                        "{by} recovered a log that ends at zxid {last} and reports no corruption"
-                    ),
-                    format!("zxid {lost} was delivered and is missing"),
-                ],
+                "{when} acknowledged everything up to zxid {acked} as durable",
+                "{by} recovered a log that ends at zxid {last} and reports no corruption",
+                "zxid {lost} was delivered and is missing",
             )),
             None => Ok(()),
         }
@@ -95,49 +87,32 @@ impl Invariant for DurableAck {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Report, delivered, observe_all, recovered, z};
+    use super::super::testing::*;
     use super::*;
-    use gamekeeper_core::base::Event;
 
-    fn acked(zxid: Zxid) -> Event {
-        Event::Acked { zxid }
-    }
-
-    fn check(events: &[Report]) -> Result<(), Violation> {
-        observe_all(&mut DurableAck::default(), events)
+    /// Server 1 acknowledges 1.3, and recovers a log that ends at 1.2.
+    fn is_violation(last_delivered: Zxid, condition: DiskCondition) -> bool {
+        let events = [
+            (1, 1, acked(z(1, 3))),
+            (2, 1, delivered(last_delivered, 0)),
+            (1, 2, recovered_as(condition, z(0, 0), z(1, 2), 1)),
+        ];
+        violated::<DurableAck>(&events).is_some()
     }
 
     #[test]
     fn acknowledged_and_delivered_but_gone_after_recovery_is_a_violation() {
-        let events = [
-            (1, 1, acked(z(1, 3))),
-            (2, 1, delivered(z(1, 3), 0)),
-            (1, 2, recovered(z(0, 0), z(1, 2), 1)),
-        ];
-        assert!(check(&events).is_err());
+        assert!(is_violation(z(1, 3), DiskCondition::Intact));
     }
 
     #[test]
     fn undelivered_transactions_may_be_truncated() {
-        let events = [
-            (1, 1, acked(z(1, 3))),
-            (2, 1, delivered(z(1, 2), 0)),
-            (1, 2, recovered(z(0, 0), z(1, 2), 1)),
-        ];
-        assert_eq!(check(&events), Ok(()));
+        assert!(!is_violation(z(1, 2), DiskCondition::Intact));
     }
 
     #[test]
     fn server_that_reports_corruption_is_not_checked() {
-        let mut event = recovered(z(0, 0), z(1, 2), 1);
-        if let Event::Recovered { condition, .. } = &mut event {
-            *condition = DiskCondition::Corrupt { mark: z(1, 3) };
-        }
-        let events = [
-            (1, 1, acked(z(1, 3))),
-            (2, 1, delivered(z(1, 3), 0)),
-            (1, 2, event),
-        ];
-        assert_eq!(check(&events), Ok(()));
+        let mark = z(1, 3);
+        assert!(!is_violation(z(1, 3), DiskCondition::Corrupt { mark }));
     }
 }

@@ -56,6 +56,7 @@ impl Ensembles {
             .is_some_and(|id| self.lineage.last().is_some_and(|main| id != *main))
     }
 
+    /// The invariants of every ensemble that clients have used.
     fn used(&self) -> impl Iterator<Item = &Invariants> {
         self.lineage.iter().filter_map(|id| self.by_id.get(id))
     }
@@ -67,10 +68,8 @@ impl Ensembles {
 
     /// How many configuration entries servers have created.
     pub fn configuration_count(&self) -> usize {
-        self.by_id
-            .values()
-            .map(|invariants| invariants.quorums.configuration_count())
-            .sum()
+        let all = self.by_id.values();
+        all.map(|of| of.quorums.configuration_count()).sum()
     }
 
     pub fn commits(&self) -> u64 {
@@ -127,8 +126,8 @@ impl Ensembles {
         self.by_id.values_mut().for_each(Invariants::suspend);
     }
 
-    /// An ensemble ends when its last directory is emptied and it has committed only its first
-    /// configuration.
+    /// Forgets that clients use this ensemble if no directory belongs to it any more and it has
+    /// committed only its first configuration. The servers may then bootstrap a new one.
     fn end_if_unused(&mut self, id: EnsembleId) {
         let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
         if self.lineage == [id] && !is_held && self.commits() <= 1 {
@@ -159,9 +158,10 @@ impl Ensembles {
                 if self.is_in_other_ensemble(by.server)
                     && !self.may_bootstrap.contains(&by.server) =>
             {
-                let what =
-                    format!("{by} leads ensemble {id}, which is not the ensemble that clients use");
-                return Err(Violation::new("SingleEnsemble", vec![what]));
+                return Err(violation!(
+                    "SingleEnsemble",
+                    "{by} leads ensemble {id}, which is not the ensemble that clients use"
+                ));
             }
             Event::Configuration(configuration) => Some(configuration.ensemble),
             Event::EpochAccepted(_)
@@ -173,10 +173,10 @@ impl Ensembles {
         let Some(other) = source.filter(|other| *other != id) else {
             return Ok(());
         };
-        let what = format!("{by} of ensemble {id} accepted data from ensemble {other}");
-        Err(Violation::new(
+        Err(violation!(
             "EnsembleIsolation",
-            vec![what, format!("{event:?}")],
+            "{by} of ensemble {id} accepted data from ensemble {other}",
+            "{event:?}"
         ))
     }
 }
@@ -186,10 +186,10 @@ impl Invariant for Ensembles {
         let server = by.server;
         let reported = match event {
             Event::Recovered { ensemble, .. } => {
-                if *ensemble != self.id_of(server) {
-                    self.of(server)
-                        .into_iter()
-                        .for_each(|left| left.quorums.forget(server));
+                if *ensemble != self.id_of(server)
+                    && let Some(left) = self.of(server)
+                {
+                    left.quorums.forget(server);
                 }
                 let left = self.directories.remove(&server);
                 if let (Some(left), None) = (left.and_then(|left| left.ensemble), ensemble) {
@@ -227,7 +227,7 @@ impl Invariant for Ensembles {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Report, observe_all, recovered};
+    use super::super::testing::*;
     use super::*;
     use gamekeeper_core::base::Epoch;
 
@@ -241,42 +241,27 @@ mod tests {
 
     #[test]
     fn second_ensemble_leads_only_if_it_is_allowed() {
-        let established = Event::Established {
-            epoch: Epoch(1),
-            history_last: Zxid::ZERO,
-        };
-        let events = [
-            starts(1, 10),
-            starts(2, 20),
-            (1, 1, established.clone()),
-            (2, 1, established),
-        ];
-        let violation = observe_all(&mut Ensembles::default(), &events).unwrap_err();
-        assert_eq!(violation.invariant, "SingleEnsemble");
+        let leads = |server| (server, 1, established(1, Zxid::ZERO));
+        let events = [starts(1, 10), starts(2, 20), leads(1), leads(2)];
+        assert_eq!(violated::<Ensembles>(&events), Some("SingleEnsemble"));
         let mut ensembles = Ensembles::default();
         ensembles.allow_bootstrap(ServerId(2), true);
-        assert_eq!(
-            observe_all(&mut ensembles, &events),
-            Ok(()),
-            "each has its own epoch 1"
-        );
+        let result = observe_all(&mut ensembles, &events);
+        assert_eq!(result, Ok(()), "each ensemble has its own epoch 1");
         assert!(ensembles.is_in_other_ensemble(ServerId(2)));
     }
 
     #[test]
     fn epoch_of_another_ensemble_is_not_accepted() {
-        for (id, verdict) in [(10, Ok(())), (20, Err("EnsembleIsolation"))] {
-            let follows = Event::Role(Role::Electing {
-                leader: ServerId(1),
-            });
+        for (id, verdict) in [(10, None), (20, Some("EnsembleIsolation"))] {
+            let leader = ServerId(1);
             let events = [
                 starts(1, 10),
                 starts(2, id),
-                (2, 1, follows),
+                (2, 1, Event::Role(Role::Electing { leader })),
                 (2, 1, Event::EpochAccepted(Epoch(1))),
             ];
-            let result = observe_all(&mut Ensembles::default(), &events);
-            assert_eq!(result.map_err(|violation| violation.invariant), verdict);
+            assert_eq!(violated::<Ensembles>(&events), verdict);
         }
     }
 }

@@ -30,10 +30,8 @@ impl ExplainedCorruption {
 
 impl Invariant for ExplainedCorruption {
     fn recovered(&mut self, by: EventSource, found: Recovery) -> Result<(), Violation> {
-        let Recovery {
-            last, condition, ..
-        } = found;
-        let what = match condition {
+        let (server, last) = (by.server, found.last);
+        let what = match found.condition {
             DiskCondition::Intact | DiskCondition::Empty => return Ok(()),
             DiskCondition::Corrupt { mark } => format!("a log that reached zxid {mark}"),
             DiskCondition::PromisesLost => "epochs that are now lost".to_string(),
@@ -41,37 +39,30 @@ impl Invariant for ExplainedCorruption {
         if self.disk_corrupted.contains(&by.server) {
             return Ok(());
         }
-        Err(Violation::new(
+        Err(violation!(
             "ExplainedCorruption",
-            vec![
-                format!(
-                    "{by} recovered a log up to zxid {last} and reports corruption: the disk once \
-                     had {what}"
-                ),
-                format!("no fault has corrupted the disk of server {}", by.server),
-            ],
+            "{by} recovered a log up to zxid {last} and reports corruption: the disk once had \
+             {what}",
+            "no fault has corrupted the disk of server {server}",
         ))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{observe_all, recovered, z};
+    use super::super::testing::*;
     use super::*;
     use gamekeeper_core::base::Event;
 
     fn corrupted() -> Event {
-        let mut event = recovered(z(0, 0), z(1, 2), 1);
-        if let Event::Recovered { condition, .. } = &mut event {
-            *condition = DiskCondition::Corrupt { mark: z(1, 3) };
-        }
-        event
+        let mark = z(1, 3);
+        recovered_as(DiskCondition::Corrupt { mark }, z(0, 0), z(1, 2), 1)
     }
 
     #[test]
     fn corruption_without_a_disk_fault_is_a_violation() {
-        let whole = recovered(z(0, 0), z(1, 2), 1);
-        let events = [(1, 2, whole), (1, 3, corrupted())];
+        let intact = recovered(z(0, 0), z(1, 2), 1);
+        let events = [(1, 2, intact), (1, 3, corrupted())];
         assert!(observe_all(&mut ExplainedCorruption::default(), &events).is_err());
     }
 

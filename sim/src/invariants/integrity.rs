@@ -26,11 +26,9 @@ impl Invariant for Integrity {
         if self.proposed.get(zxid) == Some(&hash) || self.again.contains(&(zxid, hash)) {
             return Ok(());
         }
-        Err(Violation::new(
+        Err(violation!(
             "Integrity",
-            vec![format!(
-                "{by} delivered zxid {zxid} with content {hash:08x}, which was never proposed"
-            )],
+            "{by} delivered zxid {zxid} with content {hash:08x}, which was never proposed",
         ))
     }
 }

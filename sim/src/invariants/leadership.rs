@@ -22,49 +22,32 @@ impl Leadership {
 impl Invariant for Leadership {
     fn established(&mut self, by: EventSource, epoch: Epoch, _: Zxid) -> Result<(), Violation> {
         let first = *self.leaders.entry(epoch).or_insert(by);
-        if (first.server, first.incarnation) == (by.server, by.incarnation) {
+        if (first.server, first.process) == (by.server, by.process) {
             return Ok(());
         }
-        Err(Violation::new(
+        Err(violation!(
             "Leadership1",
-            vec![
-                format!("{first} was established as leader of epoch {epoch}"),
-                format!("{by} was established as leader of epoch {epoch} too"),
-            ],
+            "{first} was established as leader of epoch {epoch}",
+            "{by} was established as leader of epoch {epoch} too",
         ))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::observe_all;
+    use super::super::testing::{established, violated};
     use super::*;
-    use gamekeeper_core::base::Event;
-    use gamekeeper_core::base::Zxid;
 
-    fn established(epoch: u32) -> Event {
-        Event::Established {
-            epoch: Epoch(epoch),
-            history_last: Zxid::ZERO,
-        }
+    /// Process 1 of server 1 leads epoch 4, and then the given process leads `epoch`.
+    fn second_leader(server: u16, process: u32, epoch: u32) -> Option<&'static str> {
+        let [first, second] = [4, epoch].map(|epoch| established(epoch, Zxid::ZERO));
+        violated::<Leadership>(&[(1, 1, first), (server, process, second)])
     }
 
     #[test]
-    fn second_leader_of_an_epoch_is_a_violation() {
-        let events = [(1, 1, established(4)), (2, 1, established(4))];
-        let violation = observe_all(&mut Leadership::default(), &events).unwrap_err();
-        assert_eq!(violation.invariant, "Leadership1");
-    }
-
-    #[test]
-    fn restarted_leader_may_not_lead_its_old_epoch() {
-        let events = [(1, 1, established(4)), (1, 2, established(4))];
-        assert!(observe_all(&mut Leadership::default(), &events).is_err());
-    }
-
-    #[test]
-    fn leaders_of_different_epochs_are_allowed() {
-        let events = [(1, 1, established(4)), (2, 1, established(5))];
-        assert_eq!(observe_all(&mut Leadership::default(), &events), Ok(()));
+    fn only_one_process_may_lead_an_epoch() {
+        assert_eq!(second_leader(2, 1, 4), Some("Leadership1"));
+        assert_eq!(second_leader(1, 2, 4), Some("Leadership1"), "restarted");
+        assert_eq!(second_leader(2, 1, 5), None);
     }
 }

@@ -1,27 +1,21 @@
 //! Safety invariants, checked on every event that a server reports.
 //!
-//! | module | name in TLA+ |
-//! |---|---|
-//! | [`leadership`] | `Leadership1` |
-//! | [`prefix_consistency`] | `PrefixConsistency` |
-//! | [`agreement`] | `Agreement` |
-//! | [`total_order`] | `TotalOrder` |
-//! | [`integrity`] | `Integrity` |
-//! | [`primary_order`] | `LocalPrimaryOrder`, `GlobalPrimaryOrder`, `PrimaryIntegrity` |
-//! | [`durable_ack`] | |
-//! | [`quorums`] | `CommittedLogIsDurable` |
-//! | [`epoch_history`] | |
-//! | [`ensembles`] | |
-//! | [`explained_corruption`] | |
-//! | [`tree_digest`] | |
-//! | [`all::PROTOCOL_ERRORS`] | |
-//! | [`monotonic`] | |
-//!
-//! `sim/src/meaning.rs` describes each invariant and the usual causes of a violation.
+//! The documentation of each module names and defines its invariants. `Leadership1`,
+//! `PrefixConsistency`, `Agreement`, `TotalOrder`, `Integrity`, `CommittedLogIsDurable` and those
+//! in [`primary_order`] are named after the properties in Zab's TLA+ specification. [`all`]
+//! combines the invariants of one ensemble, and [`ensembles`] tracks several ensembles.
+//! `sim/src/meaning.rs` lists the usual causes of each violation.
 //!
 //! What clients observe is checked by `gamekeeper_checker` instead. Each invariant handles an event
-//! in O(log n) and does not keep it. Deliveries are checked for each process: a restarted server
-//! delivers its log again.
+//! in O(log n) and does not keep it. Deliveries are checked per process, not per server, because a
+//! restarted server delivers its log again.
+
+/// Builds a [`Violation`] from the name of the invariant and one format string per record.
+macro_rules! violation {
+    ($invariant:literal, $($record:literal),+ $(,)?) => {
+        Violation::new($invariant, vec![$(format!($record)),+])
+    };
+}
 
 pub mod agreement;
 pub mod all;
@@ -43,6 +37,7 @@ pub mod zxid_map;
 use configuration::Configuration;
 use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{Epoch, Event, ServerId, Zxid};
+use gamekeeper_reports::timeline::seconds;
 use std::fmt;
 
 /// The process that reports an event, and when.
@@ -52,19 +47,13 @@ pub struct EventSource {
     pub at_ns: u64,
     pub server: ServerId,
     /// Number of the process on that server, from 1.
-    pub incarnation: u32,
+    pub process: u32,
 }
 
 impl fmt::Display for EventSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "at {}.{:06} s server {} (process {})",
-            self.at_ns / 1_000_000_000,
-            self.at_ns / 1000 % 1_000_000,
-            self.server,
-            self.incarnation
-        )
+        let (time, server, process) = (seconds(self.at_ns), self.server, self.process);
+        write!(f, "at {time} s server {server} (process {process})")
     }
 }
 
@@ -217,15 +206,31 @@ pub(crate) mod testing {
     pub type Report = (u16, u32, Event);
 
     pub fn observe_all(invariant: &mut dyn Invariant, events: &[Report]) -> Result<(), Violation> {
-        for (index, (server, incarnation, event)) in events.iter().enumerate() {
-            let by = EventSource {
-                at_ns: index as u64,
-                server: ServerId(*server),
-                incarnation: *incarnation,
-            };
-            invariant.observe(by, event)?;
+        for (index, (server, process, event)) in events.iter().enumerate() {
+            let at_ns = index as u64;
+            invariant.observe(
+                EventSource {
+                    at_ns,
+                    ..source(*server, *process)
+                },
+                event,
+            )?;
         }
         Ok(())
+    }
+
+    /// Passes the events to a new invariant. Returns the name of the violated invariant, if any.
+    pub fn violated<I: Invariant + Default>(events: &[Report]) -> Option<&'static str> {
+        Some(observe_all(&mut I::default(), events).err()?.invariant)
+    }
+
+    /// A process at time zero.
+    pub fn source(server: u16, process: u32) -> EventSource {
+        EventSource {
+            at_ns: 0,
+            server: ServerId(server),
+            process,
+        }
     }
 
     /// The first configuration of ensemble 1, whose voters all have incarnation 1.
@@ -252,7 +257,22 @@ pub(crate) mod testing {
         Event::Proposed { zxid, hash }
     }
 
+    pub fn acked(zxid: Zxid) -> Event {
+        Event::Acked { zxid }
+    }
+
+    pub fn established(epoch: u32, history_last: Zxid) -> Event {
+        Event::Established {
+            epoch: Epoch(epoch),
+            history_last,
+        }
+    }
+
     pub fn recovered(snapshot: Zxid, last: Zxid, epoch: u32) -> Event {
+        recovered_as(DiskCondition::Intact, snapshot, last, epoch)
+    }
+
+    pub fn recovered_as(condition: DiskCondition, snapshot: Zxid, last: Zxid, epoch: u32) -> Event {
         Event::Recovered {
             snapshot,
             last,
@@ -260,7 +280,7 @@ pub(crate) mod testing {
             current: Epoch(epoch),
             incarnation: Incarnation::new(1),
             ensemble: Some(EnsembleId::new(1)),
-            condition: DiskCondition::Intact,
+            condition,
         }
     }
 }

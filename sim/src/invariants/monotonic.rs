@@ -43,21 +43,18 @@ impl Monotonic {
             ("current", before.current, current),
         ] {
             if is < was {
-                return Err(Violation::new(
+                let earlier = before.by;
+                return Err(violation!(
                     "MonotonicEpochs",
-                    vec![
-                        format!("{} had {what} epoch {was} on its disk", before.by),
-                        format!("{by} has {what} epoch {is}"),
-                    ],
+                    "{earlier} had {what} epoch {was} on its disk",
+                    "{by} has {what} epoch {is}",
                 ));
             }
         }
         if current > accepted {
-            return Err(Violation::new(
+            return Err(violation!(
                 "MonotonicEpochs",
-                vec![format!(
-                    "{by} has current epoch {current}, greater than its accepted epoch {accepted}"
-                )],
+                "{by} has current epoch {current}, greater than its accepted epoch {accepted}",
             ));
         }
         Ok(())

@@ -1,8 +1,8 @@
 //! `PrefixConsistency`: of any two delivered sequences, one is a prefix of the other.
 //!
-//! All deliveries form one chain: the first process that delivers b directly after a fixes b as the
-//! successor of a for all others. A process that delivers something else after a has skipped a
-//! transaction, or delivered one that the others do not have.
+//! All deliveries must form one chain. The first process that delivers transaction B directly after
+//! transaction A makes B the successor of A. If another process delivers anything else after A, one
+//! of the two has skipped a transaction.
 //!
 //! ```text
 //!  s1 delivers  1.1  1.2  2.1       chain 1.1 → 1.2 → 2.1
@@ -12,6 +12,7 @@
 use super::zxid_map::ZxidMap;
 use super::{EventSource, Invariant, Recovery, Violation};
 use gamekeeper_core::base::{ServerId, Zxid};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
@@ -39,10 +40,10 @@ impl PrefixConsistency {
             return Err(skipped(from, (to, by), (after, first)));
         }
         let (before, first) = *self.before.get_or_insert(to, (from, by));
-        match before == from {
-            true => Ok(()),
-            false if before > from => Err(skipped(from, (to, by), (before, first))),
-            false => Err(skipped(before, (to, first), (from, by))),
+        match before.cmp(&from) {
+            Ordering::Equal => Ok(()),
+            Ordering::Greater => Err(skipped(from, (to, by), (before, first))),
+            Ordering::Less => Err(skipped(before, (to, first), (from, by))),
         }
     }
 }
@@ -55,12 +56,10 @@ fn skipped(from: Zxid, one: (Zxid, EventSource), other: (Zxid, EventSource)) -> 
     } else {
         (other, one)
     };
-    Violation::new(
+    violation!(
         "PrefixConsistency",
-        vec![
-            format!("{wrong} skipped zxid {missing}: it delivered {to} directly after {from}"),
-            format!("{right} delivered zxid {missing}"),
-        ],
+        "{wrong} skipped zxid {missing}: it delivered {to} directly after {from}",
+        "{right} delivered zxid {missing}",
     )
 }
 
@@ -85,7 +84,7 @@ impl Invariant for PrefixConsistency {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{delivered, observe_all, recovered, z};
+    use super::super::testing::{delivered, recovered, violated, z};
     use super::*;
 
     #[test]
@@ -97,7 +96,7 @@ mod tests {
             (2, 1, delivered(z(1, 1), 0)),
             (2, 1, delivered(z(2, 1), 0)),
         ];
-        assert!(observe_all(&mut PrefixConsistency::default(), &events).is_err());
+        assert!(violated::<PrefixConsistency>(&events).is_some());
     }
 
     #[test]
@@ -108,7 +107,7 @@ mod tests {
             (1, 1, delivered(z(1, 1), 0)),
             (1, 1, delivered(z(1, 2), 0)),
         ];
-        assert!(observe_all(&mut PrefixConsistency::default(), &events).is_err());
+        assert!(violated::<PrefixConsistency>(&events).is_some());
     }
 
     #[test]
@@ -123,9 +122,6 @@ mod tests {
             (3, 1, recovered(z(2, 0), z(2, 0), 2)),
             (3, 1, delivered(z(2, 1), 0)),
         ];
-        assert_eq!(
-            observe_all(&mut PrefixConsistency::default(), &events),
-            Ok(())
-        );
+        assert_eq!(violated::<PrefixConsistency>(&events), None);
     }
 }

@@ -1,12 +1,16 @@
-//! `LocalPrimaryOrder`, `GlobalPrimaryOrder` and `PrimaryIntegrity`: the order of proposals.
+//! The invariants on the order of proposals.
 //!
-//! Local: only one process proposes in an epoch, with counters from 1 without a gap. Integrity:
-//! when a leader is established, its history has everything that was delivered in earlier epochs.
-//! Global: afterwards, nothing of an earlier epoch is delivered that is not in its history.
+//! * `LocalPrimaryOrder`: only one process proposes in an epoch, with counters from 1 without a
+//!   gap.
+//! * `PrimaryIntegrity`: when a leader is established, its history has everything that was
+//!   delivered in earlier epochs.
+//! * `GlobalPrimaryOrder`: once a leader is established, a transaction of an earlier epoch is
+//!   delivered only if it is in that leader's history.
 
 use super::{EventSource, Invariant, Violation};
 use gamekeeper_core::base::{Epoch, Zxid};
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 
 #[derive(Debug, Default)]
 pub struct PrimaryOrder {
@@ -19,23 +23,19 @@ pub struct PrimaryOrder {
 
 impl Invariant for PrimaryOrder {
     fn proposed(&mut self, by: EventSource, zxid: Zxid, _: u32) -> Result<(), Violation> {
-        let fresh = (by, 0);
-        let (proposer, counter) = self.proposers.entry(zxid.epoch()).or_insert(fresh);
-        if (proposer.server, proposer.incarnation) != (by.server, by.incarnation) {
-            return Err(Violation::new(
+        let epoch = zxid.epoch();
+        let (proposer, counter) = self.proposers.entry(epoch).or_insert((by, 0));
+        if (proposer.server, proposer.process) != (by.server, by.process) {
+            return Err(violation!(
                 "LocalPrimaryOrder",
-                vec![
-                    format!("{proposer} proposed in epoch {}", zxid.epoch()),
-                    format!("{by} proposed zxid {zxid} in the same epoch"),
-                ],
+                "{proposer} proposed in epoch {epoch}",
+                "{by} proposed zxid {zxid} in the same epoch",
             ));
         }
         if zxid.counter() != *counter + 1 {
-            return Err(Violation::new(
+            return Err(violation!(
                 "LocalPrimaryOrder",
-                vec![format!(
-                    "{by} proposed zxid {zxid} directly after counter {counter} of its epoch"
-                )],
+                "{by} proposed zxid {zxid} directly after counter {counter} of its epoch",
             ));
         }
         *counter += 1;
@@ -46,15 +46,11 @@ impl Invariant for PrimaryOrder {
         self.histories.entry(epoch).or_insert((last, by));
         let earlier = self.delivered.range(..epoch).next_back();
         match earlier {
-            Some((_, (zxid, first))) if *zxid > last => Err(Violation::new(
+            Some((_, (zxid, first))) if *zxid > last => Err(violation!(
                 "PrimaryIntegrity",
-                vec![
-                    format!(
-                        "{by} was established as leader of epoch {epoch} with a history that \
-                         ends at zxid {last}"
-                    ),
-                    format!("{first} had delivered zxid {zxid}"),
-                ],
+                "{by} was established as leader of epoch {epoch} with a history that ends at \
+                 zxid {last}",
+                "{first} had delivered zxid {zxid}",
             )),
             Some(_) | None => Ok(()),
         }
@@ -66,19 +62,15 @@ impl Invariant for PrimaryOrder {
             *seen = (zxid, by);
         }
         // The leader of the next epoch determines which transactions of this epoch survive.
-        let beyond = (
-            std::ops::Bound::Excluded(zxid.epoch()),
-            std::ops::Bound::Unbounded,
-        );
-        match self.histories.range(beyond).next() {
-            Some((epoch, (last, leader))) if zxid > *last => Err(Violation::new(
+        match self
+            .histories
+            .range((Excluded(zxid.epoch()), Unbounded))
+            .next()
+        {
+            Some((epoch, (last, leader))) if zxid > *last => Err(violation!(
                 "GlobalPrimaryOrder",
-                vec![
-                    format!(
-                        "{by} delivered zxid {zxid}, which the leader of epoch {epoch} does not have"
-                    ),
-                    format!("{leader} was established with a history that ends at zxid {last}"),
-                ],
+                "{by} delivered zxid {zxid}, which the leader of epoch {epoch} does not have",
+                "{leader} was established with a history that ends at zxid {last}",
             )),
             Some(_) | None => Ok(()),
         }
@@ -87,21 +79,11 @@ impl Invariant for PrimaryOrder {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{Report, delivered, observe_all, proposed, z};
+    use super::super::testing::*;
     use super::*;
-    use gamekeeper_core::base::Event;
 
     fn violation(events: &[Report]) -> &'static str {
-        observe_all(&mut PrimaryOrder::default(), events)
-            .unwrap_err()
-            .invariant
-    }
-
-    fn established(epoch: u32, history_last: Zxid) -> Event {
-        Event::Established {
-            epoch: Epoch(epoch),
-            history_last,
-        }
+        violated::<PrimaryOrder>(events).expect("a violation")
     }
 
     #[test]

@@ -7,8 +7,9 @@
 //! * `ConfigurationInLog`: a server uses the last configuration in its own log.
 //! * `CommittedIsKept`: no truncation and no snapshot removes a committed entry from a log.
 //!
-//! A quorum is a set of replicas in the configuration of the deciding leader's log. An
-//! acknowledgement of another incarnation of the same server does not count.
+//! Quorums consist of replicas, and are taken from the configuration in the log of the leader that
+//! made the decision. An acknowledgement from another incarnation of the same server does not
+//! count.
 
 use super::configuration::{Configuration, LogTree, Replica, list};
 use super::{EventSource, Invariant, Recovery, Violation};
@@ -48,13 +49,8 @@ impl Quorums {
     /// The configurations that may be in force: the last committed one, and later ones that a
     /// leader may still commit.
     pub fn in_force(&self) -> impl Iterator<Item = &Configuration> {
-        let epoch = self
-            .logs
-            .parents
-            .keys()
-            .next_back()
-            .copied()
-            .unwrap_or_default();
+        let last_epoch = self.logs.parents.keys().next_back();
+        let epoch = last_epoch.copied().unwrap_or_default();
         self.since(self.committed, self.committed.max(Zxid::new(epoch, 0)))
     }
 
@@ -78,12 +74,10 @@ impl Quorums {
             return Ok(());
         };
         match self.logs.configuration_at(zxid.max(*since)) {
-            Some((at, logged)) if logged != used => Err(Violation::new(
+            Some((at, logged)) if logged != used => Err(violation!(
                 "ConfigurationInLog",
-                vec![
-                    format!("{by} uses the configuration {used}"),
-                    format!("the last configuration in its log is {logged}, at zxid {at}"),
-                ],
+                "{by} uses the configuration {used}",
+                "the last configuration in its log is {logged}, at zxid {at}",
             )),
             _ => Ok(()),
         }
@@ -168,23 +162,17 @@ impl Invariant for Quorums {
         self.logs.parents.insert(epoch, last);
         // `EpochHasHistory` ensures that a quorum with this epoch has the whole history.
         self.committed = self.committed.max(last);
-        let holds = |replica: &Replica| {
-            self.current
-                .get(replica)
-                .is_some_and(|current| *current >= epoch)
-        };
+        let holds = |replica: &Replica| self.current.get(replica) >= Some(&epoch);
         match self.logs.configuration_at(last) {
-            Some((_, configuration)) if !configuration.is_quorum(holds) => Err(Violation::new(
-                "EstablishedQuorum",
-                vec![
-                    format!("{by} was established as leader of epoch {epoch} without a quorum"),
-                    format!("the voters are {configuration}"),
-                    format!(
-                        "the epoch is stored by {}",
-                        list(self.current.keys().filter(|r| holds(r)))
-                    ),
-                ],
-            )),
+            Some((_, configuration)) if !configuration.is_quorum(holds) => {
+                let holders = list(self.current.keys().filter(|replica| holds(replica)));
+                Err(violation!(
+                    "EstablishedQuorum",
+                    "{by} was established as leader of epoch {epoch} without a quorum",
+                    "the voters are {configuration}",
+                    "the epoch is stored by {holders}",
+                ))
+            }
             _ => Ok(()),
         }
     }
@@ -194,25 +182,16 @@ impl Invariant for Quorums {
             return Ok(());
         }
         self.committed = zxid;
-        let holds = |replica: &Replica| {
-            self.durable
-                .get(replica)
-                .is_some_and(|durable| *durable >= zxid)
-        };
-        // The leader may have logged another configuration before or after it decided.
-        if self
-            .since(zxid, zxid)
-            .any(|configuration| configuration.is_quorum(holds))
-        {
+        let holds = |replica: &Replica| self.durable.get(replica) >= Some(&zxid);
+        // Accept a quorum of any configuration from this zxid on, because the leader may have
+        // logged a later one before or after it committed the transaction.
+        let candidates = || self.since(zxid, zxid);
+        if candidates().any(|configuration| configuration.is_quorum(holds)) {
             return Ok(());
         }
-        let mut records = vec![format!(
-            "{by} delivered zxid {zxid}, which no quorum has on disk"
-        )];
-        records.extend(
-            self.since(zxid, zxid)
-                .map(|voters| format!("the voters are {voters}")),
-        );
+        let what = format!("{by} delivered zxid {zxid}, which no quorum has on disk");
+        let mut records = vec![what];
+        records.extend(candidates().map(|voters| format!("the voters are {voters}")));
         let holders = self.durable.keys().filter(|replica| holds(replica));
         records.push(format!("it was acknowledged by {}", list(holders)));
         Err(Violation::new("CommittedLogIsDurable", records))
@@ -221,16 +200,14 @@ impl Invariant for Quorums {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::z;
+    use super::super::testing::{source, z};
     use super::*;
     use gamekeeper_core::base::event::DiskCondition;
 
+    const NO_QUORUM: Result<(), &str> = Err("CommittedLogIsDurable");
+
     fn by(server: u16) -> EventSource {
-        EventSource {
-            at_ns: 0,
-            server: ServerId(server),
-            incarnation: 1,
-        }
+        source(server, 1)
     }
 
     fn voters(ids: &[u16]) -> Configuration {
@@ -281,39 +258,26 @@ mod tests {
     #[test]
     fn commit_needs_a_majority_of_the_admitted_replicas() {
         assert_eq!(commit(&mut ensemble(), z(1, 1), &[1, 2]), Ok(()));
-        assert_eq!(
-            commit(&mut ensemble(), z(1, 1), &[1, 4]),
-            Err("CommittedLogIsDurable")
-        );
+        assert_eq!(commit(&mut ensemble(), z(1, 1), &[1, 4]), NO_QUORUM);
         let mut quorums = ensemble();
         recover(&mut quorums, 2, 7);
-        assert_eq!(
-            commit(&mut quorums, z(1, 1), &[1, 2]),
-            Err("CommittedLogIsDurable")
-        );
+        assert_eq!(commit(&mut quorums, z(1, 1), &[1, 2]), NO_QUORUM);
     }
 
     #[test]
     fn stale_configuration_forms_no_quorum_and_must_not_be_used() {
-        let reconfigured = |servers: &[u16]| {
-            let mut quorums = ensemble();
+        for (reconfigured, holders, expected) in [
+            (&[1, 4][..], [1, 4], Ok(())),
+            (&[1, 2], [1, 2], NO_QUORUM),
+            (&[1], [1, 3], Err("ConfigurationInLog")),
+        ] {
+            let (mut quorums, next) = (ensemble(), voters(&[1, 3, 4]));
             quorums.proposed(by(1), z(1, 1), 0).unwrap();
-            for server in servers {
-                quorums
-                    .configured(by(*server), z(1, 1), &voters(&[1, 3, 4]))
-                    .unwrap();
+            for server in reconfigured {
+                quorums.configured(by(*server), z(1, 1), &next).unwrap();
             }
-            quorums
-        };
-        assert_eq!(commit(&mut reconfigured(&[1, 4]), z(1, 2), &[1, 4]), Ok(()));
-        assert_eq!(
-            commit(&mut reconfigured(&[1, 2]), z(1, 2), &[1, 2]),
-            Err("CommittedLogIsDurable")
-        );
-        assert_eq!(
-            commit(&mut reconfigured(&[1]), z(1, 2), &[1, 3]),
-            Err("ConfigurationInLog")
-        );
+            assert_eq!(commit(&mut quorums, z(1, 2), &holders), expected);
+        }
     }
 
     #[test]

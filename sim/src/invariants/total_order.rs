@@ -12,28 +12,25 @@ pub struct TotalOrder {
 
 impl Invariant for TotalOrder {
     fn recovered(&mut self, by: EventSource, found: Recovery) -> Result<(), Violation> {
-        self.last
-            .insert(by.server, (by.incarnation, found.snapshot));
+        self.last.insert(by.server, (by.process, found.snapshot));
         Ok(())
     }
 
     fn snapshot_installed(&mut self, by: EventSource, zxid: Zxid, _: u64) -> Result<(), Violation> {
-        self.last.insert(by.server, (by.incarnation, zxid));
+        self.last.insert(by.server, (by.process, zxid));
         Ok(())
     }
 
     fn delivered(&mut self, by: EventSource, zxid: Zxid, _: u32) -> Result<(), Violation> {
-        let last = self.last.entry(by.server).or_default();
-        if last.0 == by.incarnation && zxid <= last.1 {
-            return Err(Violation::new(
+        let before = self.last.insert(by.server, (by.process, zxid));
+        let (process, last) = before.unwrap_or_default();
+        if process == by.process && zxid <= last {
+            return Err(violation!(
                 "TotalOrder",
-                vec![
-                    format!("{by} had delivered everything up to zxid {}", last.1),
-                    format!("{by} delivered zxid {zxid} after that"),
-                ],
+                "{by} had delivered everything up to zxid {last}",
+                "{by} delivered zxid {zxid} after that",
             ));
         }
-        *last = (by.incarnation, zxid);
         Ok(())
     }
 }

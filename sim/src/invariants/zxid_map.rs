@@ -1,8 +1,8 @@
 //! A map from zxids to the value that was inserted first.
 //!
 //! Within an epoch, counters are consecutive, so each epoch has a list that is indexed by the
-//! counter. A counter far beyond the others goes to a sorted map: a broken server may report any
-//! zxid, and memory must depend on the number of events only.
+//! counter. A counter far beyond the end of its list is stored in a sorted map instead, because a
+//! buggy server may report any zxid, and memory use must depend only on the number of events.
 
 use gamekeeper_core::base::{Epoch, Zxid};
 use std::collections::BTreeMap;
@@ -64,11 +64,7 @@ impl<T> ZxidMap<T> {
     pub fn get(&self, zxid: Zxid) -> Option<&T> {
         let list = self.epochs.get(&zxid.epoch())?;
         let listed = list.get(zxid.counter() as usize).and_then(Option::as_ref);
-        if self.stray.is_empty() {
-            listed
-        } else {
-            listed.or_else(|| self.stray.get(&zxid))
-        }
+        listed.or_else(|| self.stray.get(&zxid))
     }
 
     /// The greatest zxid of a range that has a value.
@@ -107,18 +103,6 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn first_value_is_kept() {
-        let mut zxid_map = ZxidMap::default();
-        assert_eq!(*zxid_map.get_or_insert(z(1, 3), "a"), "a");
-        assert_eq!(*zxid_map.get_or_insert(z(1, 3), "b"), "a");
-        assert_eq!(
-            (zxid_map.get(z(1, 3)), zxid_map.get(z(1, 2))),
-            (Some(&"a"), None)
-        );
-        assert_eq!(zxid_map.count(), 1);
-    }
-
-    #[test]
     fn very_large_counter_does_not_extend_the_list() {
         let mut zxid_map = ZxidMap::default();
         zxid_map.get_or_insert(z(1, u32::MAX), 7);
@@ -136,17 +120,17 @@ mod tests {
     proptest! {
         #[test]
         fn zxid_map_equals_a_sorted_map(
-            said in prop::collection::vec(place(), 0..60),
-            asked in prop::collection::vec((place(), place()), 20),
+            inserted in prop::collection::vec(place(), 0..60),
+            ranges in prop::collection::vec((place(), place()), 20),
         ) {
             let (mut zxid_map, mut map) = (ZxidMap::default(), BTreeMap::new());
-            for (n, (epoch, counter)) in said.into_iter().enumerate() {
+            for (n, (epoch, counter)) in inserted.into_iter().enumerate() {
                 let zxid = z(epoch, counter);
                 let expected = *map.entry(zxid).or_insert(n);
                 prop_assert_eq!(*zxid_map.get_or_insert(zxid, n), expected);
             }
             prop_assert_eq!(zxid_map.count(), map.len() as u64);
-            for ((e1, c1), (e2, c2)) in asked {
+            for ((e1, c1), (e2, c2)) in ranges {
                 let (from, to) = (z(e1, c1), z(e2, c2));
                 prop_assert_eq!(zxid_map.get(from), map.get(&from));
                 let last = (from <= to)

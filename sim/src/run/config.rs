@@ -31,6 +31,11 @@ const REDIAL_MS_MIN: u64 = 50;
 /// Bound for the clock drift that faults add; several may overlap.
 const DRIFT_FAULTS_PPM: u64 = 2_000;
 
+/// Converts a number of the scenario to a narrower type. Validation has bounded every number.
+pub fn narrow<T: TryFrom<u64>>(number: u64) -> T {
+    T::try_from(number).unwrap_or_else(|_| panic!("{number} is too large for its setting"))
+}
+
 /// The configuration of a process that has read `file`. `label` names its random stream.
 pub fn server_config(
     scenario: &Scenario,
@@ -39,9 +44,6 @@ pub fn server_config(
     label: &str,
 ) -> ServerConfig {
     let (timing, sizes) = (&scenario.settings.timing, &scenario.settings.sizes);
-    // Scenario validation bounds every number.
-    let size = |number: u64| usize::try_from(number).expect("validated with the scenario");
-    let ms = |number: u64| u32::try_from(number).expect("validated with the scenario");
     let mut rng = fork(scenario.seed, &format!("process {label}"));
     let mut server_file = zab::ServerFile::new(me, members(me, file));
     server_file.reconfig_enabled = file.reconfig_enabled;
@@ -59,25 +61,24 @@ pub fn server_config(
             session_ms_min: timing.tick_ms * TIMEOUT_TICKS_MIN,
             finalize_wait_ms: timing.finalize_wait_ms,
             redial_wait_ms: (REDIAL_MS_MIN, timing.notify_wait_ms_max.max(REDIAL_MS_MIN)),
-            history_entries_max: size(sizes.history_entries_max),
-            history_bytes_max: size(sizes.history_bytes_max),
-            snapshot_chunk_bytes: size(sizes.snapshot_chunk_bytes),
+            history_entries_max: narrow(sizes.history_entries_max),
+            history_bytes_max: narrow(sizes.history_bytes_max),
+            snapshot_chunk_bytes: narrow(sizes.snapshot_chunk_bytes),
             limits: Limits {
-                proposals: u32::try_from(sizes.proposals_max).expect("validated with the scenario"),
-                proposal_bytes: size(sizes.proposal_bytes_max),
-                backlog: size(sizes.backlog_max),
-                backlog_bytes: size(sizes.backlog_bytes_max),
-                conn_requests: size(sizes.conn_requests_max),
-                conn_bytes: size(sizes.conn_bytes_max),
-                request_bytes: size(sizes.request_bytes_max),
-                client_backlog_bytes: size(sizes.client_backlog_bytes_max),
-                window_bytes: size(sizes.learner_window_bytes),
-                sync_backlog_bytes: size(sizes.sync_backlog_bytes_max),
-                epoch_txns: u32::try_from(sizes.epoch_txns_max)
-                    .expect("validated with the scenario"),
+                proposals: narrow(sizes.proposals_max),
+                proposal_bytes: narrow(sizes.proposal_bytes_max),
+                backlog: narrow(sizes.backlog_max),
+                backlog_bytes: narrow(sizes.backlog_bytes_max),
+                conn_requests: narrow(sizes.conn_requests_max),
+                conn_bytes: narrow(sizes.conn_bytes_max),
+                request_bytes: narrow(sizes.request_bytes_max),
+                client_backlog_bytes: narrow(sizes.client_backlog_bytes_max),
+                window_bytes: narrow(sizes.learner_window_bytes),
+                sync_backlog_bytes: narrow(sizes.sync_backlog_bytes_max),
+                epoch_txns: narrow(sizes.epoch_txns_max),
                 watches: WatchLimits {
-                    conn_bytes: size(sizes.conn_watch_bytes_max),
-                    bytes: size(sizes.watch_bytes_max),
+                    conn_bytes: narrow(sizes.conn_watch_bytes_max),
+                    bytes: narrow(sizes.watch_bytes_max),
                 },
                 ..Limits::default()
             },
@@ -90,8 +91,8 @@ pub fn server_config(
         snapshot_log_bytes: u64::MAX,
         service: ServiceConfig {
             timeouts: TimeoutBounds {
-                min_ms: ms(timing.tick_ms * TIMEOUT_TICKS_MIN),
-                max_ms: ms(timing.tick_ms * TIMEOUT_TICKS_MAX),
+                min_ms: narrow(timing.tick_ms * TIMEOUT_TICKS_MIN),
+                max_ms: narrow(timing.tick_ms * TIMEOUT_TICKS_MAX),
             },
             frame_bytes_max: FRAME_BYTES_MAX,
             expiry_check_ms: sizes.expiry_check_ms,
@@ -126,21 +127,16 @@ fn members(me: ServerId, file: &ServerFile) -> Members {
     if file.lines.len() < 2 && file.standalone_enabled && !file.lines.contains_key(&me) {
         return Members::default();
     }
-    Members(
-        file.lines
-            .iter()
-            .map(|(id, line)| (*id, member(line)))
-            .collect(),
-    )
+    let lines = file.lines.iter();
+    Members(lines.map(|(id, line)| (*id, member(line))).collect())
 }
 
 pub fn store_config(scenario: &Scenario) -> StoreConfig {
     let sizes = &scenario.settings.sizes;
-    let size = |number: u64| usize::try_from(number).expect("validated with the scenario");
     StoreConfig {
         segment_bytes: sizes.segment_bytes,
-        batch_bytes_max: size(sizes.batch_bytes_max),
-        snapshots_kept: size(sizes.snapshots_kept),
+        batch_bytes_max: narrow(sizes.batch_bytes_max),
+        snapshots_kept: narrow(sizes.snapshots_kept),
         read_bytes: sizes.read_bytes,
         is_sole_voter: false,
         new_incarnation: Incarnation::new(scenario.seed),
@@ -244,19 +240,17 @@ fn key_of(rng: &mut RandomStream) -> [u8; 32] {
 }
 
 fn spec_of(scenario: &Scenario, workload: &Workload) -> WorkloadSpec {
-    // Scenario validation bounds every number far below 2^32.
-    let small = |number: u64| u32::try_from(number).expect("validated with the scenario");
     WorkloadSpec {
         kind: workload.kind,
-        clients: small(workload.clients),
+        clients: narrow(workload.clients),
         ops_max: 0,
-        think_ms_min: small(workload.think_ms_min),
-        think_ms_max: small(workload.think_ms_max),
-        value_bytes_max: small(workload.value_bytes_max),
-        keys: small(workload.keys),
-        pipeline: small(workload.pipeline),
-        timeout_ms: small(scenario.settings.timing.session_timeout_ms),
-        roam_permille: small(workload.roam_permille),
+        think_ms_min: narrow(workload.think_ms_min),
+        think_ms_max: narrow(workload.think_ms_max),
+        value_bytes_max: narrow(workload.value_bytes_max),
+        keys: narrow(workload.keys),
+        pipeline: narrow(workload.pipeline),
+        timeout_ms: narrow(scenario.settings.timing.session_timeout_ms),
+        roam_permille: narrow(workload.roam_permille),
     }
 }
 
@@ -302,12 +296,12 @@ mod tests {
     #[test]
     fn clients_of_two_workloads_of_a_kind_have_different_numbers() {
         let mut scenario = Gamekeeper::default().generate(1, 1000);
-        scenario.settings.workloads.truncate(1);
-        scenario.settings.workloads[0].clients = 2;
-        scenario
-            .settings
-            .workloads
-            .push(scenario.settings.workloads[0].clone());
+        let clients = 2;
+        let workload = Workload {
+            clients,
+            ..Workload::default()
+        };
+        scenario.settings.workloads = vec![workload; 2];
         let indices: Vec<u32> = clients_of(&scenario).iter().map(|s| s.index).collect();
         assert_eq!(indices, [0, 1, 2, 3]);
     }

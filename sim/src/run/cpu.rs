@@ -17,6 +17,7 @@
 use super::run_state::RunStateHandle;
 use gamekeeper_core::base::{ConnId, Mono, ServerId};
 use gamekeeper_core::server::{Input, Output, Server};
+use gamekeeper_reports::rundir::seconds;
 use gamekeeper_runtime::{Runtime, Timer};
 use gamekeeper_world::SimRuntime;
 use std::collections::{BTreeMap, VecDeque};
@@ -28,8 +29,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-/// CPU time per request byte. A real server needs a third of this for long lists of paths. The
-/// higher cost lets a few requests fill the queue, which keeps runs short.
+/// CPU time per request byte. This is three times what a real server needs for a long list of
+/// paths. The higher cost lets a few requests fill the queue, which keeps runs short.
 const NS_PER_BYTE: u64 = 100;
 /// Maximum CPU time per request. Longer requests consist of data that is only copied.
 const REQUEST_NS_MAX: u64 = 10_000_000;
@@ -44,7 +45,8 @@ const TIME_SLICE_NS_MAX: u64 = 20_000_000;
 /// its requests.
 const SENT_BYTES_MAX: usize = 512 << 10;
 
-/// Maximum length of the `Debug` output of a server's client state when it has one client.
+/// The bound of `NothingLeft`: the maximum length of the `Debug` output of a server's client state.
+/// It allows for the one client that stays connected.
 const LEFT_BYTES_MAX: usize = 4_200;
 
 /// The total CPU time of all work submitted to a process, whether completed or not.
@@ -63,8 +65,8 @@ pub struct Cpu {
 
 #[derive(Default)]
 struct ClientWork {
-    /// The total CPU time at which the client's next request began to wait, unless it was received
-    /// later.
+    /// The value of `work_ns` when the client became ready for its next request. That request waits
+    /// from then on, or from its arrival if that is later.
     ready_ns: u64,
     sent_bytes: usize,
 }
@@ -136,10 +138,10 @@ impl Cpu {
         client.ready_ns = work_ns + takes_ns;
         if client.sent_bytes <= SENT_BYTES_MAX && delay_ns > self.delay_ns_max() {
             let what = format!(
-                "server {} spent {} ms of CPU time on other clients while the next request of \
+                "server {} spent {} of CPU time on other clients while the next request of \
                  {conn:?} waited",
                 self.server,
-                delay_ns / 1_000_000
+                seconds(delay_ns)
             );
             self.state.violated("BoundedDelay", vec![what]);
         }
@@ -187,15 +189,7 @@ impl Cpu {
                     }
                 }
                 Output::ClientClose { conn } => drop(self.clients.remove(conn)),
-                Output::ClientNeedsCapacity { .. }
-                | Output::Dial { .. }
-                | Output::PeerAddresses(_)
-                | Output::Listen(_)
-                | Output::LinkSend { .. }
-                | Output::LinkClose { .. }
-                | Output::Disk(_)
-                | Output::Event(_)
-                | Output::Halt { .. } => {}
+                _ => {}
             }
         }
     }

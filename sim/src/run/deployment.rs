@@ -19,6 +19,10 @@ impl Roster {
         self.voters.union(&self.observers).copied()
     }
 
+    pub fn voter_ids(&self) -> Vec<u16> {
+        self.voters.iter().map(|id| id.0).collect()
+    }
+
     pub fn contains(&self, server: ServerId) -> bool {
         self.voters.contains(&server) || self.observers.contains(&server)
     }
@@ -49,7 +53,7 @@ impl ServerFile {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Deployment {
     pub settings: Operator,
     /// The membership that the operator has asked for.
@@ -83,10 +87,7 @@ impl Deployment {
             settings,
             desired,
             hosts: hosts.collect(),
-            files: BTreeMap::new(),
-            absent: BTreeSet::new(),
-            moving: None,
-            recovering: None,
+            ..Deployment::default()
         };
         for server in (1..=machines).map(ServerId) {
             deployment.update_file(server);
@@ -99,18 +100,12 @@ impl Deployment {
         let line = |id: ServerId| {
             let is_wildcard = id == server && self.settings.wildcard;
             let host = if is_wildcard {
-                "0.0.0.0"
+                "0.0.0.0".into()
             } else {
-                &self.hosts[&id]
+                self.hosts[&id].clone()
             };
             let observes = !self.desired.voters.contains(&id);
-            (
-                id,
-                Line {
-                    host: host.into(),
-                    observes,
-                },
-            )
+            (id, Line { host, observes })
         };
         ServerFile {
             lines: self.desired.members().chain([server]).map(line).collect(),
@@ -131,15 +126,9 @@ impl Deployment {
                 host: member.host.clone(),
                 observes: member.observes,
             };
-            let file = self
-                .files
-                .get_mut(&server)
-                .expect("every machine has a file");
-            file.lines = members
-                .0
-                .iter()
-                .map(|(id, member)| (*id, line(member)))
-                .collect();
+            let lines = members.0.iter().map(|(id, member)| (*id, line(member)));
+            let file = self.files.get_mut(&server);
+            file.expect("every machine has a file").lines = lines.collect();
         }
         self.settings.files_writable
     }

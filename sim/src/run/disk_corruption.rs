@@ -1,8 +1,11 @@
 //! Determines which bytes of a log may be corrupted, and whether a corruption is still on the disk.
 //!
 //! A log record may be corrupted only if a later record of the same segment proves that it was
-//! durable, by a `synced_upto` past the end of the corrupt record (rows D10, D13). Without such
-//! proof, corruption is indistinguishable from a torn last write, which is row D14. Segments are
+//! durable, that is, if the `synced_upto` field of the later record is past its end (rows D10 and
+//! D13 of the fault model in `docs/SIMULATION.md`). Without such proof, corruption is
+//! indistinguishable from a torn last write (row D14).
+//!
+//! Segments are
 //! parsed according to `docs/FORMATS.md`, independently of the server's code, so that a bug in the
 //! server cannot mask itself.
 
@@ -121,16 +124,10 @@ impl Segment {
             .map(move |head| (head.zxid, payload(head)))
     }
 
-    pub fn places(&self) -> Vec<Range<u64>> {
-        let places = self.heads.iter().map(|h| h.begin as u64..h.end as u64);
-        places.collect()
-    }
-
-    /// The records that may be corrupted.
-    pub fn proved(&self) -> Vec<Range<u64>> {
-        let mut places = self.places();
-        places.retain(|place| self.may_corrupt(place));
-        places
+    /// The byte ranges of the records that may be corrupted.
+    pub fn corruptible(&self) -> Vec<Range<u64>> {
+        let ranges = self.heads.iter().map(|h| h.begin as u64..h.end as u64);
+        ranges.filter(|range| self.may_corrupt(range)).collect()
     }
 }
 
@@ -145,7 +142,7 @@ pub struct CorruptionSite {
 impl CorruptionSite {
     /// True while the durable bytes of the file (`None` if it does not exist) still contain the
     /// corruption. Unreadable bytes count until the file is deleted.
-    pub fn shows(&self, durable: Option<&[u8]>) -> bool {
+    pub fn is_present(&self, durable: Option<&[u8]>) -> bool {
         match (durable, &self.left) {
             (None, _) => false,
             (Some(_), None) => true,
@@ -179,17 +176,17 @@ mod tests {
         // Two batches of two records, then one of one: each record has the durable end before its
         // batch.
         let bytes = segment(&[96, 96, 176, 176, 256]);
-        let proved = Segment::read(&bytes).proved();
+        let proved = Segment::read(&bytes).corruptible();
         assert_eq!(proved, [96..136, 136..176, 176..216, 216..256]);
         // The last record is incomplete and proves nothing.
-        let proved = Segment::read(&bytes[..bytes.len() - 1]).proved();
+        let proved = Segment::read(&bytes[..bytes.len() - 1]).corruptible();
         assert_eq!(proved, [96..136, 136..176]);
     }
 
     #[test]
     fn last_batch_is_not_proved() {
         for bytes in [segment(&[96, 96, 96]), segment(&[]), Vec::new()] {
-            assert!(Segment::read(&bytes).proved().is_empty());
+            assert!(Segment::read(&bytes).corruptible().is_empty());
         }
     }
 
@@ -215,11 +212,11 @@ mod tests {
             range: 1..3,
             left: Some(vec![9, 9]),
         };
-        assert!(site.shows(Some(&[0, 9, 9, 0])));
-        assert!(!site.shows(Some(&[0, 9, 8, 0])));
-        assert!(!site.shows(Some(&[0, 9])));
-        assert!(!site.shows(None));
+        assert!(site.is_present(Some(&[0, 9, 9, 0])));
+        assert!(!site.is_present(Some(&[0, 9, 8, 0])));
+        assert!(!site.is_present(Some(&[0, 9])));
+        assert!(!site.is_present(None));
         let unreadable = CorruptionSite { left: None, ..site };
-        assert!(unreadable.shows(Some(&[])) && !unreadable.shows(None));
+        assert!(unreadable.is_present(Some(&[])) && !unreadable.is_present(None));
     }
 }

@@ -19,34 +19,26 @@ const OBSOLETE_SEGMENTS_MAX: usize = 1;
 pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Result<(), Violation> {
     let files = disk.files();
     let sizes = &scenario.settings.sizes;
-    let unfinished = files
-        .iter()
-        .filter(|(name, _)| name.ends_with(UNFINISHED_SUFFIX));
-    let unfinished = unfinished.count();
+    let names = files.iter().map(|(name, _)| name);
+    let is_unfinished = |name: &&String| name.ends_with(UNFINISHED_SUFFIX);
+    let unfinished = names.clone().filter(is_unfinished).count();
     if unfinished > UNFINISHED_MAX {
         return Err(grew(server, format!("{unfinished} unfinished files")));
     }
-    let snapshots = files
-        .iter()
-        .filter(|(name, _)| name.starts_with(SNAPSHOT_PREFIX));
-    let snapshots = snapshots.count() as u64;
+    let is_snapshot = |name: &&String| name.starts_with(SNAPSHOT_PREFIX);
+    let snapshots = names.clone().filter(is_snapshot).count() as u64;
     // One may be about to be deleted, and one unfinished.
     if snapshots > sizes.snapshots_kept + 2 {
         return Err(grew(server, format!("{snapshots} snapshots")));
     }
     // The log extends back to the oldest retained snapshot. `BoundedLog` limits the distance
     // between snapshots.
-    let names = files.iter().map(|(name, _)| name);
     let zxid_of = |name: &String| {
         let (_generation, zxid) = name.strip_prefix(SNAPSHOT_PREFIX)?.split_once('.')?;
         u64::from_str_radix(zxid, 16).ok().map(Zxid)
     };
-    let Some(oldest) = names
-        .clone()
-        .filter_map(zxid_of)
-        .rev()
-        .nth(sizes.snapshots_kept as usize - 1)
-    else {
+    let mut newest_first = names.clone().filter_map(zxid_of).rev();
+    let Some(oldest) = newest_first.nth(sizes.snapshots_kept as usize - 1) else {
         return Ok(());
     };
     let is_obsolete = |name: &&String| {

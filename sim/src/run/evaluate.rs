@@ -1,8 +1,9 @@
 //! Computes the verdict of a run.
 //!
-//! The most specific finding wins: a violated invariant names an event, a history without a valid
-//! order names operations, a liveness failure only says that the cluster did not recover. A run
-//! without any of these is valid if it tested something, and vacuous otherwise.
+//! If there are several failures, the most specific one is reported. A violated invariant comes
+//! first, because it identifies one event. An invalid history comes next, because it identifies
+//! some operations. A liveness failure comes last, because it says only that the cluster did not
+//! recover. A run without a failure is valid if it tested something, and vacuous otherwise.
 
 use super::run_state::RunState;
 use gamekeeper_checker::certify::certify;
@@ -40,14 +41,14 @@ pub fn verdict_of(
         records.extend(transaction.and_then(|zxid| describe_transaction(history, zxid)));
         return Verdict::invalid(violation.invariant, records);
     }
-    if !history.log_is_whole() {
+    if !history.has_complete_log() {
         let what = "a server delivered a transaction that no server had logged or proposed";
         return Verdict::invalid("Integrity", vec![what.into()]);
     }
-    if let Some(records) = overtaken(history) {
+    if let Some(records) = find_reordered_write(history) {
         return Verdict::invalid("RequestOrder", records);
     }
-    if let Some(records) = outlasting(history) {
+    if let Some(records) = find_overdue_node(history) {
         return Verdict::invalid("Expiry", records);
     }
     let (verdict, certificate) = check_with_certificate(history, &Options::default(), &mut 0);
@@ -62,12 +63,7 @@ pub fn verdict_of(
         CheckerVerdict::Invalid(violation) => return violated(history, &violation),
         CheckerVerdict::Unknown(why) => return Verdict::Unknown { why },
         CheckerVerdict::Malformed { record, reason } => {
-            let record_text = history
-                .records
-                .get(record)
-                .map(describe)
-                .unwrap_or_default();
-            return Verdict::invalid("recorder", vec![reason, record_text]);
+            return Verdict::invalid("recorder", vec![reason, describe_at(history, record)]);
         }
     }
     if let Some(LivenessFailure(records)) = liveness_failure {
@@ -82,7 +78,7 @@ pub fn verdict_of(
 /// Finds a write that overtook an earlier write on its connection. Servers forward the writes of a
 /// connection in order, and the leader also logs rejected writes. The log must therefore contain a
 /// prefix of the writes that received no response.
-fn overtaken(history: &History) -> Option<Vec<String>> {
+fn find_reordered_write(history: &History) -> Option<Vec<String>> {
     let txns = history.txns.iter().map(|txn| (txn.session, txn.xid));
     let logged: BTreeSet<(i64, i32)> = txns.collect();
     let mut outstanding: BTreeMap<u32, Vec<&Record>> = BTreeMap::new();
@@ -120,8 +116,8 @@ fn overtaken(history: &History) -> Option<Vec<String>> {
 /// Finds a node that should have been deleted before the final reads. By then every session without
 /// a client must have expired, and every empty container and every node whose TTL has elapsed must
 /// be deleted.
-fn outlasting(history: &History) -> Option<Vec<String>> {
-    let mut asked: BTreeMap<(u32, i32), &Op> = BTreeMap::new();
+fn find_overdue_node(history: &History) -> Option<Vec<String>> {
+    let mut requests: BTreeMap<(u32, i32), &Op> = BTreeMap::new();
     // Keyed by creation zxid.
     let mut deleted_by_servers = BTreeMap::new();
     let mut is_over = false;
@@ -132,13 +128,13 @@ fn outlasting(history: &History) -> Option<Vec<String>> {
                 continue;
             }
             Body::Invoke { xid, op, .. } => {
-                asked.insert((record.process, *xid), op);
+                requests.insert((record.process, *xid), op);
                 continue;
             }
             Body::Return { xid, result, .. } => (xid, result),
             _ => continue,
         };
-        match (asked.remove(&(record.process, *xid)), reply) {
+        match (requests.remove(&(record.process, *xid)), reply) {
             (
                 Some(Op::Create {
                     server_deletion: Some(when),
@@ -180,11 +176,11 @@ fn describe_transaction(history: &History, zxid: Zxid) -> Option<String> {
         TxnKind::DeleteContainer(path) => format!("the servers removed {path}"),
         TxnKind::Write | TxnKind::Rejected => {
             let mut records = history.records.iter();
-            let asked = records.rfind(|record| {
+            let request = records.rfind(|record| {
                 matches!(record.body, Body::Invoke { session, xid, .. }
                     if (session, xid) == (txn.session, txn.xid))
             });
-            describe(asked?)
+            describe(request?)
         }
     };
     Some(format!("zxid {zxid}: {what}"))
@@ -199,7 +195,7 @@ pub fn explain_history(history: &[u8]) -> Option<Explanation> {
     };
     let explanation = explain(&history, &options, &violation, Budget::default());
     Some(Explanation {
-        words: format!("{explanation}\n"),
+        text: format!("{explanation}\n"),
         reduced: explanation.reduced.map(|reduced| reduced.file),
     })
 }
@@ -219,15 +215,15 @@ fn vacuous(planned: usize, outcome: &Outcome) -> Option<&'static str> {
     }
 }
 
+fn describe_at(history: &History, index: usize) -> String {
+    history.records.get(index).map(describe).unwrap_or_default()
+}
+
 fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Verdict {
     let mut records = vec![violation.reason.clone()];
     for (index, record_text) in &violation.records {
         records.push(if record_text.is_empty() {
-            history
-                .records
-                .get(*index)
-                .map(describe)
-                .unwrap_or_default()
+            describe_at(history, *index)
         } else {
             record_text.clone()
         });
@@ -293,16 +289,14 @@ mod tests {
             let (xid, zxid, result) = (1, 0, Err(history::ErrorCode::BAD_ARGUMENTS));
             history.push(1, 0, Body::Return { xid, zxid, result });
             history.push(1, 0, Body::Lost { xid: 2 });
-            history.txns = logged
-                .iter()
-                .map(|xid| Txn {
-                    zxid: 0,
-                    session,
-                    xid: *xid,
-                    kind: TxnKind::Rejected,
-                })
-                .collect();
-            overtaken(&history).is_some()
+            let txn = |xid: &i32| Txn {
+                zxid: 0,
+                session,
+                xid: *xid,
+                kind: TxnKind::Rejected,
+            };
+            history.txns = logged.iter().map(txn).collect();
+            find_reordered_write(&history).is_some()
         };
         assert!(
             ![&[][..], &[2], &[2, 3], &[2, 3, 4]]
@@ -348,7 +342,7 @@ mod tests {
             let (path, watch) = ("/c".into(), false);
             let (data, stat) = (None, read);
             ask(3, Op::Get { path, watch }, Reply::Data { data, stat });
-            outlasting(&history).is_some()
+            find_overdue_node(&history).is_some()
         };
         assert!(
             finds(stat(3, 0, 0, 0x12)),

@@ -10,38 +10,31 @@ use gamekeeper_checker::history::{Body, ErrorCode, History, Reply, write};
 use gamekeeper_reports::rundir::{Ops, Verdict};
 use gamekeeper_runner::nemesis::FaultCounts;
 use gamekeeper_runner::{Keep, Run, panicked};
-use gamekeeper_world::{self as world, STACK_BYTES, World};
+use gamekeeper_world::{self as world, World};
 use std::collections::BTreeMap;
-use std::thread;
 
 /// Runs a scenario on a new thread, because a run is reproducible only on a thread that has not
 /// executed another run.
 pub fn run(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
-    thread::scope(|scope| {
-        let run = thread::Builder::new()
-            .name(format!("seed-{}", scenario.seed))
-            .stack_size(STACK_BYTES)
-            .spawn_scoped(scope, || {
-                let before_ns = cpu_ns();
-                let mut run = run_here(scenario, client_main, keep);
-                run.outcome.cpu_ns = cpu_ns().saturating_sub(before_ns);
-                run
-            })
-            .expect("failed to spawn the simulation thread");
-        run.join().unwrap_or_else(|_| {
-            // The checker panicked, or the cleanup after an earlier panic did.
-            let mut run = Run::new(scenario.seed);
-            run.outcome.verdict =
-                Verdict::invalid("panic", vec!["outside of the simulated world".into()]);
-            run
-        })
+    let run = world::on_new_thread(scenario.seed, || {
+        let before_ns = cpu_ns();
+        let mut run = run_here(scenario, client_main, keep);
+        run.outcome.cpu_ns = cpu_ns().saturating_sub(before_ns);
+        run
+    });
+    run.unwrap_or_else(|| {
+        // The checker panicked, or the cleanup after an earlier panic did.
+        let mut run = Run::new(scenario.seed);
+        let records = vec!["outside of the simulated world".into()];
+        run.outcome.verdict = Verdict::invalid("panic", records);
+        run
     })
 }
 
 /// Runs a scenario on the calling thread, which must be new.
 fn run_here(scenario: &Scenario, client_main: &ClientMain, keep: Keep) -> Run {
     let config = scenario.world((config::PEER_PORT, config::PEER_PORT), keep);
-    // Outside of the run, so that it survives a panic.
+    // Handles to the results are kept outside of the run, so that they survive a panic.
     let before_panic = std::cell::RefCell::new(None);
     let ran = world::run_here(config, async |world: World| {
         let mut conductor = Conductor::new(world.clone(), scenario, client_main, keep);
@@ -129,10 +122,10 @@ fn finished_run(world: &World, scenario: &Scenario, conductor: &Conductor, keep:
 /// Counts rejected requests by type and error, such as `delete: NotEmpty`.
 fn rejections(history: &History) -> BTreeMap<String, u64> {
     let mut rejections = BTreeMap::new();
-    let mut asked = BTreeMap::new();
+    let mut requests = BTreeMap::new();
     for record in &history.records {
         match &record.body {
-            Body::Invoke { xid, op, .. } => drop(asked.insert((record.process, *xid), op.name())),
+            Body::Invoke { xid, op, .. } => _ = requests.insert((record.process, *xid), op.name()),
             Body::Return { xid, result, .. } => {
                 let error = match result {
                     Err(error) => Some(error),
@@ -142,8 +135,8 @@ fn rejections(history: &History) -> BTreeMap<String, u64> {
                     }
                     Ok(_) => None,
                 };
-                let asked = asked.remove(&(record.process, *xid));
-                if let (Some(name), Some(error)) = (asked, error) {
+                let name = requests.remove(&(record.process, *xid));
+                if let (Some(name), Some(error)) = (name, error) {
                     *rejections.entry(format!("{name}: {error}")).or_default() += 1;
                 }
             }
@@ -166,11 +159,7 @@ fn ops_of(history: &History) -> Ops {
                     Err(_) => ops.failed += 1,
                 }
             }
-            Body::Lost { .. }
-            | Body::Notify { .. }
-            | Body::Session(_)
-            | Body::Ping { .. }
-            | Body::Final => {}
+            _ => {}
         }
     }
     ops

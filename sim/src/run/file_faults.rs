@@ -52,20 +52,26 @@ impl FileFaults {
         if !disk.corrupt_range(file, range.clone(), pattern) {
             return false;
         }
-        let after = disk.durable_bytes(file).unwrap_or_default();
-        let left = after.get(range.start as usize..range.end as usize);
-        let site = CorruptionSite {
-            file: file.to_string(),
-            left: match pattern {
-                CorruptionPattern::Unreadable => None,
-                CorruptionPattern::Flip
-                | CorruptionPattern::Zeroes
-                | CorruptionPattern::Garbage => left.map(<[u8]>::to_vec),
-            },
-            range,
-        };
-        self.corruption_sites.entry(server).or_default().push(site);
+        let is_readable = pattern != CorruptionPattern::Unreadable;
+        self.record_site(server, disk, file, range, is_readable);
         true
+    }
+
+    /// Remembers a corrupted range, in order to detect when the server has repaired it.
+    fn record_site(
+        &mut self,
+        server: u16,
+        disk: &DiskControl,
+        file: &str,
+        range: Range<u64>,
+        is_readable: bool,
+    ) {
+        let bytes = disk.durable_bytes(file).unwrap_or_default();
+        let left = bytes.get(range.start as usize..range.end as usize);
+        let left = left.filter(|_| is_readable).map(<[u8]>::to_vec);
+        let file = file.to_string();
+        let site = CorruptionSite { file, left, range };
+        self.corruption_sites.entry(server).or_default().push(site);
     }
 
     fn corrupt_log(&mut self, server: u16, disk: &DiskControl, random: u64) -> bool {
@@ -74,19 +80,18 @@ impl FileFaults {
         for file in Self::finished(disk, LOG_PREFIX) {
             let bytes = disk.durable_bytes(&file).unwrap_or_default();
             let segment = Segment::read(&bytes);
-            for record in segment.proved() {
+            for record in segment.corruptible() {
                 let range = match pattern {
                     CorruptionPattern::Unreadable => sectors(&record),
-                    CorruptionPattern::Flip
-                    | CorruptionPattern::Zeroes
-                    | CorruptionPattern::Garbage => record,
+                    _ => record,
                 };
                 if segment.may_corrupt(&range) {
                     places.push((file.clone(), range));
                 }
             }
         }
-        // A server that loses only its last records can still win an election.
+        // Recent records are the riskiest to lose, because the server's log may still be long
+        // enough to win an election.
         if random >> 63 == 1 {
             places.drain(..places.len().saturating_sub(RECENT_RECORDS));
         }
@@ -116,9 +121,7 @@ impl FileFaults {
         let pattern = match pattern_of(random) {
             // The simulator could not detect whether the server has replaced an unreadable copy.
             CorruptionPattern::Unreadable => CorruptionPattern::Garbage,
-            pattern @ (CorruptionPattern::Flip
-            | CorruptionPattern::Zeroes
-            | CorruptionPattern::Garbage) => pattern,
+            pattern => pattern,
         };
         len > 0 && self.corrupt_range(server, disk, file, 0..len, pattern)
     }
@@ -127,7 +130,7 @@ impl FileFaults {
         let mut places = Vec::new();
         for file in Self::finished(disk, LOG_PREFIX) {
             let bytes = disk.durable_bytes(&file).unwrap_or_default();
-            let records = Segment::read(&bytes).proved();
+            let records = Segment::read(&bytes).corruptible();
             for pair in records.windows(2) {
                 let (to, from) = (&pair[0], &pair[1]);
                 let fits = to.end - to.start >= from.end - from.start;
@@ -143,16 +146,9 @@ impl FileFaults {
         if !disk.misdirect(&file, from.clone(), &file, to) {
             return false;
         }
-        let bytes = disk.durable_bytes(&file).unwrap_or_default();
         let len = from.end - from.start;
         for range in [from, to..to + len] {
-            let left = bytes.get(range.start as usize..range.end as usize);
-            let site = CorruptionSite {
-                file: file.clone(),
-                left: left.map(<[u8]>::to_vec),
-                range,
-            };
-            self.corruption_sites.entry(server).or_default().push(site);
+            self.record_site(server, disk, &file, range, true);
         }
         true
     }
@@ -181,7 +177,7 @@ impl ServerFaults for FileFaults {
             Corruption::Snapshot => self.corrupt_snapshot(server, disk, random),
             Corruption::Epoch => self.corrupt_epoch(server, disk, random),
             Corruption::Misdirect => self.misdirect(server, disk, random),
-            Corruption::Remember | Corruption::Rollback | Corruption::Replace => {
+            Corruption::SaveImage | Corruption::Rollback | Corruption::Replace => {
                 unreachable!("{corruption:?} affects the whole disk")
             }
         }
@@ -203,10 +199,10 @@ impl ServerFaults for FileFaults {
 
     fn has_corruption(&self, server: u16, disk: &DiskControl) -> bool {
         let mut corruption_sites = self.corruption_sites.get(&server).into_iter().flatten();
-        corruption_sites.any(|site| site.shows(disk.durable_bytes(&site.file).as_deref()))
+        corruption_sites.any(|site| site.is_present(disk.durable_bytes(&site.file).as_deref()))
     }
 
-    fn is_spared(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+    fn can_lose(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {
         let is_lost = |id: ServerId| id.0 == server || is_corrupt(id.0);
         self.state.lock().survives(is_lost)
     }

@@ -1,20 +1,23 @@
 //! `Liveness` of clients, checked during the whole run.
 //!
-//! A server is **served** while it, its leader and a quorum that follows that leader are healthy
-//! and connected.
+//! A server is **available** while it, its leader and a quorum that follows that leader are healthy
+//! and connected. The cluster is **calm** once it has had no fault, operator action or
+//! reconfiguration for some time. The checks are:
 //!
-//! * `kept`: a healthy server closes no connection, unless it has not been served for longer than
-//!   the session's lease or `syncLimit` allows, it could not reach a quorum, or it has installed a
-//!   snapshot.
-//! * `completed`: a served server responds to pings and requests within a deadline.
-//! * `stable`: some time after the last fault or reconfiguration, no server leaves its role.
-//! * `expired`: during such a stable period, the session of an unresponsive client expires.
+//! * A healthy server closes no client connection. It is excused if it has been unavailable for
+//!   longer than the session's lease or `syncLimit` allows, if it could not reach a quorum, or if
+//!   it has installed a snapshot.
+//! * An available server responds to pings and requests within a deadline.
+//! * While the cluster is calm, no server stops serving.
+//! * While the cluster is calm, the session of an unresponsive client expires.
 
 use super::healthy_quorum::{ClusterHealth, HealthyQuorum};
 use super::run_state::RunState;
 use crate::scenario::{Delays, Scenario, election_ms_max, meets_conditions};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{ServerId, SessionId};
+use gamekeeper_reports::rundir::{seconds, stall_record};
+use gamekeeper_reports::timeline;
 use gamekeeper_workload::{LostConnection, Outstanding};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,14 +29,15 @@ const RESPONSE_MS_MIN: u64 = 300;
 /// A request may wait behind this many commits, because the generated limits are small.
 const COMMITS_PER_REQUEST_MAX: u64 = 8;
 
-/// An interval in which a server was not served, in nanoseconds.
+/// An interval in which a server was unavailable, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct Outage {
     start: u64,
     /// `None` while the outage lasts.
     end: Option<u64>,
-    /// The server was in a healthy quorum throughout the outage, and installed no snapshot.
-    has_to_hold: bool,
+    /// The server must keep its clients, because it could reach a healthy quorum throughout the
+    /// outage and installed no snapshot.
+    must_keep_clients: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,14 +65,18 @@ pub struct HealthyClients {
     delays: Delays,
     tick_ms: u64,
     sync_limit_ms: u64,
+    /// How long the cluster must be free of faults before it is calm.
     settle_ns: u64,
     meets_conditions: bool,
     servers: BTreeMap<ServerId, ServerHistory>,
     /// When each pair of servers last had a link fault.
     link_fault_ns: BTreeMap<(ServerId, ServerId), u64>,
+    /// The cluster's health at the last check.
     before: ClusterHealth,
-    /// The number of events that justify a role change, and the number of role changes.
+    /// The number of events other than faults that justify a role change: reconfigurations and
+    /// exhausted zxid counters.
     causes: u64,
+    /// The number of times that a server had stopped serving, as of the last check.
     role_losses: u64,
     calm_since_ns: u64,
 }
@@ -107,34 +115,36 @@ impl HealthyClients {
         let mut outstanding = observed.outstanding.iter();
         let mut records = if self.is_calm(now_ns) && role_losses < state.role_losses.0 {
             vec![format!(
-                "server {} stopped serving at {} ms, although there was no fault after {} ms",
+                "server {} stopped serving at {}, although there was no fault after {}",
                 state.role_losses.1,
-                now_ns / NS_PER_MS,
-                self.calm_since_ns / NS_PER_MS
+                seconds(now_ns),
+                seconds(self.calm_since_ns)
             )]
-        } else if let Some(lost) = lost.find(|lost| self.had_to_be_kept(lost)) {
+        } else if let Some(lost) = lost.find(|lost| self.is_unexplained(lost)) {
             describe_lost(lost)
         } else if let Some(request) = outstanding.find(|request| self.is_overdue(now_ns, request)) {
-            vec![format!(
-                "{request}, although that server has had a healthy leader and quorum since {} ms",
-                self.served_since(request.server, request.connected)? / NS_PER_MS
-            )]
+            let since = seconds(self.available_since(request.server, request.connected)?);
+            let what = format!("that server has had a healthy leader and quorum since {since}");
+            vec![
+                format!("{request}, although {what}"),
+                stall_record(request.since),
+            ]
         } else {
-            vec![self.find_immortal_session(now_ns, state)?]
+            vec![self.find_unexpired_session(now_ns, state)?]
         };
         let sessions = observed.outstanding.iter();
         records.extend(state.describe(sessions.map(|request| SessionId(request.session))));
         Some(records)
     }
 
-    /// The checks that are armed at the moment.
+    /// The checks that are *armed*: those whose preconditions hold at the moment.
     pub fn armed(&self, now_ns: u64) -> impl Iterator<Item = &'static str> {
         let mut servers = self.servers.values();
-        let is_served = servers.any(|s| s.outage.end.is_some() && s.reachable_since.is_some());
+        let is_available = servers.any(|s| s.outage.end.is_some() && s.reachable_since.is_some());
         let checks = [
             (
                 "clients kept and answered",
-                is_served && self.meets_conditions,
+                is_available && self.meets_conditions,
             ),
             ("stability and expiry", self.is_calm(now_ns)),
         ];
@@ -207,8 +217,8 @@ impl HealthyClients {
         let leader = state.leader().filter(|leader| {
             follows(*leader, *leader) && quorum.is_met(|voter| follows(voter, *leader))
         });
-        // While voters still follow a faulty leader that a server has lost, that server releases
-        // its clients.
+        // A server that has lost a faulty leader may disconnect its clients, because other voters
+        // may still follow that leader and prevent an election.
         let is_leader_faulty = state.leader().is_some_and(|leader| {
             let mut links = self.before[&leader.0].links.iter();
             !is_healthy_for(leader, recovered_ns) || links.next().is_some()
@@ -221,7 +231,7 @@ impl HealthyClients {
             is_near(server) && quorum.is_met(is_near) && !is_leader_faulty
         };
         let servers = self.servers.keys().copied();
-        let served: BTreeSet<ServerId> = servers
+        let available: BTreeSet<ServerId> = servers
             .clone()
             .filter(|server| leader.is_some_and(|leader| follows(*server, leader)))
             .collect();
@@ -231,34 +241,36 @@ impl HealthyClients {
             let outage = &mut history.outage;
             let snapshots = state.statuses[server].snapshots_installed;
             let has_installed = std::mem::replace(&mut history.snapshots, snapshots) != snapshots;
-            if served.contains(server) && !has_installed {
+            if available.contains(server) && !has_installed {
                 outage.end.get_or_insert(now_ns);
                 continue;
             }
-            // Leases are not renewed between two outages in quick succession.
+            // Two outages in quick succession count as one, because the server had no time to renew
+            // its leases in between.
             if outage
                 .end
                 .take()
                 .is_some_and(|end| end + renewal_ns < now_ns)
             {
-                (outage.start, outage.has_to_hold) = (now_ns, true);
+                (outage.start, outage.must_keep_clients) = (now_ns, true);
             }
             let is_member = state.deployment.desired.contains(*server);
-            outage.has_to_hold &= electing.contains(server) && is_member && !has_installed;
-            if served.contains(server) {
+            outage.must_keep_clients &= electing.contains(server) && is_member && !has_installed;
+            if available.contains(server) {
                 outage.end = Some(now_ns);
             }
         }
     }
 
-    /// The time that a served server needs to renew its leases and its freshness.
+    /// The time that an available server needs to renew its session leases and to confirm that it
+    /// is not stale.
     fn renewal_ns(&self) -> u64 {
         (self.delays.renewal_ms() + self.delays.commit_ms()) * NS_PER_MS
     }
 
-    /// Since when a server has been served, unless a fault may have broken a connection that began
-    /// at `connected`.
-    fn served_since(&self, server: u32, connected: u64) -> Option<u64> {
+    /// Since when a server has been available. Returns `None` if it is not, or if a fault may have
+    /// broken a connection that began at `connected`.
+    fn available_since(&self, server: u32, connected: u64) -> Option<u64> {
         let history = self.servers.get(&ServerId(server as u16))?;
         let is_intact = history.reachable_since? <= connected;
         history
@@ -272,10 +284,10 @@ impl HealthyClients {
         (RESPONSE_MS_MIN + 2 * (way_ms + self.delays.commit_ms())) * NS_PER_MS
     }
 
-    fn had_to_be_kept(&self, lost: &LostConnection) -> bool {
+    fn is_unexplained(&self, lost: &LostConnection) -> bool {
         if lost.since < lost.until {
             // The client has timed out on an unresponsive server.
-            let since = self.served_since(lost.server, lost.connected);
+            let since = self.available_since(lost.server, lost.connected);
             return since.is_some_and(|since| {
                 let unresponsive_since = lost.since.max(since + self.settle_ns / 2);
                 unresponsive_since + self.response_ns_max() <= lost.until
@@ -296,43 +308,45 @@ impl HealthyClients {
         let Outage {
             start,
             end,
-            has_to_hold,
+            must_keep_clients,
         } = history.outage;
         if end.is_some_and(|end| end + self.renewal_ns() < lost.until) {
             return true;
         }
-        // A client pings after a third of its timeout, and a server checks its freshness eight
-        // times per `syncLimit`.
+        // The longest outage that a connection must survive. Up to a third of the session timeout
+        // may have passed since the client's last ping, and up to an eighth of `syncLimit` since
+        // the server last confirmed that it is not stale.
         let bridged_ms = (lost.timeout_ms * 65 / 100).min(self.sync_limit_ms * 7 / 8);
-        has_to_hold && lost.until - start + self.renewal_ns() < bridged_ms * NS_PER_MS
+        must_keep_clients && lost.until - start + self.renewal_ns() < bridged_ms * NS_PER_MS
     }
 
     fn is_overdue(&self, now_ns: u64, request: &Outstanding) -> bool {
         let deadline_ns = COMMITS_PER_REQUEST_MAX * self.response_ns_max();
-        let since = self.served_since(request.server, request.connected);
+        let since = self.available_since(request.server, request.connected);
         since.is_some_and(|since| since.max(request.since) + deadline_ns <= now_ns)
     }
 
     /// Finds a session that should have expired. Each new leader restarts all session timeouts, so
-    /// this is checked only while no election is allowed.
-    fn find_immortal_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
+    /// only time in which the cluster is calm counts.
+    fn find_unexpired_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
         // A rollback, which is outside the fault model, leaves no single committed log.
         let leader = state
             .leader()
             .filter(|_| !state.invariants.is_suspended())?;
-        let served_ns = self.servers[&leader].outage.end?;
-        let since_ns = served_ns.max(self.calm_since_ns + self.settle_ns);
+        let available_ns = self.servers[&leader].outage.end?;
+        let since_ns = available_ns.max(self.calm_since_ns + self.settle_ns);
         let slack_ns = 2 * self.tick_ms * NS_PER_MS + self.renewal_ns() + self.response_ns_max();
         let (session, open) = state.ledger.sessions.iter().find(|(_, open)| {
             let end_ns = since_ns.max(open.active_ns) + open.timeout_ms * NS_PER_MS;
             self.meets_conditions && end_ns + slack_ns < now_ns
         })?;
         Some(format!(
-            "session {:#x}, with a timeout of {} ms, has not expired at {} ms, although its client has been unresponsive since {} ms",
+            "session {:#x}, with a timeout of {}, has not expired at {}, although its client has \
+             been unresponsive since {}",
             session.0,
-            open.timeout_ms,
-            now_ns / NS_PER_MS,
-            open.active_ns / NS_PER_MS
+            seconds(open.timeout_ms * NS_PER_MS),
+            seconds(now_ns),
+            seconds(open.active_ns)
         ))
     }
 }
@@ -341,19 +355,19 @@ fn describe_lost(lost: &LostConnection) -> Vec<String> {
     let (client, server) = (lost.process, lost.server);
     let what = match lost.until - lost.since {
         0 => format!("server {server} closed the connection of client {client}"),
-        unresponsive_ns => format!(
-            "client {client} had no response from server {server} for {} ms",
-            unresponsive_ns / NS_PER_MS
+        ns => format!(
+            "client {client} had no response from server {server} for {}",
+            seconds(ns)
         ),
     };
     let what = format!("{what}, although no fault explains it");
     // The report parses this sentence to find the client's operations.
-    let (s, us) = (lost.until / 1_000_000_000, lost.until / 1_000 % 1_000_000);
+    let (time, session) = (timeline::seconds(lost.until), lost.session);
     let when = format!(
-        "process {client} at {s}.{us:06} s: lost its connection to server {server}, session {:#x}",
-        lost.session
+        "process {client} at {time} s: lost its connection to server {server}, session {session:#x}"
     );
-    vec![what, when]
+    let stall = (lost.since < lost.until).then(|| stall_record(lost.since));
+    [what, when].into_iter().chain(stall).collect()
 }
 
 #[cfg(test)]
@@ -361,7 +375,7 @@ mod tests {
     use super::super::healthy_quorum::tests::{all_healthy, bootstrapped};
     use super::*;
     use crate::Gamekeeper;
-    use crate::invariants::EventSource;
+    use crate::invariants::testing::source;
     use gamekeeper_core::base::{Epoch, Event};
     use gamekeeper_runner::System;
 
@@ -376,11 +390,7 @@ mod tests {
             (1, Role::Leading { epoch }),
             (2, Role::Following { leader, epoch }),
         ] {
-            let by = EventSource {
-                at_ns: 0,
-                server: ServerId(id),
-                incarnation: state.begin(ServerId(id)),
-            };
+            let by = source(id, state.begin(ServerId(id)));
             state.event(by, &Event::Role(role));
         }
         let scenario = Gamekeeper::default().generate(1, 0);

@@ -1,8 +1,8 @@
 //! `Liveness` during faults: a healthy quorum elects a leader and commits.
 //!
-//! Progress is required while every configuration that may be in force has a healthy quorum. Its
-//! voters are running, have intact disks and normal latencies, and are connected with each other.
-//! Their links to all other servers may have any fault.
+//! Progress is required while every configuration that may be in force has a healthy quorum: voters
+//! that are running, have intact disks and normal latencies, and are connected with each other. The
+//! links between those voters and all other servers may have any fault.
 //!
 //! The election deadline restarts when a fault hits the server that the voters are electing.
 //!
@@ -13,6 +13,7 @@ use super::voter_sets::VoterSet;
 use crate::scenario::{Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::event::Role;
+use gamekeeper_reports::rundir::{seconds, stall_record};
 use gamekeeper_runner::nemesis::{Health, LinkFault};
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -65,9 +66,19 @@ impl HealthyQuorum {
         }
         let stalled_since_ns = self.stalled_since(now_ns, cluster_health, state);
         self.before.clone_from(cluster_health);
-        let quiet_since_ns = self.quiet_since();
-        let since_ns = stalled_since_ns?.max(quiet_since_ns?);
-        (now_ns - since_ns >= self.bound_ns).then(|| self.describe(since_ns, now_ns, state))
+        let healthy_since_ns = self.healthy_since();
+        let stall_ns = stalled_since_ns?;
+        let since_ns = stall_ns.max(healthy_since_ns?);
+        if now_ns - since_ns < self.bound_ns {
+            return None;
+        }
+        let members: Vec<String> = self.members.keys().map(ServerId::to_string).collect();
+        let (from, to, members) = (seconds(since_ns), seconds(now_ns), members.join(", "));
+        let what = format!(
+            "from {from} to {to} nothing was committed, although servers {members} formed a \
+             healthy quorum"
+        );
+        Some([vec![what, stall_record(stall_ns)], state.describe([])].concat())
     }
 
     /// True if these servers are a quorum of every configuration that may be in force.
@@ -77,11 +88,11 @@ impl HealthyQuorum {
 
     /// True while progress is required.
     pub fn is_armed(&self) -> bool {
-        self.quiet_since().is_some()
+        self.healthy_since().is_some()
     }
 
     /// Since when a quorum of the members has been healthy.
-    fn quiet_since(&self) -> Option<u64> {
+    fn healthy_since(&self) -> Option<u64> {
         let mut quorum_ns = 0;
         for set in &self.sets {
             let members = set.intact.iter().filter_map(|id| self.members.get(id));
@@ -133,7 +144,8 @@ impl HealthyQuorum {
         let role_of = |server: &ServerId| state.statuses[server].role;
         let reaches_quorum = |leader: &ServerId| {
             self.is_met(|voter| match role_of(&voter) {
-                // The follower has dialled, so the leader needs no address of it.
+                // A name outage does not matter here, because the follower dials the leader and is
+                // already connected.
                 Some(Role::Following { leader: other, .. }) if other == *leader => {
                     link_faults(cluster_health, *leader, voter).all(|f| f == LinkFault::Unresolved)
                 }
@@ -155,18 +167,6 @@ impl HealthyQuorum {
         }
         Some(*self.leaderless_since_ns.get_or_insert(now_ns))
     }
-
-    fn describe(&self, since_ns: u64, now_ns: u64, state: &RunState) -> Vec<String> {
-        let members: Vec<String> = self.members.keys().map(ServerId::to_string).collect();
-        let what = format!(
-            "from {} ms to {} ms nothing was committed, although servers {} formed a healthy \
-             quorum",
-            since_ns / NS_PER_MS,
-            now_ns / NS_PER_MS,
-            members.join(", ")
-        );
-        std::iter::once(what).chain(state.describe([])).collect()
-    }
 }
 
 fn are_linked(cluster_health: &ClusterHealth, a: ServerId, b: ServerId) -> bool {
@@ -182,8 +182,7 @@ fn link_faults(all: &ClusterHealth, a: ServerId, b: ServerId) -> impl Iterator<I
 pub mod tests {
     use super::*;
     use crate::Gamekeeper;
-    use crate::invariants::EventSource;
-    use crate::invariants::testing::{configured, recovered};
+    use crate::invariants::testing::{configured, established, recovered, source};
     use crate::run::run_state::RunStateHandle;
     use gamekeeper_core::base::{Epoch, Event, Zxid};
     use gamekeeper_runner::System;
@@ -202,22 +201,11 @@ pub mod tests {
     pub fn bootstrapped() -> RunStateHandle {
         let state = RunStateHandle::new(3, 3, false);
         for server in (1..=3).map(ServerId) {
-            let by = EventSource {
-                at_ns: 0,
-                server,
-                incarnation: state.begin(server),
-            };
+            let by = source(server.0, state.begin(server));
             state.event(by, &recovered(Zxid::ZERO, Zxid::ZERO, 1));
             state.event(by, &configured(3));
             if server.0 == 3 {
-                let (epoch, history_last) = (Epoch(1), Zxid::ZERO);
-                state.event(
-                    by,
-                    &Event::Established {
-                        epoch,
-                        history_last,
-                    },
-                );
+                state.event(by, &established(1, Zxid::ZERO));
             }
         }
         state
@@ -257,11 +245,7 @@ pub mod tests {
     #[test]
     fn leader_that_does_not_commit_is_found() {
         let state = bootstrapped();
-        let by = EventSource {
-            at_ns: 0,
-            server: ServerId(1),
-            incarnation: state.begin(ServerId(1)),
-        };
+        let by = source(1, state.begin(ServerId(1)));
         let (epoch, hash) = (Epoch(1), 0);
         state.event(by, &Event::Role(Role::Leading { epoch }));
         let leader = by.server;

@@ -37,27 +37,17 @@ impl LogWrites {
     /// Processes an event. Returns a description of the violation if it is a false acknowledgement.
     pub fn check(&mut self, event: &Event, disk: &DiskControl) -> Option<String> {
         match event {
-            // What an earlier process wrote may be visible without being durable (row D1). A
-            // truncation removes bytes that were written.
+            // Reread the log. After a restart, what the earlier process wrote may be visible
+            // without being durable. After a truncation, some recorded writes no longer exist.
             Event::Recovered { last: zxid, .. } | Event::Truncated { zxid } => {
                 self.read(*zxid, disk);
             }
             Event::SnapshotInstalled { zxid, .. } => self.last = self.last.max(*zxid),
-            Event::Acked { zxid } => return self.acked(*zxid, disk),
-            Event::Notice(_)
-            | Event::Configuration(_)
-            | Event::RewriteFile { .. }
-            | Event::Role(_)
-            | Event::EpochAccepted(_)
-            | Event::EpochCurrent(_)
-            | Event::Established { .. }
-            | Event::Proposed { .. }
-            | Event::Delivered { .. }
-            | Event::Applied { .. }
-            | Event::SnapshotTaken { .. }
-            | Event::SessionExpiring(_)
-            | Event::Probe(_)
-            | Event::Halted { .. } => {}
+            Event::Acked { zxid } => {
+                let reason = self.why_not_durable(*zxid, disk)?;
+                return Some(format!("acknowledged zxid {zxid}, but {reason}"));
+            }
+            _ => {}
         }
         None
     }
@@ -79,18 +69,13 @@ impl LogWrites {
         }
     }
 
-    fn acked(&mut self, zxid: Zxid, disk: &DiskControl) -> Option<String> {
-        let lack = self.lacks(zxid, disk)?;
-        Some(format!("acknowledged zxid {zxid}, but {lack}"))
-    }
-
     /// The last zxid in the log.
     pub fn last(&self) -> Zxid {
         self.last
     }
 
-    /// Returns why the log is not durable up to `zxid`.
-    pub fn lacks(&mut self, zxid: Zxid, disk: &DiskControl) -> Option<String> {
+    /// Returns why the log is not durable up to `zxid`, or `None` if it is.
+    pub fn why_not_durable(&mut self, zxid: Zxid, disk: &DiskControl) -> Option<String> {
         if zxid > self.last {
             return Some(format!("its log ends at zxid {}", self.last));
         }

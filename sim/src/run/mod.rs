@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`config`] | addresses, servers and clients of a scenario |
 //! | `execute` | a run in the simulated world, and its result |
-//! | `phases` | warm-up, faults, recovery, final reads |
+//! | `phases` | the conductor, which drives warm-up, faults, recovery and final reads |
 //! | `hosts` | the processes of servers and clients |
 //! | [`deployment`] | configuration files, host names and the desired membership |
 //! | `operator` | executes the operator's plan |

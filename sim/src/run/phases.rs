@@ -1,8 +1,8 @@
 //! The phases of a run: warm-up, faults, recovery, final reads.
 //!
-//! The conductor runs outside of all hosts. It wakes up when the nemesis has something to do, when
-//! a server signals something, and at the end of a phase. Clients run on hosts of their own, with
-//! production code.
+//! The *conductor* is the task that drives a run. It runs outside of all simulated hosts, so faults
+//! do not affect it. It wakes up when the nemesis has something to do, when a server signals
+//! something, and at the end of a phase. Clients run on hosts of their own, with production code.
 
 use super::deployment::Deployment;
 use super::evaluate::LivenessFailure;
@@ -20,11 +20,12 @@ use crate::Gamekeeper;
 use crate::invariants::Violation;
 use crate::scenario::{Delays, Feature, Scenario, TIMEOUT_TICKS_MAX, election_ms_max};
 use bytes::Bytes;
-use gamekeeper_client::{Client, ClientConfig, State};
+use gamekeeper_client::{Client, State};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::FRESH_CONN_MS_MAX;
 use gamekeeper_core::base::{ServerId, SessionId};
 use gamekeeper_core::proto::{Acl, CreateMode};
+use gamekeeper_reports::rundir::{seconds, stall_record};
 use gamekeeper_runner::nemesis::{LinkFault, Nemesis, WorldFaultInjector};
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_runtime::{Either, Runtime, race};
@@ -62,8 +63,11 @@ pub(super) struct Conductor {
     /// The quorum liveness check; `None` once the operator has abandoned the ensemble.
     healthy_quorum: Option<HealthyQuorum>,
     healthy_clients: HealthyClients,
-    /// The liveness checks that were armed at the last check, and its time.
+    /// The liveness checks whose preconditions held at the last check, and the time of that check.
     armed: (Vec<&'static str>, u64),
+    /// When the conductor's latest wait began. If the wait times out, this is the start of the
+    /// stall.
+    stall_ns: u64,
     stop: Stop,
     /// The client that has written after the faults, and its node.
     writer: Option<(HostId, String)>,
@@ -111,10 +115,10 @@ impl Conductor {
         let chaos_ns = scenario.phases.warmup_ms * NS_PER_MS;
         let healthy_quorum = Some(HealthyQuorum::new(&scenario));
         let healthy_clients = HealthyClients::new(&scenario);
-        let subject = Gamekeeper::default().subject(&scenario);
+        let params = Gamekeeper::default().params(&scenario);
         Conductor {
             operator: Operator::new(builder.clone(), servers.clone(), recorder.clone()),
-            nemesis: Nemesis::new(&scenario, &subject, number, chaos_ns),
+            nemesis: Nemesis::new(&scenario, &params, number, chaos_ns),
             injector: WorldFaultInjector::new(
                 world.clone(),
                 FileFaults::new(state.clone(), triggers),
@@ -133,6 +137,7 @@ impl Conductor {
             healthy_quorum,
             healthy_clients,
             armed: (Vec::new(), 0),
+            stall_ns: 0,
             stop,
             writer: None,
             client_results,
@@ -146,7 +151,8 @@ impl Conductor {
         for host in self.servers.iter().chain(&self.clients) {
             self.world.start(*host);
         }
-        // Spares are powered on, so that they refuse connections.
+        // A spare's machine stays powered on without a process, so that connections to it are
+        // refused instead of timing out.
         for spare in &self.servers[self.scenario.cluster.members().into()..] {
             self.world.crash(*spare);
         }
@@ -158,17 +164,13 @@ impl Conductor {
         let Some(survivors) = self.heal().await else {
             return;
         };
-        let deadline_ns = self.world.now_ns() + phases.converge_ms_max * NS_PER_MS;
-        self.converge(&survivors, deadline_ns).await;
-        if self.liveness_failure.is_none() && !self.is_violated() {
-            self.outlast_sessions().await;
+        self.converge(&survivors).await;
+        if !self.has_failed() {
+            self.await_expiry().await;
             self.do_final_reads(&survivors).await;
             self.check_disks(&survivors).await;
         }
-        if self.scenario.settings.operator.recover
-            && self.liveness_failure.is_none()
-            && !self.is_violated()
-        {
+        if self.scenario.settings.operator.recover && !self.has_failed() {
             self.lose_majority(&survivors).await;
         }
     }
@@ -185,12 +187,8 @@ impl Conductor {
         self.server_log.close();
         if self.await_operator("the majority was lost").await {
             let members: Vec<ServerId> = self.state.lock().deployment.desired.members().collect();
-            let deadline_ns =
-                self.world.now_ns() + self.scenario.phases.converge_ms_max * NS_PER_MS;
-            if !self
-                .run_until_done(deadline_ns, |conductor| conductor.trees_are_equal(&members))
-                .await
-            {
+            let equal = |conductor: &Conductor| conductor.trees_are_equal(&members);
+            if !self.run_until_done(self.converge_deadline(), equal).await {
                 self.fail_liveness("the servers' trees were not equal after the recovery".into());
             }
         }
@@ -198,16 +196,14 @@ impl Conductor {
 
     /// Waits until the operator has finished its steps. Returns false if the run has failed.
     async fn await_operator(&mut self, since: &str) -> bool {
-        let bound_ms = self.scenario.phases.converge_ms_max + self.operator.waits_ms();
-        let deadline_ns = self.world.now_ns() + bound_ms * NS_PER_MS;
-        let is_done = self
-            .run_until_done(deadline_ns, |conductor| !conductor.operator.is_busy())
-            .await;
+        let bound_ns =
+            (self.scenario.phases.converge_ms_max + self.operator.waits_ms()) * NS_PER_MS;
+        let deadline_ns = self.world.now_ns() + bound_ns;
+        let is_idle = |conductor: &Conductor| !conductor.operator.is_busy();
+        let is_done = self.run_until_done(deadline_ns, is_idle).await;
         if !is_done {
-            let waits = self.operator.describe();
-            self.fail_liveness(format!(
-                "{bound_ms} ms after {since} the operator still {waits}"
-            ));
+            let (bound, waits) = (seconds(bound_ns), self.operator.describe());
+            self.fail_liveness(format!("{bound} after {since} the operator still {waits}"));
         }
         is_done
     }
@@ -230,24 +226,19 @@ impl Conductor {
         if !has_bootstrapped(self) {
             self.nemesis.heal_all(&mut self.injector);
             self.injector.heal();
-            let deadline_ns =
-                self.world.now_ns() + self.scenario.phases.converge_ms_max * NS_PER_MS;
+            let deadline_ns = self.converge_deadline();
             self.run_until_done(deadline_ns, has_bootstrapped).await;
         }
         let running = self.nemesis.heal(&mut self.injector);
         self.injector.heal();
         let desired = self.state.lock().deployment.desired.clone();
-        Some(
-            desired
-                .members()
-                .filter(|id| running.contains(&id.0))
-                .collect(),
-        )
+        let survivors = desired.members().filter(|id| running.contains(&id.0));
+        Some(survivors.collect())
     }
 
     /// Waits, after all clients have finished, until their sessions and expiring nodes must be
     /// gone. The wait restarts with each new leader, because a new leader restarts all timeouts.
-    async fn outlast_sessions(&mut self) {
+    async fn await_expiry(&mut self) {
         let scenario = &self.scenario;
         let sessions_ms = (TIMEOUT_TICKS_MAX + 2) * scenario.settings.timing.tick_ms;
         let nodes_ms = TTL_MS_MAX as u64 + 2 * scenario.settings.sizes.expiry_check_ms + 1_000;
@@ -260,7 +251,8 @@ impl Conductor {
             before = Some(elections(self));
             self.run_until(self.world.now_ns() + wait_ns).await;
         }
-        // Every server receives some input within two ticks.
+        // `NothingLeft` is checked after each input, and every server receives one within two
+        // ticks.
         self.state.set_clients_gone(true);
         let ticks_ns = 2 * self.scenario.settings.timing.tick_ms * NS_PER_MS;
         self.run_until(self.world.now_ns() + ticks_ns).await;
@@ -294,6 +286,15 @@ impl Conductor {
         self.state.lock().violation.is_some()
     }
 
+    fn has_failed(&self) -> bool {
+        self.liveness_failure.is_some() || self.is_violated()
+    }
+
+    /// The time by which a recovery that begins now must be complete.
+    fn converge_deadline(&self) -> u64 {
+        self.world.now_ns() + self.scenario.phases.converge_ms_max * NS_PER_MS
+    }
+
     /// Runs until a point in virtual time, or until an invariant is violated.
     async fn run_until(&mut self, end_ns: u64) {
         loop {
@@ -324,8 +325,9 @@ impl Conductor {
         let quorum = self.healthy_quorum.as_mut()?;
         let mut state = self.state.lock();
         let mut lost = self.recorder.take_lost_connections();
-        // A server to which the client sent an earlier connect request may forward it late. The
-        // session then moves to that server, and its current connection is closed.
+        // Ignore a closed connection if the client has opened its session more often than it knows.
+        // A server may have forwarded an old connect request late, which moves the session to that
+        // server and closes the current connection.
         lost.retain(|lost| {
             lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
         });
@@ -339,8 +341,8 @@ impl Conductor {
             lost,
             outstanding: self.recorder.outstanding(),
         };
-        let wrong = quorum.check(now_ns, &cluster_health, &state);
-        let wrong = wrong.or(self
+        let violation = quorum.check(now_ns, &cluster_health, &state);
+        let violation = violation.or(self
             .healthy_clients
             .check(now_ns, quorum, &observed, &state));
         let armed = self.healthy_clients.armed(now_ns);
@@ -349,7 +351,7 @@ impl Conductor {
         for check in checks {
             *state.armed_ns.entry(check).or_default() += now_ns - since_ns;
         }
-        wrong
+        violation
     }
 
     /// Forwards signals of the servers to the nemesis.
@@ -362,11 +364,12 @@ impl Conductor {
                         Role::Leading { epoch } => Some(epoch.0.into()),
                         _ => None,
                     };
-                    // The voter sets track whether a recovered server has its vote again.
-                    let is_whole = role.serves();
+                    // Serving is enough here. `RunState::survives` separately tracks whether a
+                    // recovered server has its vote again.
+                    let is_repaired = role.serves();
                     self.nemesis
-                        .observe_role(server.0, leading, is_whole, &self.injector);
-                    if is_whole && !self.nemesis.is_corrupt(server.0) {
+                        .observe_role(server.0, leading, is_repaired, &self.injector);
+                    if is_repaired && !self.nemesis.is_corrupt(server.0) {
                         self.state.lock().invariants.disk_repaired(server);
                     }
                 }
@@ -398,6 +401,7 @@ impl Conductor {
         deadline_ns: u64,
         done: impl Fn(&Conductor) -> bool,
     ) -> bool {
+        self.stall_ns = self.world.now_ns();
         loop {
             if done(self) {
                 return true;
@@ -412,8 +416,10 @@ impl Conductor {
     }
 
     /// Waits until a new write commits, all clients have finished, and all trees are equal.
-    async fn converge(&mut self, survivors: &[ServerId], deadline_ns: u64) {
-        let bound_ms = self.scenario.phases.converge_ms_max;
+    async fn converge(&mut self, survivors: &[ServerId]) {
+        let deadline_ns = self.converge_deadline();
+        let bound = seconds(self.scenario.phases.converge_ms_max * NS_PER_MS);
+        let late = |what: &str| format!("{what} within {bound} after the faults ended");
         let wrote: Arc<Mutex<Option<String>>> = Arc::default();
         let (result, recorder) = (wrote.clone(), self.recorder.clone());
         let servers = self.addresses_of(survivors);
@@ -432,25 +438,20 @@ impl Conductor {
             .await;
         self.writer = lock(&wrote).take().map(|path| (writer, path));
         if self.writer.is_none() {
-            return self.fail_liveness(format!(
-                "no write was committed within {bound_ms} ms after the faults ended"
-            ));
+            // Commits may have stopped while faults were still active.
+            let last_commit_ns = self.state.lock().ledger.last_commit_ns();
+            self.stall_ns = self.stall_ns.min(last_commit_ns);
+            return self.fail_liveness(late("no write was committed"));
         }
         self.stop.set();
-        if !self
-            .run_until_done(deadline_ns, |conductor| conductor.unfinished().is_none())
-            .await
-        {
+        let have_finished = |conductor: &Conductor| conductor.unfinished().is_none();
+        if !self.run_until_done(deadline_ns, have_finished).await {
             let client = self.unfinished().unwrap_or_default();
-            return self.fail_liveness(format!(
-                "{client} had not finished {bound_ms} ms after the faults ended"
-            ));
+            return self.fail_liveness(late(&format!("{client} did not finish")));
         }
         let equal = |conductor: &Conductor| conductor.trees_are_equal(survivors);
         if !self.run_until_done(deadline_ns, equal).await {
-            return self.fail_liveness(format!(
-                "the servers' trees were not equal within {bound_ms} ms after the faults ended"
-            ));
+            return self.fail_liveness(late("the servers' trees were not equal"));
         }
         let are_all_up = survivors.len() == self.state.lock().deployment.desired.members().count();
         let is_settled = |conductor: &Conductor| {
@@ -458,9 +459,7 @@ impl Conductor {
             state.has_desired_membership() && (!are_all_up || state.are_voters_admitted())
         };
         if !self.run_until_done(deadline_ns, is_settled).await {
-            self.fail_liveness(format!(
-                "the ensemble did not have the desired voters {bound_ms} ms after the faults ended"
-            ));
+            self.fail_liveness(late("the ensemble did not have the desired voters"));
         }
     }
 
@@ -468,16 +467,8 @@ impl Conductor {
     fn unfinished(&self) -> Option<String> {
         let finished = &lock(&self.client_results).finished;
         let number = (0..self.clients.len()).find(|number| !finished.contains(number))?;
-        let mut kinds = self
-            .scenario
-            .settings
-            .workloads
-            .iter()
-            .flat_map(|workload| (0..workload.clients).map(|_| workload.kind));
-        Some(format!(
-            "the {} client on host c{number}",
-            kinds.nth(number)?.name()
-        ))
+        let kind = config::clients_of(&self.scenario).get(number)?.spec.kind;
+        Some(format!("the {} client on host c{number}", kind.name()))
     }
 
     /// True if all these servers serve clients and have applied the same transaction with the same
@@ -504,7 +495,7 @@ impl Conductor {
         if self.is_violated() {
             return;
         }
-        let mut records = vec![what];
+        let mut records = vec![what, stall_record(self.stall_ns)];
         let outstanding = self.recorder.outstanding();
         records.extend(outstanding.iter().map(ToString::to_string));
         let sessions = outstanding.iter().map(|request| SessionId(request.session));
@@ -539,12 +530,13 @@ impl Conductor {
             Some(reads) if reads.missed.is_empty() => {}
             Some(reads) => {
                 let missed: Vec<String> = reads.missed.iter().map(u32::to_string).collect();
-                self.fail_liveness(format!(
-                    "servers that could not be read within {read_ms_max} ms: {}",
-                    missed.join(", ")
-                ));
+                let (bound, missed) = (seconds(read_ms_max * NS_PER_MS), missed.join(", "));
+                self.fail_liveness(format!("servers {missed} could not be read within {bound}"));
             }
-            None => self.fail_liveness(format!("the final reads took over {reads_ms_max} ms")),
+            None => {
+                let bound = seconds(reads_ms_max * NS_PER_MS);
+                self.fail_liveness(format!("the final reads took over {bound}"));
+            }
         }
     }
 
@@ -570,19 +562,15 @@ impl Conductor {
     }
 
     fn timeout_ms(&self) -> u32 {
-        u32::try_from(self.scenario.settings.timing.session_timeout_ms)
-            .expect("the timeout is at most a day")
+        config::narrow(self.scenario.settings.timing.session_timeout_ms)
     }
 }
 
 /// During a name outage, a process can dial only the peers that it has reached before.
 fn add_unresolved(cluster_health: &mut ClusterHealth, state: &RunState) {
     let knows = |a: u16, b: u16| {
-        let name = format!(
-            "{}:{}",
-            state.deployment.hosts[&ServerId(b)],
-            config::PEER_PORT
-        );
+        let host = &state.deployment.hosts[&ServerId(b)];
+        let name = format!("{host}:{}", config::PEER_PORT);
         state.statuses[&ServerId(a)].reached.contains(name.as_str())
     };
     let ids: Vec<u16> = cluster_health.keys().copied().collect();
@@ -605,14 +593,7 @@ async fn write_until_done(
     let mut attempt = 0;
     loop {
         attempt += 1;
-        let config = ClientConfig {
-            servers: servers.iter().map(|server| server.addr).collect(),
-            timeout_ms,
-            rest_ms: 100,
-            read_only: false,
-        };
-        let tap = recorder.session_recorder(servers.iter().map(|server| server.id).collect());
-        let (client, _) = Client::open(runtime, config, tap);
+        let client = recorder.open_client(runtime, &servers, timeout_ms, 100);
         let path = format!("{HEALED_PATH}-{attempt}");
         let write = async {
             let State::Connected { .. } = client.ready().await else {

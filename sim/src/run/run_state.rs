@@ -43,9 +43,9 @@ pub enum Signal {
 #[derive(Clone, Debug, Default)]
 pub struct ServerStatus {
     /// Number of the process, from 1; 0 before the first.
-    pub incarnation: u32,
+    pub process: u32,
     pub role: Option<Role>,
-    /// A process has served clients with the present disk.
+    /// Some process of this server has served clients since its disk was last replaced.
     pub has_served: bool,
     /// The last leader that this process chose.
     pub chosen: Option<ServerId>,
@@ -66,7 +66,7 @@ pub struct ServerStatus {
 impl ServerStatus {
     /// Formats the status as a line of a report.
     pub fn line((server, status): (&ServerId, &ServerStatus)) -> String {
-        format!("server {server} (process {}): {status}", status.incarnation)
+        format!("server {server} (process {}): {status}", status.process)
     }
 }
 
@@ -98,6 +98,7 @@ impl fmt::Display for ServerStatus {
     }
 }
 
+#[derive(Default)]
 pub struct RunState {
     pub(super) invariants: Ensembles,
     pub(super) deployment: Deployment,
@@ -110,8 +111,8 @@ pub struct RunState {
     pub(super) probes: BTreeMap<&'static str, u64>,
     pub(super) ledger: Ledger,
     /// How often a running server has stopped serving, and the last one that did.
-    pub(super) role_losses: (u64, ServerId),
-    /// For each liveness check, the time in which it was armed.
+    pub(super) role_losses: (u64, u16),
+    /// For each liveness check, the time during which its preconditions held.
     pub(super) armed_ns: BTreeMap<&'static str, u64>,
     pub(super) steps: u64,
     pub(super) recoveries: u64,
@@ -153,28 +154,12 @@ impl RunStateHandle {
     }
 
     pub fn of(deployment: Deployment, keep_events: bool) -> RunStateHandle {
+        let ids = deployment.hosts.keys();
         let state = RunState {
-            invariants: Ensembles::default(),
-            actions: BTreeMap::new(),
-            skipped_actions: BTreeMap::new(),
-            violation: None,
-            statuses: (deployment.hosts.keys())
-                .map(|id| (*id, ServerStatus::default()))
-                .collect(),
+            statuses: ids.map(|id| (*id, ServerStatus::default())).collect(),
             deployment,
-            probes: BTreeMap::new(),
-            ledger: Ledger::default(),
-            role_losses: (0, ServerId(0)),
-            armed_ns: BTreeMap::new(),
-            steps: 0,
-            recoveries: 0,
-            proposed: Zxid::ZERO,
-            delivered: Zxid::ZERO,
-            epoch: Epoch::ZERO,
-            progress_ns: 0,
-            signals: VecDeque::new(),
             lines: keep_events.then(Vec::new),
-            in_flight: BTreeMap::new(),
+            ..RunState::default()
         };
         RunStateHandle {
             state: Arc::new(Mutex::new(state)),
@@ -216,13 +201,13 @@ impl RunStateHandle {
         let mut state = self.lock();
         let status = state.status(server);
         *status = ServerStatus {
-            incarnation: status.incarnation + 1,
+            process: status.process + 1,
             snapshots_installed: status.snapshots_installed,
             halted: status.halted.take(),
             has_served: status.has_served,
             ..ServerStatus::default()
         };
-        status.incarnation
+        status.process
     }
 
     pub fn process_ended(&self, server: ServerId) {
@@ -266,23 +251,19 @@ impl RunStateHandle {
 
     /// Reports a violation that no event shows. Only the first one of a run counts.
     pub fn violated(&self, invariant: &'static str, records: Vec<String>) {
-        let mut state = self.lock();
-        if state.violation.is_none() {
-            state.violation = Some(Violation::new(invariant, records));
-            state.signals.push_back(Signal::InvariantViolated);
-            self.wake.notify_one();
-        }
+        let violation = Violation::new(invariant, records);
+        self.check(&mut self.lock(), |_| Err(violation));
     }
 
     pub fn event(&self, by: EventSource, event: &Event) {
         let mut state = self.lock();
-        if state.status(by.server).incarnation != by.incarnation {
+        if state.status(by.server).process != by.process {
             return;
         }
         if state.lines.is_some()
             && let Some(event) = recorded(event)
         {
-            state.record(by.at_ns, by.server, by.incarnation, event);
+            state.record(by.at_ns, by.server, by.process, event);
         }
         let known = state.invariants.configuration_count();
         self.check(&mut state, |invariants| invariants.observe(by, event));
@@ -326,11 +307,7 @@ impl RunState {
             Some(Role::Leading { epoch }) => Some((epoch, *id)),
             _ => None,
         };
-        self.statuses
-            .iter()
-            .filter_map(leads)
-            .max()
-            .map(|(_, id)| id)
+        Some(self.statuses.iter().filter_map(leads).max()?.1)
     }
 
     pub(super) fn serves(&self, server: ServerId) -> bool {
@@ -396,14 +373,9 @@ impl RunState {
     pub(super) fn take_lines(&mut self) -> Vec<u8> {
         for ((from, to), way) in std::mem::take(&mut self.in_flight) {
             for (sent, message) in way {
-                let message = super::server_io::words(&message).unwrap_or_default();
-                let process = self.statuses[&from].incarnation;
-                self.record(
-                    sent,
-                    from,
-                    process,
-                    rundir::Event::Lost { to: to.0, message },
-                );
+                let message = super::server_io::describe_message(&message).unwrap_or_default();
+                let event = rundir::Event::Lost { to: to.0, message };
+                self.record(sent, from, self.statuses[&from].process, event);
             }
         }
         self.lines.take().unwrap_or_default()
@@ -444,7 +416,7 @@ impl RunState {
         match event {
             Event::Role(role) => {
                 if self.serves(by.server) && !role.serves() {
-                    self.role_losses = (self.role_losses.0 + 1, by.server);
+                    self.role_losses = (self.role_losses.0 + 1, by.server.0);
                 }
                 let status = self.status(by.server);
                 status.role = Some(*role);
@@ -454,60 +426,34 @@ impl RunState {
                 if role.serves() {
                     (status.halted, status.has_served) = (None, true);
                 }
-                Some(Signal::Role(by.server, *role))
+                return Some(Signal::Role(by.server, *role));
             }
             Event::Recovered { snapshot, .. } => {
-                self.recoveries += u64::from(by.incarnation > 1);
+                self.recoveries += u64::from(by.process > 1);
                 self.status(by.server).applied = Some((*snapshot, None));
-                Some(Signal::Recovered(by.server))
+                return Some(Signal::Recovered(by.server));
             }
             Event::Applied { zxid, digest } | Event::SnapshotInstalled { zxid, digest } => {
                 let status = self.status(by.server);
                 status.applied = Some((*zxid, Some(*digest)));
                 status.snapshots_installed +=
                     u64::from(matches!(event, Event::SnapshotInstalled { .. }));
-                None
             }
-            Event::Probe(name) => {
-                *self.probes.entry(name).or_default() += 1;
-                None
-            }
+            Event::Probe(name) => *self.probes.entry(name).or_default() += 1,
             Event::Established {
                 epoch,
                 history_last,
-            } => {
-                self.propose(by, *epoch, *history_last);
-                None
+            } => self.propose(by, *epoch, *history_last),
+            Event::Proposed { zxid, .. } => self.propose(by, zxid.epoch(), *zxid),
+            Event::Delivered { zxid, .. } if *zxid > self.delivered => {
+                (self.delivered, self.progress_ns) = (*zxid, by.at_ns);
             }
-            Event::Proposed { zxid, .. } => {
-                self.propose(by, zxid.epoch(), *zxid);
-                None
-            }
-            Event::Delivered { zxid, .. } => {
-                if *zxid > self.delivered {
-                    self.delivered = *zxid;
-                    self.progress_ns = by.at_ns;
-                }
-                None
-            }
-            // Signalled when the server's main task returns.
-            Event::Halted { reason } => {
-                self.status(by.server).halted = Some(reason.clone());
-                None
-            }
-            Event::Notice(_)
-            | Event::EpochAccepted(_)
-            | Event::EpochCurrent(_)
-            | Event::Configuration(_)
-            | Event::RewriteFile { .. }
-            | Event::Acked { .. }
-            | Event::Truncated { .. }
-            | Event::SnapshotTaken { .. } => None,
-            Event::SessionExpiring(session) => {
-                self.ledger.expiring(*session);
-                None
-            }
+            // `Signal::Halted` is sent later, when the server's main task returns.
+            Event::Halted { reason } => self.status(by.server).halted = Some(reason.clone()),
+            Event::SessionExpiring(session) => self.ledger.expiring(*session),
+            _ => {}
         }
+        None
     }
 }
 
@@ -607,19 +553,11 @@ fn recorded(event: &Event) -> Option<rundir::Event> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn by(incarnation: u32) -> EventSource {
-        EventSource {
-            at_ns: 5,
-            server: ServerId(1),
-            incarnation,
-        }
-    }
+    use crate::invariants::testing::{configured, source};
 
     #[test]
     fn status_is_a_plain_sentence() {
         let looking = ServerStatus {
-            incarnation: 1,
             role: Some(Role::Looking),
             applied: Some((Zxid::ZERO, None)),
             ..ServerStatus::default()
@@ -635,9 +573,9 @@ mod tests {
         let first = state.begin(ServerId(1));
         let second = state.begin(ServerId(1));
         let looking = Event::Role(Role::Looking);
-        state.event(by(first), &looking);
+        state.event(source(1, first), &looking);
         assert!(state.signals().is_empty());
-        state.event(by(second), &looking);
+        state.event(source(1, second), &looking);
         let received: Vec<Signal> = state.signals().into();
         assert_eq!(received, [Signal::Role(ServerId(1), Role::Looking)]);
     }
@@ -647,9 +585,9 @@ mod tests {
         let state = RunStateHandle::new(3, 3, false);
         let process = state.begin(ServerId(1));
         let zxid = Zxid::new(Epoch(1), 1);
-        state.event(by(process), &crate::invariants::testing::configured(1));
+        state.event(source(1, process), &configured(1));
         state.signals();
-        state.event(by(process), &Event::Delivered { zxid, hash: 1 });
+        state.event(source(1, process), &Event::Delivered { zxid, hash: 1 });
         assert_eq!(state.signals(), [Signal::InvariantViolated]);
         let violation = state.lock().violation.clone().unwrap();
         assert_eq!(violation.invariant, "CommittedLogIsDurable");

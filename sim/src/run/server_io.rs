@@ -49,14 +49,15 @@ impl ServerIo {
                 return;
             }
             Input::LinkMessage { link, message } => {
-                let (Some(from), Some(words)) = (self.links.get(link), words(message)) else {
+                let (Some(from), Some(text)) = (self.links.get(link), describe_message(message))
+                else {
                     return;
                 };
                 let sent = self.state.lock().arrived(*from, self.server, message);
                 Event::Received {
                     from: from.0,
                     sent: sent.unwrap_or_else(|| self.world.now_ns()),
-                    message: words,
+                    message: text,
                 }
             }
             Input::Disk(DiskDone { token, result }) => match (self.disk.remove(token), result) {
@@ -80,7 +81,7 @@ impl ServerIo {
                 Output::Dial { link, to, .. } => {
                     self.links.insert(*link, *to);
                 }
-                Output::LinkSend { link, message } if words(message).is_some() => {
+                Output::LinkSend { link, message } if describe_message(message).is_some() => {
                     if let Some(to) = self.links.get(link) {
                         let now_ns = self.world.now_ns();
                         (self.state.lock()).sent(now_ns, self.server, *to, message);
@@ -110,7 +111,7 @@ fn operation(op: &DiskOp) -> String {
 }
 
 /// Describes a message as one line that begins with its type. Returns `None` for routine messages.
-pub fn words(message: &Bytes) -> Option<String> {
+pub fn describe_message(message: &Bytes) -> Option<String> {
     let history = |zxids: &[Zxid]| zxids.last().copied().unwrap_or_default();
     Some(match wire::decode(message).ok()? {
         Message::Status(status) => match status.state {
@@ -218,12 +219,8 @@ fn change(payload: &Bytes) -> String {
     let Ok((header, txn)) = txn::decode(payload) else {
         return "(cannot be decoded)".into();
     };
-    format!(
-        "{} (session {}, xid {})",
-        describe_txn(&txn),
-        header.session,
-        header.cxid
-    )
+    let (session, xid) = (header.session, header.cxid);
+    format!("{} (session {session}, xid {xid})", describe_txn(&txn))
 }
 
 fn describe_txn(txn: &Txn) -> String {

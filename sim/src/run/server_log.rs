@@ -98,7 +98,8 @@ fn kind_of(body: &Body) -> TxnKind {
         Body::CreateSession { .. } => TxnKind::Open,
         Body::CloseSession { .. } => TxnKind::Close,
         Body::Error { .. } => TxnKind::Rejected,
-        // The checker treats the membership as whatever each server reports.
+        // The checker does not model the membership, so a reconfiguration is a transaction without
+        // effect.
         Body::Configuration(_) => TxnKind::Rejected,
         // A multi with a failed part changes nothing.
         Body::Multi(parts) if parts.iter().any(|part| matches!(part, Body::Error { .. })) => {
@@ -151,7 +152,7 @@ mod tests {
         server_log.deliver(first, crc32fast::hash(&other));
         server_log.deliver(first, crc32fast::hash(&one));
         let history = with_log(&server_log);
-        assert!(history.log_is_whole());
+        assert!(history.has_complete_log());
         let rejected = Txn {
             zxid: first.to_wire(),
             session: 7,
@@ -169,11 +170,11 @@ mod tests {
         let hash = crc32fast::hash(&close);
         server_log.propose(first, close);
         server_log.deliver(first, hash);
-        assert!(with_log(&server_log).log_is_whole());
+        assert!(with_log(&server_log).has_complete_log());
         server_log.deliver(second, hash);
         let history = with_log(&server_log);
         assert_eq!(history.txns.len(), 1);
         assert_eq!(history.txns[0].kind, TxnKind::Close);
-        assert!(!history.log_is_whole());
+        assert!(!history.has_complete_log());
     }
 }

@@ -16,7 +16,7 @@ use gamekeeper_core::replication::zab::wire;
 use gamekeeper_core::server::{Input, Output};
 use gamekeeper_reports::rundir;
 use gamekeeper_runner::plan::CrashPoint;
-use gamekeeper_server::{Flow, Monitor, Question};
+use gamekeeper_server::{Flow, Monitor, Query};
 use gamekeeper_world::DiskControl;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -83,19 +83,24 @@ pub trait MonitorContext: Send + Sync {
     fn disk(&self) -> Option<DiskControl>;
 }
 
-pub struct ServerMonitor {
-    server: ServerId,
-    incarnation: u32,
-    state: RunStateHandle,
-    context: Arc<dyn MonitorContext>,
-    trigger: Trigger,
-    /// Progress towards the crash point: the epoch copy touched last, snapshot writes, whether the
-    /// snapshot was renamed.
+/// The progress of a process towards its armed crash point.
+#[derive(Default)]
+struct CrashProgress {
+    /// The epoch copy that was touched last.
     epoch_copy: String,
     snapshot_writes: u32,
     snapshot_renamed: bool,
     /// The number of disk operations that remain before the crash point.
     operations_left: Option<u64>,
+}
+
+pub struct ServerMonitor {
+    server: ServerId,
+    process: u32,
+    state: RunStateHandle,
+    context: Arc<dyn MonitorContext>,
+    trigger: Trigger,
+    progress: CrashProgress,
     /// The server is elected but not yet established.
     is_candidate: bool,
     /// The members written to the configuration file, held until the server is notified.
@@ -114,17 +119,13 @@ impl ServerMonitor {
         context: Arc<dyn MonitorContext>,
         server_log: ServerLog,
     ) -> ServerMonitor {
-        let incarnation = state.begin(server);
         ServerMonitor {
             server,
-            incarnation,
+            process: state.begin(server),
             state,
             context,
             trigger,
-            epoch_copy: String::new(),
-            snapshot_writes: 0,
-            snapshot_renamed: false,
-            operations_left: None,
+            progress: CrashProgress::default(),
             is_candidate: false,
             rewritten: None,
             waker: None,
@@ -135,17 +136,15 @@ impl ServerMonitor {
 
     /// The number of the process on its server, from 1.
     pub fn process(&self) -> u32 {
-        self.incarnation
+        self.process
     }
 
     /// Checks `EpochHasHistory` against the disk.
     fn check_epoch(&mut self, event: &Event) {
         let epoch = match *event {
             Event::Role(role) => {
-                self.is_candidate = role
-                    == Role::Electing {
-                        leader: self.server,
-                    };
+                let leader = self.server;
+                self.is_candidate = role == Role::Electing { leader };
                 return;
             }
             Event::EpochAccepted(epoch) | Event::EpochCurrent(epoch) => epoch,
@@ -166,7 +165,7 @@ impl ServerMonitor {
         let end = histories.end_of(epoch);
         drop(state);
         if let (Some(zxid), Some(disk)) = (end, self.context.disk())
-            && let Some(lack) = self.log_writes.lacks(zxid, &disk)
+            && let Some(lack) = self.log_writes.why_not_durable(zxid, &disk)
         {
             let by = self.source();
             let what = format!(
@@ -176,11 +175,15 @@ impl ServerMonitor {
         }
     }
 
+    fn is_in_other_ensemble(&self) -> bool {
+        (self.state.lock().invariants).is_in_other_ensemble(self.server)
+    }
+
     fn source(&self) -> EventSource {
         EventSource {
             at_ns: self.context.now_ns(),
             server: self.server,
-            incarnation: self.incarnation,
+            process: self.process,
         }
     }
 
@@ -223,48 +226,37 @@ impl ServerMonitor {
     }
 
     fn disk_at(&mut self, point: CrashPoint, request: &DiskRequest) -> bool {
-        let file = file_of(&request.op);
+        let (file, progress) = (file_of(&request.op), &mut self.progress);
         match point {
             CrashPoint::AfterLogWrite => {
                 request.lane == DiskLane::Log
                     && matches!(request.op, DiskOp::Sync { .. })
                     && file.starts_with(LOG_PREFIX)
             }
-            // The first point is not at a disk operation. The second is for servers that omit a
-            // sync.
+            // These points are not at a disk operation.
             CrashPoint::AfterLogSync | CrashPoint::AfterUnsyncedMessage => false,
             CrashPoint::AfterEpochSync => {
-                let Some(copy) = file.get(.."epoch.x".len()) else {
+                let copy = file.get(.."epoch.x".len());
+                let Some(copy) = copy.filter(|copy| copy.starts_with("epoch.")) else {
                     return false;
                 };
-                if !copy.starts_with("epoch.") {
-                    return false;
-                }
-                let other = !self.epoch_copy.is_empty() && self.epoch_copy != copy;
-                self.epoch_copy = copy.to_string();
-                other
+                let before = std::mem::replace(&mut progress.epoch_copy, copy.to_string());
+                !before.is_empty() && before != copy
             }
-            CrashPoint::InSnapshot => {
-                if request.lane == DiskLane::Snapshot {
-                    let write = matches!(request.op, DiskOp::Write { .. });
-                    self.snapshot_writes += u32::from(write);
-                    let sync = matches!(request.op, DiskOp::Sync { .. });
-                    return self.snapshot_writes > SNAPSHOT_WRITES_BEFORE_CRASH || sync;
-                }
-                false
+            CrashPoint::InSnapshot if request.lane == DiskLane::Snapshot => {
+                progress.snapshot_writes += u32::from(matches!(request.op, DiskOp::Write { .. }));
+                progress.snapshot_writes > SNAPSHOT_WRITES_BEFORE_CRASH
+                    || matches!(request.op, DiskOp::Sync { .. })
             }
-            CrashPoint::AfterSnapshotRename => {
-                if request.lane == DiskLane::Snapshot {
-                    let renamed = self.snapshot_renamed;
-                    self.snapshot_renamed |= matches!(request.op, DiskOp::Rename { .. });
-                    return renamed && matches!(request.op, DiskOp::SyncDir);
-                }
-                false
+            CrashPoint::AfterSnapshotRename if request.lane == DiskLane::Snapshot => {
+                progress.snapshot_renamed |= matches!(request.op, DiskOp::Rename { .. });
+                progress.snapshot_renamed && matches!(request.op, DiskOp::SyncDir)
             }
+            CrashPoint::InSnapshot | CrashPoint::AfterSnapshotRename => false,
             CrashPoint::AmongDiskOperations => {
                 // Derive an arbitrary number from the current time.
                 let any = self.context.now_ns() / 1000 % OPERATIONS_BEFORE_CRASH;
-                let left = self.operations_left.get_or_insert(any);
+                let left = progress.operations_left.get_or_insert(any);
                 *left = left.wrapping_sub(1);
                 *left == u64::MAX
             }
@@ -272,7 +264,8 @@ impl ServerMonitor {
     }
 }
 
-/// The part of an event that goes into the fingerprint: decisions, not how they were made.
+/// The numbers that an event adds to the fingerprint. Only outcomes count, such as a delivery or an
+/// established leader, and not the steps that led to them.
 fn numbers_of(event: &Event) -> Option<[u64; 3]> {
     match event {
         Event::Delivered { zxid, hash } => Some([1, zxid.0, u64::from(*hash)]),
@@ -283,19 +276,7 @@ fn numbers_of(event: &Event) -> Option<[u64; 3]> {
             history_last,
         } => Some([4, epoch.0.into(), history_last.0]),
         Event::Recovered { last, accepted, .. } => Some([5, last.0, accepted.0.into()]),
-        Event::Notice(_)
-        | Event::Role(_)
-        | Event::EpochAccepted(_)
-        | Event::EpochCurrent(_)
-        | Event::Configuration(_)
-        | Event::RewriteFile { .. }
-        | Event::Proposed { .. }
-        | Event::Acked { .. }
-        | Event::Truncated { .. }
-        | Event::SnapshotTaken { .. }
-        | Event::SessionExpiring(_)
-        | Event::Probe(_)
-        | Event::Halted { .. } => None,
+        _ => None,
     }
 }
 
@@ -324,11 +305,7 @@ impl Monitor for ServerMonitor {
             self.state.violated("NoFalseDuplicate", vec![what]);
         }
         if let Event::Delivered { zxid, hash } = event
-            && !self
-                .state
-                .lock()
-                .invariants
-                .is_in_other_ensemble(self.server)
+            && !self.is_in_other_ensemble()
             && let Some((header, txn)) = self.server_log.deliver(*zxid, *hash)
         {
             self.state.lock().ledger.committed(by.at_ns, &header, &txn);
@@ -337,18 +314,14 @@ impl Monitor for ServerMonitor {
         self.check_log(event);
         self.check_epoch(event);
         if let Event::RewriteFile { members, .. } = event
-            && self
-                .state
-                .lock()
-                .deployment
-                .rewrite_file(self.server, members)
+            && (self.state.lock().deployment).rewrite_file(self.server, members)
         {
             self.rewritten = Some(members.clone());
             self.waker.take().into_iter().for_each(Waker::wake);
         }
     }
 
-    fn poll_question(&mut self, cx: &mut Context<'_>) -> Poll<Question> {
+    fn poll_query(&mut self, cx: &mut Context<'_>) -> Poll<Query> {
         let Some(members) = self.rewritten.take() else {
             self.waker.get_or_insert_with(|| cx.waker().clone());
             return Poll::Pending;
@@ -364,12 +337,7 @@ impl Monitor for ServerMonitor {
             && file.starts_with(LOG_PREFIX)
         {
             let segment = Segment::read(data);
-            if !self
-                .state
-                .lock()
-                .invariants
-                .is_in_other_ensemble(self.server)
-            {
+            if !self.is_in_other_ensemble() {
                 for (zxid, payload) in segment.payloads() {
                     self.server_log.propose(zxid, data.slice(payload));
                 }
@@ -377,17 +345,14 @@ impl Monitor for ServerMonitor {
             if let Some(zxid) = self.log_writes.wrote(file, *offset, data) {
                 let zxid = rundir::Zxid(zxid.0);
                 let (now_ns, event) = (self.context.now_ns(), rundir::Event::Logged { zxid });
-                (self.state.lock()).record(now_ns, self.server, self.incarnation, event);
+                (self.state.lock()).record(now_ns, self.server, self.process, event);
             }
         }
         if let Output::LinkSend { message, .. } = output {
             self.sent(message);
         }
         let Some(point) = self.trigger.get() else {
-            self.epoch_copy.clear();
-            self.snapshot_writes = 0;
-            self.snapshot_renamed = false;
-            self.operations_left = None;
+            self.progress = CrashProgress::default();
             return Flow::Continue;
         };
         if !self.at(point, output) {
@@ -395,7 +360,7 @@ impl Monitor for ServerMonitor {
         }
         self.trigger.set(None);
         self.state.signal(Signal::CrashPoint(self.server));
-        Flow::Die
+        Flow::Crash
     }
 
     fn stepped(&mut self, count: u64) {
@@ -436,17 +401,12 @@ mod tests {
         (monitor, trigger, state)
     }
 
-    fn disk(lane: DiskLane, op: DiskOp) -> Output {
+    fn sync(file: &str) -> Output {
         Output::Disk(DiskRequest {
             token: DiskToken(1),
-            lane,
-            op,
+            lane: DiskLane::Log,
+            op: DiskOp::Sync { file: file.into() },
         })
-    }
-
-    fn sync(file: &str) -> Output {
-        let file = file.to_string();
-        disk(DiskLane::Log, DiskOp::Sync { file })
     }
 
     #[test]
@@ -485,7 +445,7 @@ mod tests {
             monitor.before(Now::default(), &sync("epoch.a")),
             Flow::Continue
         );
-        assert_eq!(monitor.before(Now::default(), &log), Flow::Die);
+        assert_eq!(monitor.before(Now::default(), &log), Flow::Crash);
         assert_eq!(state.signals(), [Signal::CrashPoint(ServerId(1))]);
     }
 
@@ -498,7 +458,7 @@ mod tests {
         }
         assert_eq!(
             monitor.before(Now::default(), &sync("epoch.b.tmp")),
-            Flow::Die
+            Flow::Crash
         );
     }
 }

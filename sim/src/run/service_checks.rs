@@ -1,8 +1,8 @@
 //! Invariants on the steps in which a server serves clients. They use only the server's inputs and
 //! outputs, and the simulator's own clock.
 //!
-//! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a frame
-//!   to its client, and the first such step closes the connection.
+//! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a
+//!   frame to its client, and the first such step closes the connection.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
 //!   committed more than `syncLimit` ago.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
@@ -19,6 +19,7 @@ use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::conn::Conn;
 use gamekeeper_core::service::request_queue::Waiting;
 use gamekeeper_core::txn::{Txn, TxnHeader};
+use gamekeeper_reports::rundir::seconds;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -65,7 +66,8 @@ impl Ledger {
                 };
                 self.sessions.insert(session, open);
             }
-            // The first of several transactions that end a session has the timeout 0.
+            // If ending a session takes several transactions, the first is a `CreateSession` with a
+            // timeout of 0.
             Txn::CreateSession { .. } | Txn::CloseSession { .. } => {
                 let was_expiring = self.expiring.remove(&session) && header.cxid == 0;
                 let ended = self.sessions.remove(&session).filter(|_| was_expiring);
@@ -73,6 +75,11 @@ impl Ledger {
             }
             _ => self.touch(session, now_ns),
         }
+    }
+
+    /// When the last transaction was committed; 0 if none was.
+    pub fn last_commit_ns(&self) -> u64 {
+        self.commits.last().map_or(0, |(_, ns)| *ns)
     }
 
     fn touch(&mut self, session: SessionId, now_ns: u64) {
@@ -161,17 +168,17 @@ impl ServiceChecks {
             // Read-only mode promises no lease.
             expired.contains(session) && !is_read_only
         };
-        let mut doomed = Vec::new();
+        let mut must_close = Vec::new();
         if !expired.is_empty() {
             let conns = self.conns.iter().filter(|(_, session)| is_expired(session));
-            doomed.extend(conns.map(|(conn, (session, _))| (*conn, *session)));
+            must_close.extend(conns.map(|(conn, (session, _))| (*conn, *session)));
         }
         let mut served = None;
         for output in outputs {
             if let Output::ClientClose { conn } = output
                 && !outputs.iter().any(|output| is_send_to(output, *conn))
             {
-                doomed.retain(|(other, _)| other != conn);
+                must_close.retain(|(other, _)| other != conn);
             }
             served = self.output(now_ns, output).or(served);
         }
@@ -184,7 +191,7 @@ impl ServiceChecks {
         if state.invariants.is_suspended() || state.invariants.is_in_other_ensemble(self.server) {
             return;
         }
-        let lease = doomed.first().map(|(conn, session)| {
+        let lease = must_close.first().map(|(conn, session)| {
             let what = format!(
                 "still serves {conn:?}, although the expiry of its session {:#x} is committed",
                 session.0
@@ -196,8 +203,8 @@ impl ServiceChecks {
             .or_else(|| self.check_disk(now_ns, server));
         drop(state);
         if let Some((invariant, what)) = violation {
-            let (id, ms) = (self.server, now_ns / NS_PER_MS);
-            handle.violated(invariant, vec![format!("server {id} at {ms} ms {what}")]);
+            let (id, time) = (self.server, seconds(now_ns));
+            handle.violated(invariant, vec![format!("server {id} at {time} {what}")]);
         }
     }
 
@@ -247,7 +254,8 @@ impl ServiceChecks {
         let bound_ms = (config.zab.sync_limit + 2) * config.zab.tick_ms;
         let is_stuck = !self.log_ops.is_empty() && stuck_ms > bound_ms;
         (is_stuck && self.is_timer && server.role().serves()).then(|| {
-            let what = format!("serves, although its log has been stuck for {stuck_ms} ms");
+            let stuck = seconds(stuck_ms * NS_PER_MS);
+            let what = format!("serves, although its log has been stuck for {stuck}");
             ("StuckDiskServes", what)
         })
     }
@@ -270,8 +278,9 @@ fn check_staleness(
     let bound_ms = config.sync_limit * config.tick_ms * 101 / 100;
     (behind_ms > bound_ms && !server.clients().is_read_only()).then(|| {
         let what = format!(
-            "serves session {:#x} without zxid {missing}, which was committed {behind_ms} ms ago",
-            session.0
+            "serves session {:#x} without zxid {missing}, which was committed {} ago",
+            session.0,
+            seconds(now_ns - committed_ns)
         );
         ("BoundedStaleness", what)
     })
@@ -295,9 +304,9 @@ fn describe_wait(server: &Server, c: &Conn, now: Mono) -> Option<String> {
     };
     let op = OpCode::from_wire(request.op).map_or(request.op.to_string(), |op| format!("{op:?}"));
     Some(format!(
-        "{op} (xid {}), the first of {} requests, has waited for {} ms {place}",
+        "{op} (xid {}), the first of {} requests, has waited {} {place}",
         request.xid,
         c.queue.len(),
-        now.ms_since(request.received_at)
+        seconds(now.ms_since(request.received_at) * NS_PER_MS)
     ))
 }

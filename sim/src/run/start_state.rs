@@ -1,6 +1,7 @@
-//! Prepares the disk of a server that does not start empty: an empty tree at the start's zxid,
-//! written by the production store in the same way as by `gamekeeper import`.
+//! Prepares the disk of a server that does not start empty: an empty tree at the zxid of the
+//! scenario's `start`, written by the production store in the same way as by `gamekeeper import`.
 
+use super::config::narrow;
 use super::offline::OfflineStore;
 use crate::scenario::Start;
 use gamekeeper_core::base::{Epoch, Zxid};
@@ -12,8 +13,7 @@ use gamekeeper_world::SimRuntime;
 const ZXID_AT: usize = 13;
 
 pub fn first_zxid(start: Start) -> Zxid {
-    let number = |n: u64| u32::try_from(n).expect("validated with the scenario");
-    Zxid::new(Epoch(number(start.epoch)), number(start.counter))
+    Zxid::new(Epoch(narrow(start.epoch)), narrow(start.counter))
 }
 
 fn snapshot_at(zxid: Zxid) -> Vec<u8> {

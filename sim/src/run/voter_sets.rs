@@ -39,16 +39,11 @@ impl RunState {
             let ids = |voters: &BTreeSet<Replica>| {
                 Vec::from_iter(voters.iter().map(|voter| voter.server.0))
             };
-            let sides: Vec<String> = configuration
-                .voter_sets
-                .iter()
-                .map(|set| format!("{:?}", ids(set)))
-                .collect();
+            let sets = configuration.voter_sets.iter();
+            let sets: Vec<String> = sets.map(|set| format!("{:?}", ids(set))).collect();
+            let voters = sets.join(" and ");
             let observers = Vec::from_iter(configuration.observers.iter().map(|id| id.0));
-            format!(
-                "configuration: voters {}, observers {observers:?}",
-                sides.join(" and ")
-            )
+            format!("configuration: voters {voters}, observers {observers:?}")
         })
     }
 

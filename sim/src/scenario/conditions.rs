@@ -10,7 +10,7 @@ const PROCESSING_MS: u64 = 20;
 /// The delays of a scenario's network and disks without faults, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct Delays {
-    /// The longest usual round trip between two servers.
+    /// The longest usual round trip between two servers. "Usual" excludes the tail latency.
     pub round_trip_ms: u64,
     /// The longest usual round trip between a client and a server.
     pub client_round_trip_ms: u64,
@@ -29,7 +29,7 @@ pub struct Delays {
 }
 
 fn usual_ms(latency: Latency) -> u64 {
-    latency.base_us.saturating_add(latency.spread_us) / 1000 + 1
+    latency.usual_us() / 1000 + 1
 }
 
 fn tail_ms(latencies: [Latency; 2]) -> u64 {
@@ -45,7 +45,8 @@ impl Delays {
         let round_trip_ms = 2 * usual_ms(network.peers) + far_ms.unwrap_or(0);
         let workloads = scenario.settings.workloads.iter();
         let value_bytes = workloads.map(|workload| workload.value_bytes_max).max();
-        // Up to the leader, and down to a follower. A window is refilled when half of it is free.
+        // A value crosses two links, to the leader and then to a follower. Each round trip carries
+        // half a window, because a sender continues only when half of its window is free.
         let windows = 4 * value_bytes.unwrap_or(0) / network.window_bytes.max(1);
         let leader_timeout_ms = (timing.tick_ms / 2)
             .max(LEADER_TIMEOUT_MS_MIN)

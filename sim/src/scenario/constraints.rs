@@ -6,7 +6,7 @@
 use super::{Scenario, Sizes};
 use gamekeeper_core::base::limits::{SMALL_RESPONSE_BYTES, SNAPSHOT_CHUNKS_MAX};
 use gamekeeper_reports::rundir::{Cluster, Timing};
-use gamekeeper_runner::scenario::{Latency, Problems};
+use gamekeeper_runner::scenario::Problems;
 
 /// Shortest session timeout that a server grants, in ticks.
 pub const TIMEOUT_TICKS_MIN: u64 = 2;
@@ -18,8 +18,8 @@ const TICK_MS_MIN: u64 = 150;
 const FOLLOWER_RESPONSE_MS_MIN: u64 = 50;
 /// With slower responses, a run may end before an election does.
 const FOLLOWER_RESPONSE_MS_MAX: u64 = 4_000;
-/// With generated latencies a session opens within this time. Short session timeouts are then part
-/// of the test.
+/// The time within which a session opens with generated latencies. Up to this time, the session
+/// timeout is not raised, so that short timeouts are tested too.
 const OPEN_MS_GENERATED: u64 = 200;
 /// Longer elections would need very long runs.
 const ELECTION_MS_MAX: u64 = 600_000;
@@ -28,16 +28,12 @@ const CLIENTS_FEW: u64 = 20;
 /// Shortest time for an election and a write after the faults.
 const CONVERGE_MS_MIN: u64 = 5_000;
 
-fn usual_us(latency: Latency) -> u64 {
-    latency.base_us.saturating_add(latency.spread_us)
-}
-
 /// How long a leader usually waits for a follower's acknowledgement.
 fn follower_response_ms(scenario: &Scenario) -> u64 {
     let (peers, disk) = (scenario.network.peers, scenario.disk);
-    let disk_us = usual_us(disk.write).saturating_add(usual_us(disk.sync));
+    let disk_us = disk.write.usual_us().saturating_add(disk.sync.usual_us());
     // The write may queue behind earlier writes.
-    let near_us = (usual_us(peers).saturating_mul(2)).saturating_add(disk_us.saturating_mul(3));
+    let near_us = (peers.usual_us().saturating_mul(2)).saturating_add(disk_us.saturating_mul(3));
     let links = scenario.network.links.iter();
     let far_ms = links.map(|link| link.round_trip_ms).max().unwrap_or(0);
     (near_us / 1000)
@@ -49,19 +45,15 @@ fn follower_response_ms(scenario: &Scenario) -> u64 {
 /// ticks, and a client gives each server an equal share of the timeout to open the session.
 fn session_ms_min(scenario: &Scenario, servers: u16) -> u64 {
     // The request travels to the server, is forwarded to the leader, and is committed there.
-    let open_ms = (usual_us(scenario.network.clients) / 1000)
+    let open_ms = (scenario.network.clients.usual_us() / 1000)
         .saturating_mul(4)
         .saturating_add(follower_response_ms(scenario).saturating_mul(3));
     let parts_ms = match open_ms {
         0..=OPEN_MS_GENERATED => 0,
         _ => open_ms.saturating_mul(servers.into()),
     };
-    (scenario
-        .settings
-        .timing
-        .tick_ms
-        .saturating_mul(TIMEOUT_TICKS_MIN))
-    .max(parts_ms)
+    let tick_ms = scenario.settings.timing.tick_ms;
+    tick_ms.saturating_mul(TIMEOUT_TICKS_MIN).max(parts_ms)
 }
 
 /// The largest burst that the other limits allow on a link. A leader sends a window of entries plus
@@ -83,41 +75,36 @@ pub(super) fn client_bytes_min(sizes: &Sizes) -> u64 {
 
 /// Adjusts the values that the file does not set to be consistent with those that it does.
 pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
-    let patience_ms = follower_response_ms(scenario).saturating_mul(2);
-    let clients = scenario
-        .settings
-        .workloads
-        .iter()
-        .map(|workload| workload.clients);
-    let clients = clients.fold(0, u64::saturating_add);
+    let follower_timeout_ms_min = follower_response_ms(scenario).saturating_mul(2);
+    let workloads = &scenario.settings.workloads;
+    let clients = workloads.iter().fold(0, |n, w| w.clients.saturating_add(n));
     // Generated limits are small, and would be the bottleneck over long distances or with many
     // clients.
-    if patience_ms > 2 * FOLLOWER_RESPONSE_MS_MIN || clients > CLIENTS_FEW {
+    if follower_timeout_ms_min > 2 * FOLLOWER_RESPONSE_MS_MIN || clients > CLIENTS_FEW {
         let (sizes, network) = (&mut scenario.settings.sizes, &mut scenario.network);
-        for (key, size, size_min) in [
-            ("sizes.batch_bytes_max", &mut sizes.batch_bytes_max, 1 << 16),
-            (
-                "sizes.snapshot_chunk_bytes",
-                &mut sizes.snapshot_chunk_bytes,
-                1 << 16,
-            ),
-            ("sizes.proposals_max", &mut sizes.proposals_max, 1 << 12),
-            (
-                "sizes.proposal_bytes_max",
-                &mut sizes.proposal_bytes_max,
-                1 << 20,
-            ),
-            (
-                "sizes.sync_backlog_bytes_max",
-                &mut sizes.sync_backlog_bytes_max,
-                1 << 24,
-            ),
-            ("network.window_bytes", &mut network.window_bytes, 1 << 18),
-        ] {
+        let raise = |key: &str, size: &mut u64, size_min: u64| {
             if !is_set(key) {
                 *size = (*size).max(size_min);
             }
-        }
+        };
+        raise("sizes.batch_bytes_max", &mut sizes.batch_bytes_max, 1 << 16);
+        raise(
+            "sizes.snapshot_chunk_bytes",
+            &mut sizes.snapshot_chunk_bytes,
+            1 << 16,
+        );
+        raise("sizes.proposals_max", &mut sizes.proposals_max, 1 << 12);
+        raise(
+            "sizes.proposal_bytes_max",
+            &mut sizes.proposal_bytes_max,
+            1 << 20,
+        );
+        raise(
+            "sizes.sync_backlog_bytes_max",
+            &mut sizes.sync_backlog_bytes_max,
+            1 << 24,
+        );
+        raise("network.window_bytes", &mut network.window_bytes, 1 << 18);
     }
     let sizes = &mut scenario.settings.sizes;
     if !is_set("sizes.link_backlog_bytes_max") {
@@ -138,11 +125,11 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
             let tick_ms_max = timing.session_timeout_ms / TIMEOUT_TICKS_MIN;
             timing.tick_ms = timing.tick_ms.min(tick_ms_max).max(TICK_MS_MIN);
         }
-        let tick_ms_min = patience_ms.div_ceil(timing.sync_limit.max(1));
+        let tick_ms_min = follower_timeout_ms_min.div_ceil(timing.sync_limit.max(1));
         timing.tick_ms = timing.tick_ms.max(tick_ms_min);
     }
     if !is_set("timing.sync_limit") {
-        let sync_limit_min = patience_ms.div_ceil(timing.tick_ms.max(1));
+        let sync_limit_min = follower_timeout_ms_min.div_ceil(timing.tick_ms.max(1));
         timing.sync_limit = timing.sync_limit.max(sync_limit_min);
     }
     if !is_set("timing.init_limit") {
@@ -180,12 +167,8 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
         let elections_ms = election_ms_max(timing).min(ELECTION_MS_MAX) * 3;
         // A client finishes its pause and its step, and waits up to four timeouts for each
         // response.
-        let think_ms = scenario
-            .settings
-            .workloads
-            .iter()
-            .map(|w| w.think_ms_max)
-            .max();
+        let workloads = scenario.settings.workloads.iter();
+        let think_ms = workloads.map(|w| w.think_ms_max).max();
         let finish_ms =
             (timing.session_timeout_ms.saturating_mul(8)).saturating_add(think_ms.unwrap_or(0));
         phases.converge_ms_max = phases
@@ -205,7 +188,7 @@ fn order((min, max): (&mut u64, &mut u64), are_set: [bool; 2]) {
 }
 
 /// Reports every combination of values with which a correct server cannot pass.
-pub(crate) fn check_sense(scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
+pub(crate) fn check_constraints(scenario: &Scenario, cluster: Cluster, problems: &mut Problems) {
     let mut wrong = |key: &str, what: String| problems.add(key, what);
     let timing = &scenario.settings.timing;
     let session_ms_min = session_ms_min(scenario, cluster.servers());

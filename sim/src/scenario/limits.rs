@@ -18,7 +18,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
     let (day, most) = (MS_MAX, SIZE_MAX);
     let start = settings.start;
     let counter_max = if start.epoch == 0 { 0 } else { u32::MAX };
-    problems.add_beyond(
+    problems.check_ranges(
         "start",
         &[
             ("epoch", start.epoch, 0, EPOCH_MAX),
@@ -27,7 +27,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
     );
     let t = settings.timing;
     let notify_min = t.notify_wait_ms_min;
-    problems.add_beyond(
+    problems.check_ranges(
         "timing",
         &[
             ("tick_ms", t.tick_ms, 10, 60_000),
@@ -42,7 +42,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
         ],
     );
     let s = settings.sizes;
-    problems.add_beyond(
+    problems.check_ranges(
         "sizes",
         &[
             ("segment_bytes", s.segment_bytes, 256, most),
@@ -88,15 +88,15 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
             ("at_ms", planned.at_ms, 0, day),
             ("aim.for_ms", aim_ms, 1, day),
         ];
-        problems.add_beyond(&key, &times);
+        problems.check_ranges(&key, &times);
         if let Some(Target::Server(id)) = planned.action.target() {
-            problems.add_unknown(&format!("{key}.action"), &[id], scenario.cluster);
+            problems.check_server_ids(&format!("{key}.action"), &[id], scenario.cluster);
         }
     }
     for (index, w) in settings.workloads.iter().enumerate() {
         let key = format!("workloads[{index}]");
-        problems.add_unknown(&format!("{key}.servers"), &w.servers, cluster);
-        problems.add_beyond(
+        problems.check_server_ids(&format!("{key}.servers"), &w.servers, cluster);
+        problems.check_ranges(
             &key,
             &[
                 ("clients", w.clients, 1, CLIENTS_MAX),
@@ -112,5 +112,5 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
     // Values that are out of range have already been reported.
     let clients = settings.workloads.iter();
     let clients = clients.map(|workload| workload.clients.clamp(1, CLIENTS_MAX));
-    problems.add_beyond("", &[("workloads", clients.sum(), 1, CLIENTS_MAX)]);
+    problems.check_ranges("", &[("workloads", clients.sum(), 1, CLIENTS_MAX)]);
 }

@@ -19,9 +19,9 @@ pub use operator::{Action, Aim, Operator, PlannedAction};
 pub use profile::Feature;
 pub use types::{Settings, Sizes, Start, Workload};
 
-pub(crate) use constraints::{adjust, check_sense};
+pub(crate) use constraints::{adjust, check_constraints};
 pub(crate) use limits::check;
 pub(crate) use sample::{VOTERS_MIN, add_operator, sample};
-pub(crate) use shrink::drop_work;
+pub(crate) use shrink::shrink_settings;
 
 pub type Scenario = gamekeeper_runner::scenario::Scenario<Settings>;

@@ -54,7 +54,8 @@ pub struct PlannedAction {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Action {
-    /// Does nothing. Its aim hits the next configuration entry, such as that of the bootstrap.
+    /// Does nothing. It only carries an [`Aim`], for example at the first configuration entry of
+    /// the bootstrap.
     Wait {},
     /// Adds voters: spares, or removed servers with their old data.
     Add {
@@ -104,14 +105,14 @@ pub enum Action {
     CorruptCandidate {},
 }
 
-/// A fault that hits the next server that creates a configuration entry, before its peers have the
-/// entry.
+/// A fault that is timed to a reconfiguration. It hits the next server that creates a configuration
+/// entry, before the other servers have received the entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Aim {
     /// Whether the entry is a joint configuration.
     pub joint: bool,
-    /// The server crashes; otherwise it is isolated.
+    /// The server is always isolated. If this is set, it also crashes shortly afterwards.
     pub crash: bool,
     pub for_ms: u64,
 }
@@ -241,7 +242,8 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
         operator.plan.push(PlannedAction { at_ms, action, aim });
         at_ms += rng.range(pause_ms / 4, pause_ms * 7 / 4);
     }
-    // No later fault causes a failover that would hide a server that cannot find the leader.
+    // Sometimes add a voter just before the faults end. If a server then cannot find the leader, no
+    // later fault causes a failover that would hide the bug.
     if rng.chance(250) {
         let at_ms = chaos_ms.saturating_sub(500);
         operator.plan.retain(|planned| planned.at_ms <= at_ms);
@@ -263,7 +265,7 @@ pub(super) fn names_servers(is_set: &dyn Fn(&str) -> bool) -> bool {
     is_set("plan") || is_set("network.links") || pins_clients
 }
 
-/// A sequence of actions that is risky for a cluster of this size; may be empty.
+/// The first actions of a plan: a sequence that is risky for a cluster of this size, or none.
 fn opening(rng: &mut RandomStream, cluster: Cluster) -> Vec<Action> {
     let remove = |target, stop_first| Action::Remove {
         target,
@@ -294,42 +296,28 @@ fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
         _ => Target::Server(rng.range(1, cluster.servers().max(1).into()) as u16),
     };
     let count = rng.pick(&[1, 1, 2]);
+    let (absentee, stop_first, restored) = (rng.chance(250), rng.chance(400), rng.chance(600));
+    let (starts, wipe) = (rng.log_range(1, 12) as u16, rng.chance(750));
+    let remove = Action::Remove {
+        target,
+        count,
+        stop_first,
+    };
+    let standalone = Action::Standalone {
+        target,
+        starts,
+        wipe,
+    };
     let actions = [
-        (
-            8,
-            Action::Add {
-                count,
-                absentee: rng.chance(250),
-            },
-        ),
-        (
-            7,
-            Action::Remove {
-                target,
-                count,
-                stop_first: rng.chance(400),
-            },
-        ),
+        (8, Action::Add { count, absentee }),
+        (7, remove),
         (3, Action::ChangeRole { target }),
         (3, Action::StartRemoved {}),
         (3, Action::Move { target }),
-        (
-            3,
-            Action::ReuseAddress {
-                target,
-                restored: rng.chance(600),
-            },
-        ),
+        (3, Action::ReuseAddress { target, restored }),
         (1, Action::MoveAll {}),
         (2, Action::ReplaceDisk { target }),
-        (
-            4,
-            Action::Standalone {
-                target,
-                starts: rng.log_range(1, 12) as u16,
-                wipe: rng.chance(750),
-            },
-        ),
+        (4, standalone),
         (2, Action::RestoreCopy {}),
         (2, Action::CorruptCandidate {}),
     ];

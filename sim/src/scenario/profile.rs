@@ -1,6 +1,9 @@
-//! Swarm testing of the conditions: a generated run has ordinary values in most dimensions, and
-//! extreme ones in at most two. Then its timeouts are raised until they meet the timing conditions,
-//! as an operator would raise them.
+//! Generates the *profile* of a scenario: the extreme conditions under which it runs, such as a WAN
+//! or slow fsyncs.
+//!
+//! As in swarm testing, a run has extreme values in at most two dimensions and ordinary values in
+//! the others. Its timeouts are then raised until they meet the timing conditions of
+//! [`super::conditions`], as an operator would raise them.
 
 use super::conditions::Delays;
 use super::constraints::{client_bytes_min, link_bytes_min};
@@ -9,9 +12,9 @@ use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::server::ServerConfig;
-use gamekeeper_runner::Subject;
+use gamekeeper_runner::SystemParams;
 use gamekeeper_runner::plan::generate::generate;
-use gamekeeper_runner::plan::{Death, Direction, Fault, PlannedFault, Target};
+use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
 use gamekeeper_runner::scenario::Link;
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
@@ -80,8 +83,10 @@ pub enum Feature {
     SingleServer,
 }
 
+/// An upper bound for the fsyncs of the import that prepares a disk.
 const IMPORT_FSYNCS_MAX: u64 = 25;
 
+/// The features that are selected at random, with their weights.
 const EXTREMES: [(Feature, u64); 16] = [
     (Feature::ShortTick, 5),
     (Feature::LongTick, 2),
@@ -114,7 +119,8 @@ fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
         use Feature::*;
         return vec![ShortTick, SingleServer, Idle, Calm];
     }
-    // What these loads break shows only while no fault explains it.
+    // These loads can cause lost connections and elections, which count as violations only if no
+    // fault could explain them. They therefore need a long period without faults.
     let needs_calm = |feature: &Feature| matches!(feature, Feature::Busy | Feature::LargeValues);
     let allows_calm = !features.iter().any(|other| conflict(*other, Feature::Calm));
     if features.iter().any(needs_calm) && allows_calm && rng.chance(600) {
@@ -188,7 +194,8 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         scenario.phases.warmup_ms = 1;
     }
     if scenario.settings.start.epoch != 0 {
-        // The import that prepares the disks is not part of the run, so it ends before the first fault.
+        // The import that prepares the disks is not part of the run, so it ends before the first
+        // fault.
         let import_ms = IMPORT_FSYNCS_MAX * Delays::of(scenario).fsync_ms;
         scenario.phases.warmup_ms = scenario.phases.warmup_ms.max(import_ms);
     }
@@ -254,7 +261,8 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
                 // The responses to one burst take long enough for a failover to fall among them.
                 network.clients.base_us = network.clients.base_us.max(rng.range(1_000, 3_000));
             } else {
-                // A whole burst arrives before its first write is committed, and exceeds the buffer.
+                // A whole burst arrives before its first write is committed, and exceeds the
+                // buffer.
                 disk.sync.base_us = disk.sync.base_us.max(5_000);
                 sizes.conn_requests_max = sizes.conn_requests_max.min(200);
                 sizes.client_backlog_bytes_max = (64 << 10) + client_bytes_min(sizes);
@@ -338,7 +346,7 @@ fn production_sizes() -> Sizes {
         history_entries_max: zab.history_entries_max as u64,
         history_bytes_max: zab.history_bytes_max as u64,
         drain_limit: 256,
-        // The end of a run waits for two of these checks.
+        // The end of a run waits for two of these intervals, so a long one would slow the run down.
         expiry_check_ms: 10_000,
         proposals_max: limits.proposals.into(),
         proposal_bytes_max: limits.proposal_bytes as u64,
@@ -408,7 +416,7 @@ fn pace_permille(scenario: &Scenario) -> u64 {
 }
 
 /// Generates the usual faults, scaled to the scenario's timeouts, and the faults of its profile.
-pub(crate) fn plan(scenario: &Scenario, subject: &Subject) -> Vec<PlannedFault> {
+pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFault> {
     let (settings, chaos_ms) = (&scenario.settings, scenario.phases.chaos_ms);
     let pace = pace_permille(scenario);
     let mut usual = scenario.clone();
@@ -416,12 +424,12 @@ pub(crate) fn plan(scenario: &Scenario, subject: &Subject) -> Vec<PlannedFault> 
     if settings.has(Feature::Calm) {
         usual.phases.chaos_ms /= 4;
     }
-    let usual_subject = Subject {
-        leader_timeout_ms: subject.leader_timeout_ms * 1000 / pace,
-        election_timeout_ms: subject.election_timeout_ms * 1000 / pace,
-        ..*subject
+    let usual_params = SystemParams {
+        step_down_ms: params.step_down_ms * 1000 / pace,
+        election_timeout_ms: params.election_timeout_ms * 1000 / pace,
+        ..*params
     };
-    let mut plan = generate(&usual, &usual_subject);
+    let mut plan = generate(&usual, &usual_params);
     let rng = &mut fork(scenario.seed, "profile plan");
     // Other faults would mask the effect of a long fault.
     if settings.has(Feature::LongFault) || settings.has(Feature::NameOutage) {
@@ -460,17 +468,13 @@ fn near_a_timeout(scenario: &Scenario, rng: &mut RandomStream) -> u64 {
 
 fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> Vec<PlannedFault> {
     let (chaos_ms, timing) = (scenario.phases.chaos_ms, &scenario.settings.timing);
-    let planned = |at_ms, for_ms, fault| PlannedFault {
-        at_ms,
-        for_ms,
-        fault,
-    };
+    let planned = PlannedFault::new;
     let start_ms = rng.range(chaos_ms / 20, chaos_ms / 3);
     let members = (1..=scenario.cluster.members()).map(Target::Server);
     let lose_leader = |rng: &mut RandomStream, at_ms| {
-        let (target, death) = (Target::Leader, Death::Crash);
+        let (target, mode) = (Target::Leader, KillMode::Crash);
         let fault = rng.pick(&[0, 1]);
-        let fault = [Fault::Terminate { target }, Fault::Kill { target, death }][fault].clone();
+        let fault = [Fault::Terminate { target }, Fault::Kill { target, mode }][fault].clone();
         planned(at_ms, rng.log_range(100, chaos_ms), fault)
     };
     match feature {

@@ -7,8 +7,9 @@ use gamekeeper_reports::rundir::{Cluster, Timing};
 use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 
-/// Steps per virtual second of all clients together: enough for 500 committed transactions in 60 s,
-/// and not more, because more seeds find more than longer runs.
+/// The range of workload steps per virtual second, for all clients together. This is enough for 500
+/// commits in 60 s. A higher rate would make runs slower, and more seeds find more bugs than busier
+/// runs.
 const STEPS_PER_S: (u64, u64) = (8, 14);
 
 /// The label of the hostile clients' random stream. Changing it changes the run of every seed.

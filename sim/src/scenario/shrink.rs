@@ -8,7 +8,7 @@ const VALUE_BYTES: u64 = 8;
 
 /// Removes operator actions, then whole workloads, then clients, and then reduces the size of their
 /// operations.
-pub(crate) fn drop_work(shrinker: &mut Shrinker<'_, Gamekeeper>) {
+pub(crate) fn shrink_settings(shrinker: &mut Shrinker<'_, Gamekeeper>) {
     shrinker.try_with(|s| s.settings.operator.plan.clear());
     for at in (0..shrinker.best().settings.operator.plan.len()).rev() {
         if !shrinker.try_with(|s| _ = s.settings.operator.plan.remove(at)) {
@@ -18,12 +18,8 @@ pub(crate) fn drop_work(shrinker: &mut Shrinker<'_, Gamekeeper>) {
     }
     shrinker.try_with(|s| s.settings.operator.recover = false);
     shrinker.try_with(|s| s.settings.operator.wildcard = false);
-    let mut at = shrinker.best().settings.workloads.len();
-    while at > 0 {
-        at -= 1;
-        shrinker.try_with(|s| {
-            s.settings.workloads.remove(at);
-        });
+    for at in (0..shrinker.best().settings.workloads.len()).rev() {
+        shrinker.try_with(|s| _ = s.settings.workloads.remove(at));
     }
     for at in 0..shrinker.best().settings.workloads.len() {
         if !shrinker.try_with(|s| s.settings.workloads[at].clients = 1) {

@@ -6,21 +6,18 @@ use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::System;
 use gamekeeper_runner::plan::{Fault, Target};
 use gamekeeper_runner::scenario::Link;
-use gamekeeper_runner::shrink::{RUNS_MAX, shrink};
+use gamekeeper_runner::shrink::{RUNS_MAX, Shrunk, shrink};
 
 fn generate(seed: u64, intensity_permille: u32) -> Scenario {
     Gamekeeper::default().generate(seed, intensity_permille)
 }
 
-fn complete(text: &str) -> Result<Scenario, ScenarioError> {
-    ScenarioFile::parse(text)?.complete(&Gamekeeper::default(), 7, INTENSITY_NORMAL)
+fn resolve(text: &str, seed: Option<u64>) -> Result<Scenario, ScenarioError> {
+    ScenarioFile::parse(text)?.resolve(&Gamekeeper::default(), seed, None)
 }
 
-fn lines(text: &str) -> Vec<String> {
-    complete(text)
-        .expect_err("the file has errors")
-        .lines()
-        .to_vec()
+fn complete(text: &str) -> Result<Scenario, ScenarioError> {
+    resolve(text, Some(7))
 }
 
 #[test]
@@ -36,31 +33,18 @@ fn scenario_round_trips_through_a_file() {
             generated.settings.workloads[0].servers = vec![2, 1];
         }
         let text = generated.to_toml();
-        assert_eq!(
-            Scenario::from_toml(&Gamekeeper::default(), &text).as_ref(),
-            Ok(&generated),
-            "{text}"
-        );
-        let file = ScenarioFile::parse(&text).unwrap();
-        assert_eq!(
-            file.complete(&Gamekeeper::default(), seed, INTENSITY_NORMAL),
-            Ok(generated),
-            "{text}"
-        );
+        let read = Scenario::from_toml(&Gamekeeper::default(), &text);
+        assert_eq!(read.as_ref(), Ok(&generated), "{text}");
+        assert_eq!(resolve(&text, Some(seed)), Ok(generated), "{text}");
     }
 }
 
 /// Otherwise `sim --seed` and a sweep would run different scenarios.
 #[test]
 fn an_empty_file_changes_nothing() {
-    let empty = ScenarioFile::parse("").unwrap();
     for seed in 0..2000 {
         let generated = generate(seed, INTENSITY_NORMAL);
-        assert_eq!(
-            empty.complete(&Gamekeeper::default(), seed, INTENSITY_NORMAL),
-            Ok(generated),
-            "{seed}"
-        );
+        assert_eq!(resolve("", Some(seed)), Ok(generated), "{seed}");
     }
 }
 
@@ -84,10 +68,8 @@ fn partial_file_is_completed() {
         ("session_timeout_ms = 320", 160),
         ("session_timeout_ms = 9000", 0),
     ] {
-        let timing = complete(&format!("[timing]\n{text}"))
-            .unwrap()
-            .settings
-            .timing;
+        let scenario = complete(&format!("[timing]\n{text}")).unwrap();
+        let timing = scenario.settings.timing;
         assert!(timing.tick_ms >= tick_ms && timing.tick_ms * 2 <= timing.session_timeout_ms);
     }
     let far = "[[network.links]]\nservers = [1]\nround_trip_ms = 500";
@@ -111,7 +93,7 @@ fn most_specific_link_applies_in_any_order() {
 
 #[test]
 fn all_errors_are_reported_with_their_lines() {
-    let found = lines(
+    let found = complete(
         "[cluster]
 votrs = 3
 voters = 3
@@ -138,6 +120,7 @@ fault.kind = 'pause'
 fault.target = 'server 4'
 ",
     );
+    let found = found.unwrap_err().lines().to_vec();
     let expected = [
         "line 2: `cluster.votrs`: unknown key, expected one of `observers`, `spares`, `voters`",
         "line 6: `sizes.read_bytes`: must be a non-negative integer, not integer `-1`",
@@ -189,11 +172,7 @@ fn conflicting_values_are_rejected_with_the_reason() {
         ),
     ] {
         for seed in 0..20 {
-            let file = ScenarioFile::parse(text).unwrap();
-            let error = file
-                .complete(&Gamekeeper::default(), seed, INTENSITY_NORMAL)
-                .unwrap_err()
-                .to_string();
+            let error = resolve(text, Some(seed)).unwrap_err().to_string();
             assert!(error.contains(reason) && !error.contains('\n'), "{error}");
         }
     }
@@ -211,13 +190,7 @@ fn wrong_type_and_range_are_one_line_with_the_key() {
         ("seed = -4", "seed"),
         ("seed = 'x'", "seed"),
     ] {
-        let error = match ScenarioFile::parse(text).and_then(|f| {
-            f.seed(&Gamekeeper::default())?;
-            f.complete(&Gamekeeper::default(), 7, INTENSITY_NORMAL)
-        }) {
-            Ok(_) => panic!("{text} was accepted"),
-            Err(e) => e.to_string(),
-        };
+        let error = resolve(text, None).unwrap_err().to_string();
         assert!(error.contains(word) && !error.contains('\n'), "{error}");
     }
 }
@@ -257,22 +230,19 @@ fn failing() -> Scenario {
     failing
 }
 
+fn shrink_with(
+    scenario: &Scenario,
+    runs_max: u64,
+    run: impl FnMut(&Scenario) -> Verdict,
+) -> Result<Shrunk<Settings>, String> {
+    shrink(&Gamekeeper::default(), scenario, runs_max, run, |_| {})
+}
+
 #[test]
 fn everything_irrelevant_is_removed_and_the_failure_stays_the_same() {
-    let shrunk = shrink(
-        &Gamekeeper::default(),
-        &failing(),
-        RUNS_MAX,
-        verdict,
-        |_| {},
-    )
-    .unwrap();
-    let mut kinds: Vec<_> = shrunk
-        .scenario
-        .plan
-        .iter()
-        .map(|f| f.fault.kind())
-        .collect();
+    let shrunk = shrink_with(&failing(), RUNS_MAX, verdict).unwrap();
+    let s = &shrunk.scenario;
+    let mut kinds: Vec<_> = s.plan.iter().map(|f| f.fault.kind()).collect();
     kinds.sort_unstable();
     assert_eq!(kinds, ["isolate", "kill"]);
     assert_eq!(
@@ -280,23 +250,17 @@ fn everything_irrelevant_is_removed_and_the_failure_stays_the_same() {
         invalid("P5", "2 faults"),
         "the failure must stay the same"
     );
-    let s = &shrunk.scenario;
     assert!((3000..3500).contains(&s.phases.chaos_ms), "{:?}", s.phases);
     assert_eq!((s.cluster.voters, s.cluster.observers), (1, 0));
     assert_eq!(s.settings.workloads.len(), 1);
-    assert_eq!(
-        (
-            s.settings.workloads[0].clients,
-            s.settings.workloads[0].pipeline
-        ),
-        (1, 1)
-    );
+    let workload = &s.settings.workloads[0];
+    assert_eq!((workload.clients, workload.pipeline), (1, 1));
     assert!(!shrunk.reached_limit);
 }
 
 #[test]
 fn shrinking_is_deterministic() {
-    let once = || shrink(&Gamekeeper::default(), &failing(), 60, verdict, |_| {}).unwrap();
+    let once = || shrink_with(&failing(), 60, verdict).unwrap();
     let first = once();
     assert_eq!(first, once());
     assert!(first.reached_limit && first.runs == 60);
@@ -309,14 +273,7 @@ fn no_scenario_is_run_twice() {
         ran.push(s.to_toml());
         verdict(s)
     };
-    shrink(
-        &Gamekeeper::default(),
-        &failing(),
-        RUNS_MAX,
-        watched,
-        |_| {},
-    )
-    .unwrap();
+    shrink_with(&failing(), RUNS_MAX, watched).unwrap();
     let all = ran.len();
     ran.sort_unstable();
     ran.dedup();
@@ -326,23 +283,9 @@ fn no_scenario_is_run_twice() {
 #[test]
 fn scenario_that_does_not_fail_is_rejected() {
     let without_faults = generate(1, 0);
-    let error = shrink(
-        &Gamekeeper::default(),
-        &without_faults,
-        RUNS_MAX,
-        |_| Verdict::Valid,
-        |_| {},
-    )
-    .unwrap_err();
+    let error = shrink_with(&without_faults, RUNS_MAX, |_| Verdict::Valid).unwrap_err();
     assert!(error.contains("seed 1 is valid"), "{error}");
-    let error = shrink(
-        &Gamekeeper::default(),
-        &without_faults,
-        RUNS_MAX,
-        verdict,
-        |_| {},
-    )
-    .unwrap_err();
+    let error = shrink_with(&without_faults, RUNS_MAX, verdict).unwrap_err();
     assert!(error.contains("vacuous"), "{error}");
 }
 
@@ -367,16 +310,9 @@ fn handwritten_scenario_has_an_operator_only_if_it_asks_for_one() {
         ("cluster = { voters = 3 }\n[operator]", true),
         ("[operator]\nplan = []", false),
     ] {
-        let file = ScenarioFile::parse(text).unwrap();
         for seed in 0..20 {
-            let scenario = file
-                .complete(&Gamekeeper::default(), seed, INTENSITY_NORMAL)
-                .unwrap();
-            assert_eq!(
-                !scenario.settings.operator.plan.is_empty(),
-                is_operated,
-                "{text}"
-            );
+            let plan = resolve(text, Some(seed)).unwrap().settings.operator.plan;
+            assert_eq!(!plan.is_empty(), is_operated, "{text}");
         }
     }
 }

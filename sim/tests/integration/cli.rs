@@ -3,8 +3,15 @@
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::{Scenario, ScenarioFile};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
+use tempfile::TempDir;
+
+const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios");
+const ROLLBACK: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../scenarios/negative/rollback.toml"
+);
 
 fn sim(args: &[&str]) -> Output {
     sim_in(&std::env::temp_dir(), args)
@@ -19,9 +26,14 @@ fn sim_in(dir: &Path, args: &[&str]) -> Output {
         .expect("the binary runs")
 }
 
-fn temp(name: &str, text: &str) -> PathBuf {
-    let path = std::env::temp_dir().join(format!("gamekeeper-cli-{}-{name}", std::process::id()));
-    fs::write(&path, text).expect("the temporary directory is writable");
+fn path_in(dir: &TempDir, name: &str) -> String {
+    dir.path().join(name).display().to_string()
+}
+
+/// Creates a file in `dir`, and returns its path.
+fn write_in(dir: &TempDir, name: &str, content: impl AsRef<[u8]>) -> String {
+    let path = path_in(dir, name);
+    fs::write(&path, content).expect("the temporary directory is writable");
     path
 }
 
@@ -56,100 +68,67 @@ fn usage_error_is_exit_code_2_and_one_line() {
 
 #[test]
 fn unwritable_path_is_reported_before_a_run() {
-    let file = temp("in-the-way", "");
-    let inside = file.join("run");
-    let inside = inside.to_str().expect("the path is UTF-8");
+    let temp = TempDir::new().unwrap();
+    let inside = &(write_in(&temp, "in-the-way", "") + "/run");
     let many = "0..1000000000";
     fails_with(&["--seed", "1", "--out", inside], inside);
     fails_with(&["sweep", "--seeds", many, "--out", inside], inside);
     fails_with(&["shrink", "--seed", "1", "--out", inside], "in-the-way");
-    fs::remove_file(file).expect("the path exists");
 }
 
 #[test]
 fn invalid_scenarios_are_exit_code_2_and_one_line() {
     fails_with(&["--scenario", "/nowhere/x.toml"], "/nowhere/x.toml");
     fails_with(&["--seed", "1", "--scenario", "/"], "/");
-    for (name, text, word) in [
-        ("syntax", "cluster = [[", "line 1"),
-        ("key", "[cluster]\nvotrs = 3", "cluster.votrs"),
-        ("type", "[cluster]\nvoters = \"three\"", "cluster.voters"),
-        ("range", "[cluster]\nvoters = 200", "cluster.voters"),
+    let temp = TempDir::new().unwrap();
+    for (text, word) in [
+        ("cluster = [[", "line 1"),
+        ("[cluster]\nvotrs = 3", "cluster.votrs"),
+        ("[cluster]\nvoters = \"three\"", "cluster.voters"),
+        ("[cluster]\nvoters = 200", "cluster.voters"),
         (
-            "target",
             "[[plan]]\nat_ms = 1\nfault = { kind = \"pause\", target = \"boss\" }",
             "boss",
         ),
         (
-            "server",
-            "[cluster]\nvoters = 3\nobservers = 0\n[[plan]]\nat_ms = 1\nfor_ms = 1\nfault = { kind = \"pause\", target = \"server 9\" }",
+            "[cluster]\nvoters = 3\nobservers = 0\n[[plan]]\nat_ms = 1\nfor_ms = 1\n\
+             fault = { kind = \"pause\", target = \"server 9\" }",
             "server 9",
         ),
-        ("binary", "\u{0}\u{1}\u{2}", "line 1"),
-        ("empty", "", "at least one key"),
-        ("only-comments", "# nothing\n", "at least one key"),
+        ("\u{0}\u{1}\u{2}", "line 1"),
+        ("", "at least one key"),
+        ("# nothing\n", "at least one key"),
+        ("[phases]\nchaos_ms = 99999999999999999999", "line 2"),
         (
-            "huge",
-            "[phases]\nchaos_ms = 99999999999999999999",
-            "line 2",
-        ),
-        (
-            "large",
             "[phases]\nchaos_ms = 9223372036854775807",
             "phases.chaos_ms",
         ),
-        ("negative", "[sizes]\nread_bytes = -1", "-1"),
-        ("no-voters", "[cluster]\nvoters = 0", "cluster.voters"),
-        ("many-voters", "[cluster]\nvoters = 1000", "cluster.voters"),
-        ("no-chaos", "[phases]\nchaos_ms = 0", "phases.chaos_ms"),
-        ("no-work", "workloads = []", "workloads"),
+        ("[sizes]\nread_bytes = -1", "-1"),
+        ("[cluster]\nvoters = 0", "cluster.voters"),
+        ("[cluster]\nvoters = 1000", "cluster.voters"),
+        ("[phases]\nchaos_ms = 0", "phases.chaos_ms"),
+        ("workloads = []", "workloads"),
+        ("[[workloads]]\nclients = 0", "workloads[0].clients"),
+        ("[[workloads]]\nclients = 100000", "workloads[0].clients"),
+        ("[[workloads]]\nkind = \"mixx\"", "mixx"),
+        ("[[workloads]]\ncolour = 3", "colour"),
         (
-            "no-clients",
-            &traffic("clients = 0"),
-            "workloads[0].clients",
-        ),
-        (
-            "crowd",
-            &traffic("clients = 100000"),
-            "workloads[0].clients",
-        ),
-        (
-            "kind",
-            &traffic("clients = 1").replace("mix", "mixx"),
-            "mixx",
-        ),
-        ("field", &traffic("clients = 1\ncolour = 3"), "colour"),
-        (
-            "late",
-            "[phases]\nchaos_ms = 1000\n[[plan]]\nat_ms = 2000\nfor_ms = 1\nfault = { kind = \"partition-ring\" }",
+            "[phases]\nchaos_ms = 1000\n[[plan]]\nat_ms = 2000\nfor_ms = 1\n\
+             fault = { kind = \"partition-ring\" }",
             "plan[0]",
         ),
     ] {
-        let path = temp(name, text);
-        let path = path.to_str().expect("the path is UTF-8");
+        let path = &write_in(&temp, "scenario.toml", text);
         fails_with(&["--scenario", path], word);
         fails_with(&["sweep", "--seeds", "0..2", "--scenario", path], word);
-        fs::remove_file(path).expect("the path exists");
     }
-}
-
-/// A workload with these additional lines.
-fn traffic(lines: &str) -> String {
-    format!(
-        "[[workloads]]\nkind = \"mix\"\nthink_ms_min = 1\nthink_ms_max = 2\nkeys = 1\n\
-         value_bytes_max = 8\npipeline = 1\n{lines}\n"
-    )
 }
 
 #[test]
 fn binary_file_is_not_a_scenario() {
-    let path = temp("bytes", "");
-    fs::write(&path, [0xff, 0xfe, 0x00, 0x80]).expect("the file is writable");
-    fails_with(
-        &["--scenario", path.to_str().expect("the path is UTF-8")],
-        "TOML file",
-    );
-    fs::remove_file(path).expect("the path exists");
+    let temp = TempDir::new().unwrap();
+    let path = write_in(&temp, "bytes", [0xff, 0xfe, 0x00, 0x80]);
+    fails_with(&["--scenario", &path], "TOML file");
 }
 
 #[test]
@@ -162,17 +141,12 @@ fn missing_run_directory_is_exit_code_2_and_one_line() {
 /// Deletes, empties, truncates and overwrites each file of a run directory.
 #[test]
 fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
-    let dir = temp("run", "");
-    fs::remove_file(&dir).expect("the path exists");
-    let scenario = temp(
-        "short.toml",
-        "plan = []\n[phases]\nwarmup_ms = 1500\nchaos_ms = 200\n",
-    );
-    let (dir_text, scenario_text) = (
-        dir.to_str().expect("the path is UTF-8"),
-        scenario.to_str().expect("the path is UTF-8"),
-    );
-    let kept = sim(&["--scenario", scenario_text, "--out", dir_text]);
+    let temp = TempDir::new().unwrap();
+    let short = "plan = []\n[phases]\nwarmup_ms = 1500\nchaos_ms = 200\n";
+    let scenario = write_in(&temp, "short.toml", short);
+    let dir_text = &path_in(&temp, "run");
+    let dir = Path::new(dir_text);
+    let kept = sim(&["--scenario", &scenario, "--out", dir_text]);
     assert_ne!(kept.status.code(), Some(2), "{kept:?}");
     let again = sim(&["replay", dir_text]);
     assert_eq!(again.status.code(), kept.status.code(), "{again:?}");
@@ -200,25 +174,14 @@ fn corrupt_run_directory_is_exit_code_2_and_names_the_file() {
         }
         fs::write(&path, whole).expect("the file is writable");
     }
-    fs::remove_dir_all(dir).expect("the path exists");
-    fs::remove_file(scenario).expect("the path exists");
 }
 
 #[test]
 fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
-    let scenarios = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/negative");
-    let negative = scenarios.join("rollback.toml");
-    let negative = negative.to_str().expect("the path is UTF-8");
-    let dir = temp("shrunk", "");
-    fs::remove_file(&dir).expect("the path exists");
-    fs::create_dir(&dir).expect("the temporary directory is writable");
-    let out = dir.join("shrunk.toml");
-    let out_text = out.to_str().expect("the path is UTF-8");
-    let args = ["shrink", "--seed", "2", "--scenario", negative];
-    let shrunk = sim_in(
-        &dir,
-        &[&args[..], &["--runs", "12", "--out", out_text]].concat(),
-    );
+    let temp = TempDir::new().unwrap();
+    let (dir, out) = (temp.path(), &path_in(&temp, "shrunk.toml"));
+    let args = ["shrink", "--seed", "2", "--scenario", ROLLBACK];
+    let shrunk = sim_in(dir, &[&args[..], &["--runs", "12", "--out", out]].concat());
     let printed = String::from_utf8(shrunk.stdout).expect("the text is UTF-8");
     assert_eq!(shrunk.status.code(), Some(0), "{printed}");
     let timeline = printed.split("before the violation").nth(1);
@@ -240,11 +203,11 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
             .unwrap_or("none")
             .to_string()
     };
-    let text = fs::read_to_string(&out).expect("the path was written");
+    let text = fs::read_to_string(out).expect("the path was written");
     let file =
         Scenario::from_toml(&Gamekeeper::default(), &text).expect("the scenario is complete");
     assert!(file.phases.chaos_ms < 24_000, "{printed}");
-    let again = sim(&["--scenario", out_text, "--out", &format!("{out_text}.run")]);
+    let again = sim(&["--scenario", out, "--out", &format!("{out}.run")]);
     let ran = String::from_utf8(again.stdout).expect("the text is UTF-8");
     assert_eq!(again.status.code(), Some(1), "{ran}");
     assert_eq!(
@@ -252,26 +215,18 @@ fn failing_run_is_shrunk_to_a_scenario_with_the_same_failure() {
         failure(&ran, "verdict    invalid: "),
         "{ran}"
     );
-    let valid = sim(&["shrink", "--seed", "1", "--runs", "2", "--out", out_text]);
+    let valid = sim(&["shrink", "--seed", "1", "--runs", "2", "--out", out]);
     assert_eq!(valid.status.code(), Some(2));
-    fs::remove_dir_all(dir).expect("the path was written");
 }
 
 #[test]
 fn violation_is_exit_code_1_if_its_run_cannot_be_written() {
-    let negative = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../scenarios/negative/rollback.toml"
-    );
-    let dir = temp("unwritable", "");
-    fs::remove_file(&dir).expect("the path exists");
-    fs::create_dir(&dir).expect("the temporary directory is writable");
-    fs::write(dir.join("runs"), "in the way").expect("the file is writable");
-    let ran = sim_in(&dir, &["--seed", "2", "--scenario", negative]);
+    let temp = TempDir::new().unwrap();
+    write_in(&temp, "runs", "in the way");
+    let ran = sim_in(temp.path(), &["--seed", "2", "--scenario", ROLLBACK]);
     let text = String::from_utf8(ran.stderr).expect("standard error is UTF-8");
     assert_eq!(ran.status.code(), Some(1), "{text}");
     assert!(text.contains("runs") && text.lines().count() == 1, "{text}");
-    fs::remove_dir_all(dir).expect("the path exists");
 }
 
 #[test]
@@ -285,18 +240,16 @@ fn slow_disk_needs_only_a_target() {
 
 #[test]
 fn invalid_history_is_explained_and_reduced() {
-    let scenarios = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/negative");
-    let negative = scenarios.join("rollback.toml");
-    let negative = negative.to_str().expect("the path is UTF-8");
-    let out = std::env::temp_dir().join(format!("gamekeeper-why-{}", std::process::id()));
-    let out_text = out.to_str().expect("the path is UTF-8");
-    let args = ["--seed", "2", "--scenario", negative, "--out", out_text];
+    let temp = TempDir::new().unwrap();
+    let out_text = &path_in(&temp, "run");
+    let out = Path::new(out_text);
+    let args = ["--seed", "2", "--scenario", ROLLBACK, "--out", out_text];
     let ran = sim(&args);
     let text = String::from_utf8(ran.stdout).expect("the text is UTF-8");
     assert_eq!(ran.status.code(), Some(1), "{text}");
     let file = |name: &str| fs::read(out.join(name)).expect("the path was written");
-    let (words, reduced) = (file("explanation.txt"), file("reduced.jsonl"));
-    assert!(words.starts_with(b"invalid: P"), "{text}");
+    let (explanation, reduced) = (file("explanation.txt"), file("reduced.jsonl"));
+    assert!(explanation.starts_with(b"invalid: P"), "{text}");
     for name in ["explanation.txt", "reduced.jsonl"] {
         assert!(text.contains(&format!("{out_text}/{name}")), "{text}");
     }
@@ -311,31 +264,22 @@ fn invalid_history_is_explained_and_reduced() {
     assert_eq!(small.1, whole.1);
     // The explanation is reproducible, and it is removed when a valid run is written to the
     // directory.
-    fs::remove_dir_all(&out).expect("the path exists");
+    fs::remove_dir_all(out).expect("the path exists");
     sim(&args);
     assert_eq!(
-        (words, reduced),
+        (explanation, reduced),
         (file("explanation.txt"), file("reduced.jsonl"))
     );
     let valid = sim(&["--seed", "5", "--intensity", "0", "--out", out_text]);
     assert_eq!(valid.status.code(), Some(0));
     assert!(!out.join("explanation.txt").exists() && !out.join("reduced.jsonl").exists());
-    fs::remove_dir_all(&out).expect("the path was written");
 }
 
 #[test]
 fn all_scenario_files_are_valid() {
-    let scenarios = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
-    for directory in [
-        scenarios.clone(),
-        scenarios.join("negative"),
-        scenarios.join("regressions"),
-    ] {
-        for entry in fs::read_dir(directory)
-            .expect("the directory exists")
-            .flatten()
-        {
-            let path = entry.path();
+    for directory in ["", "negative", "regressions"] {
+        for entry in fs::read_dir(Path::new(SCENARIOS).join(directory)).unwrap() {
+            let path = entry.unwrap().path();
             if path.extension().is_none_or(|e| e != "toml") {
                 continue;
             }

@@ -9,7 +9,6 @@ use gamekeeper_reports::rundir::Verdict;
 use gamekeeper_runner::{Keep, System};
 use gamekeeper_sim::Gamekeeper;
 use gamekeeper_sim::scenario::ScenarioFile;
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
@@ -52,15 +51,11 @@ fn negative_scenarios_fail_for_the_expected_reason() {
 
 #[test]
 fn every_negative_scenario_is_tested() {
-    let known: BTreeMap<&str, _> = NEGATIVE_SCENARIOS
-        .iter()
-        .map(|(name, ..)| (*name, ()))
-        .collect();
     for entry in fs::read_dir(directory()).expect("the directory exists") {
         let name = entry.expect("the directory is readable").file_name();
         let name = name.to_string_lossy();
         assert!(
-            known.contains_key(&*name),
+            NEGATIVE_SCENARIOS.iter().any(|(known, ..)| *known == name),
             "{name} is missing from NEGATIVE_SCENARIOS"
         );
     }

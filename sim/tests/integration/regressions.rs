@@ -10,8 +10,6 @@ use gamekeeper_sim::scenario::ScenarioFile;
 use std::fs;
 use std::path::PathBuf;
 
-const SEEDS: std::ops::Range<u64> = 0..1;
-
 #[test]
 fn regression_scenarios_are_valid() {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scenarios/regressions");
@@ -28,15 +26,13 @@ fn regression_scenarios_are_valid() {
             path.display()
         );
         let file = ScenarioFile::parse(&text).expect("the scenario is valid");
-        for seed in SEEDS {
-            let scenario = file
-                .complete(&Gamekeeper::default(), seed, 1000)
-                .expect("the scenario is complete");
-            let run = Gamekeeper::default().run(&scenario, Keep::Outcome);
-            let verdict = run.outcome.verdict;
-            assert_eq!(verdict, Verdict::Valid, "{}, seed {seed}", path.display());
-            ran += 1;
-        }
+        let system = Gamekeeper::default();
+        let scenario = file
+            .complete(&system, 0, 1000)
+            .expect("the scenario is complete");
+        let verdict = system.run(&scenario, Keep::Outcome).outcome.verdict;
+        assert_eq!(verdict, Verdict::Valid, "{}", path.display());
+        ran += 1;
     }
     assert!(ran > 0, "no regression scenario was found");
 }

@@ -3,10 +3,11 @@
 use gamekeeper_reports::results::{Results, SweepRun};
 use gamekeeper_reports::sweep::{SweepSummary, merge};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
+use tempfile::TempDir;
 
 /// A valid scenario, and a vacuous one whose fault needs a second server.
 const SCENARIOS: [(&str, &str); 2] = [
@@ -27,14 +28,8 @@ fn sweep(dir: &Path, flags: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_sim"));
     let seeds = format!("0..{SEEDS}");
     command.current_dir(dir);
-    command.args([
-        "sweep",
-        "--seeds",
-        &seeds,
-        "--scenario",
-        "scenarios",
-        "--json",
-    ]);
+    command.args(["sweep", "--seeds", &seeds]);
+    command.args(["--scenario", "scenarios", "--json"]);
     command.args(flags).stdout(Stdio::null());
     command
 }
@@ -63,11 +58,10 @@ fn results(dir: &Path) -> (Vec<SweepRun>, SweepSummary) {
 
 #[test]
 fn interrupted_sweep_prints_the_command_to_resume_it() {
-    let name = format!("gamekeeper-interrupted-{}", std::process::id());
-    let dir: PathBuf = std::env::temp_dir().join(name);
-    fs::create_dir_all(&dir).expect("the temporary directory is writable");
+    let temp = TempDir::new().unwrap();
+    let dir = temp.path();
     let child = Command::new(env!("CARGO_BIN_EXE_sim"))
-        .current_dir(&dir)
+        .current_dir(dir)
         .args(["sweep", "--seeds", "0..1000000", "--intensity", "0"])
         .args(["--jobs", "1", "--out", "my runs"])
         .stdout(Stdio::piped())
@@ -85,20 +79,19 @@ fn interrupted_sweep_prints_the_command_to_resume_it() {
     assert_eq!(ended.status.code(), Some(3), "{text}");
     let rest = "sweep --seeds 0..1000000 --intensity 0 --out 'my runs' --resume";
     assert!(text.contains(rest), "{text}");
-    fs::remove_dir_all(dir).expect("the path was written");
 }
 
 #[test]
 fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
-    let name = format!("gamekeeper-sweeps-{}", std::process::id());
-    let dir: PathBuf = std::env::temp_dir().join(name);
+    let temp = TempDir::new().unwrap();
+    let dir = temp.path();
     let scenarios = dir.join("scenarios");
     fs::create_dir_all(&scenarios).expect("the temporary directory is writable");
     for (name, text) in SCENARIOS {
         fs::write(scenarios.join(name), text).expect("the file is writable");
     }
 
-    let code = sweep(&dir, &["--out", "whole"])
+    let code = sweep(dir, &["--out", "whole"])
         .status()
         .expect("the command runs");
     let whole = results(&dir.join("whole"));
@@ -108,13 +101,13 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
     assert_eq!(failures.collect::<Vec<_>>(), [SEEDS]);
 
     for shard in ["0/4", "1/4", "2/4", "3/4"] {
-        let code = sweep(&dir, &["--out", "shards", "--shard", shard]).status();
+        let code = sweep(dir, &["--out", "shards", "--shard", shard]).status();
         assert_ne!(code.expect("the command runs").code(), Some(2));
     }
     assert!(results(&dir.join("shards")) == whole, "shards differ");
 
     let killed = dir.join("killed");
-    let mut child = sweep(&dir, &["--out", "killed", "--jobs", "1"])
+    let mut child = sweep(dir, &["--out", "killed", "--jobs", "1"])
         .spawn()
         .expect("the command runs");
     let lines =
@@ -127,7 +120,7 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
     let part = merge(&[&killed], |_| ()).expect("the sweep has results");
     let missing: u64 = part.not_run.values().sum();
     assert!(missing > 0 && part.runs + missing == RUNS as u64, "{part}");
-    let code = sweep(&dir, &["--out", "killed", "--resume"]).status();
+    let code = sweep(dir, &["--out", "killed", "--resume"]).status();
     assert_eq!(
         code.expect("the command runs").code(),
         Some(whole.1.exit_code().into())
@@ -136,5 +129,4 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
         results(&killed) == whole,
         "a run is missing, repeated or changed"
     );
-    fs::remove_dir_all(dir).expect("the path was written");
 }

@@ -4,26 +4,20 @@
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
+use tempfile::TempDir;
 
 const BUG: &str = "P5: went back";
 
 /// A runner's working directory. Only the cache persists between nightly runs.
-struct Runner(PathBuf);
+struct Runner(TempDir);
 
 impl Runner {
-    fn new() -> Runner {
-        let name = format!("gamekeeper-workflow-{}", std::process::id());
-        let runner = Runner(std::env::temp_dir().join(name));
-        fs::create_dir_all(&runner.0).unwrap();
-        runner
-    }
-
     /// Simulates a nightly sweep of two seeds. `valid` has one entry per completed run: `true` if
     /// it was valid, and `false` if it hit the bug.
     fn nightly_run(&self, number: u32, valid: &[bool], listed: &str) -> (i32, String) {
-        let path = |name: &str| self.0.join(name);
+        let path = |name: &str| self.0.path().join(name);
         let _ = fs::remove_dir_all(path("results"));
         if !valid.is_empty() {
             results(&path("results"), valid);
@@ -52,20 +46,14 @@ impl Runner {
     }
 }
 
-impl Drop for Runner {
-    fn drop(&mut self) {
-        // The directory is temporary, so a failure to remove it is harmless.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 fn results(dir: &Path, valid: &[bool]) {
     let sweep = Sweep::new("sim sweep".into(), "abc", (0, 2), (0, 1));
     let mut writer = ResultsWriter::open(dir, &sweep, false, |_| ()).unwrap();
     for (seed, valid) in (0..).zip(valid) {
-        let verdict = match valid {
-            true => Verdict::Valid,
-            false => Verdict::invalid("P5", vec!["went back".into()]),
+        let verdict = if *valid {
+            Verdict::Valid
+        } else {
+            Verdict::invalid("P5", vec!["went back".into()])
         };
         let outcome = Outcome {
             verdict,
@@ -99,7 +87,7 @@ fn last_script() -> String {
 
 #[test]
 fn failure_fails_every_nightly_run_until_it_is_gone_or_listed() {
-    let runner = Runner::new();
+    let runner = Runner(TempDir::new().unwrap());
     let (fails, valid) = ([false, true], [true, true]);
     let expect = |number, runs: &[bool], listed, code, text: &str| {
         let (was, summary) = runner.nightly_run(number, runs, listed);

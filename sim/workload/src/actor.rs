@@ -1,8 +1,8 @@
-//! One client of a workload.
+//! An *actor* is one client of a workload.
 //!
 //! The kinds of workload decide only what to request. An actor continues until it is stopped,
-//! whatever happens to the cluster: errors are counted, and a lost session is replaced by a new
-//! client object, which is a new process in the history. If a response does not arrive within
+//! whatever happens to the cluster. It counts errors, and replaces a lost session with a new
+//! [`Client`], which appears as a new process in the history. If a response does not arrive within
 //! [`Actor::request_timeout_ms`], the session is abandoned.
 //!
 //! All random choices come from the actor's own stream.
@@ -131,7 +131,7 @@ impl<R: Runtime> Actor<R> {
         self.root = root;
     }
 
-    /// False when the actor was stopped or has done all its operations.
+    /// Returns false once the actor was stopped or has done all its operations.
     pub(crate) fn should_continue(&self) -> bool {
         let spent = self.spec.ops_max > 0 && self.ops >= self.spec.ops_max;
         !spent && !self.stop.is_set()
@@ -206,7 +206,7 @@ impl<R: Runtime> Actor<R> {
 
     async fn send(&mut self, client: &Client, request: Request) -> Result<InFlight, ClientError> {
         let request = self.root.outward(request);
-        self.application.asks(request.clone());
+        self.application.record_request(request.clone());
         client.send(request).await
     }
 
@@ -238,7 +238,7 @@ impl<R: Runtime> Actor<R> {
         let config = ClientConfig {
             servers: self.servers.iter().map(|s| s.addr).collect(),
             timeout_ms: self.timeout_ms(),
-            rest_ms: self.rng.random_range(REST_MS_MIN..=REST_MS_MAX),
+            backoff_ms: self.rng.random_range(BACKOFF_MS_MIN..=BACKOFF_MS_MAX),
             read_only: false,
         };
         let servers = self.servers.iter().map(|s| s.id).collect();
@@ -360,7 +360,7 @@ impl<R: Runtime> Actor<R> {
         if let Some(client) = &client {
             let secret = Bytes::from(format!("{user}:{password}"));
             let request_timeout = self.request_timeout_ms();
-            self.application.adds_credential(secret.clone());
+            self.application.record_credential(secret.clone());
             // If the response is lost, the client resends its credentials after it reconnects.
             let _ = self
                 .time_limit
@@ -394,6 +394,6 @@ const WATCHED_EVERY: u64 = 16;
 /// Maximum wait for a connection before the stop signal is checked again.
 const ATTACH_WAIT_MS: u64 = 1000;
 /// Minimum backoff after a client has tried every server.
-const REST_MS_MIN: u32 = 50;
+const BACKOFF_MS_MIN: u32 = 50;
 /// Maximum backoff after a client has tried every server.
-const REST_MS_MAX: u32 = 500;
+const BACKOFF_MS_MAX: u32 = 500;

@@ -16,10 +16,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The requests of an application to one client object. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Application(Arc<Mutex<Asked>>);
+pub(crate) struct Application(Arc<Mutex<Submitted>>);
 
 #[derive(Debug, Default)]
-struct Asked {
+struct Submitted {
     /// Requests that were submitted but not sent yet.
     requests: VecDeque<Request>,
     /// The zxids of successful responses that the application has not received yet.
@@ -34,7 +34,7 @@ struct Asked {
 }
 
 impl Application {
-    fn lock(&self) -> MutexGuard<'_, Asked> {
+    fn lock(&self) -> MutexGuard<'_, Submitted> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -44,14 +44,15 @@ impl Application {
         application
     }
 
-    pub(crate) fn asks(&self, request: Request) {
-        let mut asked = self.lock();
-        let credentials = asked.credentials.len();
-        asked.requests.push_back(request);
-        asked.credentials_needed.push_back(credentials);
+    /// Records that the application has submitted a request to the library.
+    pub(crate) fn record_request(&self, request: Request) {
+        let mut state = self.lock();
+        let credentials = state.credentials.len();
+        state.requests.push_back(request);
+        state.credentials_needed.push_back(credentials);
     }
 
-    pub(crate) fn adds_credential(&self, secret: Bytes) {
+    pub(crate) fn record_credential(&self, secret: Bytes) {
         self.lock().credentials.push(secret);
     }
 
@@ -64,9 +65,9 @@ impl Application {
         timeout_ms: u64,
         granted: RangeInclusive<u64>,
     ) -> Result<(), String> {
-        let mut asked = self.lock();
-        asked.credentials_sent = 0;
-        let expected_ms = asked.timeout_ms.clamp(*granted.start(), *granted.end());
+        let mut state = self.lock();
+        state.credentials_sent = 0;
+        let expected_ms = state.timeout_ms.clamp(*granted.start(), *granted.end());
         if timeout_ms == expected_ms {
             return Ok(());
         }
@@ -75,45 +76,51 @@ impl Application {
         ))
     }
 
+    /// Records that the library has sent a credential.
+    ///
     /// # Errors
     /// The credential is not the next one that the application added.
     pub(crate) fn check_credential_sent(&self, secret: &Bytes) -> Result<(), String> {
-        let mut asked = self.lock();
-        asked.credentials_sent += 1;
-        if asked.credentials.get(asked.credentials_sent - 1) == Some(secret) {
+        let mut state = self.lock();
+        state.credentials_sent += 1;
+        if state.credentials.get(state.credentials_sent - 1) == Some(secret) {
             return Ok(());
         }
         Err("sent a credential other than the next one that its application added".into())
     }
 
+    /// Records that the library has sent a request.
+    ///
     /// # Errors
     /// The request was sent out of order, twice, or before an earlier credential.
     pub(crate) fn check_sent(&self, request: &Request) -> Result<(), String> {
-        let mut asked = self.lock();
-        if asked.credentials_needed.pop_front() > Some(asked.credentials_sent) {
+        let mut state = self.lock();
+        if state.credentials_needed.pop_front() > Some(state.credentials_sent) {
             return Err(format!(
                 "sent {request:?} before the credentials that were added earlier"
             ));
         }
-        match asked.requests.pop_front() {
-            Some(asked) if asked == *request => Ok(()),
-            asked => Err(format!(
-                "sent {request:?}, but the next submitted request was {asked:?}"
+        match state.requests.pop_front() {
+            Some(next) if next == *request => Ok(()),
+            next => Err(format!(
+                "sent {request:?}, but the next submitted request was {next:?}"
             )),
         }
     }
 
     /// Records that the oldest request timed out waiting for a connection and will not be sent.
     pub(crate) fn record_not_sent(&self) {
-        let mut asked = self.lock();
-        asked.requests.pop_front();
-        asked.credentials_needed.pop_front();
+        let mut state = self.lock();
+        state.requests.pop_front();
+        state.credentials_needed.pop_front();
     }
 
     pub(crate) fn record_response(&self, zxid: Zxid) {
         self.lock().replies.push_back(zxid);
     }
 
+    /// Records that the library has returned a successful response to the application.
+    ///
     /// # Errors
     /// The zxid does not match the next response that the library received.
     pub(crate) fn check_returned(&self, zxid: Zxid) -> Result<(), String> {
@@ -200,7 +207,7 @@ impl WatchModel {
     }
 
     pub(crate) fn record_reregistration(&mut self, lists: &WatchLists) {
-        let asked = self.reregistered.get_or_insert_default();
+        let watches = self.reregistered.get_or_insert_default();
         for (kind, paths) in [
             (WatchKind::Node, &lists.data),
             (WatchKind::Node, &lists.exist),
@@ -208,7 +215,7 @@ impl WatchModel {
             (WatchKind::Persistent, &lists.persistent),
             (WatchKind::Recursive, &lists.recursive),
         ] {
-            asked.extend(paths.iter().map(|path| (kind, path.clone())));
+            watches.extend(paths.iter().map(|path| (kind, path.clone())));
         }
     }
 
@@ -217,12 +224,12 @@ impl WatchModel {
     /// # Errors
     /// They differ from the watches that it had before.
     pub(crate) fn check_reregistered(&mut self) -> Result<(), String> {
-        let Some(asked) = self.reregistered.take() else {
+        let Some(watches) = self.reregistered.take() else {
             return Ok(());
         };
-        match asked.symmetric_difference(&self.watches).next() {
+        match watches.symmetric_difference(&self.watches).next() {
             None => Ok(()),
-            Some((kind, path)) if asked.contains(&(*kind, path.clone())) => Err(format!(
+            Some((kind, path)) if watches.contains(&(*kind, path.clone())) => Err(format!(
                 "re-registered a watch on {path} ({kind:?}) that it did not have"
             )),
             Some((kind, path)) => Err(format!(
@@ -240,8 +247,8 @@ mod tests {
     fn duplicated_reordered_and_dropped_requests_are_detected() {
         let [a, b] = ["/a", "/b"].map(|path| Request::get_data(path, false));
         let application = Application::default();
-        application.asks(a.clone());
-        application.asks(b.clone());
+        application.record_request(a.clone());
+        application.record_request(b.clone());
         assert!(application.check_sent(&b).is_err(), "too early");
         assert!(application.check_sent(&b).is_ok());
         assert!(application.check_sent(&b).is_err(), "twice");
@@ -259,7 +266,7 @@ mod tests {
             model.completed(&Request::get_data("/c", true), &missing);
         }
         model.notified(EventType::NodeCreated, &"/b".into());
-        let asks = |model: &mut WatchModel, exist: &[&str]| {
+        let reregister = |model: &mut WatchModel, exist: &[&str]| {
             model.connected();
             model.record_reregistration(&WatchLists {
                 exist: exist.iter().map(|path| (*path).into()).collect(),
@@ -267,8 +274,8 @@ mod tests {
             });
             model.check_reregistered()
         };
-        assert_eq!(asks(&mut model, &["/a"]), Ok(()));
-        assert!(asks(&mut model, &[]).is_err());
-        assert!(asks(&mut model, &["/a", "/b"]).is_err());
+        assert_eq!(reregister(&mut model, &["/a"]), Ok(()));
+        assert!(reregister(&mut model, &[]).is_err());
+        assert!(reregister(&mut model, &["/a", "/b"]).is_err());
     }
 }

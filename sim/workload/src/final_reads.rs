@@ -10,7 +10,7 @@ use crate::kinds::acls::USERS;
 use crate::recorder::Recorder;
 use crate::requests;
 use bytes::Bytes;
-use gamekeeper_client::{Client, ClientConfig, ClientError, State};
+use gamekeeper_client::{Client, ClientError, State};
 use gamekeeper_protocol::{Request, Response};
 use gamekeeper_runtime::{Either, Runtime, race};
 use std::collections::VecDeque;
@@ -72,14 +72,7 @@ async fn read_until_done<R: Runtime>(
     timeout_ms: u32,
 ) -> u64 {
     loop {
-        let config = ClientConfig {
-            servers: vec![server.addr],
-            timeout_ms,
-            rest_ms: 100,
-            read_only: false,
-        };
-        // There are no watches, so the events are dropped.
-        let (client, _) = Client::open(rt, config, recorder.session_recorder(vec![server.id]));
+        let client = recorder.open_client(rt, &[server], timeout_ms, 100);
         if let Ok(nodes) = read_all(&client, root.path()).await {
             // A failure to close the session is harmless.
             let _ = client.close().await;
@@ -111,7 +104,9 @@ async fn read_all(client: &Client, root: &str) -> Result<u64, ClientError> {
             rest.push(client.send(requests::get_acl(path)).await?);
         }
         for (path, list) in window.iter().zip(lists) {
-            if let Some(Response::GetChildren2 { children, .. }) = seen(list.outcome().await)? {
+            if let Some(Response::GetChildren2 { children, .. }) =
+                response_of(list.outcome().await)?
+            {
                 nodes += 1;
                 let mut children = children;
                 children.sort();
@@ -119,7 +114,7 @@ async fn read_all(client: &Client, root: &str) -> Result<u64, ClientError> {
             }
         }
         for flight in rest {
-            seen(flight.outcome().await)?;
+            response_of(flight.outcome().await)?;
         }
     }
     Ok(nodes)
@@ -127,7 +122,7 @@ async fn read_all(client: &Client, root: &str) -> Result<u64, ClientError> {
 
 /// Returns `None` for an error response, because a node may be deleted when its session expires, or
 /// its ACL may forbid reading. Any other error ends the attempt.
-fn seen(outcome: gamekeeper_client::Outcome) -> Result<Option<Response>, ClientError> {
+fn response_of(outcome: gamekeeper_client::Outcome) -> Result<Option<Response>, ClientError> {
     match outcome {
         Ok((_, response)) => Ok(Some(response)),
         Err(ClientError::Server(_)) => Ok(None),

@@ -12,14 +12,16 @@
 //! | handshake, credentials, setWatches, ping, end of a session | session records |
 //! | request that was never sent, failed dial | none: no server has seen it |
 
+use crate::actor::Server;
 use crate::application::{Application, WatchModel};
 use crate::convert;
 use gamekeeper_checker::history::{
     Body, Header, History, Identity, SessionEvent, WatchMode, digest_identity,
 };
-use gamekeeper_client::{ClientError, Output, Reason, Sent, State, Tap};
+use gamekeeper_client::{Client, ClientConfig, ClientError, Output, Reason, Sent, State, Tap};
 use gamekeeper_protocol::ids::{SessionId, Xid, Zxid};
 use gamekeeper_protocol::{ErrorCode, OpCode, Request, Response, WriteRequest};
+use gamekeeper_runtime::Runtime;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::mem::replace;
@@ -65,10 +67,10 @@ impl fmt::Display for Outstanding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "client {} (session {:#x}) has waited since {} ms for the response to {:?} (xid {}) from server {}",
+            "client {} (session {:#x}) has waited since {:.3} s for the response to {:?} (xid {}) from server {}",
             self.process,
             self.session,
-            self.since / 1_000_000,
+            self.since as f64 / 1e9,
             self.op,
             self.xid,
             self.server
@@ -130,11 +132,30 @@ impl Recorder {
             last_received: 0,
             connects: 0,
             timeout_ms: 0,
-            several: VecDeque::new(),
-            several_sent: 0,
+            expanded: VecDeque::new(),
+            synthetic_xids: 0,
             application: None,
             watches: WatchModel::default(),
         }
+    }
+
+    /// Opens a recorded client that sets no watches. It pauses for `backoff_ms` after it has tried
+    /// every server.
+    pub fn open_client(
+        &self,
+        rt: &impl Runtime,
+        servers: &[Server],
+        timeout_ms: u32,
+        backoff_ms: u32,
+    ) -> Client {
+        let config = ClientConfig {
+            servers: servers.iter().map(|server| server.addr).collect(),
+            timeout_ms,
+            backoff_ms,
+            read_only: false,
+        };
+        let tap = self.session_recorder(servers.iter().map(|server| server.id).collect());
+        Client::open(rt, config, tap).0
     }
 
     /// Marks the point after which there are no faults and everything is read.
@@ -234,9 +255,9 @@ pub struct SessionRecorder {
     timeout_ms: u64,
     /// Pending requests that do not map to exactly one history operation, oldest first, each with
     /// the synthetic xids of its operations.
-    several: VecDeque<(Xid, Vec<i32>)>,
+    expanded: VecDeque<(Xid, Vec<i32>)>,
     /// The number of synthetic xids assigned so far.
-    several_sent: i32,
+    synthetic_xids: i32,
     application: Option<Application>,
     watches: WatchModel,
 }
@@ -328,7 +349,7 @@ impl SessionRecorder {
             }
             Sent::Auth { scheme, secret } => {
                 if let Some(application) = &self.application {
-                    self.library(application.check_credential_sent(secret));
+                    self.report_library_error(application.check_credential_sent(secret));
                 }
                 let identity = identity(scheme, secret);
                 Body::Session(SessionEvent::Auth { identity })
@@ -345,16 +366,16 @@ impl SessionRecorder {
         if let Some(application) = &self.application
             && *request != Request::Write(WriteRequest::CloseSession)
         {
-            self.library(application.check_sent(request));
+            self.report_library_error(application.check_sent(request));
         }
         let ops = convert::ops(request);
         let mut xids = vec![xid.0];
         if ops.len() != 1 {
             // Synthetic xids, from a range that no client uses.
-            let first = i32::MIN + self.several_sent;
-            self.several_sent += ops.len() as i32;
+            let first = i32::MIN + self.synthetic_xids;
+            self.synthetic_xids += ops.len() as i32;
             xids = (first..).take(ops.len()).collect();
-            self.several.push_back((xid, xids.clone()));
+            self.expanded.push_back((xid, xids.clone()));
         }
         let session = self.session.0;
         for (xid, op) in xids.into_iter().zip(ops) {
@@ -364,11 +385,12 @@ impl SessionRecorder {
 
     /// Returns the history's xids for a request that has completed or was lost.
     fn xids_of(&mut self, xid: Xid) -> Vec<i32> {
-        let several = self.several.pop_front_if(|(sent, _)| *sent == xid);
-        several.map_or_else(|| vec![xid.0], |(_, xids)| xids)
+        let expanded = self.expanded.pop_front_if(|(sent, _)| *sent == xid);
+        expanded.map_or_else(|| vec![xid.0], |(_, xids)| xids)
     }
 
-    fn library(&self, result: Result<(), String>) {
+    /// Reports a failed check of the client library as a protocol violation.
+    fn report_library_error(&self, result: Result<(), String>) {
         if let Err(error) = result {
             let error = format!("the library of client {} {error}", self.process);
             self.recorder.report_protocol_error(error);
@@ -413,7 +435,7 @@ impl SessionRecorder {
                     let checked =
                         application.check_connected(timeout_ms, self.recorder.timeouts_ms());
                     if self.recorder.lock().checks_timeouts {
-                        self.library(checked);
+                        self.report_library_error(checked);
                     }
                 }
                 self.watches.connected();
@@ -462,7 +484,7 @@ impl Tap for SessionRecorder {
             }
         ) {
             let watches = self.watches.check_reregistered();
-            self.library(watches);
+            self.report_library_error(watches);
         }
         match output {
             Output::Connect { server } => {

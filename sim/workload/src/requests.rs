@@ -66,16 +66,10 @@ pub(crate) fn create_container(path: &str, data: Bytes) -> Request {
 /// `ttl_ms`.
 pub(crate) fn create_ttl(path: &str, data: Bytes, ttl_ms: i64) -> Request {
     const PERSISTENT_WITH_TTL: i32 = 5;
-    Request::Write(WriteRequest::Create(CreateRequest {
-        flags: PERSISTENT_WITH_TTL,
-        ..creation(
-            CreateOp::CreateTtl { ttl_ms },
-            path,
-            data,
-            Mode::Persistent,
-            Acl::open(),
-        )
-    }))
+    let (op, mode) = (CreateOp::CreateTtl { ttl_ms }, Mode::Persistent);
+    let mut request = creation(op, path, data, mode, Acl::open());
+    request.flags = PERSISTENT_WITH_TTL;
+    WriteRequest::Create(request).into()
 }
 
 pub(crate) fn add_watch(path: &str, mode: AddWatchMode) -> Request {
@@ -173,25 +167,7 @@ pub(crate) fn data_path(request: &Request) -> Option<&str> {
     match request {
         Request::Read(ReadRequest::Exists(r) | ReadRequest::GetData(r)) => Some(&r.path),
         Request::Write(WriteRequest::SetData(r)) => Some(&r.path),
-        Request::Write(WriteRequest::Create(_) | WriteRequest::Delete(_))
-        | Request::Read(ReadRequest::GetAcl { .. })
-        | Request::Write(WriteRequest::SetAcl(_))
-        | Request::Read(ReadRequest::GetChildren(_) | ReadRequest::GetChildren2(_))
-        | Request::Sync { .. }
-        | Request::Ping
-        | Request::Write(WriteRequest::Multi(_))
-        | Request::Auth(_)
-        | Request::SetWatches(_)
-        | Request::Read(
-            ReadRequest::AddWatch { .. }
-            | ReadRequest::CheckWatches { .. }
-            | ReadRequest::RemoveWatches { .. }
-            | ReadRequest::MultiRead(_)
-            | ReadRequest::GetEphemerals { .. }
-            | ReadRequest::GetAllChildrenNumber { .. }
-            | ReadRequest::WhoAmI,
-        )
-        | Request::Write(WriteRequest::CloseSession | WriteRequest::Reconfig(_)) => None,
+        _ => None,
     }
 }
 
@@ -204,14 +180,6 @@ pub(crate) fn stat_of(response: &Response) -> Option<&Stat> {
         | Response::GetAcl { stat, .. }
         | Response::SetAcl { stat }
         | Response::GetChildren2 { stat, .. } => Some(stat),
-        Response::Empty
-        | Response::Create { .. }
-        | Response::GetChildren { .. }
-        | Response::Sync { .. }
-        | Response::AddWatch
-        | Response::GetEphemerals { .. }
-        | Response::GetAllChildrenNumber { .. }
-        | Response::WhoAmI(_)
-        | Response::Multi(_) => None,
+        _ => None,
     }
 }

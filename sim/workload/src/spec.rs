@@ -80,7 +80,7 @@ pub struct WorkloadSpec {
     pub think_ms_min: u32,
     /// Longest pause of a client between two steps.
     pub think_ms_max: u32,
-    /// Longest value written (a value is never shorter than its own label).
+    /// Longest value written. A value may exceed this to hold the label that makes it unique.
     pub value_bytes_max: u32,
     /// How many keys the clients share.
     pub keys: u32,

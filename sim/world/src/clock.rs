@@ -9,8 +9,8 @@ const MILLION: i64 = 1_000_000;
 const DRIFT_PPM_MAX: i64 = 100_000;
 /// Unix time at the start of a simulation: 2024-01-01.
 pub(super) const EPOCH_WALL_MS: i64 = 1_704_067_200_000;
-/// Initial value of the monotonic clock. It is not 0, so that code that subtracts too much shortly
-/// after startup is detected in other environments too.
+/// Initial value of the monotonic clock. It is not 0, because a real monotonic clock has an
+/// arbitrary origin too.
 const EPOCH_MONO_NS: u64 = 1_000_000_000;
 
 /// A monotonic clock with drift, and a wall clock derived from it.
@@ -91,10 +91,10 @@ mod tests {
             clock.set_drift(12_345, ppm);
             for ahead in [0, 1, 17, 999_999_999, 86_400_000_000_000] {
                 let at = Mono(clock.mono(12_345).0 + ahead);
-                let rings = clock.true_ns(at);
-                assert!(clock.mono(rings) >= at, "{ppm} {ahead}");
+                let fires = clock.true_ns(at);
+                assert!(clock.mono(fires) >= at, "{ppm} {ahead}");
                 assert!(
-                    rings == 12_345 || clock.mono(rings - 1) < at,
+                    fires == 12_345 || clock.mono(fires - 1) < at,
                     "{ppm} {ahead}"
                 );
             }

@@ -39,13 +39,13 @@ pub(super) enum SideState {
     Closed,
     /// The process is dead, and the machine responds with resets.
     Dead,
-    /// The machine has lost power. After a restart it responds with resets.
+    /// The machine has lost power and does not respond. After a restart it responds with resets.
     Lost,
 }
 
 pub(super) struct Side {
     pub(super) host: HostId,
-    incarnation: u64,
+    pid: u64,
     has_read: bool,
     has_write: bool,
     pub(super) state: SideState,
@@ -56,10 +56,10 @@ pub(super) struct Side {
 }
 
 impl Side {
-    fn new(host: HostId, incarnation: u64) -> Side {
+    fn new(host: HostId, pid: u64) -> Side {
         Side {
             host,
-            incarnation,
+            pid,
             has_read: true,
             has_write: true,
             state: SideState::Open,
@@ -95,9 +95,9 @@ pub(super) enum Half {
 }
 
 /// The network state of a host.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Machine {
-    pub(super) incarnation: u64,
+    pub(super) pid: u64,
     pub(super) up: bool,
     pub(super) powered: bool,
     /// Number of active faults that refuse new connections.
@@ -108,17 +108,14 @@ pub(super) struct Machine {
 impl Machine {
     fn new() -> Machine {
         Machine {
-            incarnation: 0,
-            up: false,
-            powered: false,
-            refusals: 0,
             next_port: 32_768,
+            ..Machine::default()
         }
     }
 
-    /// True if `incarnation` is the running process of this host.
-    pub(super) fn runs(&self, incarnation: u64) -> bool {
-        self.up && self.incarnation == incarnation
+    /// True if `pid` is the running process of this host.
+    pub(super) fn runs(&self, pid: u64) -> bool {
+        self.up && self.pid == pid
     }
 
     pub(super) fn take_port(&mut self) -> u16 {
@@ -193,7 +190,7 @@ impl Net {
         let side = &conn.sides[me.side];
         let runs = conn.serial == me.serial
             && side.state == SideState::Open
-            && self.machines[side.host.index()].runs(side.incarnation);
+            && self.machines[side.host.index()].runs(side.pid);
         runs.then_some((conn, &self.routes, &self.machines))
     }
 
@@ -351,12 +348,12 @@ fn accepted(pipe: &Pipe, config: &NetConfig, len: usize) -> usize {
 }
 
 impl Conn {
-    pub(super) fn new(serial: u64, dial: &Dial, incarnation_there: u64, window: usize) -> Conn {
+    pub(super) fn new(serial: u64, dial: &Dial, pid_there: u64, window: usize) -> Conn {
         Conn {
             serial,
             sides: [
-                Side::new(dial.from, dial.incarnation),
-                Side::new(dial.to, incarnation_there),
+                Side::new(dial.from, dial.pid),
+                Side::new(dial.to, pid_there),
             ],
             pipes: [3, 4].map(|way| Pipe::new(dial.key.and(way), window)),
             port: dial.port,

@@ -132,12 +132,8 @@ impl World {
         self.inner.with(|state, env| {
             let clock = &mut state.host_mut(host).clock;
             clock.set_drift(env.now_ns, ppm);
-            (env.trace).text(
-                env.now_ns,
-                host.0,
-                TraceKind::Clock,
-                format_args!("drift {ppm} ppm"),
-            );
+            let text = format_args!("drift {ppm} ppm");
+            (env.trace).text(env.now_ns, host.0, TraceKind::Clock, text);
         });
     }
 

@@ -11,7 +11,7 @@ use gamekeeper_io::simulated::Key;
 use gamekeeper_reports::rundir::TraceKind;
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
 
 /// Maximum number of connections that wait for `accept` on one listener.
@@ -38,7 +38,7 @@ pub(super) enum DialResult {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dial {
     pub(super) from: HostId,
-    pub(super) incarnation: u64,
+    pub(super) pid: u64,
     pub(super) to: HostId,
     pub(super) port: u16,
     pub(super) from_addr: SocketAddr,
@@ -101,24 +101,16 @@ impl Net {
         let Some(backlog) = ours.filter(|backlog| backlog.serial == serial) else {
             return Poll::Pending;
         };
-        match backlog.waiting.front() {
-            Some((ready_ns, ..)) if *ready_ns > env.now_ns => {
-                let at_ns = *ready_ns;
-                (backlog.waiter).wait(env.timers, cx, env.now_ns, at_ns);
-                Poll::Pending
-            }
-            Some(_) => {
-                let (_, conn, from) = backlog.waiting.pop_front().expect("the queue is not empty");
-                Poll::Ready((conn, from))
-            }
-            None => {
-                (backlog.waiter).wait(env.timers, cx, env.now_ns, NEVER);
-                Poll::Pending
-            }
+        let is_ready = |(ready_ns, ..): &mut (u64, _, _)| *ready_ns <= env.now_ns;
+        if let Some((_, conn, from)) = backlog.waiting.pop_front_if(is_ready) {
+            return Poll::Ready((conn, from));
         }
+        let at_ns = backlog.waiting.front().map_or(NEVER, |(ns, ..)| *ns);
+        backlog.waiter.wait(env.timers, cx, env.now_ns, at_ns);
+        Poll::Pending
     }
 
-    pub(super) fn dial(&mut self, from: HostId, to: HostId, from_ip: SocketAddr) -> Dial {
+    pub(super) fn dial(&mut self, from: HostId, from_ip: IpAddr, to: HostId, port: u16) -> Dial {
         let route = self.routes.get_mut(from, to);
         route.dials += 1;
         let nth = route.dials;
@@ -129,10 +121,10 @@ impl Net {
         let machine = self.machine_mut(from);
         Dial {
             from,
-            incarnation: machine.incarnation,
+            pid: machine.pid,
             to,
-            port: 0,
-            from_addr: SocketAddr::new(from_ip.ip(), machine.take_port()),
+            port,
+            from_addr: SocketAddr::new(from_ip, machine.take_port()),
             key,
         }
     }
@@ -155,7 +147,7 @@ impl Net {
             (env.trace).numbers(now_ns, dial.from.0, TraceKind::Refuse, numbers);
             return DialResult::Refused(at_ns);
         }
-        let conn = self.connect(dial, there.incarnation);
+        let conn = self.connect(dial, there.pid);
         let backlog = (self.listeners).get_mut(&(dial.to, dial.port));
         let backlog = backlog.expect("the listener exists");
         if backlog.waiting.len() >= BACKLOG_MAX {
@@ -171,10 +163,10 @@ impl Net {
         DialResult::Connected(conn, at_ns)
     }
 
-    fn connect(&mut self, dial: &Dial, incarnation_there: u64) -> ConnRef {
+    fn connect(&mut self, dial: &Dial, pid_there: u64) -> ConnRef {
         let serial = self.serial();
         let window = self.config.window_bytes as usize;
-        let conn = Conn::new(serial, dial, incarnation_there, window);
+        let conn = Conn::new(serial, dial, pid_there, window);
         let slot = self.insert(conn);
         ConnRef {
             slot,

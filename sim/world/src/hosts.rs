@@ -1,4 +1,6 @@
-//! The interface through which the conductor and the nemesis create, start and kill hosts.
+//! [`World`], the interface through which a simulation creates, starts and kills hosts.
+//!
+//! Rows D1 and D2 are those of the fault model in `docs/SIMULATION.md`.
 
 use super::clock::HostClock;
 use super::conn::Net;
@@ -6,7 +8,7 @@ use super::host_id::HostId;
 use super::net_faults::Termination;
 use super::runtime::{SimRuntime, guarded};
 use super::state::{Boot, Host, HostMain, Inner, Process, Shared, State, WorldConfig};
-use super::timers::{SleepUntil, Timers, Waiter};
+use super::timers::Timers;
 use crate::trace::Trace;
 use gamekeeper_io::simulated::Key;
 use gamekeeper_reports::rundir::TraceKind;
@@ -103,25 +105,25 @@ impl World {
     /// Starts a process on a host, powering the machine on if necessary. No process may be running
     /// on the host.
     pub fn start(&self, host: HostId) {
-        let (main, incarnation) = self.inner.with(|state, env| {
+        let (main, pid) = self.inner.with(|state, env| {
             assert!(!state.net.machine(host).up, "{host:?} is already running");
-            let incarnation = state.net.host_started(env, host);
-            (env.trace).numbers(env.now_ns, host.0, TraceKind::Start, [incarnation, 0, 0]);
+            let pid = state.net.host_started(env, host);
+            (env.trace).numbers(env.now_ns, host.0, TraceKind::Start, [pid, 0, 0]);
             state.host_mut(host).paused = false;
             let main = state.host(host).main.clone();
-            (main.expect("the conductor has no process"), incarnation)
+            (main.expect("the conductor has no process"), pid)
         });
         let handle = &self.inner.handle;
         // A killed node accepts no tasks until it is restarted. Restarting one that was not killed
         // would let its old tasks continue for a while.
-        if incarnation > 1 {
+        if pid > 1 {
             handle.restart(main.node.id());
         }
         let node = handle.get_node(main.node.id());
         let process = Process {
             inner: self.inner.clone(),
             host,
-            incarnation,
+            pid,
         };
         let node = node.expect("the node was created with the host");
         let boot = main.boot;
@@ -158,7 +160,7 @@ impl World {
                 Termination::Close | Termination::ResetOnWrite => was.up,
             };
             if affected {
-                (env.trace).numbers(env.now_ns, host.0, kind, [was.incarnation, 0, 0]);
+                (env.trace).numbers(env.now_ns, host.0, kind, [was.pid, 0, 0]);
                 state.host_died(env, host, termination);
             }
             was
@@ -204,10 +206,9 @@ impl World {
         self.inner.with(|state, _| state.net.machine(host).up)
     }
 
-    /// The number of times that a host has been started.
-    pub fn incarnation(&self, host: HostId) -> u64 {
-        self.inner
-            .with(|state, _| state.net.machine(host).incarnation)
+    /// The id of a host's latest process. Each host numbers its processes from 1.
+    pub fn pid(&self, host: HostId) -> u64 {
+        self.inner.with(|state, _| state.net.machine(host).pid)
     }
 
     /// Every host, in the order of creation.
@@ -223,12 +224,7 @@ impl World {
 
     /// Sleeps until a point in true time.
     pub async fn sleep_until_ns(&self, at_ns: u64) {
-        SleepUntil {
-            timers: &self.inner.timers,
-            at_ns,
-            waiter: Waiter::default(),
-        }
-        .await;
+        self.inner.timers.sleep_until(at_ns).await;
     }
 
     pub async fn sleep_ns(&self, ns: u64) {

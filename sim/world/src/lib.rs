@@ -6,6 +6,11 @@
 //! clocks are implemented here, with all their faults. `docs/SIMULATION.md` describes what is
 //! simulated.
 //!
+//! Two terms are used throughout. The *conductor* is the main task of a run: it runs outside of all
+//! hosts, and starts hosts and injects faults. *True time* is the simulator's virtual time, as
+//! opposed to the drifting clocks that processes read. "Row D1" and similar references are to the
+//! fault model in `docs/SIMULATION.md`.
+//!
 //! A world runs on one thread. Every random choice depends only on the seed and on its purpose. A
 //! process that was killed can no longer read, write or start anything.
 //!
@@ -60,8 +65,7 @@ pub use latency::LatencyModel;
 pub use panics::Panic;
 pub use route::NetConfig;
 pub use runtime::{SimRuntime, SimTimer};
-pub use simulation::STACK_BYTES;
-pub use simulation::{run, run_here};
+pub use simulation::{on_new_thread, run, run_here};
 pub use state::WorldConfig;
 pub use stream::{SimListener, SimRead, SimWrite};
 pub use timers::lock;

@@ -9,7 +9,7 @@ use super::host_id::HostId;
 use super::route::purpose;
 use gamekeeper_reports::rundir::TraceKind;
 
-/// One in this many sides of broken connections does not detect the failure by itself.
+/// When a connection breaks, each side fails to detect it with a probability of one in this number.
 const UNNOTICED_IN: u64 = 4;
 
 /// How the end of a process appears to its peers.
@@ -238,19 +238,19 @@ impl Net {
         }
     }
 
-    /// Marks a host as running, and returns its incarnation. A rebooted machine has no record of
-    /// its old connections, so a peer that awaits an acknowledgement receives a reset when it
-    /// retransmits.
+    /// Marks a host as running, and returns the id of its new process. A rebooted machine has no
+    /// record of its old connections, so a peer that awaits an acknowledgement receives a reset
+    /// when it retransmits.
     pub(super) fn host_started(&mut self, env: &mut Env<'_>, host: HostId) -> u64 {
         let again_ns = self.config.retransmit_ns_max;
         let machine = self.machine_mut(host);
         let was_powered = machine.powered;
         machine.powered = true;
         machine.up = true;
-        machine.incarnation += 1;
-        let incarnation = machine.incarnation;
+        machine.pid += 1;
+        let pid = machine.pid;
         if was_powered {
-            return incarnation;
+            return pid;
         }
         for conn in self.conns.iter_mut().flatten() {
             for side in 0..2 {
@@ -266,7 +266,7 @@ impl Net {
                 }
             }
         }
-        incarnation
+        pid
     }
 
     fn trace(&self, env: &mut Env<'_>, from: HostId, to: HostId, what: std::fmt::Arguments<'_>) {

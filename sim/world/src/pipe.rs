@@ -120,11 +120,10 @@ impl Pipe {
     }
 
     pub(super) fn shut(&mut self, now_ns: u64, latency_ns: Option<u64>) -> u64 {
-        if self.shut || self.severed {
-            self.shut = true;
+        let was_shut = std::mem::replace(&mut self.shut, true);
+        if was_shut || self.severed {
             return NEVER;
         }
-        self.shut = true;
         self.add_delivery(now_ns, latency_ns, 0, true)
     }
 
@@ -168,11 +167,7 @@ impl Pipe {
             self.deliveries.pop_front();
         }
         if count == 0 {
-            let next_ns = self
-                .deliveries
-                .front()
-                .map_or(NEVER, |delivery| delivery.due_ns);
-            return ReadResult::Nothing(next_ns);
+            return ReadResult::Nothing(self.next_due_ns());
         }
         let (head, tail) = self.bytes.as_slices();
         let from_head = head.len().min(count);
@@ -249,6 +244,7 @@ impl Pipe {
         });
     }
 
+    /// The number of unread bytes that have arrived.
     pub(super) fn arrived(&self, now_ns: u64) -> usize {
         let due = self
             .deliveries

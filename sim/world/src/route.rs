@@ -53,7 +53,7 @@ impl Default for NetConfig {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Route {
     pub(super) latency: LatencyModel,
     pub(super) partitions: u32,
@@ -71,12 +71,7 @@ impl Route {
     fn new(latency: LatencyModel) -> Route {
         Route {
             latency,
-            partitions: 0,
-            clogs: 0,
-            partitioned_since_ns: 0,
-            extra_ns: 0,
-            corrupt_permille: 0,
-            dials: 0,
+            ..Route::default()
         }
     }
 

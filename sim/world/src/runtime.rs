@@ -60,11 +60,6 @@ impl SimRuntime {
         self.process.host
     }
 
-    /// Number of the process on this host, from 1.
-    pub fn incarnation(&self) -> u64 {
-        self.process.incarnation
-    }
-
     /// Adds a line to the event log without affecting the fingerprint, so the amount of logging
     /// does not change a run.
     pub fn log(&self, text: fmt::Arguments<'_>) {
@@ -170,16 +165,11 @@ impl Runtime for SimRuntime {
 }
 
 /// A timer on the clock of a host.
+#[derive(Debug)]
 pub struct SimTimer {
     process: Process,
     at: Option<Mono>,
     waiter: Waiter,
-}
-
-impl fmt::Debug for SimTimer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SimTimer at {:?}", self.at)
-    }
 }
 
 impl Timer for SimTimer {

@@ -23,7 +23,7 @@ use std::task::Poll;
 use std::thread;
 
 /// Stack size of a simulation thread. Dropping long chains of tasks needs a deep stack.
-pub const STACK_BYTES: usize = 8 << 20;
+const STACK_BYTES: usize = 8 << 20;
 
 /// Creates a world on a new thread and runs `main`, its conductor, to completion. A panic in the
 /// conductor or in any process ends the run immediately.
@@ -33,14 +33,16 @@ where
     M: FnOnce(World) -> F + Send,
     F: Future<Output = T>,
 {
+    // The thread panics only if the cleanup after a panic panics as well.
+    on_new_thread(config.seed, || run_here(config, main)).unwrap_or_else(|| Err(unknown_panic()))
+}
+
+/// Calls `work` on a new thread that is suitable for [`run_here`]. Returns `None` if it panics.
+pub fn on_new_thread<T: Send>(seed: u64, work: impl FnOnce() -> T + Send) -> Option<T> {
+    let builder = thread::Builder::new().name(format!("seed-{seed}"));
     thread::scope(|scope| {
-        let run = thread::Builder::new()
-            .name(format!("seed-{}", config.seed))
-            .stack_size(STACK_BYTES)
-            .spawn_scoped(scope, || run_here(config, main))
-            .expect("failed to spawn the simulation thread");
-        // The join fails only if the cleanup after a panic panics as well.
-        run.join().unwrap_or_else(|_| Err(unknown_panic()))
+        let thread = builder.stack_size(STACK_BYTES).spawn_scoped(scope, work);
+        thread.expect("failed to spawn a thread").join().ok()
     })
 }
 

@@ -146,12 +146,12 @@ impl State {
 pub(super) struct Process {
     pub(super) inner: Arc<Inner>,
     pub(super) host: HostId,
-    pub(super) incarnation: u64,
+    pub(super) pid: u64,
 }
 
 impl fmt::Debug for Process {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "host {} run {}", self.host.0, self.incarnation)
+        write!(f, "host {} run {}", self.host.0, self.pid)
     }
 }
 
@@ -160,7 +160,7 @@ impl Process {
     pub(super) fn act<T>(&self, act: impl FnOnce(&mut State, &mut Env<'_>) -> T) -> Option<T> {
         self.inner.with(|state, env| {
             let machine = state.net.machine(self.host);
-            (machine.runs(self.incarnation)).then(|| act(state, env))
+            (machine.runs(self.pid)).then(|| act(state, env))
         })
     }
 
@@ -173,7 +173,7 @@ impl Process {
     /// Handles the return of the main task: the machine closes the open connections.
     pub(super) fn exit(&self) {
         let ended = self.act(|state, env| {
-            let numbers = [self.incarnation, 0, 0];
+            let numbers = [self.pid, 0, 0];
             (env.trace).numbers(env.now_ns, self.host.0, TraceKind::Exit, numbers);
             state.host_died(env, self.host, Termination::Close);
         });

@@ -8,10 +8,8 @@ use super::conn::{ConnRef, Half};
 use super::dial::{Dial, DialResult};
 use super::host_id::HostId;
 use super::state::Process;
-use super::timers::{SleepUntil, Waiter};
 use gamekeeper_reports::rundir::TraceKind;
 use gamekeeper_runtime::Listener;
-use std::fmt;
 use std::future::{pending, poll_fn};
 use std::io;
 use std::net::SocketAddr;
@@ -24,27 +22,18 @@ const DIAL_ATTEMPTS_MAX: u32 = 7;
 /// The initial retry delay, which doubles after each attempt.
 const DIAL_WAIT_NS: u64 = 1_000_000_000;
 
+/// The read half of a connection.
+#[derive(Debug)]
 pub struct SimRead {
     process: Process,
     conn: ConnRef,
 }
 
 /// The write half of a connection. Dropping it closes this direction.
+#[derive(Debug)]
 pub struct SimWrite {
     process: Process,
     conn: ConnRef,
-}
-
-impl fmt::Debug for SimRead {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SimRead {:?} of {:?}", self.conn, self.process)
-    }
-}
-
-impl fmt::Debug for SimWrite {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SimWrite {:?} of {:?}", self.conn, self.process)
-    }
 }
 
 fn halves(process: &Process, conn: ConnRef) -> (SimRead, SimWrite) {
@@ -108,16 +97,11 @@ impl Drop for SimWrite {
     }
 }
 
+#[derive(Debug)]
 pub struct SimListener {
     process: Process,
     addr: SocketAddr,
     serial: u64,
-}
-
-impl fmt::Debug for SimListener {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SimListener {} of {:?}", self.addr, self.process)
-    }
 }
 
 pub(super) fn listen(process: &Process, addr: SocketAddr) -> io::Result<SimListener> {
@@ -179,11 +163,8 @@ pub(super) async fn connect(
         } else {
             HostId::at(to?)
         };
-        let from_ip = SocketAddr::new(state.host(process.host).ip, 0);
-        let dial = Dial {
-            port: addr.port(),
-            ..state.net.dial(process.host, to, from_ip)
-        };
+        let from_ip = state.host(process.host).ip;
+        let dial = state.net.dial(process.host, from_ip, to, addr.port());
         let numbers = [to.index() as u64, addr.port().into(), 0];
         (env.trace).numbers(env.now_ns, process.host.0, TraceKind::Dial, numbers);
         Some(dial)
@@ -192,18 +173,22 @@ pub(super) async fn connect(
         return Err(io::ErrorKind::HostUnreachable.into());
     };
     for attempt in 0..DIAL_ATTEMPTS_MAX {
-        match ask(process, &dial, attempt).await {
+        match send_request(process, &dial, attempt).await {
             (DialResult::Connected(conn, at_ns), _) => {
                 let halves = halves(process, conn);
-                until(process, at_ns).await;
+                process.inner.timers.sleep_until(at_ns).await;
                 return Ok(halves);
             }
             (DialResult::Refused(at_ns), _) => {
-                until(process, at_ns).await;
+                process.inner.timers.sleep_until(at_ns).await;
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
-            (DialResult::Lost, asked_ns) => {
-                until(process, asked_ns + (DIAL_WAIT_NS << attempt)).await;
+            (DialResult::Lost, sent_ns) => {
+                process
+                    .inner
+                    .timers
+                    .sleep_until(sent_ns + (DIAL_WAIT_NS << attempt))
+                    .await;
             }
         }
     }
@@ -211,7 +196,7 @@ pub(super) async fn connect(
 }
 
 /// Sends one connection request. Returns the result and the time at which it was sent.
-async fn ask(process: &Process, dial: &Dial, attempt: u32) -> (DialResult, u64) {
+async fn send_request(process: &Process, dial: &Dial, attempt: u32) -> (DialResult, u64) {
     let key = dial.key.and(attempt.into());
     let sent = process.act(|state, env| {
         let latency_ns = state.net.routes.latency(dial.from, dial.to, key.and(1));
@@ -223,7 +208,7 @@ async fn ask(process: &Process, dial: &Dial, attempt: u32) -> (DialResult, u64) 
     let Some(latency_ns) = latency_ns else {
         return (DialResult::Lost, now_ns);
     };
-    until(process, now_ns + latency_ns).await;
+    process.inner.timers.sleep_until(now_ns + latency_ns).await;
     let arrived = process.act(|state, env| {
         let verdict = state.net.arrive(env, dial);
         if verdict == DialResult::Lost {
@@ -236,14 +221,4 @@ async fn ask(process: &Process, dial: &Dial, attempt: u32) -> (DialResult, u64) 
         Some(verdict) => (verdict, now_ns),
         None => pending().await,
     }
-}
-
-/// Waits until a point in true time.
-async fn until(process: &Process, at_ns: u64) {
-    SleepUntil {
-        timers: &process.inner.timers,
-        at_ns,
-        waiter: Waiter::default(),
-    }
-    .await;
 }

@@ -6,7 +6,7 @@
 //! one for a later time.
 
 use madsim::time::{Instant, Sleep, TimeHandle};
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -43,6 +43,20 @@ impl Timers {
     /// True time since the start of the simulation.
     pub(super) fn now_ns(&self) -> u64 {
         self.time.elapsed().as_nanos() as u64
+    }
+
+    /// Waits until a point in true time.
+    pub(super) async fn sleep_until(&self, at_ns: u64) {
+        let mut waiter = Waiter::default();
+        poll_fn(|cx| {
+            let now_ns = self.now_ns();
+            if now_ns >= at_ns {
+                return Poll::Ready(());
+            }
+            waiter.wait(self, cx, now_ns, at_ns);
+            Poll::Pending
+        })
+        .await;
     }
 
     /// Wakes a task at a point in true time, or immediately if that time has passed.
@@ -96,26 +110,5 @@ impl Waiter {
     pub(super) fn forget(&mut self) {
         self.fires_ns = 0;
         self.waker = None;
-    }
-}
-
-/// Waits until a point in true time. For the conductor, not for processes on hosts.
-pub(super) struct SleepUntil<'a> {
-    pub(super) timers: &'a Timers,
-    pub(super) at_ns: u64,
-    pub(super) waiter: Waiter,
-}
-
-impl Future for SleepUntil<'_> {
-    type Output = ();
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        let this = self.get_mut();
-        let now_ns = this.timers.now_ns();
-        if now_ns >= this.at_ns {
-            return Poll::Ready(());
-        }
-        this.waiter.wait(this.timers, cx, now_ns, this.at_ns);
-        Poll::Pending
     }
 }

@@ -1,4 +1,4 @@
-//! Histories whose values are all distinct are decided by sorting, without a search.
+//! Decides histories whose values are all distinct by sorting, without a search.
 //!
 //! | object | file | decided if | cost |
 //! |---|---|---|---|

@@ -1,14 +1,13 @@
 //! Queues in which every element is enqueued once.
 //!
-//! Such a history is linearizable if and only if it has none of these patterns (`a < b`: a
-//! returned before b was called):
+//! Such a history is linearizable if and only if it has none of these patterns, where `a < b` means
+//! that a returned before b was called:
 //!
-//! | pattern | |
-//! |---|---|
-//! | `dequeue x` without `enqueue x`, or before it | dequeued but never enqueued |
-//! | `dequeue x` twice | |
-//! | `enqueue x < enqueue y`, and `dequeue y < dequeue x` or x stays | not first in, first out |
-//! | a dequeue finds nothing, and throughout its interval some x has definitely been enqueued and not yet been dequeued | never empty |
+//! 1. An element is dequeued without being enqueued, or before its enqueue was called.
+//! 2. An element is dequeued twice.
+//! 3. `enqueue x < enqueue y`, but `dequeue y < dequeue x`, or y is dequeued and x never is.
+//! 4. A dequeue finds the queue empty, although at every instant of its interval some element has
+//!    definitely been enqueued and not yet been dequeued.
 //!
 //! Indeterminate operations are handled as follows:
 //!
@@ -115,7 +114,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
 
     // The times at which the queue was empty, each with the dequeue that observed it.
     let mut splits: Vec<(Time, u32)> = Vec::with_capacity(found_empty.len());
-    let held = surely_held(&elements);
+    let held = non_empty_intervals(&elements);
     for index in found_empty {
         let (call, ret) = times(index);
         let before = held.partition_point(|(from, ..)| *from < call);
@@ -155,7 +154,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
 
 /// Returns the disjoint open intervals in which the queue was definitely non-empty, each with its
 /// first enqueue. `elements` must be sorted by the return of their enqueue.
-fn surely_held(elements: &[Element]) -> Vec<(Time, Time, u32)> {
+fn non_empty_intervals(elements: &[Element]) -> Vec<(Time, Time, u32)> {
     let mut held: Vec<(Time, Time, u32)> = Vec::new();
     for element in elements {
         let (from, until) = (element.enqueued.1, element.dequeued.0);

@@ -35,10 +35,10 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
             first_return: (if value == 0 { i64::MIN } else { i64::MAX }, 0),
             last_call: (i64::MIN, 0),
         });
-        match writes {
-            true if cluster.write.is_some() || value == 0 => return Decision::NotApplicable,
-            true => cluster.write = Some(index),
-            false => cluster.reads.push(index),
+        if !writes {
+            cluster.reads.push(index);
+        } else if cluster.write.replace(index).is_some() || value == 0 {
+            return Decision::NotApplicable;
         }
         let ret = one.ret.unwrap_or(i64::MAX);
         cluster.first_return = cluster.first_return.min((ret, index));
@@ -51,7 +51,8 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     };
     let clusters = clusters.into_iter().filter(|(_, one)| matters(one));
     let mut sorted: Vec<(u32, Cluster)> = clusters.collect();
-    // Among zones that start at the same time, those that end with a return depend on no other.
+    // Among zones that start at the same time, a cluster whose operations all overlap goes first,
+    // because it can be linearized at that instant.
     sorted.sort_unstable_by_key(|(value, one)| {
         let (ret, call) = (one.first_return.0, one.last_call.0);
         (ret.min(call), ret < call, *value)

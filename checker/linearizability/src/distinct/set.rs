@@ -47,7 +47,7 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
             }
         }
         if let Some(last) = last.filter(|_| repeated < known) {
-            let reason = "an element of one read is missing from the other, which is not smaller";
+            let reason = "each of two reads returned an element that the other did not";
             return Decision::Violation(vec![read, last], reason);
         }
         place(elements.len(), true, read);
@@ -63,12 +63,10 @@ pub(super) fn decide(history: &[Timed]) -> Decision {
     let mut latest = (i64::MIN, 0);
     for (.., call, index) in &order {
         latest = latest.max((*call, *index));
-        if history[*index as usize]
-            .ret
-            .is_some_and(|ret| ret < latest.0)
-        {
+        let ret = history[*index as usize].ret;
+        if ret.is_some_and(|ret| ret < latest.0) {
             let reason =
-                "it returned before the call of an operation that the reads order ahead of it";
+                "the reads require an order of these two operations that contradicts real time";
             return contradiction(history, [*index, latest.1], reason);
         }
     }

@@ -1,9 +1,9 @@
 //! Reads Jepsen's events from EDN, JSON or Knossos' text log, and pairs them into calls.
 //!
-//! Time is the order of the file: an operation returned before another was called if its completion
-//! precedes the other's invocation. If the events are not sorted by `:time`, the timestamps are
-//! used instead. A process that invokes again without a completion has crashed in between. The
-//! nemesis is not a client, and neither is a named process that only has `:info` events.
+//! By default, the order of events in the file is taken as their real-time order. If the events
+//! have a `:time` and are not sorted by it, the timestamps are used instead. If a process invokes
+//! an operation while another is pending, the pending one is indeterminate. The nemesis is not a
+//! client, and neither is a named process that only has `:info` events.
 //!
 //! Spec: Jepsen's and Knossos' histories (`knossos.history`).
 
@@ -35,7 +35,7 @@ pub(super) struct Call {
     pub(super) ret: Option<i64>,
     pub(super) f: String,
     pub(super) key: Option<Form>,
-    pub(super) asked: Form,
+    pub(super) argument: Form,
     pub(super) completion: Completion,
 }
 
@@ -49,7 +49,7 @@ impl Call {
             ret: None,
             f: f.to_owned(),
             key: Some(Form::Nil),
-            asked: value,
+            argument: value,
             completion: Completion::Info,
         }
     }
@@ -108,7 +108,7 @@ pub(super) fn to_edn<'a>(calls: impl Iterator<Item = &'a Call>) -> Vec<u8> {
             let (process, f, value) = (call.process, &call.f, value.show());
             format!("{{:process {process}, :type :{kind}, :f :{f}{key}, :value {value}}}\n")
         };
-        lines.push((call.call, line("invoke", &call.asked)));
+        lines.push((call.call, line("invoke", &call.argument)));
         if let (Completion::Ok(response), Some(ret)) = (&call.completion, call.ret) {
             lines.push((ret, line("ok", response)));
         }
@@ -255,7 +255,7 @@ impl Calls {
                 ret: None,
                 f: event.f,
                 key: event.key,
-                asked: event.value,
+                argument: event.value,
                 completion: Completion::Info,
             });
             return Ok(());
@@ -281,7 +281,7 @@ impl Calls {
             Kind::Info | Kind::Invoke => return Ok(()),
             Kind::Ok => Completion::Ok(event.value),
             Kind::Fail
-                if self.records_cas_failures && call.f == "cas" && call.asked == event.value =>
+                if self.records_cas_failures && call.f == "cas" && call.argument == event.value =>
             {
                 Completion::CasFailed
             }
@@ -294,16 +294,16 @@ impl Calls {
 
 /// Parses an event from a map with `:process`, `:type`, `:f`, `:value` and optionally `:key`.
 fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
-    let wrong = |field, reason: &str| Err(FormatError::new(line, field, reason));
+    let invalid = |field, reason: &str| Err(FormatError::new(line, field, reason));
     if !matches!(form, Form::Map(_)) {
         let reason = format!("expected a map, found {}", quoted(form.show()));
-        return wrong("event", &reason);
+        return invalid("event", &reason);
     }
     let (process, name) = match form.get("process") {
-        None | Some(Form::Nil) => return wrong(":process", "is missing"),
+        None | Some(Form::Nil) => return invalid(":process", "is missing"),
         Some(Form::Atom(token)) if token.parse::<i64>().is_ok() => match token.parse::<u32>() {
             Ok(number) => (number, None),
-            Err(_) => return wrong(":process", "is not a number from 0 to 2^32 - 1"),
+            Err(_) => return invalid(":process", "is not a number from 0 to 2^32 - 1"),
         },
         // Some recorders write every value as a string.
         Some(form) => {
@@ -314,12 +314,12 @@ fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
     };
     let kind = form.get("type").and_then(Form::name);
     let Some(kind) = kind.and_then(Kind::of_name) else {
-        return wrong(":type", "must be one of :invoke, :ok, :fail, :info");
+        return invalid(":type", "must be one of :invoke, :ok, :fail, :info");
     };
     let f = match form.get("f").and_then(Form::name) {
         Some(f) => f.to_owned(),
         None if name.is_some() => String::new(),
-        None => return wrong(":f", "is missing or is not a keyword"),
+        None => return invalid(":f", "is missing or is not a keyword"),
     };
     Ok(Event {
         line,

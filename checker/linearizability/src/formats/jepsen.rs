@@ -3,7 +3,7 @@
 //! With `:key`, or if every value is a pair `[key value]` (`jepsen.independent`), each key is a
 //! separate object.
 //!
-//! Spec: the workloads of Jepsen and Knossos of these names; Porcupine's key-value logs.
+//! Spec: the corresponding workloads of Jepsen and Knossos, and Porcupine's key-value logs.
 
 use super::edn::{self, Form};
 use super::events::{Call, Completion, effective};
@@ -30,7 +30,7 @@ const REQUESTS: [(ModelName, &[&str]); 7] = [
 ];
 
 /// Returns the operation that is used to set up the initial state of an object.
-fn puts(model: ModelName) -> &'static str {
+fn init_operation(model: ModelName) -> &'static str {
     match model {
         ModelName::Register => "write",
         ModelName::KeyValue => "put",
@@ -49,7 +49,7 @@ pub(super) fn at_start(model: ModelName, start: &str) -> Result<Vec<Call>, Forma
         Ok(())
     })
     .map_err(start_error)?;
-    let put = |value: Form| Call::at_start(puts(model), value);
+    let put = |value: Form| Call::at_start(init_operation(model), value);
     let holds_many = matches!(model, ModelName::Set | ModelName::Queue);
     Ok(match <[Form; 1]>::try_from(forms) {
         Ok([Form::Nil]) => Vec::new(),
@@ -67,7 +67,7 @@ fn start_error(error: FormatError) -> FormatError {
 }
 
 /// Operations that take no argument.
-const QUESTIONS: [&str; 5] = ["read", "dequeue", "drain", "acquire", "release"];
+const WITHOUT_ARGUMENT: [&str; 5] = ["read", "dequeue", "drain", "acquire", "release"];
 
 /// Infers the model that supports all of the calls.
 pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
@@ -88,14 +88,14 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     };
     if first.f == "txn" {
         let reason = "these are transactions of several reads and writes; check them with Elle (https://github.com/jepsen-io/elle)";
-        return Err(wrong(first, ":f", reason));
+        return Err(invalid(first, ":f", reason));
     }
     let mut models = REQUESTS.iter();
     let Some((model, requests)) = models.find(|(_, fs)| fs.contains(&&*first.f)) else {
         let known = REQUESTS.map(|(model, fs)| format!("{} (:{})", model.name(), fs.join(", :")));
         let (f, known) = (quoted(format!(":{}", first.f)), known.join(", "));
         let reason = format!("{f} is not an operation of any known model; the models are: {known}");
-        return Err(wrong(first, ":f", reason));
+        return Err(invalid(first, ":f", reason));
     };
     match calls.iter().find(|call| !requests.contains(&&*call.f)) {
         Some(other) => {
@@ -104,40 +104,39 @@ pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
             let reason = format!(
                 "{f} is not an operation of a {model}, which line {line} implies; select the model with --model"
             );
-            Err(wrong(other, ":f", reason))
+            Err(invalid(other, ":f", reason))
         }
         None => Ok(*model),
     }
 }
 
-fn wrong(call: &Call, field: &str, reason: impl Into<String>) -> FormatError {
+fn invalid(call: &Call, field: &str, reason: impl Into<String>) -> FormatError {
     FormatError::new(call.line, field, reason)
 }
 
 /// Normalises calls. If every operation without an argument is invoked with `[key nil]`, splits all
 /// values `[key value]` into key and value. Expands each `:drain` into one concurrent `:dequeue`
 /// per returned element.
-pub(super) fn normal(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> {
-    let mut questions = calls
+pub(super) fn normalise(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> {
+    let mut queries = calls
         .iter()
-        .filter(|call| QUESTIONS.contains(&&*call.f))
+        .filter(|call| WITHOUT_ARGUMENT.contains(&&*call.f))
         .peekable();
-    let asks_key =
-        |call: &Call| matches!(&call.asked, Form::Seq(pair) if matches!(&pair[..], [_, Form::Nil]));
-    if questions.peek().is_some()
-        && questions.all(asks_key)
+    let asks_key = |call: &Call| matches!(&call.argument, Form::Seq(pair) if matches!(&pair[..], [_, Form::Nil]));
+    if queries.peek().is_some()
+        && queries.all(asks_key)
         && calls.iter().all(|call| call.key.is_none())
     {
         for call in &mut calls {
-            let (key, asked) = pair(call, &call.asked)?;
+            let (key, argument) = pair(call, &call.argument)?;
             if let Completion::Ok(response) = &call.completion {
                 call.completion = Completion::Ok(pair(call, response)?.1);
             }
-            (call.key, call.asked) = (Some(key), asked);
+            (call.key, call.argument) = (Some(key), argument);
         }
     }
     if calls.iter().any(|call| call.f == "drain") {
-        drained(calls)
+        expand_drains(calls)
     } else {
         Ok(calls)
     }
@@ -146,32 +145,31 @@ pub(super) fn normal(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> {
 fn pair(call: &Call, form: &Form) -> Result<(Form, Form), FormatError> {
     match form {
         Form::Seq(pair) if pair.len() == 2 => Ok((pair[0].clone(), pair[1].clone())),
-        _ => Err(wrong(
-            call,
-            ":value",
-            format!("{} is not a pair", quoted(form.show())),
-        )),
+        _ => {
+            let reason = format!("{} is not a pair", quoted(form.show()));
+            Err(invalid(call, ":value", reason))
+        }
     }
 }
 
-fn drained(asked: Vec<Call>) -> Result<Vec<Call>, FormatError> {
-    let mut fresh = asked.iter().map(|call| call.process).max().unwrap_or(0);
+fn expand_drains(argument: Vec<Call>) -> Result<Vec<Call>, FormatError> {
+    let mut fresh = argument.iter().map(|call| call.process).max().unwrap_or(0);
     // The dequeues overlap, so each needs its own process.
     let mut dequeue = |drain: &Call, completion: Completion| {
         fresh = fresh.saturating_add(1);
         Call {
             f: "dequeue".to_owned(),
             process: fresh,
-            asked: Form::Nil,
+            argument: Form::Nil,
             completion,
             ..drain.clone()
         }
     };
     let queue_of = |call: &Call| call.key.as_ref().map(Form::show);
-    let mut calls = Vec::with_capacity(asked.len());
+    let mut calls = Vec::with_capacity(argument.len());
     // Per queue: the first indeterminate drain, and how many elements it can have taken.
     let mut indeterminate: BTreeMap<Option<String>, (Call, i64)> = BTreeMap::new();
-    for call in asked {
+    for call in argument {
         match &call.completion {
             _ if call.f != "drain" => calls.push(call),
             Completion::Fail | Completion::CasFailed | Completion::Ok(Form::Nil) => {}
@@ -180,17 +178,15 @@ fn drained(asked: Vec<Call>) -> Result<Vec<Call>, FormatError> {
                 calls.extend(elements.map(|element| dequeue(&call, Completion::Ok(element))));
             }
             Completion::Ok(other) => {
-                let reason = format!(
-                    "expected a list as the result, found {}",
-                    quoted(other.show())
-                );
-                return Err(wrong(&call, ":value", reason));
+                let found = quoted(other.show());
+                let reason = format!("expected a list as the result, found {found}");
+                return Err(invalid(&call, ":value", reason));
             }
             Completion::Info => drop(indeterminate.entry(queue_of(&call)).or_insert((call, 0))),
         }
     }
-    // That drain may have taken every element that no other operation took, at any time after its
-    // call, so later indeterminate drains make no difference.
+    // The first indeterminate drain of a queue may have taken every element that no other operation
+    // took, at any time after its call, so later indeterminate drains make no difference.
     for call in effective(&calls) {
         if let Some((_, left)) = indeterminate.get_mut(&queue_of(call)) {
             *left += match (call.f.as_str(), &call.completion) {
@@ -214,20 +210,20 @@ fn symbol(symbols: &mut Symbols, form: &Form) -> Symbol {
 }
 
 /// The request of a call, and its outcome if known.
-type Turned<M> = Result<(<M as Model>::Op, Option<<M as Model>::Outcome>), FormatError>;
+type Converted<M> = Result<(<M as Model>::Op, Option<<M as Model>::Outcome>), FormatError>;
 
-/// Builds the history for a model. `turn` converts a call and its result into an operation. Calls
+/// Builds the history for a model. `convert` turns a call and its result into an operation. Calls
 /// that had no effect are omitted.
 fn model_history<M: Model<Key = ()>>(
     name: ModelName,
     calls: &[Call],
     model: impl FnOnce(Arc<Symbols>) -> M,
-    mut turn: impl FnMut(&mut Symbols, &Call, Option<&Form>) -> Turned<M>,
+    mut convert: impl FnMut(&mut Symbols, &Call, Option<&Form>) -> Converted<M>,
 ) -> Result<ModelHistory<Keyed<M>>, FormatError> {
     let mut symbols = Symbols::default();
     let (mut history, mut lines) = (Vec::with_capacity(calls.len()), Vec::new());
     let at_start = calls.iter().filter(|call| call.line == 0);
-    let at_start = at_start.map(|call| turn(&mut symbols, call, None).map(|(op, _)| op));
+    let at_start = at_start.map(|call| convert(&mut symbols, call, None).map(|(op, _)| op));
     let at_start: Result<Vec<M::Op>, FormatError> = at_start.collect();
     let at_start = at_start.map_err(start_error)?;
     let requests = REQUESTS.iter().find(|(model, _)| *model == name);
@@ -236,7 +232,7 @@ fn model_history<M: Model<Key = ()>>(
         if !requests.contains(&&*call.f) {
             let f = quoted(format!(":{}", call.f));
             let reason = format!("{f} is not an operation of a {}", name.name());
-            return Err(wrong(call, ":f", reason));
+            return Err(invalid(call, ":f", reason));
         }
         let key = call
             .key
@@ -244,10 +240,10 @@ fn model_history<M: Model<Key = ()>>(
             .map_or(NIL, |key| symbol(&mut symbols, key));
         let response = match &call.completion {
             Completion::Ok(response) => Some(response),
-            Completion::CasFailed => Some(&call.asked),
+            Completion::CasFailed => Some(&call.argument),
             Completion::Info | Completion::Fail => None,
         };
-        let (op, outcome) = turn(&mut symbols, call, response)?;
+        let (op, outcome) = convert(&mut symbols, call, response)?;
         history.push(Operation {
             client: call.process,
             call: call.call,
@@ -274,30 +270,25 @@ fn model_history<M: Model<Key = ()>>(
 }
 
 pub(super) fn registers(calls: &[Call]) -> Result<ModelHistory<Keyed<Register>>, FormatError> {
-    let model = |symbols| Register { symbols };
-    model_history(
-        ModelName::Register,
-        calls,
-        model,
-        |symbols, call, response| {
-            let op = match call.f.as_str() {
-                "read" => RegisterOp::Read,
-                "write" => RegisterOp::Write(symbol(symbols, &call.asked)),
-                _ => {
-                    let (from, to) = pair(call, &call.asked)?;
-                    RegisterOp::Cas(symbol(symbols, &from), symbol(symbols, &to))
-                }
-            };
-            let outcome = response.map(|response| match op {
-                RegisterOp::Read => RegisterOutcome::Value(symbol(symbols, response)),
-                RegisterOp::Write(_) => RegisterOutcome::Done,
-                RegisterOp::Cas(..) => {
-                    RegisterOutcome::Swapped(call.completion != Completion::CasFailed)
-                }
-            });
-            Ok((op, outcome))
-        },
-    )
+    let (name, model) = (ModelName::Register, |symbols| Register { symbols });
+    model_history(name, calls, model, |symbols, call, response| {
+        let op = match call.f.as_str() {
+            "read" => RegisterOp::Read,
+            "write" => RegisterOp::Write(symbol(symbols, &call.argument)),
+            _ => {
+                let (from, to) = pair(call, &call.argument)?;
+                RegisterOp::Cas(symbol(symbols, &from), symbol(symbols, &to))
+            }
+        };
+        let outcome = response.map(|response| match op {
+            RegisterOp::Read => RegisterOutcome::Value(symbol(symbols, response)),
+            RegisterOp::Write(_) => RegisterOutcome::Done,
+            RegisterOp::Cas(..) => {
+                RegisterOutcome::Swapped(call.completion != Completion::CasFailed)
+            }
+        });
+        Ok((op, outcome))
+    })
 }
 
 pub(super) fn texts(calls: &[Call]) -> Result<ModelHistory<Keyed<Text>>, FormatError> {
@@ -308,26 +299,22 @@ pub(super) fn texts(calls: &[Call]) -> Result<ModelHistory<Keyed<Text>>, FormatE
             form => form.show().into(),
         }
     };
-    model_history(
-        ModelName::KeyValue,
-        calls,
-        |_| Text,
-        |_, call, response| {
-            if call.key.is_none() {
-                return Err(wrong(call, ":key", "is missing"));
-            }
-            let op = match call.f.as_str() {
-                "get" => TextOp::Get,
-                "put" => TextOp::Put(text(&call.asked)),
-                _ => TextOp::Append(text(&call.asked)),
-            };
-            let outcome = response.map(|response| match op {
-                TextOp::Get => TextOutcome::Text(text(response)),
-                TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
-            });
-            Ok((op, outcome))
-        },
-    )
+    let (name, model) = (ModelName::KeyValue, |_| Text);
+    model_history(name, calls, model, |_, call, response| {
+        if call.key.is_none() {
+            return Err(invalid(call, ":key", "is missing"));
+        }
+        let op = match call.f.as_str() {
+            "get" => TextOp::Get,
+            "put" => TextOp::Put(text(&call.argument)),
+            _ => TextOp::Append(text(&call.argument)),
+        };
+        let outcome = response.map(|response| match op {
+            TextOp::Get => TextOutcome::Text(text(response)),
+            TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
+        });
+        Ok((op, outcome))
+    })
 }
 
 pub(super) fn sets(calls: &[Call]) -> Result<ModelHistory<Keyed<Set>>, FormatError> {
@@ -335,9 +322,9 @@ pub(super) fn sets(calls: &[Call]) -> Result<ModelHistory<Keyed<Set>>, FormatErr
     model_history(ModelName::Set, calls, model, |symbols, call, response| {
         let op = match call.f.as_str() {
             "read" => SetOp::Read,
-            "add" => SetOp::Add(symbol(symbols, &call.asked)),
-            "remove" => SetOp::Remove(symbol(symbols, &call.asked)),
-            _ => SetOp::Contains(symbol(symbols, &call.asked)),
+            "add" => SetOp::Add(symbol(symbols, &call.argument)),
+            "remove" => SetOp::Remove(symbol(symbols, &call.argument)),
+            _ => SetOp::Contains(symbol(symbols, &call.argument)),
         };
         let outcome = match (&op, response) {
             (_, None) | (SetOp::Read, Some(Form::Nil)) => None,
@@ -353,7 +340,7 @@ pub(super) fn sets(calls: &[Call]) -> Result<ModelHistory<Keyed<Set>>, FormatErr
                     "{} is not a valid result for a set; for a counter, use --model counter",
                     quoted(response.show())
                 );
-                return Err(wrong(call, ":value", reason));
+                return Err(invalid(call, ":value", reason));
             }
         };
         Ok((op, outcome))
@@ -375,7 +362,7 @@ pub(super) fn queues(calls: &[Call]) -> Result<ModelHistory<Keyed<Queue>>, Forma
     let model = |symbols| Queue { symbols };
     model_history(ModelName::Queue, calls, model, |symbols, call, response| {
         let op = match call.f.as_str() {
-            "enqueue" => QueueOp::Enqueue(symbol(symbols, &call.asked)),
+            "enqueue" => QueueOp::Enqueue(symbol(symbols, &call.argument)),
             _ => QueueOp::Dequeue,
         };
         let outcome = response.map(|response| match (&op, response) {
@@ -388,18 +375,14 @@ pub(super) fn queues(calls: &[Call]) -> Result<ModelHistory<Keyed<Queue>>, Forma
 }
 
 pub(super) fn mutexes(calls: &[Call]) -> Result<ModelHistory<Keyed<Mutex>>, FormatError> {
-    model_history(
-        ModelName::Mutex,
-        calls,
-        |_| Mutex,
-        |_, call, response| {
-            let op = match call.f.as_str() {
-                "acquire" => MutexOp::Acquire,
-                _ => MutexOp::Release,
-            };
-            Ok((op, response.map(|_| true)))
-        },
-    )
+    let (name, model) = (ModelName::Mutex, |_| Mutex);
+    model_history(name, calls, model, |_, call, response| {
+        let op = match call.f.as_str() {
+            "acquire" => MutexOp::Acquire,
+            _ => MutexOp::Release,
+        };
+        Ok((op, response.map(|_| true)))
+    })
 }
 
 /// Builds a lock history. The holder is the `:value` of the acquire, or the process if there is
@@ -414,7 +397,7 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
     let mut unnamed: BTreeMap<String, String> = BTreeMap::new();
     let mut named: BTreeSet<String> = BTreeSet::new();
     for call in effective(calls).filter(|call| call.f == "acquire") {
-        match (&call.asked, &call.completion) {
+        match (&call.argument, &call.completion) {
             (Form::Nil, completion) => {
                 unnamed.insert(call.process.to_string(), process(call.process));
                 if let Completion::Ok(response) = completion {
@@ -431,9 +414,9 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
     model_history(ModelName::Lock, calls, model, |symbols, call, response| {
         // The initial holder may also be a process.
         let takes = call.f == "acquire" && call.line > 0;
-        let by = match call.asked.show() {
-            _ if call.asked == Form::Nil && takes => process(call.process),
-            _ if call.asked == Form::Nil => {
+        let by = match call.argument.show() {
+            _ if call.argument == Form::Nil && takes => process(call.process),
+            _ if call.argument == Form::Nil => {
                 let last = last.get(&call.process).cloned();
                 last.unwrap_or_else(|| process(call.process))
             }
@@ -456,34 +439,31 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
 /// Builds a counter history. `:add` has the amount as its value, as in Jepsen. `:increment` may
 /// have an amount, and may return the new sum. A result that merely echoes the request is ignored.
 pub(super) fn counters(calls: &[Call]) -> Result<ModelHistory<Keyed<Counter>>, FormatError> {
-    let number = |call: &Call, form: &Form| match form {
-        Form::Atom(number) => (number.parse()).map_err(|_| no_number(call, form)),
-        _ => Err(no_number(call, form)),
-    };
-    model_history(
-        ModelName::Counter,
-        calls,
-        |_| Counter,
-        |_, call, response| {
-            let observed = match response {
-                None => None,
-                Some(_) if call.f == "add" => Some(None),
-                Some(Form::Nil) => Some(None),
-                Some(same) if call.f == "increment" && *same == call.asked => Some(None),
-                Some(sum) => Some(Some(number(call, sum)?)),
-            };
-            let added = match call.f.as_str() {
-                "add" => number(call, &call.asked)?,
-                "increment" if call.asked == Form::Nil => 1,
-                "increment" => number(call, &call.asked)?,
-                _ => 0,
-            };
-            Ok((added, observed))
-        },
-    )
+    let (name, model) = (ModelName::Counter, |_| Counter);
+    model_history(name, calls, model, |_, call, response| {
+        let observed = match response {
+            None => None,
+            Some(_) if call.f == "add" => Some(None),
+            Some(Form::Nil) => Some(None),
+            Some(same) if call.f == "increment" && *same == call.argument => Some(None),
+            Some(sum) => Some(Some(number(call, sum)?)),
+        };
+        let added = match call.f.as_str() {
+            "add" => number(call, &call.argument)?,
+            "increment" if call.argument == Form::Nil => 1,
+            "increment" => number(call, &call.argument)?,
+            _ => 0,
+        };
+        Ok((added, observed))
+    })
 }
 
-fn no_number(call: &Call, form: &Form) -> FormatError {
+fn number(call: &Call, form: &Form) -> Result<i64, FormatError> {
+    if let Form::Atom(token) = form
+        && let Ok(number) = token.parse()
+    {
+        return Ok(number);
+    }
     let reason = format!("{} is not an integer", quoted(form.show()));
-    wrong(call, ":value", reason)
+    Err(invalid(call, ":value", reason))
 }

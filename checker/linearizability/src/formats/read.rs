@@ -50,7 +50,7 @@ impl Format {
     /// Detects the format from the first few kilobytes of a file. Returns `None` if it is none of
     /// these formats, as is the case for a native history.
     pub fn recognise(beginning: &[u8]) -> Option<Format> {
-        let text = unmarked(beginning).trim_ascii_start();
+        let text = strip_bom(beginning).trim_ascii_start();
         let after = |from: usize| text.get(from..)?.trim_ascii_start().first();
         let first_line = text.split(|byte| *byte == b'\n').next()?;
         match text.first()? {
@@ -76,7 +76,7 @@ impl Format {
 }
 
 /// Strips a leading UTF-8 byte order mark.
-fn unmarked(bytes: &[u8]) -> &[u8] {
+fn strip_bom(bytes: &[u8]) -> &[u8] {
     bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)
 }
 
@@ -166,7 +166,7 @@ pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
 /// The format is unknown, the bytes are not a valid history in that format, or the model does not
 /// support the operations.
 pub fn read(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> {
-    let bytes = unmarked(bytes);
+    let bytes = strip_bom(bytes);
     let format = settings.format.or_else(|| Format::recognise(bytes));
     let format = format.ok_or_else(|| {
         let reason = format!(
@@ -197,7 +197,7 @@ fn of_registers(bytes: &[u8], settings: &Settings) -> Result<File, FormatError> 
 }
 
 fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> {
-    let mut calls = jepsen::normal(calls)?;
+    let mut calls = jepsen::normalise(calls)?;
     let model = (settings.model).map_or_else(|| jepsen::model_of(&calls), Ok)?;
     if let Some(start) = &settings.start {
         calls.extend(jepsen::at_start(model, start)?);
@@ -237,7 +237,7 @@ impl File {
         };
         let mut candidates = start::candidates(&self.operations).into_iter();
         match candidates.find(explains) {
-            Some(start) => Verdict::Unknown(start::question(&start)),
+            Some(start) => Verdict::Unknown(start::ambiguity_message(&start)),
             None => verdict,
         }
     }
@@ -247,12 +247,7 @@ impl File {
     pub fn part(&self, kept: &[u32]) -> Vec<u8> {
         match &self.operations {
             Operations::Register(input) => tsv::part(input, kept),
-            Operations::KeyValue(_)
-            | Operations::Set(_)
-            | Operations::Queue(_)
-            | Operations::Mutex(_)
-            | Operations::Lock(_)
-            | Operations::Counter(_) => {
+            _ => {
                 let calls: Vec<&Call> = events::effective(&self.calls).collect();
                 events::to_edn(kept.iter().map(|index| calls[*index as usize]))
             }

@@ -5,11 +5,8 @@
 //! therefore tries the values that were observed before any operation wrote them.
 
 use super::{ModelHistory, Operations};
-use crate::models::{
-    Keyed, QueueOp, QueueOutcome, RegisterOp, RegisterOutcome, SetOp, SetOutcome, Symbol,
-    TextOutcome,
-};
-use crate::{Model, Operation, OperationOf};
+use crate::models::{Keyed, RegisterOp, RegisterOutcome, Symbol, TextOutcome};
+use crate::{Access, Model, Operation, OperationOf};
 use std::collections::BTreeMap;
 
 /// Maximum number of initial states to try.
@@ -19,7 +16,7 @@ pub(super) const CONFIGURATIONS_MAX: u64 = 1_000_000;
 
 /// Returns the message for a history that is valid with the initial state `start`, but invalid with
 /// empty objects.
-pub(super) fn question(start: &str) -> String {
+pub(super) fn ambiguity_message(start: &str) -> String {
     let start = format!("'{}'", start.replace('\'', r"'\''"));
     format!(
         "valid with --start {start}, invalid with --start nil: the value was observed before any write of it; specify the initial state with --start"
@@ -44,30 +41,8 @@ pub(super) fn candidates(operations: &Operations) -> Vec<String> {
             _ => None,
         }),
         Operations::Counter(case) => sums(&case.history),
-        Operations::Set(case) => left_over(
-            case,
-            ["#{", "}"],
-            |op| match op {
-                SetOp::Add(element) => Some(*element),
-                SetOp::Remove(_) | SetOp::Contains(_) | SetOp::Read => None,
-            },
-            |one| match &one.outcome {
-                Some(SetOutcome::Elements(elements)) => elements.iter().copied().collect(),
-                _ => Vec::new(),
-            },
-        ),
-        Operations::Queue(case) => left_over(
-            case,
-            ["[", "]"],
-            |op| match op {
-                QueueOp::Enqueue(element) => Some(*element),
-                QueueOp::Dequeue => None,
-            },
-            |one| match &one.outcome {
-                Some(QueueOutcome::Element(element)) => vec![*element],
-                _ => Vec::new(),
-            },
-        ),
+        Operations::Set(case) => preexisting_elements(case, ["#{", "}"]),
+        Operations::Queue(case) => preexisting_elements(case, ["[", "]"]),
         Operations::Mutex(_) => vec!["held".to_owned()],
         // A failed acquire reveals nothing about the holder.
         Operations::Lock(_) => Vec::new(),
@@ -103,16 +78,16 @@ fn seen_first<M: Model<Key = ()>>(
 
 /// Returns the elements that were observed before any operation was invoked to insert them, in
 /// order of observation and enclosed in the given brackets.
-fn left_over<M: Model<Key = ()>>(
+fn preexisting_elements<M: Model<Key = ()>>(
     case: &ModelHistory<Keyed<M>>,
     [open, close]: [&str; 2],
-    put: impl Fn(&M::Op) -> Option<Symbol>,
-    seen: impl Fn(&OperationOf<Keyed<M>>) -> Vec<Symbol>,
 ) -> Vec<String> {
-    let mut asked: BTreeMap<Symbol, i64> = BTreeMap::new();
+    let model = &case.model.model;
+    let mut inserted_at: BTreeMap<u32, i64> = BTreeMap::new();
     for one in &case.history {
-        if let Some(element) = put(&one.op.1) {
-            let first = asked.entry(element).or_insert(one.call);
+        if let Some(Access::Add(element) | Access::Enqueue(element)) = model.access(&one.op.1, None)
+        {
+            let first = inserted_at.entry(element).or_insert(one.call);
             *first = one.call.min(*first);
         }
     }
@@ -120,12 +95,15 @@ fn left_over<M: Model<Key = ()>>(
     completed.sort_by_key(|one| one.ret);
     let mut names: Vec<String> = Vec::new();
     for one in completed {
-        for element in seen(one) {
-            let name = case.model.symbols.name(element);
-            let is_new = asked
-                .get(&element)
-                .is_none_or(|asked| one.ret < Some(*asked));
-            if is_new && !names.contains(&name) {
+        let observed = match model.access(&one.op.1, one.outcome.as_ref()) {
+            Some(Access::Elements(elements)) => elements,
+            Some(Access::Dequeue(element)) => vec![element],
+            _ => continue,
+        };
+        for element in observed {
+            let name = case.model.symbols.name(Symbol(element));
+            let inserted = inserted_at.get(&element);
+            if inserted.is_none_or(|call| one.ret < Some(*call)) && !names.contains(&name) {
                 names.push(name);
             }
         }

@@ -155,11 +155,8 @@ pub(super) fn part(input: &ModelHistory<Keyed<Register>>, kept: &[u32]) -> Vec<u
             Some(RegisterOutcome::Swapped(swapped)) => u8::from(swapped).to_string(),
             Some(RegisterOutcome::Done) | None => name(NIL),
         };
-        let (client, call, ret) = (
-            operation.client,
-            operation.call,
-            operation.ret.unwrap_or(-1),
-        );
+        let (client, call) = (operation.client, operation.call);
+        let ret = operation.ret.unwrap_or(-1);
         let (key, arg1, arg2) = (name(operation.op.0), name(arg1), name(arg2));
         let line = format_args!("{client}\t{call}\t{ret}\t{f}\t{key}\t{arg1}\t{arg2}\t{out}\t-1");
         writeln!(file, "{line}").expect("writing to a String cannot fail");

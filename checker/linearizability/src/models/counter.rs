@@ -37,14 +37,14 @@ impl Model for Counter {
     }
 
     fn describe_operation(&self, added: &i64, outcome: Option<&Option<i64>>) -> String {
-        let asked = match added {
+        let request = match added {
             0 => "read".to_owned(),
             added => format!("add {added}"),
         };
         match outcome {
-            Some(Some(observed)) => format!("{asked} -> {observed}"),
-            Some(None) => asked,
-            None => format!("{asked} -> indeterminate"),
+            Some(Some(observed)) => format!("{request} -> {observed}"),
+            Some(None) => request,
+            None => format!("{request} -> indeterminate"),
         }
     }
 

@@ -5,7 +5,7 @@
 //! release it.
 
 use super::{Symbol, Symbols};
-use crate::{Class, Model};
+use crate::Model;
 use std::sync::Arc;
 
 /// One lock, free at the start.
@@ -44,18 +44,14 @@ impl Model for Lock {
 
     fn key(&self, _op: &LockOp) {}
 
-    fn class(&self, _op: &LockOp, _: Option<&()>) -> Class {
-        Class::Update
-    }
-
     fn describe_operation(&self, op: &LockOp, outcome: Option<&()>) -> String {
-        let (asked, by) = match op {
+        let (request, by) = match op {
             LockOp::Acquire(by) => ("acquire by", by),
             LockOp::Release(by) => ("release by", by),
             LockOp::Expire(by) => ("end of the session of", by),
         };
         let end = outcome.map_or(" -> indeterminate", |()| "");
-        format!("{asked} {}{end}", self.symbols.name(*by))
+        format!("{request} {}{end}", self.symbols.name(*by))
     }
 
     fn describe_state(&self, held: &Option<Symbol>) -> String {

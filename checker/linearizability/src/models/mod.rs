@@ -1,15 +1,16 @@
 //! Models of commonly tested objects.
 //!
-//! | model | operations | partitioned by |
-//! |---|---|---|
-//! | [`Register`] | read, write, compare-and-set | nothing: one register |
-//! | [`Keyed`] of any model | `(key, request)` | the key |
-//! | [`Text`] | get, put, append | nothing: one text; `Keyed<Text>` is Porcupine's key-value test |
-//! | [`Set`] | add, remove, contains, read all | nothing |
-//! | [`Queue`] | enqueue, dequeue, in order of arrival | nothing |
-//! | [`Mutex`] | acquire, release | nothing |
-//! | [`Lock`] | acquire, release, end of the holder's session | nothing |
-//! | [`Counter`] | add, read | nothing |
+//! | model | operations |
+//! |---|---|
+//! | [`Register`] | read, write, compare-and-set |
+//! | [`Text`] | get, put, append |
+//! | [`Set`] | add, remove, contains, read all |
+//! | [`Queue`] | enqueue, dequeue |
+//! | [`Mutex`] | acquire, release |
+//! | [`Lock`] | acquire, release, end of the holder's session |
+//! | [`Counter`] | add, read |
+//!
+//! Each model describes one object. [`Keyed`] turns any of them into a map of independent objects.
 
 mod counter;
 mod keyed;

@@ -28,10 +28,7 @@ impl Model for Mutex {
     }
 
     fn step(&self, held: &bool, op: &MutexOp, outcome: Option<&bool>) -> Option<bool> {
-        let wanted = match op {
-            MutexOp::Acquire => true,
-            MutexOp::Release => false,
-        };
+        let wanted = *op == MutexOp::Acquire;
         let works = *held != wanted;
         // Whether or not the operation succeeded, the lock is in the wanted state afterwards.
         outcome
@@ -50,22 +47,18 @@ impl Model for Mutex {
     }
 
     fn describe_operation(&self, op: &MutexOp, outcome: Option<&bool>) -> String {
-        let asked = match op {
+        let request = match op {
             MutexOp::Acquire => "acquire",
             MutexOp::Release => "release",
         };
         match outcome {
-            Some(true) => asked.to_owned(),
-            Some(false) => format!("{asked} -> failed"),
-            None => format!("{asked} -> indeterminate"),
+            Some(true) => request.to_owned(),
+            Some(false) => format!("{request} -> failed"),
+            None => format!("{request} -> indeterminate"),
         }
     }
 
     fn describe_state(&self, held: &bool) -> String {
-        if *held {
-            "the lock held".to_owned()
-        } else {
-            "the lock free".to_owned()
-        }
+        format!("the lock {}", if *held { "held" } else { "free" })
     }
 }

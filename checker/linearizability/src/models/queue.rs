@@ -95,31 +95,25 @@ impl Model for Queue {
     }
 
     fn describe_operation(&self, op: &QueueOp, outcome: Option<&QueueOutcome>) -> String {
-        let asked = match op {
+        let request = match op {
             QueueOp::Enqueue(last) => format!("enqueue {}", self.symbols.name(*last)),
             QueueOp::Dequeue => "dequeue".to_owned(),
         };
         match outcome {
-            None => format!("{asked} -> indeterminate"),
-            Some(QueueOutcome::Done) => asked,
+            None => format!("{request} -> indeterminate"),
+            Some(QueueOutcome::Done) => request,
             Some(QueueOutcome::Element(first)) => {
-                format!("{asked} -> {}", self.symbols.name(*first))
+                format!("{request} -> {}", self.symbols.name(*first))
             }
-            Some(QueueOutcome::Empty) => format!("{asked} -> empty"),
+            Some(QueueOutcome::Empty) => format!("{request} -> empty"),
         }
     }
 
     fn describe_state(&self, state: &VecDeque<Symbol>) -> String {
         const LISTED_MAX: usize = 8;
-        let names = state
-            .iter()
-            .take(LISTED_MAX)
-            .map(|element| self.symbols.name(*element));
-        let names = names.collect::<Vec<_>>().join(" ");
-        format!(
-            "a queue of {} [{names}{}]",
-            state.len(),
-            if state.len() > LISTED_MAX { " ..." } else { "" }
-        )
+        let listed = state.iter().take(LISTED_MAX);
+        let names: Vec<String> = listed.map(|element| self.symbols.name(*element)).collect();
+        let more = if state.len() > LISTED_MAX { " ..." } else { "" };
+        format!("a queue of {} [{}{more}]", state.len(), names.join(" "))
     }
 }

@@ -92,17 +92,17 @@ impl Model for Register {
 
     fn describe_operation(&self, op: &RegisterOp, outcome: Option<&RegisterOutcome>) -> String {
         let name = |symbol: &Symbol| self.symbols.name(*symbol);
-        let asked = match op {
+        let request = match op {
             RegisterOp::Read => "read".to_owned(),
             RegisterOp::Write(value) => format!("write {}", name(value)),
             RegisterOp::Cas(from, to) => format!("compare-and-set {} to {}", name(from), name(to)),
         };
         match outcome {
-            Some(RegisterOutcome::Value(value)) => format!("{asked} -> {}", name(value)),
-            Some(RegisterOutcome::Done) => format!("{asked} -> done"),
-            Some(RegisterOutcome::Swapped(true)) => format!("{asked} -> swapped"),
-            Some(RegisterOutcome::Swapped(false)) => format!("{asked} -> failed"),
-            None => format!("{asked} -> indeterminate"),
+            Some(RegisterOutcome::Value(value)) => format!("{request} -> {}", name(value)),
+            Some(RegisterOutcome::Done) => format!("{request} -> done"),
+            Some(RegisterOutcome::Swapped(true)) => format!("{request} -> swapped"),
+            Some(RegisterOutcome::Swapped(false)) => format!("{request} -> failed"),
+            None => format!("{request} -> indeterminate"),
         }
     }
 

@@ -110,20 +110,20 @@ impl Model for Set {
     }
 
     fn describe_operation(&self, op: &SetOp, outcome: Option<&SetOutcome>) -> String {
-        let asked = match op {
+        let request = match op {
             SetOp::Add(element) => format!("add {}", self.symbols.name(*element)),
             SetOp::Remove(element) => format!("remove {}", self.symbols.name(*element)),
             SetOp::Contains(element) => format!("contains {}?", self.symbols.name(*element)),
             SetOp::Read => "read".to_owned(),
         };
         match outcome {
-            None => format!("{asked} -> indeterminate"),
-            Some(SetOutcome::Done) => asked,
+            None => format!("{request} -> indeterminate"),
+            Some(SetOutcome::Done) => request,
             Some(SetOutcome::Repeated(element)) => {
-                format!("{asked} -> {} twice", self.symbols.name(*element))
+                format!("{request} -> {} twice", self.symbols.name(*element))
             }
-            Some(SetOutcome::Returned(observed)) => format!("{asked} -> {observed}"),
-            Some(SetOutcome::Elements(elements)) => format!("{asked} -> {}", self.list(elements)),
+            Some(SetOutcome::Returned(observed)) => format!("{request} -> {observed}"),
+            Some(SetOutcome::Elements(elements)) => format!("{request} -> {}", self.list(elements)),
         }
     }
 

@@ -5,7 +5,7 @@
 use crate::{Class, Model};
 use std::sync::Arc;
 
-/// One text; `Keyed<Text>` is a key-value store.
+/// One string; `Keyed<Text>` is a key-value store.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Text;
 
@@ -61,22 +61,16 @@ impl Model for Text {
     }
 
     fn describe_operation(&self, op: &TextOp, outcome: Option<&TextOutcome>) -> String {
+        let suffix = outcome.map_or(" -> indeterminate", |_| "");
         match (op, outcome) {
             (TextOp::Get, Some(TextOutcome::Text(text))) => format!("get -> {text:?}"),
             (TextOp::Get, _) => "get -> indeterminate".to_owned(),
-            (TextOp::Put(text), _) => format!("put {text:?}{}", unlearned(outcome)),
-            (TextOp::Append(more), _) => format!("append {more:?}{}", unlearned(outcome)),
+            (TextOp::Put(text), _) => format!("put {text:?}{suffix}"),
+            (TextOp::Append(more), _) => format!("append {more:?}{suffix}"),
         }
     }
 
     fn describe_state(&self, state: &Arc<str>) -> String {
         format!("the text {state:?}")
-    }
-}
-
-fn unlearned(outcome: Option<&TextOutcome>) -> &'static str {
-    match outcome {
-        Some(_) => "",
-        None => " -> indeterminate",
     }
 }

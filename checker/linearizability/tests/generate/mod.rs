@@ -6,12 +6,12 @@
 
 #![allow(dead_code)] // Not every test uses all of it.
 
-#[path = "../../../tests/it/dice/mod.rs"]
-pub mod dice;
+#[path = "../../../tests/it/rng/mod.rs"]
+pub mod rng;
 
-use dice::Dice;
 use gamekeeper_linearizability::Operation;
 use gamekeeper_linearizability::models::{NIL, RegisterOp, RegisterOutcome, Symbol};
+use rng::Rng;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -115,7 +115,7 @@ enum Step {
 
 struct World<'a> {
     settings: &'a Settings,
-    dice: Dice,
+    rng: Rng,
     rows: Vec<Row>,
     agenda: BinaryHeap<Reverse<(i64, Step, usize)>>,
     /// The value of the register after each write.
@@ -124,21 +124,21 @@ struct World<'a> {
     seen: Vec<usize>,
     written: u32,
     lost: u32,
-    crowd: u32,
+    clients: u32,
 }
 
 impl<'a> World<'a> {
     fn new(settings: &'a Settings) -> Self {
         let mut world = World {
             settings,
-            dice: Dice(settings.seed),
+            rng: Rng(settings.seed),
             rows: Vec::with_capacity(settings.operations as usize),
             agenda: BinaryHeap::new(),
             past: vec![NIL],
             seen: Vec::new(),
             written: 0,
             lost: 0,
-            crowd: 0,
+            clients: 0,
         };
         for _ in 0..settings.clients {
             let begin = i64::from(world.below(100));
@@ -148,13 +148,13 @@ impl<'a> World<'a> {
     }
 
     fn below(&mut self, bound: u32) -> u32 {
-        self.dice.below(bound as usize) as u32
+        self.rng.below(bound as usize) as u32
     }
 
     /// Adds a new client.
     fn enter(&mut self, at: i64) {
-        let client = self.crowd;
-        self.crowd += 1;
+        let client = self.clients;
+        self.clients += 1;
         self.seen.push(0);
         self.start(client, at);
     }
@@ -235,7 +235,7 @@ impl<'a> World<'a> {
             RegisterOp::Read => {
                 let newest = self.past.len() - 1;
                 let lag = if self.settings.stale {
-                    self.dice.below(6)
+                    self.rng.below(6)
                 } else {
                     0
                 };

@@ -20,7 +20,7 @@ fn documented_examples_get_their_stated_verdicts() {
     let mut lines = document.lines();
     let mut found = 0;
     while let Some(line) = lines.next() {
-        let Some((format, said)) = line
+        let Some((format, expected)) = line
             .strip_prefix("```")
             .and_then(|info| info.split_once(' '))
         else {
@@ -39,14 +39,14 @@ fn documented_examples_get_their_stated_verdicts() {
             Some(format),
             "{example}"
         );
-        assert_eq!(verdict(&example), said, "{example}");
+        assert_eq!(verdict(&example), expected, "{example}");
         found += 1;
     }
     assert!(found >= 9, "{found} examples");
 }
 
 /// Checks a malformed history and returns the line, field and reason of the error.
-fn parse_error(text: &str) -> (usize, String, String) {
+pub fn parse_error(text: &str) -> (usize, String, String) {
     let error = check(text.as_bytes(), &Settings::default()).expect_err(text);
     assert!(!error.to_string().contains('\n'), "{error}");
     (error.line, error.field, error.reason)
@@ -200,7 +200,7 @@ fn generated_histories_get_the_expected_verdicts() {
 
 /// Generates almost valid files by mutating the documented examples. These reach parser code that
 /// purely random bytes would rarely reach.
-fn nearly() -> impl Strategy<Value = Vec<u8>> {
+fn nearly_valid() -> impl Strategy<Value = Vec<u8>> {
     let document = std::fs::read_to_string(FORMATS).expect("docs/FORMATS.md exists");
     let mut examples: Vec<Vec<u8>> = Vec::new();
     for block in document.split("```").skip(1).step_by(2) {
@@ -208,13 +208,13 @@ fn nearly() -> impl Strategy<Value = Vec<u8>> {
             examples.push(example.as_bytes().to_vec());
         }
     }
-    let bend = (any::<prop::sample::Index>(), any::<u8>(), 0..4u8);
+    let edit = (any::<prop::sample::Index>(), any::<u8>(), 0..4u8);
     (
         prop::sample::select(examples),
-        prop::collection::vec(bend, 0..6),
+        prop::collection::vec(edit, 0..6),
     )
-        .prop_map(|(mut bytes, bends)| {
-            for (at, byte, how) in bends {
+        .prop_map(|(mut bytes, edits)| {
+            for (at, byte, how) in edits {
                 if bytes.is_empty() {
                     break;
                 }
@@ -234,7 +234,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_bytes_make_the_reader_panic(bytes in prop_oneof![nearly(), prop::collection::vec(any::<u8>(), 0..200)]) {
+    fn no_bytes_make_the_reader_panic(bytes in prop_oneof![nearly_valid(), prop::collection::vec(any::<u8>(), 0..200)]) {
         let budget = Budget { configurations: 10_000, ..Budget::default() };
         let _ = check(&bytes, &Settings { budget, ..Settings::default() });
         for format in Format::ALL {

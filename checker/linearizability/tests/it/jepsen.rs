@@ -2,13 +2,9 @@
 //!
 //! Spec: the workloads of Jepsen and Knossos.
 
+use crate::formats::parse_error;
 use gamekeeper_linearizability::Verdict;
 use gamekeeper_linearizability::formats::{Format, FormatError, Report, Settings, check};
-
-/// Checks a history whose objects start empty.
-fn checked(text: &str) -> Result<Report, FormatError> {
-    checked_from(text, Some("nil"))
-}
 
 fn checked_from(text: &str, start: Option<&str>) -> Result<Report, FormatError> {
     let start = start.map(str::to_owned);
@@ -19,12 +15,11 @@ fn checked_from(text: &str, start: Option<&str>) -> Result<Report, FormatError> 
     check(text.as_bytes(), &settings)
 }
 
-fn verdict(text: &str) -> String {
-    let report = checked(text).unwrap_or_else(|error| panic!("{error}: {text}"));
-    match &report.verdict {
-        Verdict::Invalid(found) => format!("invalid: {}", found.reason),
-        verdict => verdict.word().into(),
-    }
+/// Returns the verdict for a history whose objects start empty.
+fn verdict(text: &str) -> &'static str {
+    let report = checked_from(text, Some("nil"));
+    let report = report.unwrap_or_else(|error| panic!("{error}: {text}"));
+    report.verdict.word()
 }
 
 #[test]
@@ -59,15 +54,13 @@ fn every_printed_form_of_an_event_is_read() {
             "{text}"
         );
         assert_eq!(verdict(text), "valid", "{text}");
-        assert!(verdict(&broken(text)).starts_with("invalid"), "{text}");
+        assert_eq!(verdict(&broken(text)), "invalid", "{text}");
     }
     let json = "{\"process\":0,\"type\":\"invoke\",\"f\":\"write\",\"value\":1}\n{\"process\":0,\"type\":\"ok\",\"f\":\"write\",\"value\":1}\n\
                 {\"process\":0,\"type\":\"invoke\",\"f\":\"read\"}\n{\"process\":0,\"type\":\"ok\",\"f\":\"read\",\"value\":1}\n";
     assert_eq!(verdict(json), "valid");
-    assert!(
-        verdict(&json.replace("\"read\",\"value\":1", "\"read\",\"value\":2"))
-            .starts_with("invalid")
-    );
+    let broken = json.replace("\"read\",\"value\":1", "\"read\",\"value\":2");
+    assert_eq!(verdict(&broken), "invalid");
 }
 
 #[test]
@@ -78,124 +71,61 @@ fn values_of_every_type_are_compared() {
         let text = requests(&[("write", value, value), ("read", "nil", value)]);
         assert_eq!(verdict(&text), "valid", "{text}");
         let other = requests(&[("write", "other", "other"), ("read", "nil", value)]);
-        assert!(verdict(&other).starts_with("invalid"), "{other}");
+        assert_eq!(verdict(&other), "invalid", "{other}");
     }
 }
 
-/// Formats sequential requests with their results as EDN events.
-fn requests(lines: &[(&str, &str, &str)]) -> String {
-    let pair = |&(f, asked, result): &(&str, &str, &str)| {
-        format!(
-            "{{:process 0, :type :invoke, :f :{f}, :value {asked}}}\n\
-             {{:process 0, :type :ok, :f :{f}, :value {result}}}\n"
-        )
-    };
-    lines.iter().map(pair).collect()
+/// A completed request: its function, its argument and its result.
+type Request<'a> = (&'a str, &'a str, &'a str);
+
+/// Formats a request of `process` as two EDN events.
+fn request(process: u32, (f, argument, result): Request<'_>) -> String {
+    format!(
+        "{{:process {process}, :type :invoke, :f :{f}, :value {argument}}}\n\
+         {{:process {process}, :type :ok, :f :{f}, :value {result}}}\n"
+    )
+}
+
+/// Formats sequential requests of one process as EDN events.
+fn requests(list: &[Request<'_>]) -> String {
+    list.iter().map(|one| request(0, *one)).collect()
+}
+
+/// A request whose result repeats its argument, as Jepsen records most updates.
+fn update<'a>(f: &'a str, value: &'a str) -> Request<'a> {
+    (f, value, value)
 }
 
 #[test]
-fn the_workloads_of_jepsen_are_checked_with_keys_and_without() {
-    let sick: [&[(&str, &str, &str)]; 9] = [
-        &[
-            ("write", "1", "1"),
-            ("cas", "[1 2]", "[1 2]"),
-            ("read", "nil", "1"),
-        ],
-        &[
-            ("write", "[:x 1]", "[:x 1]"),
-            ("cas", "[:x [1 2]]", "[:x [1 2]]"),
-            ("read", "[:x nil]", "[:x 1]"),
-        ],
-        &[
-            ("add", "1", "1"),
-            ("add", "2", "2"),
-            ("read", "nil", "#{2}"),
-        ],
-        &[
-            ("add", "[7 1]", "[7 1]"),
-            ("add", "[8 2]", "[8 2]"),
-            ("read", "[7 nil]", "[7 #{1 2}]"),
-        ],
-        &[
-            ("enqueue", "1", "1"),
-            ("enqueue", "2", "2"),
-            ("dequeue", "nil", "2"),
-        ],
-        &[
-            ("enqueue", "[0 1]", "[0 1]"),
-            ("enqueue", "[1 2]", "[1 2]"),
-            ("dequeue", "[0 nil]", "[0 2]"),
-        ],
-        &[
-            ("enqueue", "1", "1"),
-            ("enqueue", "2", "2"),
-            ("drain", "nil", "[1 1]"),
-        ],
-        &[("acquire", "nil", "nil"), ("acquire", "nil", "nil")],
-        &[
-            ("acquire", "[3 nil]", "[3 nil]"),
-            ("acquire", "[3 nil]", "[3 nil]"),
-        ],
-    ];
-    let well: [&[(&str, &str, &str)]; 9] = [
-        &[
-            ("write", "1", "1"),
-            ("cas", "[1 2]", "[1 2]"),
-            ("read", "nil", "2"),
-        ],
-        &[
-            ("write", "[:x 1]", "[:x 1]"),
-            ("cas", "[:x [1 2]]", "[:x [1 2]]"),
-            ("read", "[:y nil]", "[:y nil]"),
-        ],
-        &[
-            ("add", "1", "1"),
-            ("add", "2", "2"),
-            ("read", "nil", "[2 1]"),
-        ],
-        &[
-            ("add", "[7 1]", "[7 1]"),
-            ("add", "[8 2]", "[8 2]"),
-            ("read", "[7 nil]", "[7 #{1}]"),
-        ],
-        &[
-            ("enqueue", "1", "1"),
-            ("enqueue", "2", "2"),
-            ("dequeue", "nil", "1"),
-        ],
-        &[
-            ("enqueue", "[0 1]", "[0 1]"),
-            ("enqueue", "[1 2]", "[1 2]"),
-            ("dequeue", "[1 nil]", "[1 2]"),
-        ],
-        &[
-            ("enqueue", "1", "1"),
-            ("enqueue", "2", "2"),
-            ("drain", "nil", "[1 2]"),
-            ("dequeue", "nil", "nil"),
-        ],
-        &[
-            ("acquire", "nil", "nil"),
-            ("release", "nil", "nil"),
-            ("acquire", "nil", "nil"),
-        ],
-        &[
-            ("acquire", "[3 nil]", "[3 nil]"),
-            ("acquire", "[4 nil]", "[4 nil]"),
-        ],
-    ];
-    for (sick, well) in sick.iter().zip(well) {
-        let (sick, well) = (requests(sick), requests(well));
-        assert!(verdict(&sick).starts_with("invalid"), "{sick}");
-        assert_eq!(verdict(&well), "valid", "{well}");
-    }
-}
-
-/// Returns the line, field and reason of the error for a malformed file.
-fn parse_error(text: &str) -> (usize, String, String) {
-    let error = checked(text).expect_err(text);
-    assert!(!error.to_string().contains('\n'), "{error}");
-    (error.line, error.field, error.reason)
+fn jepsen_workloads_are_checked_with_and_without_keys() {
+    // After `prefix`, the requests in `valid` are linearizable and the request `invalid` is not.
+    let case = |prefix: &[Request<'_>], valid: &[Request<'_>], invalid: Request<'_>| {
+        let text = requests(prefix) + &requests(valid);
+        assert_eq!(verdict(&text), "valid", "{text}");
+        let text = requests(prefix) + &request(0, invalid);
+        assert_eq!(verdict(&text), "invalid", "{text}");
+    };
+    let register = [update("write", "1"), update("cas", "[1 2]")];
+    case(&register, &[("read", "nil", "2")], ("read", "nil", "1"));
+    let registers = [update("write", "[:x 1]"), update("cas", "[:x [1 2]]")];
+    let stale = ("read", "[:x nil]", "[:x 1]");
+    case(&registers, &[update("read", "[:y nil]")], stale);
+    let set = [update("add", "1"), update("add", "2")];
+    case(&set, &[("read", "nil", "[2 1]")], ("read", "nil", "#{2}"));
+    let sets = [update("add", "[7 1]"), update("add", "[8 2]")];
+    let mixed = ("read", "[7 nil]", "[7 #{1 2}]");
+    case(&sets, &[("read", "[7 nil]", "[7 #{1}]")], mixed);
+    let queue = [update("enqueue", "1"), update("enqueue", "2")];
+    case(&queue, &[("dequeue", "nil", "1")], ("dequeue", "nil", "2"));
+    let drained = [("drain", "nil", "[1 2]"), update("dequeue", "nil")];
+    case(&queue, &drained, ("drain", "nil", "[1 1]"));
+    let queues = [update("enqueue", "[0 1]"), update("enqueue", "[1 2]")];
+    let mixed = ("dequeue", "[0 nil]", "[0 2]");
+    case(&queues, &[("dequeue", "[1 nil]", "[1 2]")], mixed);
+    let acquire = update("acquire", "nil");
+    case(&[acquire], &[update("release", "nil"), acquire], acquire);
+    let acquire = update("acquire", "[3 nil]");
+    case(&[acquire], &[update("acquire", "[4 nil]")], acquire);
 }
 
 #[test]
@@ -242,20 +172,14 @@ fn unknown_operation_is_rejected_with_a_list_of_models() {
 #[test]
 fn a_counter_that_lost_an_increment_is_found() {
     let (one, two) = (("increment", "nil", "1"), ("increment", "nil", "2"));
-    for (asked, result) in [
+    let (add, subtract) = (update("add", "2"), update("add", "-1"));
+    for (list, expected) in [
         (vec![one, two, ("read", "nil", "2")], "valid"),
         (vec![one, one], "invalid"),
-        (
-            vec![("add", "2", "2"), ("add", "-1", "-1"), ("read", "nil", "1")],
-            "valid",
-        ),
-        (
-            vec![("add", "2", "2"), ("add", "2", "2"), ("read", "nil", "2")],
-            "invalid",
-        ),
+        (vec![add, subtract, ("read", "nil", "1")], "valid"),
+        (vec![add, add, ("read", "nil", "2")], "invalid"),
     ] {
-        let said = verdict(&requests(&asked));
-        assert!(said.starts_with(result), "{asked:?}: {said}");
+        assert_eq!(verdict(&requests(&list)), expected, "{list:?}");
     }
     assert_eq!(
         parse_error(&requests(&[("increment", "nil", ":x")])).1,
@@ -266,97 +190,49 @@ fn a_counter_that_lost_an_increment_is_found() {
 /// Only the end of the holder's own session frees a lock.
 #[test]
 fn a_lock_ends_with_its_holders_session() {
-    let (first, second) = (("acquire", ":a", ":a"), ("acquire", ":b", ":b"));
-    for (asked, result) in [
-        (vec![first, ("expire", ":a", ":a"), second], "valid"),
-        (
-            vec![
-                first,
-                ("release", ":a", ":a"),
-                second,
-                ("expire", ":a", ":a"),
-            ],
-            "valid",
-        ),
-        (vec![first, ("expire", ":b", ":b"), second], "invalid"),
-        (
-            vec![
-                first,
-                ("release", ":b", ":b"),
-                ("expire", ":c", ":c"),
-                second,
-            ],
-            "invalid",
-        ),
+    let [first, second] = [":a", ":b"].map(|holder| update("acquire", holder));
+    let expire = |holder| update("expire", holder);
+    let release = |holder| update("release", holder);
+    for (list, expected) in [
+        (vec![first, expire(":a"), second], "valid"),
+        (vec![first, release(":a"), second, expire(":a")], "valid"),
+        (vec![first, expire(":b"), second], "invalid"),
+        (vec![first, release(":b"), expire(":c"), second], "invalid"),
     ] {
-        let said = verdict(&requests(&asked));
-        assert!(said.starts_with(result), "{asked:?}: {said}");
+        assert_eq!(verdict(&requests(&list)), expected, "{list:?}");
     }
 }
 
 /// A holder that acquired without a value is identified by its process or by the acquire's result.
 #[test]
 fn a_lock_taken_without_a_value_ends_with_its_session() {
-    let lock = |process: u32, f: &str, asked: &str, result: &str| {
-        format!(
-            "{{:process {process}, :type :invoke, :f :{f}, :value {asked}}}\n\
-             {{:process {process}, :type :ok, :f :{f}, :value {result}}}\n"
-        )
-    };
-    for (taken, expired, result) in [
-        (
-            lock(0, "acquire", "nil", "nil"),
-            lock(0, "expire", "nil", "nil"),
-            "valid",
-        ),
-        (
-            lock(0, "acquire", "nil", "nil"),
-            lock(7, "expire", "0", "0"),
-            "valid",
-        ),
-        (
-            lock(0, "acquire", "nil", "\"0x1f\""),
-            lock(7, "expire", "\"0x1f\"", "nil"),
-            "valid",
-        ),
-        (
-            lock(0, "acquire", ":a", ":a"),
-            lock(0, "expire", "nil", "nil"),
-            "valid",
-        ),
-        (
-            lock(0, "acquire", "nil", "nil"),
-            lock(7, "expire", "1", "1"),
-            "invalid",
-        ),
+    // The argument and result of the acquire, then the process and argument of the expiry.
+    for (argument, result, process, holder, expected) in [
+        ("nil", "nil", 0, "nil", "valid"),
+        ("nil", "nil", 7, "0", "valid"),
+        ("nil", "\"0x1f\"", 7, "\"0x1f\"", "valid"),
+        (":a", ":a", 0, "nil", "valid"),
+        ("nil", "nil", 7, "1", "invalid"),
     ] {
-        let text = format!("{taken}{expired}{}", lock(1, "acquire", "nil", "nil"));
-        let said = verdict(&text);
-        assert!(said.starts_with(result), "{text}: {said}");
+        let text = request(0, ("acquire", argument, result))
+            + &request(process, update("expire", holder))
+            + &request(1, update("acquire", "nil"));
+        assert_eq!(verdict(&text), expected, "{text}");
     }
 }
 
 /// Only the author of a history knows whether a non-empty initial state is a violation.
 #[test]
 fn non_empty_initial_state_is_not_reported_as_invalid() {
-    for (asked, start) in [
-        (vec![("read", "nil", "0"), ("cas", "[0 3]", "[0 3]")], "0"),
-        (
-            vec![("read", "[7 nil]", "[7 0]"), ("write", "[8 2]", "[8 2]")],
-            "0",
-        ),
-        (vec![("increment", "1", "1"), ("read", "nil", "101")], "100"),
-        (vec![("add", "1", "1"), ("read", "nil", "#{0 1}")], "#{0}"),
-        (
-            vec![("dequeue", "nil", "5"), ("dequeue", "nil", "4")],
-            "[5 4]",
-        ),
-        (
-            vec![("release", "nil", "nil"), ("acquire", "nil", "nil")],
-            "held",
-        ),
+    for (first, second, start) in [
+        (("read", "nil", "0"), update("cas", "[0 3]"), "0"),
+        (("read", "[7 nil]", "[7 0]"), update("write", "[8 2]"), "0"),
+        (update("increment", "1"), ("read", "nil", "101"), "100"),
+        (update("add", "1"), ("read", "nil", "#{0 1}"), "#{0}"),
+        (("dequeue", "nil", "5"), ("dequeue", "nil", "4"), "[5 4]"),
+        (update("release", "nil"), update("acquire", "nil"), "held"),
     ] {
-        let text = requests(&asked);
+        let text = requests(&[first, second]);
         let word = |start| checked_from(&text, start).expect(&text).verdict;
         let Verdict::Unknown(reason) = word(None) else {
             panic!("{:?}: {text}", word(None));
@@ -393,16 +269,13 @@ fn events_are_put_in_the_order_of_their_times() {
         (read("30", "40", "nil"), "invalid"),
     ] {
         for text in [format!("{begin}{end}{read}"), format!("{read}{end}{begin}")] {
-            let said = verdict(&text);
-            assert!(said.starts_with(result), "{text}: {said}");
+            assert_eq!(verdict(&text), result, "{text}");
         }
     }
     let early = read("1", "2", "nil");
     let untimed = format!("{begin}{early}{}", end.replace(":time 20, ", ""));
-    assert_eq!(
-        (parse_error(&untimed).0, parse_error(&untimed).1.as_str()),
-        (4, ":time")
-    );
+    let (line, field, _) = parse_error(&untimed);
+    assert_eq!((line, field.as_str()), (4, ":time"));
     assert_eq!(parse_error(&begin.replace("10", "noon")).1, ":time");
 }
 
@@ -416,7 +289,8 @@ fn clients_may_have_names() {
                 {:process 4294967295, :type :invoke, :f :read, :value nil}\n\
                 {:process 4294967295, :type :ok, :f :read, :value 2}\n";
     assert_eq!(verdict(text), "valid");
-    assert!(verdict(&text.replace(":read, :value 2", ":read, :value 1")).starts_with("invalid"));
+    let stale = text.replace(":read, :value 2", ":read, :value 1");
+    assert_eq!(verdict(&stale), "invalid");
     let log = "INFO  jepsen.util - alice\t:invoke\t:write\t1\nINFO  jepsen.util - alice\t:ok\t:write\t1\n\
                INFO  jepsen.util - 0\t:invoke\t:read\tnil\nINFO  jepsen.util - 0\t:ok\t:read\t1\n";
     assert_eq!(verdict(log), "valid");
@@ -434,12 +308,12 @@ fn indeterminate_drain_may_have_taken_any_element() {
         (("dequeue", "nil", "3"), "invalid"),
     ] {
         let after = requests(&[after]);
-        let said = verdict(&format!("{before}{drain}{after}"));
-        assert!(said.starts_with(result), "{after}: {said}");
+        let text = format!("{before}{drain}{after}");
+        assert_eq!(verdict(&text), result, "{text}");
         // A drain cannot take effect before its invocation.
         if !after.contains(":value 1}") {
-            let said = verdict(&format!("{before}{after}{drain}"));
-            assert!(said.starts_with("invalid"), "{after}: {said}");
+            let text = format!("{before}{after}{drain}");
+            assert_eq!(verdict(&text), "invalid", "{text}");
         }
     }
 }
@@ -449,7 +323,7 @@ fn indeterminate_drain_may_have_taken_any_element() {
 fn equal_values_are_equal_however_they_were_written() {
     let seen = |written: &str, read: &str| {
         verdict(&requests(&[
-            ("write", written, written),
+            update("write", written),
             ("read", "nil", read),
         ]))
     };
@@ -474,7 +348,7 @@ fn equal_values_are_equal_however_they_were_written() {
         ("inf", "NaN"),
         ("{:a 1 :b 2}", "{:a 2 :b 1}"),
     ] {
-        assert!(seen(left, right).starts_with("invalid"), "{left} {right}");
+        assert_eq!(seen(left, right), "invalid", "{left} {right}");
     }
 }
 

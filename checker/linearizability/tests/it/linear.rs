@@ -4,8 +4,8 @@
 //! The verdicts must be equal, and the order of every valid verdict must satisfy the enumerator's
 //! own rules.
 
-use crate::dice;
 use crate::generate::{Settings, Values, generate};
+use crate::rng;
 use gamekeeper_linearizability::models::{
     Mutex, MutexOp, NIL, Queue, QueueOp, QueueOutcome, Register, RegisterOp, RegisterOutcome, Set,
     SetOp, SetOutcome, Symbol, Text, TextOp, TextOutcome,
@@ -24,13 +24,50 @@ const SEEDS: &str = "LINEAR_SEEDS";
 /// Maximum number n of operations per random history. The enumerator tries up to n! orders.
 const OPERATIONS_MAX: usize = 6;
 
-fn completed<O, R>(client: u32, (call, ret): (i64, i64), op: O, outcome: R) -> Operation<O, R> {
+/// Builds an operation, which has an outcome only if it returned.
+fn operation<O, R>(client: u32, call: i64, ret: Option<i64>, op: O, outcome: R) -> Operation<O, R> {
+    let outcome = ret.map(|_| outcome);
     Operation {
         client,
         call,
-        ret: Some(ret),
+        ret,
         op,
-        outcome: Some(outcome),
+        outcome,
+    }
+}
+
+fn completed<O, R>(client: u32, (call, ret): (i64, i64), op: O, outcome: R) -> Operation<O, R> {
+    operation(client, call, Some(ret), op, outcome)
+}
+
+/// A write of a register, which is indeterminate if `ret` is None.
+pub fn write(client: u32, call: i64, ret: Option<i64>, value: u32) -> OperationOf<Register> {
+    let op = RegisterOp::Write(Symbol(value));
+    operation(client, call, ret, op, RegisterOutcome::Done)
+}
+
+pub fn read(client: u32, time: (i64, i64), value: u32) -> OperationOf<Register> {
+    let outcome = RegisterOutcome::Value(Symbol(value));
+    completed(client, time, RegisterOp::Read, outcome)
+}
+
+pub fn cas(client: u32, time: (i64, i64), from: u32, to: u32, ok: bool) -> OperationOf<Register> {
+    let op = RegisterOp::Cas(Symbol(from), Symbol(to));
+    completed(client, time, op, RegisterOutcome::Swapped(ok))
+}
+
+pub fn register_response(state: &Symbol, op: &RegisterOp) -> RegisterOutcome {
+    match op {
+        RegisterOp::Read => RegisterOutcome::Value(*state),
+        RegisterOp::Write(_) => RegisterOutcome::Done,
+        RegisterOp::Cas(from, _) => RegisterOutcome::Swapped(from == state),
+    }
+}
+
+pub fn text_response(state: &std::sync::Arc<str>, op: &TextOp) -> TextOutcome {
+    match op {
+        TextOp::Get => TextOutcome::Text(state.clone()),
+        TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
     }
 }
 
@@ -76,22 +113,22 @@ fn naive_from<M: Model<Key = ()>>(
     false
 }
 
-/// Simulates a random history of an object. `ask` generates a request, and `respond` computes the
-/// object's response to it.
+/// Simulates a random history of an object. `generate_op` generates a request, and `respond`
+/// computes the object's response to it.
 fn simulate<M: Model<Key = ()>>(
     model: &M,
-    dice: &mut SmallRng,
+    rng: &mut SmallRng,
     operations_max: usize,
-    ask: impl Fn(&mut SmallRng) -> M::Op,
+    generate_op: impl Fn(&mut SmallRng) -> M::Op,
     respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
 ) -> Vec<OperationOf<M>> {
-    let count = dice.random_range(1..=operations_max);
-    let span = dice.random_range(2..30);
+    let count = rng.random_range(1..=operations_max);
+    let span = rng.random_range(2..30);
     let mut points: Vec<(i64, OperationOf<M>)> = (0..count)
         .map(|client| {
-            let call = dice.random_range(0..span);
-            let ret = call + dice.random_range(0..8);
-            let op = ask(dice);
+            let call = rng.random_range(0..span);
+            let ret = call + rng.random_range(0..8);
+            let op = generate_op(rng);
             let operation = Operation {
                 client: client as u32,
                 call,
@@ -99,17 +136,17 @@ fn simulate<M: Model<Key = ()>>(
                 op,
                 outcome: None,
             };
-            (dice.random_range(call..=ret), operation)
+            (rng.random_range(call..=ret), operation)
         })
         .collect();
     points.sort_by_key(|(point, _)| *point);
     let mut state = model.start(&());
     for (_, operation) in &mut points {
-        let lost = dice.random_ratio(1, 5);
+        let lost = rng.random_ratio(1, 5);
         if lost {
             operation.ret = None;
         }
-        if lost && dice.random() {
+        if lost && rng.random() {
             continue;
         }
         let outcome = respond(&state, &operation.op);
@@ -124,18 +161,13 @@ fn simulate<M: Model<Key = ()>>(
 }
 
 /// Mutates the times or the outcome of one operation, which may invalidate the history.
-fn mutate<M: Model>(history: &mut [OperationOf<M>], dice: &mut SmallRng) {
-    let at = dice.random_range(0..history.len());
-    let other = dice.random_range(0..history.len());
-    match dice.random_range(0..3) {
-        0 => {
-            history[at].outcome = history[other]
-                .outcome
-                .clone()
-                .filter(|_| history[at].ret.is_some())
-        }
+fn mutate<M: Model>(history: &mut [OperationOf<M>], rng: &mut SmallRng) {
+    let at = rng.random_range(0..history.len());
+    let other = rng.random_range(0..history.len());
+    match rng.random_range(0..3) {
+        0 => history[at].outcome = history[at].ret.and(history[other].outcome.clone()),
         1 => {
-            let shift = dice.random_range(-6..=6);
+            let shift = rng.random_range(-6..=6);
             history[at].call += shift;
             history[at].ret = history[at].ret.map(|ret| ret + shift);
         }
@@ -153,7 +185,7 @@ fn mutate<M: Model>(history: &mut [OperationOf<M>], dice: &mut SmallRng) {
 }
 
 /// Asserts that enough valid and invalid histories were tested.
-fn assert_trial(valid: u64, invalid: u64) {
+fn assert_enough_cases(valid: u64, invalid: u64) {
     assert!(
         valid > 200 && invalid > 30 || std::env::var_os(SEEDS).is_some(),
         "{valid} valid, {invalid} invalid"
@@ -163,21 +195,21 @@ fn assert_trial(valid: u64, invalid: u64) {
 /// Checks one history per seed with both the search and the enumerator.
 fn agree<M: Model<Key = ()>>(
     model: &M,
-    ask: impl Fn(&mut SmallRng) -> M::Op,
+    generate_op: impl Fn(&mut SmallRng) -> M::Op,
     respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
 ) {
     let (mut valid, mut invalid) = (0, 0);
-    for seed in dice::seeds(SEEDS, 0..2500) {
-        let mut dice = SmallRng::seed_from_u64(seed);
-        let mut history = simulate(model, &mut dice, OPERATIONS_MAX, &ask, &respond);
+    for seed in rng::seeds(SEEDS, 0..2500) {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let mut history = simulate(model, &mut rng, OPERATIONS_MAX, &generate_op, &respond);
         if seed % 2 == 1 {
-            mutate::<M>(&mut history, &mut dice);
+            mutate::<M>(&mut history, &mut rng);
         }
         let truth = naive(model, &history);
         assert_verdict(model, &history, truth, seed);
         *(if truth { &mut valid } else { &mut invalid }) += 1;
     }
-    assert_trial(valid, invalid);
+    assert_enough_cases(valid, invalid);
 }
 
 /// Asserts that the checker finds the history valid exactly if `truth` is set.
@@ -199,13 +231,8 @@ fn replay<M: Model<Key = ()>>(model: &M, history: &[OperationOf<M>], order: &[u3
     let mut state = model.start(&());
     for (place, at) in order.iter().enumerate() {
         let operation = &history[*at as usize];
-        for earlier in &order[..place] {
-            assert!(
-                operation
-                    .ret
-                    .is_none_or(|ret| ret >= history[*earlier as usize].call)
-            );
-        }
+        let mut calls = order[..place].iter().map(|at| history[*at as usize].call);
+        assert!(calls.all(|call| operation.ret.is_none_or(|ret| ret >= call)));
         let after = model.step(&state, &operation.op, operation.outcome.as_ref());
         state = after.expect("a legal order");
     }
@@ -258,94 +285,78 @@ fn zones_and_searches_agree_on_busy_registers() {
         ..Settings::default()
     };
     let (mut valid, mut invalid) = (0, 0);
-    for seed in dice::seeds(SEEDS, 0..300) {
-        let mut dice = SmallRng::seed_from_u64(seed);
+    for seed in rng::seeds(SEEDS, 0..300) {
+        let mut rng = SmallRng::seed_from_u64(seed);
         let settings = Settings {
             seed,
-            values: if dice.random() {
+            values: if rng.random() {
                 Values::Distinct
             } else {
                 Values::Few
             },
-            cas_percent: if dice.random() { 0 } else { 10 },
-            indeterminate: dice.random_range(0..4),
+            cas_percent: if rng.random() { 0 } else { 10 },
+            indeterminate: rng.random_range(0..4),
             ..base
         };
         let mut history = generate(&settings);
         if seed % 2 == 1 {
-            mutate::<Register>(&mut history, &mut dice);
+            mutate::<Register>(&mut history, &mut rng);
         }
         let all = check(&Register::default(), &history).word();
         for classified in [false, true] {
             let model = Register::default();
             let searched = check(&Searched { model, classified }, &history);
-            assert_eq!(
-                all,
-                searched.word(),
-                "seed {seed}, classified: {classified}"
-            );
+            let context = format!("seed {seed}, classified: {classified}");
+            assert_eq!(all, searched.word(), "{context}");
         }
         match all {
             "valid" => valid += 1,
             _ => invalid += 1,
         }
     }
-    assert_trial(valid, invalid);
+    assert_enough_cases(valid, invalid);
 }
 
-fn symbol(dice: &mut SmallRng) -> Symbol {
-    Symbol(dice.random_range(1..4))
+fn symbol(rng: &mut SmallRng) -> Symbol {
+    Symbol(rng.random_range(1..4))
 }
 
 #[test]
 fn registers_agree_with_the_enumerator() {
-    let ask = |dice: &mut SmallRng| match dice.random_range(0..10) {
+    let generate_op = |rng: &mut SmallRng| match rng.random_range(0..10) {
         0..4 => RegisterOp::Read,
-        4..8 => RegisterOp::Write(symbol(dice)),
-        _ => RegisterOp::Cas(symbol(dice), symbol(dice)),
+        4..8 => RegisterOp::Write(symbol(rng)),
+        _ => RegisterOp::Cas(symbol(rng), symbol(rng)),
     };
-    let respond = |state: &Symbol, op: &RegisterOp| match op {
-        RegisterOp::Read => RegisterOutcome::Value(*state),
-        RegisterOp::Write(_) => RegisterOutcome::Done,
-        RegisterOp::Cas(from, _) => RegisterOutcome::Swapped(from == state),
-    };
-    agree(&Register::default(), ask, respond);
+    agree(&Register::default(), generate_op, register_response);
 }
 
 #[test]
 fn registers_without_cas_agree_with_the_enumerator() {
-    let ask = |dice: &mut SmallRng| match dice.random_range(0..2) {
+    let generate_op = |rng: &mut SmallRng| match rng.random_range(0..2) {
         0 => RegisterOp::Read,
-        _ => RegisterOp::Write(Symbol(dice.random_range(1..1000))),
+        _ => RegisterOp::Write(Symbol(rng.random_range(1..1000))),
     };
-    let respond = |state: &Symbol, op: &RegisterOp| match op {
-        RegisterOp::Read => RegisterOutcome::Value(*state),
-        RegisterOp::Write(_) | RegisterOp::Cas(..) => RegisterOutcome::Done,
-    };
-    agree(&Register::default(), ask, respond);
+    agree(&Register::default(), generate_op, register_response);
 }
 
 #[test]
 fn texts_agree_with_the_enumerator() {
-    let word = |dice: &mut SmallRng| ["a", "b", "c"][dice.random_range(0..3)].into();
-    let ask = |dice: &mut SmallRng| match dice.random_range(0..10) {
+    let word = |rng: &mut SmallRng| ["a", "b", "c"][rng.random_range(0..3)].into();
+    let generate_op = |rng: &mut SmallRng| match rng.random_range(0..10) {
         0..4 => TextOp::Get,
-        4..6 => TextOp::Put(word(dice)),
-        _ => TextOp::Append(word(dice)),
+        4..6 => TextOp::Put(word(rng)),
+        _ => TextOp::Append(word(rng)),
     };
-    let respond = |state: &std::sync::Arc<str>, op: &TextOp| match op {
-        TextOp::Get => TextOutcome::Text(state.clone()),
-        TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
-    };
-    agree(&Text, ask, respond);
+    agree(&Text, generate_op, text_response);
 }
 
 #[test]
 fn sets_agree_with_the_enumerator() {
-    let ask = |dice: &mut SmallRng| match dice.random_range(0..8) {
-        0..3 => SetOp::Add(symbol(dice)),
-        3..5 => SetOp::Remove(symbol(dice)),
-        5 => SetOp::Contains(symbol(dice)),
+    let generate_op = |rng: &mut SmallRng| match rng.random_range(0..8) {
+        0..3 => SetOp::Add(symbol(rng)),
+        3..5 => SetOp::Remove(symbol(rng)),
+        5 => SetOp::Contains(symbol(rng)),
         _ => SetOp::Read,
     };
     let respond = |state: &BTreeSet<Symbol>, op: &SetOp| match op {
@@ -357,7 +368,7 @@ fn sets_agree_with_the_enumerator() {
         }
         SetOp::Read => SetOutcome::Elements(state.clone()),
     };
-    agree(&Set::default(), ask, respond);
+    agree(&Set::default(), generate_op, respond);
 }
 
 fn queue_response(state: &VecDeque<Symbol>, op: &QueueOp) -> QueueOutcome {
@@ -370,34 +381,40 @@ fn queue_response(state: &VecDeque<Symbol>, op: &QueueOp) -> QueueOutcome {
 
 #[test]
 fn queues_agree_with_the_enumerator() {
-    let ask = |dice: &mut SmallRng| {
-        if dice.random() {
+    let generate_op = |rng: &mut SmallRng| {
+        if rng.random() {
             QueueOp::Dequeue
         } else {
-            QueueOp::Enqueue(symbol(dice))
+            QueueOp::Enqueue(symbol(rng))
         }
     };
-    agree(&Queue::default(), ask, queue_response);
+    agree(&Queue::default(), generate_op, queue_response);
 }
 
 /// Checks histories of distinct values, which sorting decides. Half of them have mutated outcomes
 /// and times. Short histories are compared with the enumerator, and longer ones with the search.
 fn sorting_agrees<M: Model<Key = ()> + Default>(
-    ask: impl Fn(&mut SmallRng) -> M::Op,
+    generate_op: impl Fn(&mut SmallRng) -> M::Op,
     respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
     other: impl Fn(&mut SmallRng, &M::Op, &[OperationOf<M>]) -> M::Outcome,
 ) {
     let (mut valid, mut invalid) = (0, 0);
-    for seed in dice::seeds(SEEDS, 0..8_000) {
-        let mut dice = SmallRng::seed_from_u64(seed);
+    for seed in rng::seeds(SEEDS, 0..8_000) {
+        let mut rng = SmallRng::seed_from_u64(seed);
         let few = seed % 4 < 2;
         let operations_max = if few { OPERATIONS_MAX } else { 9 };
-        let mut history = simulate(&M::default(), &mut dice, operations_max, &ask, &respond);
+        let mut history = simulate(
+            &M::default(),
+            &mut rng,
+            operations_max,
+            &generate_op,
+            &respond,
+        );
         if seed % 2 == 1 {
-            mutate::<M>(&mut history, &mut dice);
+            mutate::<M>(&mut history, &mut rng);
             for at in 0..history.len() {
-                if history[at].ret.is_some() && dice.random_ratio(1, 6) {
-                    history[at].outcome = Some(other(&mut dice, &history[at].op, &history));
+                if history[at].ret.is_some() && rng.random_ratio(1, 6) {
+                    history[at].outcome = Some(other(&mut rng, &history[at].op, &history));
                 }
             }
         }
@@ -410,35 +427,35 @@ fn sorting_agrees<M: Model<Key = ()> + Default>(
         assert_verdict(&M::default(), &history, truth, seed);
         *(if truth { &mut valid } else { &mut invalid }) += 1;
     }
-    assert_trial(valid, invalid);
+    assert_enough_cases(valid, invalid);
 }
 
 #[test]
 fn sorting_agrees_with_the_search_on_queues() {
     let next = Cell::new(0u32);
-    let ask = |dice: &mut SmallRng| {
-        if dice.random() {
+    let generate_op = |rng: &mut SmallRng| {
+        if rng.random() {
             QueueOp::Dequeue
         } else {
             next.set(next.get() + 1);
             QueueOp::Enqueue(Symbol(next.get()))
         }
     };
-    let other = |dice: &mut SmallRng, op: &QueueOp, history: &[OperationOf<Queue>]| match (
+    let other = |rng: &mut SmallRng, op: &QueueOp, history: &[OperationOf<Queue>]| match (
         op,
-        &history[dice.random_range(0..history.len())].op,
+        history[rng.random_range(0..history.len())].op,
     ) {
         (QueueOp::Enqueue(_), _) => QueueOutcome::Done,
-        (QueueOp::Dequeue, QueueOp::Enqueue(element)) => QueueOutcome::Element(*element),
+        (QueueOp::Dequeue, QueueOp::Enqueue(element)) => QueueOutcome::Element(element),
         (QueueOp::Dequeue, QueueOp::Dequeue) => QueueOutcome::Empty,
     };
-    sorting_agrees::<Queue>(ask, queue_response, other);
+    sorting_agrees::<Queue>(generate_op, queue_response, other);
 }
 
 #[test]
 fn sorting_agrees_with_the_search_on_sets() {
     let next = Cell::new(0u32);
-    let ask = |dice: &mut SmallRng| match dice.random_range(0..2) {
+    let generate_op = |rng: &mut SmallRng| match rng.random_range(0..2) {
         0 => SetOp::Read,
         _ => {
             next.set(next.get() + 1);
@@ -450,18 +467,18 @@ fn sorting_agrees_with_the_search_on_sets() {
         SetOp::Contains(element) => SetOutcome::Returned(state.contains(element)),
         SetOp::Add(_) | SetOp::Remove(_) => SetOutcome::Done,
     };
-    let other = |dice: &mut SmallRng, op: &SetOp, history: &[OperationOf<Set>]| match op {
+    let other = |rng: &mut SmallRng, op: &SetOp, history: &[OperationOf<Set>]| match op {
         SetOp::Read => {
             let added = history.iter().filter_map(|operation| match operation.op {
                 SetOp::Add(element) => Some(element),
                 SetOp::Remove(_) | SetOp::Contains(_) | SetOp::Read => None,
             });
-            SetOutcome::Elements(added.filter(|_| dice.random_ratio(2, 3)).collect())
+            SetOutcome::Elements(added.filter(|_| rng.random_ratio(2, 3)).collect())
         }
-        SetOp::Contains(_) => SetOutcome::Returned(dice.random()),
+        SetOp::Contains(_) => SetOutcome::Returned(rng.random()),
         SetOp::Add(_) | SetOp::Remove(_) => SetOutcome::Done,
     };
-    sorting_agrees::<Set>(ask, respond, other);
+    sorting_agrees::<Set>(generate_op, respond, other);
 }
 
 /// Ten thousand operations, ten at a time: more orders than a search could hold.
@@ -472,19 +489,11 @@ fn busy_queues_of_distinct_values_are_decided_without_a_search() {
     for number in 0..5_000 {
         let (client, round) = (number % CONCURRENCY, i64::from(number / CONCURRENCY) * 100);
         let element = Symbol(number);
-        history.push(completed(
-            client,
-            (round, round + 10),
-            QueueOp::Enqueue(element),
-            QueueOutcome::Done,
-        ));
-        history.push(Operation {
-            client,
-            call: round + 20 + 2 * i64::from(CONCURRENCY - client),
-            ret: Some(round + 21 + 2 * i64::from(CONCURRENCY - client)),
-            op: QueueOp::Dequeue,
-            outcome: Some(QueueOutcome::Element(element)),
-        });
+        let (op, outcome) = (QueueOp::Enqueue(element), QueueOutcome::Done);
+        history.push(completed(client, (round, round + 10), op, outcome));
+        let call = round + 20 + 2 * i64::from(CONCURRENCY - client);
+        let (op, outcome) = (QueueOp::Dequeue, QueueOutcome::Element(element));
+        history.push(completed(client, (call, call + 1), op, outcome));
     }
     assert_eq!(check(&Queue::default(), &history).word(), "valid");
     let (first, second) = (Symbol(5_000), Symbol(5_001));
@@ -502,103 +511,58 @@ fn busy_queues_of_distinct_values_are_decided_without_a_search() {
 
 #[test]
 fn locks_agree_with_the_enumerator() {
-    let ask = |dice: &mut SmallRng| {
-        if dice.random() {
+    let generate_op = |rng: &mut SmallRng| {
+        if rng.random() {
             MutexOp::Acquire
         } else {
             MutexOp::Release
         }
     };
     let respond = |held: &bool, op: &MutexOp| *held != (*op == MutexOp::Acquire);
-    agree(&Mutex, ask, respond);
+    agree(&Mutex, generate_op, respond);
 }
 
 #[test]
 fn intervals_are_closed() {
-    let write = completed(
-        0,
-        (0, 5),
-        RegisterOp::Write(Symbol(1)),
-        RegisterOutcome::Done,
-    );
-    let read = |call| completed(1, (call, 9), RegisterOp::Read, RegisterOutcome::Value(NIL));
-    let model = Register::default();
-    assert_eq!(check(&model, &[write.clone(), read(5)]).word(), "valid");
-    assert_eq!(check(&model, &[write, read(6)]).word(), "invalid");
+    let history = |call| [write(0, 0, Some(5), 1), read(1, (call, 9), NIL.0)];
+    assert_eq!(check(&Register::default(), &history(5)).word(), "valid");
+    assert_eq!(check(&Register::default(), &history(6)).word(), "invalid");
 }
 
 #[test]
 fn exhausted_budget_gives_an_unknown_verdict() {
-    let history: Vec<_> = (0..40)
-        .map(|client| Operation {
-            client,
-            call: 0,
-            ret: Some(10),
-            // One element is enqueued twice, so that sorting cannot decide the history.
-            op: QueueOp::Enqueue(Symbol(client.max(1))),
-            outcome: Some(QueueOutcome::Done),
-        })
-        .collect();
+    // One element is enqueued twice, so that sorting cannot decide the history.
+    let enqueue = |client: u32| QueueOp::Enqueue(Symbol(client.max(1)));
+    let enqueue = |client| completed(client, (0, 10), enqueue(client), QueueOutcome::Done);
+    let mut history: Vec<_> = (0..40).map(enqueue).collect();
+    let never_enqueued = QueueOutcome::Element(Symbol(1000));
+    history.push(completed(99, (11, 12), QueueOp::Dequeue, never_enqueued));
     let budget = Budget {
         configurations: 5_000,
         ..Budget::default()
     };
-    let mut history = history;
-    history.push(completed(
-        99,
-        (11, 12),
-        QueueOp::Dequeue,
-        QueueOutcome::Element(Symbol(1000)),
-    ));
     let verdict = check_within(&Queue::default(), &history, &budget).0;
-    assert_eq!(verdict, Verdict::Unknown("5000 configurations".into()));
+    let reason = "the search exceeded 5000 configurations";
+    assert_eq!(verdict, Verdict::Unknown(reason.into()));
 }
 
 #[test]
-fn hundreds_in_flight_are_no_reason_to_panic() {
-    let write = |client, call, ret, value| Operation {
-        client,
-        call,
-        ret,
-        op: RegisterOp::Write(Symbol(value)),
-        outcome: ret.map(|_| RegisterOutcome::Done),
-    };
-    for crowd in [60, 100, 200, 1000, 4000, 5000] {
+fn thousands_of_concurrent_operations_do_not_panic() {
+    for clients in [60, 100, 200, 1000, 4000, 5000] {
         // These writes never return, and one of them must have overwritten the last write.
-        let mut history: Vec<_> = (0..crowd).map(|client| write(client, 0, None, 1)).collect();
-        history.push(write(crowd, 1, Some(2), 2));
-        history.push(Operation {
-            client: crowd,
-            call: 11,
-            ret: Some(12),
-            op: RegisterOp::Cas(Symbol(1), Symbol(3)),
-            outcome: Some(RegisterOutcome::Swapped(true)),
-        });
+        let mut history: Vec<_> = (0..clients)
+            .map(|client| write(client, 0, None, 1))
+            .collect();
+        history.push(write(clients, 1, Some(2), 2));
+        history.push(cas(clients, (11, 12), 1, 3, true));
         let verdict = check(&Register::default(), &history);
-        match crowd {
-            0..4096 => assert_eq!(verdict.word(), "valid", "{crowd}"),
-            _ => assert_eq!(
-                verdict,
-                Verdict::Unknown("5001 concurrent operations".into())
-            ),
+        match clients {
+            0..4096 => assert_eq!(verdict.word(), "valid", "{clients}"),
+            _ => {
+                let reason = "the search cannot handle 5001 concurrent operations";
+                assert_eq!(verdict, Verdict::Unknown(reason.into()));
+            }
         }
-    }
-}
-
-/// Builds a register operation, which has an outcome only if it returned.
-fn operation(
-    client: u32,
-    call: i64,
-    ret: Option<i64>,
-    op: RegisterOp,
-    outcome: RegisterOutcome,
-) -> OperationOf<Register> {
-    Operation {
-        client,
-        call,
-        ret,
-        op,
-        outcome: ret.map(|_| outcome),
     }
 }
 
@@ -607,23 +571,15 @@ fn equal_writes_in_flight_are_not_tried_in_every_combination() {
     const WRITERS: u32 = 20;
     // Each round overwrites the value and then reads it again, which consumes one writer.
     let rounds_of = |rounds: u32| {
-        let (written, read) = (RegisterOutcome::Done, RegisterOutcome::Value(Symbol(1)));
         let mut history = Vec::new();
         for client in 0..WRITERS {
             let ret = (client % 3 > 0).then(|| 1000 - i64::from(client));
-            let write = RegisterOp::Write(Symbol(1));
-            history.push(operation(client, 0, ret, write, written));
+            history.push(write(client, 0, ret, 1));
         }
         for round in 0..rounds {
             let (client, from) = (WRITERS, 10 + 10 * i64::from(round));
-            let hide = RegisterOp::Write(Symbol(2));
-            history.push(completed(client, (from, from + 1), hide, written));
-            history.push(completed(
-                client,
-                (from + 3, from + 4),
-                RegisterOp::Read,
-                read,
-            ));
+            history.push(write(client, from, Some(from + 1), 2));
+            history.push(read(client, (from + 3, from + 4), 1));
         }
         history
     };
@@ -638,24 +594,16 @@ fn equal_writes_in_flight_are_not_tried_in_every_combination() {
 
 #[test]
 fn search_cost_is_independent_of_file_order() {
-    let cas_failed = RegisterOutcome::Swapped(false);
     let mut history = Vec::new();
     for round in 0..12 {
         let (client, from) = (2 * round + 1, 100 * i64::from(round));
-        for (client, value) in [(client, 1), (client + 1, 3)] {
-            let write = RegisterOp::Write(Symbol(value));
-            history.push(operation(client, from, None, write, RegisterOutcome::Done));
-        }
+        history.extend([
+            write(client, from, None, 1),
+            write(client + 1, from, None, 3),
+        ]);
         // The failed compare-and-set needs one of these writes, or an earlier indeterminate one.
-        let hide = RegisterOp::Write(Symbol(2));
-        history.push(completed(
-            0,
-            (from + 10, from + 11),
-            hide,
-            RegisterOutcome::Done,
-        ));
-        let cas = RegisterOp::Cas(Symbol(2), Symbol(5));
-        history.push(completed(0, (from + 20, from + 21), cas, cas_failed));
+        history.push(write(0, from + 10, Some(from + 11), 2));
+        history.push(cas(0, (from + 20, from + 21), 2, 5, false));
     }
     let visited = |history: &[_]| match check(&Register::default(), history) {
         Verdict::Valid(order) => order.visited,

@@ -8,4 +8,4 @@ mod simulated;
 #[path = "../generate/mod.rs"]
 mod generate;
 
-use generate::dice;
+use generate::rng;

@@ -1,4 +1,4 @@
-//! Long simulated histories are always valid.
+//! Checks that the search accepts long histories of a simulated, correct object.
 //!
 //! Each operation in these single-object histories takes effect at a point within its interval, so
 //! they are valid for any number of clients, latency, values and lost responses. Long histories
@@ -8,10 +8,9 @@
 //! SIMULATED=0..5000 cargo test --release -p gamekeeper-linearizability --test it simulated    # more of them
 //! ```
 
-use crate::dice;
-use gamekeeper_linearizability::models::{
-    Register, RegisterOp, RegisterOutcome, Symbol, Text, TextOp, TextOutcome,
-};
+use crate::linear::{cas, read, register_response, text_response, write};
+use crate::rng;
+use gamekeeper_linearizability::models::{Register, RegisterOp, Symbol, Text, TextOp};
 use gamekeeper_linearizability::{Model, Operation, OperationOf, Verdict, check};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -39,8 +38,8 @@ struct Workload {
 }
 
 impl Workload {
-    fn generated(dice: &mut SmallRng) -> Self {
-        let mut one_of = |from: &[u32]| from[dice.random_range(0..from.len())];
+    fn generated(rng: &mut SmallRng) -> Self {
+        let mut one_of = |from: &[u32]| from[rng.random_range(0..from.len())];
         Workload {
             clients: one_of(&[2, 3, 5, 5, 8]) as usize,
             latency_max: i64::from(one_of(&[3, 20, 300])),
@@ -52,37 +51,37 @@ impl Workload {
     }
 
     /// Returns the linearization point, client, call and return of each operation, in point order.
-    fn intervals(&self, dice: &mut SmallRng) -> Vec<(i64, u32, i64, i64)> {
+    fn intervals(&self, rng: &mut SmallRng) -> Vec<(i64, u32, i64, i64)> {
         let mut free = vec![0; self.clients];
         let mut generated = Vec::with_capacity(OPERATIONS);
         for _ in 0..OPERATIONS {
             let (client, _) = free.iter().enumerate().min_by_key(|(_, at)| **at).unwrap();
-            let slow = if dice.random_ratio(1, 8) { 10 } else { 1 };
+            let slow = if rng.random_ratio(1, 8) { 10 } else { 1 };
             let call: i64 = free[client] + 1;
-            let ret = call + dice.random_range(0..=self.latency_max * slow);
+            let ret = call + rng.random_range(0..=self.latency_max * slow);
             free[client] = ret;
-            generated.push((dice.random_range(call..=ret), client as u32, call, ret));
+            generated.push((rng.random_range(call..=ret), client as u32, call, ret));
         }
         generated.sort();
         generated
     }
 }
 
-/// Simulates the model's object with the operations that `ask` generates.
+/// Simulates the model's object with the operations that `generate_op` generates.
 fn simulate<M: Model<Key = ()>>(
     model: &M,
     workload: &Workload,
-    dice: &mut SmallRng,
-    ask: impl Fn(&M::State, &mut SmallRng) -> M::Op,
+    rng: &mut SmallRng,
+    generate_op: impl Fn(&M::State, &mut SmallRng) -> M::Op,
     respond: impl Fn(&M::State, &M::Op) -> M::Outcome,
 ) -> Vec<OperationOf<M>> {
     let mut state = model.start(&());
     let mut history = Vec::with_capacity(OPERATIONS);
-    for (_, client, call, ret) in workload.intervals(dice) {
-        let op = ask(&state, dice);
+    for (_, client, call, ret) in workload.intervals(rng) {
+        let op = generate_op(&state, rng);
         let outcome = respond(&state, &op);
-        let lost = dice.random_ratio(1, workload.lost_one_in);
-        if !lost || dice.random() {
+        let lost = rng.random_ratio(1, workload.lost_one_in);
+        if !lost || rng.random() {
             state = model
                 .step(&state, &op, Some(&outcome))
                 .expect("the model accepts its own outcome");
@@ -98,65 +97,51 @@ fn simulate<M: Model<Key = ()>>(
     history
 }
 
-fn symbol(workload: &Workload, dice: &mut SmallRng) -> Symbol {
-    Symbol(dice.random_range(1..=workload.values))
+fn symbol(workload: &Workload, rng: &mut SmallRng) -> Symbol {
+    Symbol(rng.random_range(1..=workload.values))
 }
 
 #[test]
 fn registers_are_valid() {
-    for seed in dice::seeds("SIMULATED", SEEDS) {
-        let mut dice = SmallRng::seed_from_u64(seed);
-        let workload = Workload::generated(&mut dice);
-        let ask = |state: &Symbol, dice: &mut SmallRng| match dice.random_range(0..100) {
+    for seed in rng::seeds("SIMULATED", SEEDS) {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let workload = Workload::generated(&mut rng);
+        let generate_op = |state: &Symbol, rng: &mut SmallRng| match rng.random_range(0..100) {
             percent if percent < workload.reads => RegisterOp::Read,
             percent if percent < workload.reads + workload.depend => {
-                let from = if dice.random() {
+                let from = if rng.random() {
                     *state
                 } else {
-                    symbol(&workload, dice)
+                    symbol(&workload, rng)
                 };
-                RegisterOp::Cas(from, symbol(&workload, dice))
+                RegisterOp::Cas(from, symbol(&workload, rng))
             }
-            _ => RegisterOp::Write(symbol(&workload, dice)),
+            _ => RegisterOp::Write(symbol(&workload, rng)),
         };
-        let respond = |state: &Symbol, op: &RegisterOp| match op {
-            RegisterOp::Read => RegisterOutcome::Value(*state),
-            RegisterOp::Write(_) => RegisterOutcome::Done,
-            RegisterOp::Cas(from, _) => RegisterOutcome::Swapped(from == state),
-        };
-        let history = simulate(&Register::default(), &workload, &mut dice, ask, respond);
-        let verdict = check(&Register::default(), &history);
-        assert!(
-            matches!(verdict, Verdict::Valid(_)),
-            "seed {seed}: {verdict:?}"
-        );
+        let model = Register::default();
+        let history = simulate(&model, &workload, &mut rng, generate_op, register_response);
+        let verdict = check(&model, &history);
+        assert_eq!(verdict.word(), "valid", "seed {seed}: {verdict:?}");
     }
 }
 
 #[test]
 fn texts_are_valid() {
-    for seed in dice::seeds("SIMULATED", SEEDS) {
-        let mut dice = SmallRng::seed_from_u64(seed);
-        let workload = Workload::generated(&mut dice);
-        let word = |dice: &mut SmallRng| symbol(&workload, dice).0.to_string().into();
-        let ask = |state: &Arc<str>, dice: &mut SmallRng| match dice.random_range(0..100) {
+    for seed in rng::seeds("SIMULATED", SEEDS) {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let workload = Workload::generated(&mut rng);
+        let word = |rng: &mut SmallRng| symbol(&workload, rng).0.to_string().into();
+        let generate_op = |state: &Arc<str>, rng: &mut SmallRng| match rng.random_range(0..100) {
             percent if percent < workload.reads => TextOp::Get,
             // Limit appends, so that the string does not grow without bound.
             percent if percent < workload.reads + workload.depend && state.len() < 6 => {
-                TextOp::Append(word(dice))
+                TextOp::Append(word(rng))
             }
-            _ => TextOp::Put(word(dice)),
+            _ => TextOp::Put(word(rng)),
         };
-        let respond = |state: &Arc<str>, op: &TextOp| match op {
-            TextOp::Get => TextOutcome::Text(state.clone()),
-            TextOp::Put(_) | TextOp::Append(_) => TextOutcome::Done,
-        };
-        let history = simulate(&Text, &workload, &mut dice, ask, respond);
+        let history = simulate(&Text, &workload, &mut rng, generate_op, text_response);
         let verdict = check(&Text, &history);
-        assert!(
-            matches!(verdict, Verdict::Valid(_)),
-            "seed {seed}: {verdict:?}"
-        );
+        assert_eq!(verdict.word(), "valid", "seed {seed}: {verdict:?}");
     }
 }
 
@@ -165,28 +150,13 @@ fn texts_are_valid() {
 /// run with five clients and five values.
 #[test]
 fn an_overwrite_that_changes_nothing_hides_others() {
-    let did = |client, call, ret, op, outcome| Operation {
-        client,
-        call,
-        ret: Some(ret),
-        op,
-        outcome: Some(outcome),
-    };
-    let write = |value| RegisterOp::Write(Symbol(value));
-    let swap = |from, to| RegisterOp::Cas(Symbol(from), Symbol(to));
     let history = [
-        did(0, 0, 60, write(2), RegisterOutcome::Done),
-        did(1, 10, 30, swap(3, 2), RegisterOutcome::Swapped(true)),
-        did(2, 11, 29, write(3), RegisterOutcome::Done),
-        did(4, 12, 40, swap(2, 3), RegisterOutcome::Swapped(true)),
-        did(3, 31, 50, write(7), RegisterOutcome::Done),
-        did(
-            5,
-            70,
-            80,
-            RegisterOp::Read,
-            RegisterOutcome::Value(Symbol(3)),
-        ),
+        write(0, 0, Some(60), 2),
+        cas(1, (10, 30), 3, 2, true),
+        write(2, 11, Some(29), 3),
+        cas(4, (12, 40), 2, 3, true),
+        write(3, 31, Some(50), 7),
+        read(5, (70, 80), 3),
     ];
     let verdict = check(&Register::default(), &history);
     assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");

@@ -9,13 +9,14 @@ use crate::model::{Diff, NO_PATH};
 use crate::replay::apply::{ItemKind, Mismatch};
 use crate::replay::candidates::CandidateIndex;
 use crate::replay::causes::Reach;
-use crate::replay::changes::{Change, causes, makes_ephemeral, may_name};
+use crate::replay::changes::{Change, causes, creates_ephemeral, may_create_name};
 use crate::replay::observations::Observation;
 use std::cmp::Reverse;
 
 impl Search<'_, '_, '_> {
-    /// Candidates and zxids that could explain a mismatch at zxid `place`, the best last.
-    /// Candidates that occupy a zxid needed here are added to `conflict`.
+    /// Returns the pairs of a candidate and a zxid that could explain a mismatch at zxid `place`,
+    /// with the most likely pair last. Candidates that occupy a zxid needed here are added to
+    /// `conflict`.
     pub(super) fn alternatives(
         &mut self,
         place: i64,
@@ -24,14 +25,14 @@ impl Search<'_, '_, '_> {
         conflict: &mut Conflict,
     ) -> Vec<(CandidateIndex, i64)> {
         let mut alternatives = Vec::new();
-        let mut in_the_way = Vec::new();
+        let mut blockers = Vec::new();
         // A read sees the write at its own zxid.
         let bound = match (item, why) {
             (ItemKind::Read(_), Mismatch::Differs(_)) => place.saturating_add(1),
             (_, _) => place,
         };
         for number in self.candidates_for(item, why) {
-            self.places(number, bound, &mut alternatives, &mut in_the_way);
+            self.places(number, bound, &mut alternatives, &mut blockers);
         }
         // Writes mostly take effect soon after they were sent, and those sent together take effect
         // together, so the zxid nearest to `likely_zxid` is tried first.
@@ -44,19 +45,19 @@ impl Search<'_, '_, '_> {
             (Reverse(far), zxid, Reverse(number))
         });
         alternatives.dedup();
-        if let (ItemKind::Unclaimed(unclaimed), Mismatch::NothingPlaced(_)) = (item, why) {
+        if let (ItemKind::Unclaimed(unclaimed), Mismatch::NothingPlaced) = (item, why) {
             let begin = alternatives.len();
             for number in self.possible_causes(unclaimed as usize) {
                 let candidate = self.replay.candidate(number);
                 if candidate.assigned.is_some() {
                     if !candidate.fixed {
-                        in_the_way.push(number);
+                        blockers.push(number);
                     }
                     continue;
                 }
                 let (after, before) = self.among_siblings(number);
                 if place <= after || place >= before {
-                    in_the_way.extend(self.placed_siblings(number));
+                    blockers.extend(self.placed_siblings(number));
                 } else if self.fits_unclaimed(number, place, unclaimed as usize) {
                     alternatives.push((number, place));
                 }
@@ -64,29 +65,30 @@ impl Search<'_, '_, '_> {
             alternatives[begin..]
                 .sort_by_cached_key(|&(number, _)| !self.leaves_too_few_zxids(number, place));
         }
-        conflict.holders.append(&mut in_the_way);
+        conflict.holders.append(&mut blockers);
         alternatives
     }
 
-    /// Possible zxids for one candidate, below `bound`.
+    /// Adds to `found` the possible zxids below `bound` for one candidate, and to `blockers` the
+    /// assigned candidates that rule out other zxids.
     fn places(
         &mut self,
         number: CandidateIndex,
         bound: i64,
         found: &mut Vec<(CandidateIndex, i64)>,
-        in_the_way: &mut Vec<CandidateIndex>,
+        blockers: &mut Vec<CandidateIndex>,
     ) {
         let candidate = self.replay.candidate(number);
         if candidate.assigned.is_some() {
             if !candidate.fixed {
-                in_the_way.push(number);
+                blockers.push(number);
             }
             return;
         }
         let (low, high) = (candidate.low, candidate.high.min(bound));
         let (after, before) = self.among_siblings(number);
         if after > low || before < high {
-            in_the_way.extend(self.placed_siblings(number));
+            blockers.extend(self.placed_siblings(number));
         }
         let mut concerned = Vec::new();
         self.touched(number, &mut concerned);
@@ -107,23 +109,22 @@ impl Search<'_, '_, '_> {
         {
             found.push((number, likely));
         }
-        let truncated = self
-            .free_zxids
-            .visit(&window, &self.replay.assigned, |zxid| match zxid {
-                Ok(free) => found.push((number, free)),
-                Err(holder) => in_the_way.push(holder),
-            });
+        let visit = |zxid| match zxid {
+            Ok(free) => found.push((number, free)),
+            Err(holder) => blockers.push(holder),
+        };
+        let truncated = self.free_zxids.visit(&window, &self.replay.assigned, visit);
         self.attempt.pruned |= truncated;
-        self.holders_of_its_numbers(number, bound, in_the_way);
+        self.add_competitors(number, bound, blockers);
     }
 
-    /// Adds to `in_the_way` the candidates that occupy a zxid whose observed change this candidate
+    /// Adds to `blockers` the candidates that occupy a zxid whose observed change this candidate
     /// could also have made.
-    fn holders_of_its_numbers(
+    fn add_competitors(
         &self,
         number: CandidateIndex,
         bound: i64,
-        in_the_way: &mut Vec<CandidateIndex>,
+        blockers: &mut Vec<CandidateIndex>,
     ) {
         let candidate = self.replay.candidate(number);
         let low = candidate.low.saturating_add(1);
@@ -137,7 +138,7 @@ impl Search<'_, '_, '_> {
                 .unclaimed
                 .binary_search_by_key(&zxid, |(zxid, _)| *zxid);
             if unclaimed.is_ok_and(|unclaimed| self.fits_unclaimed(number, zxid, unclaimed)) {
-                in_the_way.push(holder);
+                blockers.push(holder);
             }
         }
     }
@@ -146,8 +147,8 @@ impl Search<'_, '_, '_> {
     /// the mismatch can be explained at all.
     fn candidates_for(&self, item: ItemKind, why: &Mismatch) -> Vec<CandidateIndex> {
         let mut found = match (why, item) {
-            (Mismatch::NothingPlaced(_), ItemKind::Unclaimed(unclaimed)) => {
-                self.makers_of_ephemerals(unclaimed as usize)
+            (Mismatch::NothingPlaced, ItemKind::Unclaimed(unclaimed)) => {
+                self.ephemeral_creators(unclaimed as usize)
             }
             (_, _) => {
                 let mut found = Vec::new();
@@ -167,18 +168,19 @@ impl Search<'_, '_, '_> {
             (Mismatch::OtherChange(index), ItemKind::Unclaimed(unclaimed)) => {
                 // A sequential node gets a different name if an earlier sibling is missing.
                 let observation = self.replay.unclaimed[unclaimed as usize].1[*index];
-                let made = observation.events.contains(&EventType::NodeCreated);
+                let is_create = observation.events.contains(&EventType::NodeCreated);
                 let parent = self.replay.tree.paths.parent(observation.path);
-                return made
+                return is_create
                     .then_some(Change::ChildCreated(parent))
                     .into_iter()
                     .collect();
             }
             (Mismatch::Misplaced(_, None) | Mismatch::AfterEnd, _)
-            | (Mismatch::NothingPlaced(_) | Mismatch::OtherChange(_), _) => return Vec::new(),
+            | (Mismatch::NothingPlaced | Mismatch::OtherChange(_), _) => return Vec::new(),
         };
         let mut changes = needed_changes(diff, &self.replay.tree.paths);
-        // A close that deletes no child does not change the parent's pzxid.
+        // The model's pzxid comes from a close that deleted an ephemeral child. If that child had
+        // been deleted earlier, the close would not have changed the pzxid.
         if let Diff::Stat {
             path,
             field: "pzxid",
@@ -186,9 +188,8 @@ impl Search<'_, '_, '_> {
             got,
         } = *diff
             && got < expected
-            && self.replay.transaction_at(expected).is_some_and(|close| {
-                matches!(self.replay.prepared.requests[close as usize].op, Op::Close)
-            })
+            && let Some(close) = self.replay.transaction_at(expected)
+            && matches!(self.replay.prepared.request(close).op, Op::Close)
         {
             changes.push(Change::ChildDeleted(path));
         }
@@ -200,9 +201,10 @@ impl Search<'_, '_, '_> {
         changes
     }
 
-    /// The number in a sequential node's name says how many children were created before it. So an
-    /// earlier create of a sibling is needed if there were too few, or if a create that could have
-    /// made this node was applied too early and got another name.
+    /// If `change` creates a sequential node, returns the create of a sibling that may have to
+    /// precede it. The number in the node's name is the number of children created before it.
+    /// Another sibling is therefore needed if the parent has had too few, or if a create that could
+    /// have made this node was applied too early and got a smaller number.
     fn earlier_children(&self, change: Change) -> Option<Change> {
         let Change::Created(path) = change else {
             return None;
@@ -211,16 +213,14 @@ impl Search<'_, '_, '_> {
         let number = number_of(name)?;
         let parent = self.replay.tree.paths.parent(path);
         let created = Change::ChildCreated(parent);
-        let is_called_otherwise = |&number: &CandidateIndex| {
-            let candidate = self.replay.candidate(number);
-            let request = candidate.request.filter(|_| candidate.assigned.is_some());
-            request.is_some_and(|request| {
-                may_name(self.replay.prepared.requests[request as usize].op, name)
-            })
+        let got_another_name = |&number: &CandidateIndex| {
+            let op = self.replay.candidate_op(number);
+            self.replay.candidate(number).assigned.is_some()
+                && op.is_some_and(|op| may_create_name(op, name))
         };
         let too_few = i64::from(self.replay.tree.node(parent).creates) < number;
         let providers = self.replay.candidates.providing.get(&created)?;
-        (too_few || providers.iter().any(is_called_otherwise)).then_some(created)
+        (too_few || providers.iter().any(got_another_name)).then_some(created)
     }
 
     /// Candidates that may have made the change seen at an unclaimed zxid.
@@ -240,7 +240,7 @@ impl Search<'_, '_, '_> {
 
     /// Returns the candidates that create ephemeral nodes. Such a node may have to be created
     /// before a session end can explain a change that clients saw.
-    fn makers_of_ephemerals(&self, unclaimed: usize) -> Vec<CandidateIndex> {
+    fn ephemeral_creators(&self, unclaimed: usize) -> Vec<CandidateIndex> {
         let mut found = Vec::new();
         for observation in &self.replay.unclaimed[unclaimed].1 {
             let needed = match observation.events[0] {
@@ -250,18 +250,14 @@ impl Search<'_, '_, '_> {
             };
             self.replay.providers(needed, Reach::Ever, &mut found);
         }
-        found.retain(|&number| {
-            let request = self.replay.candidate(number).request;
-            request.is_some_and(|request| {
-                let op = self.replay.prepared.requests[request as usize].op;
-                makes_ephemeral(op)
-            })
-        });
+        let op = |number| self.replay.candidate_op(number);
+        found.retain(|&number| op(number).is_some_and(creates_ephemeral));
         found
     }
 
-    /// The bounds that other candidates of the same session set: its requests take effect in the
-    /// order sent, and its end comes last.
+    /// Returns the exclusive bounds that the assigned candidates of the same session put on a
+    /// candidate's zxid. A session's requests take effect in the order sent, and its end comes
+    /// last.
     pub(super) fn among_siblings(&self, number: CandidateIndex) -> (i64, i64) {
         let siblings = self.siblings(number);
         let place = |other: &CandidateIndex| self.replay.candidate(*other).assigned;
@@ -290,22 +286,16 @@ impl Search<'_, '_, '_> {
         place: i64,
         unclaimed: usize,
     ) -> bool {
-        let candidate = self.replay.candidate(number);
-        if !candidate.fits(place) {
+        if !self.replay.candidate(number).fits(place) {
             return false;
         }
-        let observation = &self.replay.unclaimed[unclaimed].1;
-        match candidate.request {
-            Some(request) => {
-                let op = self.replay.prepared.requests[request as usize].op;
-                observation
-                    .iter()
-                    .all(|observation| self.could_be(op, observation))
-            }
+        let mut observations = self.replay.unclaimed[unclaimed].1.iter();
+        match self.replay.candidate_op(number) {
+            Some(op) => observations.all(|observation| self.could_be(op, observation)),
             // The end of a session and a removal by the servers only delete nodes.
-            None => observation.iter().all(|observation| {
-                let takes_away = [EventType::NodeDeleted, EventType::NodeChildrenChanged];
-                takes_away.contains(&observation.events[0])
+            None => observations.all(|observation| {
+                let deletions = [EventType::NodeDeleted, EventType::NodeChildrenChanged];
+                deletions.contains(&observation.events[0])
             }),
         }
     }
@@ -335,21 +325,23 @@ impl Search<'_, '_, '_> {
         let names = || match op {
             Op::Create {
                 sequential: true, ..
-            } => may_name(op, paths.name(observation.path)),
+            } => may_create_name(op, paths.name(observation.path)),
             _ => is_at(path),
         };
         let below = is_at(paths.parent(path));
         let could = |event: &EventType| match (event, op) {
             (EventType::NodeCreated, Op::Create { data, .. }) => {
                 names()
-                    && same_bytes(observation, data)
+                    && has_same_data(observation, data)
                     && observation.version.is_none_or(|v| v == 0)
             }
             (EventType::NodeDeleted, Op::Delete { .. }) => is_at(path),
             (EventType::NodeDataChanged, Op::Set { data, version, .. }) => {
                 let left =
                     |seen: i32| seen > 0 && (*version == -1 || version.wrapping_add(1) == seen);
-                is_at(path) && same_bytes(observation, data) && observation.version.is_none_or(left)
+                is_at(path)
+                    && has_same_data(observation, data)
+                    && observation.version.is_none_or(left)
             }
             (EventType::NodeChildrenChanged, Op::Create { .. } | Op::Delete { .. }) => below,
             (_, _) => false,
@@ -358,6 +350,6 @@ impl Search<'_, '_, '_> {
     }
 }
 
-fn same_bytes(observation: &Observation<'_>, data: &Option<Value>) -> bool {
+fn has_same_data(observation: &Observation<'_>, data: &Option<Value>) -> bool {
     observation.data.is_none_or(|seen| seen == data.as_ref())
 }

@@ -1,8 +1,11 @@
 //! Zxids that an indeterminate write or a session end can have.
 //!
-//! Within an epoch zxids are consecutive. A change for which no client received a response
+//! Within an epoch, zxids are consecutive. A change for which no client received a response
 //! therefore has a zxid that no completed write has: either in a gap, or after the last zxid seen
 //! in an epoch.
+//!
+//! A zxid is *taken* if it belongs to a completed write or to a change that a client saw. It is
+//! *free* if it is neither taken nor assigned to a candidate.
 
 use crate::history::Body;
 use crate::replay::apply::Replay;
@@ -64,10 +67,13 @@ impl FreeZxids {
         }
     }
 
-    /// Visits possible zxids in descending order, passing Ok for a free zxid and Err for the
-    /// candidate that occupies one. Zxids between two `marks` differ only in how many others fit
-    /// before and after them, so only the highest, the middle and the lowest are visited there.
-    /// Returns true if there were more than [`PLACES_MAX`].
+    /// Visits the possible zxids in `window` in descending order, passing `Ok` for a free zxid and
+    /// `Err` for the candidate that occupies one. Returns true if it stopped after [`PLACES_MAX`]
+    /// zxids.
+    ///
+    /// Between two consecutive [`Window::marks`], every zxid has the same effect on the responses.
+    /// The choice only determines how many other candidates fit before and after it, so only the
+    /// highest, the middle and the lowest zxid of such a range are visited.
     pub fn visit(
         &self,
         window: &Window<'_>,
@@ -104,8 +110,8 @@ impl FreeZxids {
         false
     }
 
-    /// The highest, one near the middle and the lowest free zxid in `(edge, highest]`, without
-    /// repetition. `highest` is free, and no candidate has a zxid between `edge` and it.
+    /// Returns the highest free zxid in `(edge, highest]`, one near the middle, and the lowest.
+    /// `highest` must be free, and no candidate may have a zxid between `edge` and `highest`.
     fn spread(
         &self,
         edge: i64,
@@ -134,7 +140,7 @@ impl FreeZxids {
             && !assigned.contains_key(&number)
     }
 
-    /// The number of free zxids in the window, at most `enough`.
+    /// Counts the free zxids in the window, stopping at `enough`.
     pub fn count_free(&self, window: &Window<'_>, assigned: &Placements, enough: usize) -> usize {
         let (mut bound, mut count) = (window.high, 0);
         while count < enough
@@ -146,8 +152,8 @@ impl FreeZxids {
         count
     }
 
-    /// The `count`th free zxid after `zxid`, or before it if `count` is negative. If that is too
-    /// far away, one that may not be free.
+    /// Returns the `count`th free zxid after `zxid`, or before it if `count` is negative. If there
+    /// is none within [`FAR_MAX`], returns the zxid at that distance, which may not be free.
     pub fn nth_free(&self, zxid: i64, assigned: &Placements, count: i64) -> i64 {
         let far = |steps: i64| zxid.saturating_add(steps * count.signum());
         let free =
@@ -194,11 +200,9 @@ impl FreeZxids {
     }
 }
 
-/// Where free zxids are searched for.
+/// A range in which to look for free zxids for one candidate. Both bounds are exclusive.
 pub struct Window<'a> {
-    /// Exclusive.
     pub low: i64,
-    /// Exclusive.
     pub high: i64,
     /// Sorted zxids of items that depend on the same parts of the state as the candidate.
     pub marks: &'a [&'a [i64]],

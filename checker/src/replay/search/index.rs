@@ -7,15 +7,16 @@ use crate::history::Op;
 use crate::model::{Paths, SessionIndex};
 use crate::replay::apply::{ItemKind, Replay};
 use crate::replay::candidates::{CandidateIndex, Candidates};
-use crate::replay::changes::{Aspect, child_list, create_counter, makes_ephemeral, node_state};
+use crate::replay::changes::{Aspect, child_list, create_counter, creates_ephemeral, node_state};
 use crate::replay::prepared_history::PreparedHistory;
 use rustc_hash::FxHashMap;
 
 pub struct SearchIndex {
     /// The zxids of the items that change or depend on an aspect, sorted.
     pub marks: FxHashMap<Aspect, Vec<i64>>,
-    /// For each candidate, the indeterminate writes before and after it on the same connection. An
-    /// indeterminate close counts as one; it is the end of its session.
+    /// For each candidate, the indeterminate writes directly before and after it on the same
+    /// connection. The end of a session counts as such a write if the client sent a close that got
+    /// no response.
     pub neighbours: Vec<[Option<CandidateIndex>; 2]>,
 }
 
@@ -24,11 +25,8 @@ impl SearchIndex {
         // This must run before the ranges of session ends are narrowed, because it takes a missing
         // upper bound to mean that the session has no completed close.
         let neighbours = neighbours(replay.prepared, &replay.candidates);
-        session_ends::narrow(
-            replay.prepared,
-            &mut replay.tree.paths,
-            &mut replay.candidates,
-        );
+        let paths = &mut replay.tree.paths;
+        session_ends::narrow(replay.prepared, paths, &mut replay.candidates);
         SearchIndex {
             marks: marks(replay),
             neighbours,
@@ -47,7 +45,7 @@ fn neighbours(
         let Some(request) = candidate.request else {
             continue;
         };
-        let connection = prepared.requests[request as usize].connection;
+        let connection = prepared.request(request).connection;
         if let Some(before) = last.insert((candidate.session, connection), number) {
             neighbours[number as usize][0] = Some(before);
             neighbours[before as usize][1] = Some(number);
@@ -68,7 +66,7 @@ fn neighbours(
 
 fn marks(replay: &mut Replay<'_, '_>) -> FxHashMap<Aspect, Vec<i64>> {
     let (prepared, paths) = (replay.prepared, &mut replay.tree.paths);
-    let ephemerals = ephemerals_asked_for(prepared, paths);
+    let ephemerals = requested_ephemerals(prepared, paths);
     let mut marks: FxHashMap<Aspect, Vec<i64>> = FxHashMap::default();
     let mut concerned: Vec<Aspect> = Vec::new();
     for &(zxid, item) in &replay.items {
@@ -82,14 +80,14 @@ fn marks(replay: &mut Replay<'_, '_>) -> FxHashMap<Aspect, Vec<i64>> {
                 }
             }
             ItemKind::Transaction(request) => {
-                let request = &prepared.requests[request as usize];
+                let request = prepared.request(request);
                 aspects(request.op, paths, &mut concerned);
                 if matches!(request.op, Op::Close) {
                     concerned.extend(ephemerals.get(&request.session).into_iter().flatten());
                 }
             }
             ItemKind::Read(request) => {
-                let path = prepared.requests[request as usize].path;
+                let path = prepared.request(request).path;
                 concerned.extend([node_state(path), child_list(path), create_counter(path)]);
             }
         }
@@ -103,22 +101,24 @@ fn marks(replay: &mut Replay<'_, '_>) -> FxHashMap<Aspect, Vec<i64>> {
     marks
 }
 
-/// What the end of each session may change: the ephemeral nodes that it tried to create.
-fn ephemerals_asked_for<'h>(
+/// Returns the aspects that the end of each session may change, which are those of the ephemeral
+/// nodes that the session tried to create.
+fn requested_ephemerals<'h>(
     prepared: &PreparedHistory<'h>,
     paths: &mut Paths<'h>,
 ) -> FxHashMap<SessionIndex, Vec<Aspect>> {
-    let mut asked: FxHashMap<SessionIndex, Vec<Aspect>> = FxHashMap::default();
-    for request in prepared
-        .requests
-        .iter()
-        .filter(|request| makes_ephemeral(request.op))
-    {
-        aspects(request.op, paths, asked.entry(request.session).or_default());
+    let mut requested: FxHashMap<SessionIndex, Vec<Aspect>> = FxHashMap::default();
+    let requests = prepared.requests.iter();
+    for request in requests.filter(|request| creates_ephemeral(request.op)) {
+        aspects(
+            request.op,
+            paths,
+            requested.entry(request.session).or_default(),
+        );
     }
-    for list in asked.values_mut() {
+    for list in requested.values_mut() {
         list.sort_unstable();
         list.dedup();
     }
-    asked
+    requested
 }

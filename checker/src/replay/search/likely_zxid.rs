@@ -21,15 +21,13 @@ impl Search<'_, '_, '_> {
         let [mut before, mut after] = index.neighbours[number as usize];
         let mut first = 1;
         let place_of = |other: Option<CandidateIndex>| list[other? as usize].assigned;
+        let nth_free = |from, count| self.free_zxids.nth_free(from, &self.replay.assigned, count);
         for step in 1..=BURST_MAX {
             if let Some(place) = place_of(before) {
-                return Some(self.free_zxids.nth_free(place, &self.replay.assigned, step));
+                return Some(nth_free(place, step));
             }
             if let Some(place) = place_of(after) {
-                return Some(
-                    self.free_zxids
-                        .nth_free(place, &self.replay.assigned, -step),
-                );
+                return Some(nth_free(place, -step));
             }
             if before.is_some_and(|before| list[before as usize].high > low) {
                 first = 1 + step;
@@ -37,7 +35,7 @@ impl Search<'_, '_, '_> {
             before = before.and_then(|before| index.neighbours[before as usize][0]);
             after = after.and_then(|after| index.neighbours[after as usize][1]);
         }
-        Some(self.free_zxids.nth_free(low, &self.replay.assigned, first))
+        Some(nth_free(low, first))
     }
 
     /// True if a session that ends at `place` leaves too few free zxids for its indeterminate

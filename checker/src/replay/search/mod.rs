@@ -1,5 +1,6 @@
-//! Finds zxids for indeterminate writes and session ends such that every response agrees with the
-//! tree. The search is needed only where the servers' log does not provide them.
+//! Searches for an assignment of zxids to *candidates* (writes without a response, and session
+//! ends) under which every response agrees with the tree. The search is needed only if the servers'
+//! log does not provide these zxids.
 //!
 //! 1. At a mismatch, `alternatives` lists the candidates that could explain it, each with possible
 //!    zxids.
@@ -12,7 +13,7 @@
 //! | `alternatives` | lists what could explain a mismatch, the likeliest first |
 //! | `needed_changes` | the changes that could explain a difference, and what it depends on |
 //! | `free_zxids`, `likely_zxid` | the zxids that a candidate can have |
-//! | `index`, `session_ends` | what is computed once for a history |
+//! | `index`, `session_ends` | lookup tables and zxid bounds that are computed once per history |
 
 mod alternatives;
 mod free_zxids;
@@ -37,7 +38,7 @@ use needed_changes::{aspects, depends_on, diff_depends_on};
 struct Decision {
     /// Candidates and zxids that have not been tried, the best last.
     rest: Vec<(CandidateIndex, i64)>,
-    /// The one being tried.
+    /// The alternative that is being tried.
     current: Option<(CandidateIndex, i64)>,
     /// What `current` changes; sorted.
     changed: Vec<Aspect>,
@@ -51,14 +52,14 @@ struct Decision {
     pruned: bool,
 }
 
-/// What an earlier decision must have changed to be worth revisiting: one of the aspects, or the
-/// zxid of one of the candidates.
+/// The causes of a failure. An earlier decision is worth revisiting only if it changed one of these
+/// aspects or assigned one of these candidates.
 #[derive(Clone, Default)]
 struct Conflict {
     /// What the mismatches depend on; sorted.
     relevant: Vec<Aspect>,
-    /// Candidates that occupy a zxid that another one needs, or forbid it by the order of their
-    /// session; sorted.
+    /// Assigned candidates that block a zxid which another candidate needs, either by occupying it
+    /// or through the order of their session's requests; sorted.
     holders: Vec<CandidateIndex>,
 }
 
@@ -79,7 +80,7 @@ impl Conflict {
 
 impl Decision {
     /// True if another choice here could resolve the conflict.
-    fn has_to_do_with(&self, conflict: &Conflict) -> bool {
+    fn is_relevant_to(&self, conflict: &Conflict) -> bool {
         self.current.is_some_and(|(number, _)| {
             conflict.holders.binary_search(&number).is_ok()
                 || intersects(&self.changed, &conflict.relevant)
@@ -106,7 +107,7 @@ const LEVELS: [(u32, u64); 14] = [
     (u32::MAX, u64::MAX),
 ];
 
-/// The result of an attempt that did not decide.
+/// The result of an attempt that reached its limits without a verdict.
 const INCONCLUSIVE: Verdict = Verdict::Unknown(String::new());
 
 /// The cost of trying a zxid, in replayed items.
@@ -125,9 +126,9 @@ struct Attempt {
     tries: u64,
     /// Whether alternatives were pruned on the way here, in which case failure is not a violation.
     pruned: bool,
-    /// The mismatch at the greatest item that had no alternatives.
+    /// The latest item in the replay that had a mismatch without alternatives, and its violation.
     furthest: Option<(usize, Box<Violation>)>,
-    /// The greatest item whose alternatives have all failed, and the zxids assigned at that time.
+    /// The latest item whose alternatives have all failed, and the zxids assigned at that time.
     exhausted: Option<(usize, Placements)>,
 }
 
@@ -186,7 +187,7 @@ impl Search<'_, '_, '_> {
                 outcome => return outcome,
             }
         }
-        Err(self.undecided())
+        Err(self.unknown_verdict())
     }
 
     fn replay_all(&mut self) -> Result<(), Verdict> {
@@ -216,7 +217,7 @@ impl Search<'_, '_, '_> {
             self.replay.tree.rewind(place);
         }
         let mut conflict = self.conflict(item, &why);
-        // A mismatch caused by a zxid that a later item needed is one level deeper.
+        // If the previous decision caused this mismatch, the new decision is one level deeper.
         let depth = self.attempt.decisions.last().map_or(0, |last| {
             let deeper = matches!(why, Mismatch::Misplaced(..)) || at < last.at;
             if deeper {
@@ -287,7 +288,7 @@ impl Search<'_, '_, '_> {
 
     /// Builds the unknown verdict after the last attempt, stating what is indeterminate and where
     /// the search got stuck.
-    fn undecided(&mut self) -> Verdict {
+    fn unknown_verdict(&mut self) -> Verdict {
         let lost = self.replay.candidates.list.iter();
         let lost = lost.filter(|candidate| candidate.request.is_some()).count();
         let what = match lost {
@@ -309,21 +310,21 @@ impl Search<'_, '_, '_> {
     /// Drops the last decision, which has no alternatives left, and those before it that are
     /// unrelated to its conflict.
     fn backtrack(&mut self, back_to: &mut i64) {
-        let Some(hopeless) = self.attempt.decisions.pop() else {
+        let Some(failed) = self.attempt.decisions.pop() else {
             return;
         };
-        self.attempt.pruned = hopeless.pruned;
-        let further = |known: &(usize, Placements)| known.0 < hopeless.at;
+        self.attempt.pruned = failed.pruned;
+        let further = |known: &(usize, Placements)| known.0 < failed.at;
         if self.attempt.exhausted.as_ref().is_none_or(further) {
-            self.attempt.exhausted = Some((hopeless.at, self.replay.assigned.clone()));
+            self.attempt.exhausted = Some((failed.at, self.replay.assigned.clone()));
         }
-        self.jump_back(hopeless.conflict, back_to);
+        self.jump_back(failed.conflict, back_to);
     }
 
-    /// Drops decisions from the last one back to the first that could resolve the conflict.
+    /// Undoes decisions, most recent first, until it reaches one that could resolve the conflict.
     fn jump_back(&mut self, conflict: Conflict, back_to: &mut i64) {
         while let Some(last) = self.attempt.decisions.last_mut() {
-            if last.has_to_do_with(&conflict) {
+            if last.is_relevant_to(&conflict) {
                 last.pruned |= self.attempt.pruned;
                 last.conflict.join(conflict);
                 return;
@@ -334,8 +335,9 @@ impl Search<'_, '_, '_> {
         }
     }
 
-    /// The violation at the greatest item whose alternatives all failed, if it lies after item
-    /// `at`. It is reported because the failures before it were consequences of wrong alternatives.
+    /// Returns the violation at the latest item whose alternatives all failed, if that item comes
+    /// after item `at`. That violation is the one to report, because the earlier failures resulted
+    /// only from trying wrong alternatives.
     fn violation_of_exhausted(&mut self, at: usize) -> Option<Box<Violation>> {
         let (_, placed) = (self.attempt.exhausted.take()).filter(|(item, _)| *item > at)?;
         self.replay.reset();
@@ -368,7 +370,7 @@ impl Search<'_, '_, '_> {
     fn conflict(&mut self, item: ItemKind, why: &Mismatch) -> Conflict {
         let (mut relevant, mut holders) = (Vec::new(), Vec::new());
         let prepared = self.replay.prepared;
-        let op = |request: u32| prepared.requests[request as usize].op;
+        let op = |request: u32| prepared.request(request).op;
         let paths = &mut self.replay.tree.paths;
         match (why, item) {
             (Mismatch::Misplaced(number, _), _) => {
@@ -384,7 +386,7 @@ impl Search<'_, '_, '_> {
                 }
             }
             (Mismatch::AfterEnd, ItemKind::Transaction(request)) => {
-                relevant.push(session_end(prepared.requests[request as usize].session));
+                relevant.push(session_end(prepared.request(request).session));
             }
             // No state of the tree gives such a response.
             (Mismatch::Differs(Diff::Kind | Diff::MultiForm), _) => {}
@@ -393,7 +395,7 @@ impl Search<'_, '_, '_> {
                 diff_depends_on(diff, paths, &mut relevant);
             }
             (Mismatch::Differs(diff), ItemKind::Read(request)) => {
-                relevant.push(node_state(prepared.requests[request as usize].path));
+                relevant.push(node_state(prepared.request(request).path));
                 diff_depends_on(diff, paths, &mut relevant);
             }
             (Mismatch::Differs(_) | Mismatch::OtherChange(_), ItemKind::Unclaimed(unclaimed)) => {
@@ -409,7 +411,7 @@ impl Search<'_, '_, '_> {
                 }
             }
             // `alternatives` adds the candidates that fit, but are assigned elsewhere.
-            (Mismatch::NothingPlaced(_), _) => {}
+            (Mismatch::NothingPlaced, _) => {}
             (Mismatch::AfterEnd | Mismatch::OtherChange(_), _) => {
                 unreachable!(
                     "only a transaction can be AfterEnd, and only an unclaimed change can be OtherChange"
@@ -419,28 +421,23 @@ impl Search<'_, '_, '_> {
         Conflict { relevant, holders }
     }
 
-    /// What a candidate changes.
+    /// Adds to `changed` the aspects that a candidate changes.
     fn changed(&mut self, number: CandidateIndex, changed: &mut Vec<Aspect>) {
-        match self.replay.candidate(number).request {
-            Some(request) => {
-                let op = self.replay.prepared.requests[request as usize].op;
-                each_change(op, &mut self.replay.tree.paths, &mut |change| {
-                    changed.extend(change.aspects());
-                });
-            }
+        match self.replay.candidate_op(number) {
+            Some(op) => each_change(op, &mut self.replay.tree.paths, &mut |change| {
+                changed.extend(change.aspects());
+            }),
             None => self.touched(number, changed),
         }
     }
 
-    /// What a candidate changes or depends on.
+    /// Adds to `touched` the aspects that a candidate changes or depends on.
     fn touched(&mut self, number: CandidateIndex, touched: &mut Vec<Aspect>) {
+        let op = self.replay.candidate_op(number);
         let candidate = &self.replay.candidates.list[number as usize];
         let tree = &mut self.replay.tree;
-        match (candidate.request, candidate.removed) {
-            (Some(request), _) => {
-                let op = self.replay.prepared.requests[request as usize].op;
-                aspects(op, &mut tree.paths, touched);
-            }
+        match (op, candidate.removed) {
+            (Some(op), _) => aspects(op, &mut tree.paths, touched),
             (None, Some(path)) => touched.extend(removal_touches(path, tree.paths.parent(path))),
             (None, None) => {
                 touched.push(session_end(candidate.session));

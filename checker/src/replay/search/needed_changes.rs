@@ -1,9 +1,9 @@
 //! Determines which changes could explain a mismatch, and which earlier changes it depends on.
 //!
-//! A mismatch calls for a specific change: a node must have been created or deleted, or its data
-//! set once more. Only candidates that make such a change are worth trying. Any set of unseen
-//! changes that explains the mismatch contains one of them, and that candidate's own prerequisites
-//! surface as the next mismatch.
+//! A mismatch requires a specific change: for example, a node must have been created or deleted, or
+//! its data must have been set once more. Every explanation of the mismatch includes a candidate
+//! that makes such a change, so only those candidates are tried. If the candidate itself depends on
+//! another change, the replay fails again and the search handles that as the next mismatch.
 //!
 //! The dependencies determine which earlier decisions the search revisits. They are expressed as
 //! [`Aspect`]s, so that two children of one parent do not count as related.
@@ -39,15 +39,7 @@ pub fn depends_on<'h>(op: &'h Op, paths: &mut Paths<'h>, needed: &mut Vec<Aspect
             needed.extend([node_state(path), child_list(path), node_state(parent)])
         }
         Op::Set { .. } | Op::SetAcl { .. } | Op::Check { .. } => needed.push(node_state(path)),
-        Op::Exists { .. }
-        | Op::Get { .. }
-        | Op::Children { .. }
-        | Op::GetAcl { .. }
-        | Op::Multi { .. }
-        | Op::Sync { .. }
-        | Op::AddWatch { .. }
-        | Op::RemoveWatches { .. }
-        | Op::Close => {}
+        _ => {}
     }
 }
 
@@ -125,28 +117,11 @@ pub fn needed_changes(diff: &Diff, paths: &Paths<'_>) -> Vec<Change> {
             "cversion" => vec![Change::ChildCreated(path), Change::ChildDeleted(path)],
             _ => Vec::new(),
         },
-        Diff::Name {
-            expected, ref got, ..
-        } => {
-            if number_of(got) > number_of(paths.name(expected)) {
-                vec![Change::ChildCreated(paths.parent(expected))]
-            } else {
-                Vec::new()
-            }
+        Diff::Name { expected, ref got } if number_of(got) > number_of(paths.name(expected)) => {
+            vec![Change::ChildCreated(paths.parent(expected))]
         }
-        Diff::Access { path, .. } => {
-            let parent = paths.parent(path);
-            [path, parent]
-                .into_iter()
-                .flat_map(|path| {
-                    [
-                        Change::AclChanged(path),
-                        Change::Deleted(path),
-                        Change::Created(path),
-                    ]
-                })
-                .collect()
-        }
+        Diff::Name { .. } => Vec::new(),
+        Diff::Access { path, .. } => access_changes(path, paths).collect(),
         Diff::Outcome {
             expected,
             got,
@@ -164,6 +139,13 @@ pub fn needed_changes(diff: &Diff, paths: &Paths<'_>) -> Vec<Change> {
             Vec::new()
         }
     }
+}
+
+/// Returns the changes that can alter the ACL of a node or of its parent.
+fn access_changes(path: PathId, paths: &Paths<'_>) -> impl Iterator<Item = Change> {
+    let changes = [Change::AclChanged, Change::Deleted, Change::Created];
+    let both = [path, paths.parent(path)].into_iter();
+    both.flat_map(move |path| changes.map(|change| change(path)))
 }
 
 /// The number at the end of a sequential node's name.
@@ -190,15 +172,7 @@ fn undo_error(
         Some(ErrorCode::NODE_EXISTS) => needed.push(Change::Deleted(path)),
         Some(ErrorCode::NOT_EMPTY) => needed.push(Change::ChildDeleted(path)),
         Some(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS) => needed.push(Change::Deleted(parent)),
-        Some(ErrorCode::NO_AUTH) => {
-            for path in [path, parent] {
-                needed.extend([
-                    Change::AclChanged(path),
-                    Change::Deleted(path),
-                    Change::Created(path),
-                ]);
-            }
-        }
+        Some(ErrorCode::NO_AUTH) => needed.extend(access_changes(path, paths)),
         Some(_) | None => {}
     }
 }

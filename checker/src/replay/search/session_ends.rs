@@ -1,5 +1,5 @@
-//! Narrows the range of zxids at which a session can have ended, by what reads show of its
-//! ephemeral nodes.
+//! Narrows the range of zxids at which a session can have ended, using reads of its ephemeral
+//! nodes.
 //!
 //! A read that shows an ephemeral node proves that its session had not ended. A read that does not
 //! show the node proves that the session had ended, provided that no request can have deleted it.
@@ -13,8 +13,8 @@
 use crate::history::{ErrorCode, Op, Reply};
 use crate::model::{PathId, Paths, SessionIndex};
 use crate::replay::candidates::Candidates;
-use crate::replay::changes::{Change, may_name};
-use crate::replay::observations::{each_part, made};
+use crate::replay::changes::{Change, may_create_name};
+use crate::replay::observations::each_part;
 use crate::replay::prepared_history::{PreparedHistory, Role};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -39,11 +39,7 @@ pub fn narrow<'h>(
     }
     let mut bounds = vec![(i64::MIN, i64::MAX); prepared.sessions.len()];
     let mut listed = FxHashSet::default();
-    for request in prepared
-        .requests
-        .iter()
-        .filter(|each| each.role == Role::Read)
-    {
+    for request in prepared.with_role(Role::Read) {
         let zxid = request.zxid;
         let mut see = |session: SessionIndex, there: bool| {
             if let Some((low, high)) = bounds.get_mut(session as usize) {
@@ -96,10 +92,9 @@ fn ephemerals<'h>(
     let mut found: FxHashMap<PathId, Ephemeral> = FxHashMap::default();
     let mut others: FxHashSet<PathId> = FxHashSet::default();
     let mut deletes: Vec<(PathId, i64)> = Vec::new();
-    let transactions = prepared.requests.iter();
-    for request in transactions.filter(|each| each.role == Role::Transaction) {
+    for request in prepared.with_role(Role::Transaction) {
         for (op, reply) in each_part(request) {
-            match (op, made(reply)) {
+            match (op, reply.created_path()) {
                 (Op::Create { ephemeral, .. }, Some(path)) => {
                     let (path, session) = (paths.id(path), request.session);
                     let (from, until) = (request.zxid, i64::MAX);
@@ -124,13 +119,11 @@ fn ephemerals<'h>(
         one.until = deletes.min().unwrap_or(i64::MAX);
         let name = paths.name(path);
         let mut siblings = lost(Change::ChildCreated(paths.parent(path)));
-        let may_name = siblings.any(|each| {
-            let request = each
-                .request
-                .map(|request| &prepared.requests[request as usize]);
-            request.is_some_and(|request| may_name(request.op, name))
+        let may_create_name = siblings.any(|each| {
+            let op = each.request.map(|request| prepared.request(request).op);
+            op.is_some_and(|op| may_create_name(op, name))
         });
-        !others.contains(&path) && !may_name && lost(Change::Created(path)).next().is_none()
+        !others.contains(&path) && !may_create_name && lost(Change::Created(path)).next().is_none()
     });
     for (path, zxid) in deletes {
         if let Some(one) = found.get_mut(&path) {

@@ -10,28 +10,30 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 #[derive(Default)]
 pub struct Connection<'h> {
-    /// If false, there may be watches that were registered before the recording.
+    /// Whether the history contains the start of the connection. If not, the connection may have
+    /// watches that were registered before the recording began.
     pub beginning_recorded: bool,
     /// Whether the recorder omits this connection's notifications from here on.
-    pub left_out: bool,
+    pub omitted: bool,
     pub(super) registered: BTreeMap<WatchKey<'h>, Registration>,
-    /// The registered watches with a zxid by which a notification must come.
+    /// The registered watches that must fire, each with the zxid of the event that fires it next.
     pub(super) due: BTreeSet<(i64, WatchKey<'h>)>,
-    /// The registered watches with several cursors.
-    pub(super) unclear: BTreeSet<WatchKey<'h>>,
+    /// The registered watches whose last notification matches more than one event.
+    pub(super) ambiguous: BTreeSet<WatchKey<'h>>,
     /// Whether the server sends zxids in notifications. Such servers also keep several watch modes
     /// per path.
-    pub names_zxids: bool,
-    /// Watches that have fired and were not registered again: the records that show it.
-    pub used_up: BTreeMap<WatchKey<'h>, Vec<u32>>,
+    pub sends_zxids: bool,
+    /// One-shot watches that have fired, each with the records of its registration and
+    /// notification.
+    pub consumed: BTreeMap<WatchKey<'h>, Vec<u32>>,
     /// One-shot watches that may be registered, for example because the reply was lost.
     pub possible: BTreeSet<WatchKey<'h>>,
     /// setWatches requests without a reply.
     pub set_watches_pending: VecDeque<u32>,
     /// The last reply to a setWatches.
     pub set_watches_done: u32,
-    /// Notifications that arrived while a setWatches was in flight, each with its record unless a
-    /// watch explains it.
+    /// Notifications that arrived while a setWatches was in flight. The last field is the record of
+    /// the notification, or None if a registered watch already explains it.
     pub during_set_watches: Vec<(EventType, &'h str, Option<u32>)>,
     /// The zxid of the last notification.
     pub last_zxid: i64,
@@ -52,7 +54,7 @@ impl<'h> Connection<'h> {
         if let Some(due) = registration.due() {
             self.due.remove(&(due.zxid, key));
         }
-        self.unclear.remove(&key);
+        self.ambiguous.remove(&key);
         Some(registration)
     }
 
@@ -60,8 +62,8 @@ impl<'h> Connection<'h> {
         if let Some(due) = registration.due() {
             self.due.insert((due.zxid, key));
         }
-        if registration.is_unclear() {
-            self.unclear.insert(key);
+        if registration.is_ambiguous() {
+            self.ambiguous.insert(key);
         }
         self.registered.insert(key, registration);
     }
@@ -69,7 +71,7 @@ impl<'h> Connection<'h> {
     /// Marks a watch as possibly removed.
     pub fn make_uncertain(&mut self, key: WatchKey<'h>) {
         match self.take(key) {
-            Some(_) if key.0.is_once() => drop(self.possible.insert(key)),
+            Some(_) if key.0.is_one_shot() => drop(self.possible.insert(key)),
             Some(mut registration) => {
                 registration.origin.sure = false;
                 self.put(key, registration);
@@ -89,38 +91,40 @@ impl<'h> Connection<'h> {
         for &scope in Scope::removed_by(kind) {
             let key = (scope, path);
             self.take(key);
-            self.used_up.remove(&key);
+            self.consumed.remove(&key);
             self.possible.remove(&key);
             // On older servers, removing one-shot watches removes the other modes of the path as
             // well.
-            if scope.is_once() && kind != WatchKind::Any {
+            if scope.is_one_shot() && kind != WatchKind::Any {
                 self.displace_others(key);
             }
         }
     }
 
-    /// The record that registered a watch which a removeWatches must find at `zxid`.
-    pub fn standing(&self, path: &'h str, kind: WatchKind, zxid: i64) -> Option<u32> {
+    /// If a removeWatches at `zxid` must find a watch, returns the record that registered that
+    /// watch.
+    pub fn registered_by(&self, path: &'h str, kind: WatchKind, zxid: i64) -> Option<u32> {
         let scopes = Scope::removed_by(kind).iter();
         let mut registered = scopes.filter_map(|&scope| Some((scope, self.at((scope, path))?)));
         // A one-shot watch may have fired without a notification, if the client may not read the
         // node.
         let has_fired = |each: &Registration| each.next().is_some_and(|next| next.zxid <= zxid);
         let found = registered.find(|(scope, each)| {
-            each.origin.sure && !(scope.is_once() && (zxid <= 0 || has_fired(each)))
+            each.origin.sure && !(scope.is_one_shot() && (zxid <= 0 || has_fired(each)))
         });
         found.map(|(_, each)| each.origin.record)
     }
 
     /// Marks the watches that this one may have replaced, on servers that keep one mode per path.
     pub fn displace_others(&mut self, (scope, path): WatchKey<'h>) {
-        if !self.names_zxids {
+        if !self.sends_zxids {
             let others = scope.displaces().iter();
             others.for_each(|&other| self.make_uncertain((other, path)));
         }
     }
 
-    /// The first watch with a notification that must have come by `zxid`.
+    /// Returns the first watch whose notification must have arrived by `zxid`. Watches that were
+    /// registered by setWatches count only if `after_set_watches` is set.
     pub fn overdue(&self, zxid: i64, after_set_watches: bool) -> Option<WatchKey<'h>> {
         let due = self.due.iter().take_while(|(due, _)| *due <= zxid);
         let mut keys = due.map(|&(_, key)| key);
@@ -130,7 +134,7 @@ impl<'h> Connection<'h> {
     /// Handles a reply at `zxid`, which implies that all notifications up to that zxid have
     /// arrived.
     pub fn completed(&mut self, zxid: i64, after_set_watches: bool) {
-        for key in self.unclear.clone() {
+        for key in self.ambiguous.clone() {
             if let Some(mut registration) = self.take(key) {
                 if after_set_watches || !registration.origin.by_set_watches {
                     registration.completed(zxid);

@@ -1,4 +1,4 @@
-//! The events of the replay that watches fire on.
+//! Looks up the events, recorded during the replay, on which watches fire.
 //!
 //! See P10 to P12 in `docs/CHECKER.md`.
 
@@ -62,7 +62,7 @@ pub fn triggers(replay: &Replay<'_, '_>, (scope, path): WatchKey<'_>) -> Trigger
     };
     let mut triggers = Vec::new();
     for path in paths {
-        let readable = !tree.was_ever_closed(path) && !replay.could_have_acl(path);
+        let readable = !tree.was_ever_restricted(path) && !replay.could_have_acl(path);
         let events = tree.events(path).iter();
         let seen = events.filter(|event| scope.fires(event.event));
         triggers.extend(seen.map(|event| Trigger {
@@ -70,14 +70,15 @@ pub fn triggers(replay: &Replay<'_, '_>, (scope, path): WatchKey<'_>) -> Trigger
             event: event.event,
             path,
             acl: Some(event.acl),
-            must: readable && replay.surely_fired(event.zxid, event.event, path),
+            must: readable && replay.certainly_fired(event.zxid, event.event, path),
         }));
     }
     triggers.sort_by_key(|trigger| (trigger.zxid, trigger.path));
     Triggers::new(triggers)
 }
 
-/// True if a notification may belong to an event that the replay lacks, or has at another zxid.
+/// True if a notification may come from an indeterminate write or a session end. The replay may
+/// have omitted that change, or applied it at a different zxid.
 pub fn may_be_unseen(replay: &Replay<'_, '_>, notified: Notification) -> bool {
     let named = notified.zxid > 0 && replay.transaction_at(notified.zxid).is_some();
     !named && replay.could_have_fired(notified.event, notified.path)
@@ -94,15 +95,15 @@ pub fn is_ambiguous(replay: &Replay<'_, '_>, path: &str) -> bool {
     ];
     let path = replay.tree.paths.find(path);
     path.is_some_and(|path| {
-        let closed = replay.tree.was_ever_closed(path) || replay.could_have_acl(path);
+        let closed = replay.tree.was_ever_restricted(path) || replay.could_have_acl(path);
         let mut events = events.into_iter();
         closed && replay.prepared.is_gamekeeper()
             || events.any(|event| replay.could_have_fired(event, path))
     })
 }
 
-/// The event that setWatches must report, in the state after `zxid`; None if the watch is
-/// registered again instead.
+/// Returns the missed event that a setWatches served at `zxid` must report to a client that had
+/// seen the state at `relative`. Returns None if the server registers the watch again instead.
 pub fn missed(
     replay: &Replay<'_, '_>,
     (scope, path): WatchKey<'_>,
@@ -112,11 +113,11 @@ pub fn missed(
 ) -> Option<EventType> {
     let events = events(replay, path);
     let (past, later) = events.split_at(events.partition_point(|event| event.zxid <= zxid));
-    let came_or_went =
+    let changes_existence =
         |event: &&Event| matches!(event.event, EventType::NodeCreated | EventType::NodeDeleted);
-    let exists = match past.iter().rev().find(came_or_went) {
+    let exists = match past.iter().rev().find(changes_existence) {
         Some(last) => last.event == EventType::NodeCreated,
-        None => match later.iter().find(came_or_went) {
+        None => match later.iter().find(changes_existence) {
             Some(next) => next.event == EventType::NodeDeleted,
             None => {
                 let path = replay.tree.paths.find(path);

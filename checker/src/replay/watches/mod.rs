@@ -1,10 +1,11 @@
 //! Checks notifications: each must have a watch, arrive once, and arrive before the client sees the
 //! change that it announces.
 //!
-//! The records of each client are read in order. If the order of writes is known, so are the events
-//! that each watch fires on. The next notification must report the next event, and no reply may
-//! show a newer state before it, so a missing notification is detected without a timeout. A partial
-//! history has no such order, and a notification then needs only a watch that has not fired.
+//! The records of each client are read in order. If the order of writes is known, the events that
+//! each watch fires on are known too. The next notification must report the next event, and no
+//! reply may show a newer state before that notification, so a missing notification is detected
+//! without a timeout. An open history, in which unrecorded clients also write, has no such order.
+//! There, a notification only needs a watch that has not fired yet.
 //!
 //! | module | contains |
 //! |---|---|
@@ -35,20 +36,20 @@ use std::rc::Rc;
 
 struct Watcher<'c, 'h> {
     prepared: &'c PreparedHistory<'h>,
-    /// The complete replay; None in a partial history.
+    /// The complete replay; None for an open history.
     order: Option<&'c Replay<'c, 'h>>,
     connections: FxHashMap<u32, Connection<'h>>,
     triggers: FxHashMap<WatchKey<'h>, Rc<Triggers>>,
     /// Connections whose server sends zxids in notifications: the process and the record that
     /// begins the connection, 0 if that was not recorded.
-    naming_connections: FxHashSet<(u32, u32)>,
+    connections_with_zxids: FxHashSet<(u32, u32)>,
     /// The sorted zxids of completed writes, each with the most recently sent write up to that
     /// zxid.
     sent: Vec<(i64, RequestIndex)>,
     matched: usize,
 }
 
-/// P10, P11, P12 and P20. Returns how many notifications were matched.
+/// Checks P10, P11, P12 and P20. Returns how many notifications were matched.
 ///
 /// # Errors
 /// The first violation.
@@ -58,7 +59,7 @@ pub fn check<'c, 'h>(replay: &'c Replay<'c, 'h>) -> Result<usize, Box<Violation>
     watcher.run()
 }
 
-/// P11 and P12 in a partial history. Returns how many notifications there are.
+/// Checks P11 and P12 in an open history. Returns how many notifications there are.
 ///
 /// # Errors
 /// The first violation.
@@ -66,18 +67,20 @@ pub fn check_partial(prepared: &PreparedHistory<'_>) -> Result<usize, Box<Violat
     Watcher::of(prepared, None).run()
 }
 
-/// See [`Watcher::sent`]; empty if every notification has a zxid.
+/// Computes [`Watcher::sent`]. Only notifications without a zxid need it, so it is left empty if
+/// there are none.
 fn sent_last(prepared: &PreparedHistory<'_>) -> Vec<(i64, RequestIndex)> {
-    let nameless = |record: &Record| matches!(record.body, Body::Notify { zxid, .. } if zxid <= 0);
+    let lacks_zxid =
+        |record: &Record| matches!(record.body, Body::Notify { zxid, .. } if zxid <= 0);
     let mut sent: Vec<(i64, RequestIndex)> = Vec::new();
-    if !prepared.history.records.iter().any(nameless) {
+    if !prepared.history.records.iter().any(lacks_zxid) {
         return sent;
     }
     let requests = (0..).zip(&prepared.requests);
     let transactions = requests.filter(|(_, request)| request.role == Role::Transaction);
     sent.extend(transactions.map(|(number, request)| (request.zxid, number)));
     sent.sort_unstable();
-    let call = |number: RequestIndex| prepared.requests[number as usize].call;
+    let call = |number: RequestIndex| prepared.request(number).call;
     let mut latest = 0;
     for (_, number) in &mut sent {
         if call(*number) < call(latest) {
@@ -88,19 +91,19 @@ fn sent_last(prepared: &PreparedHistory<'_>) -> Vec<(i64, RequestIndex)> {
     sent
 }
 
-/// See [`Watcher::naming_connections`].
-fn naming_connections(history: &History) -> FxHashSet<(u32, u32)> {
+/// Computes [`Watcher::connections_with_zxids`].
+fn connections_with_zxids(history: &History) -> FxHashSet<(u32, u32)> {
     let mut begins: FxHashMap<u32, u32> = FxHashMap::default();
-    let mut naming_connections = FxHashSet::default();
+    let mut connections_with_zxids = FxHashSet::default();
     for (index, record) in (0u32..).zip(&history.records) {
         let process = record.process;
         if ends_connection(&record.body) {
             begins.insert(process, index);
         } else if matches!(record.body, Body::Notify { zxid, .. } if zxid > 0) {
-            naming_connections.insert((process, begins.get(&process).copied().unwrap_or(0)));
+            connections_with_zxids.insert((process, begins.get(&process).copied().unwrap_or(0)));
         }
     }
-    naming_connections
+    connections_with_zxids
 }
 
 /// True if the record ends a connection, and with it all watches.
@@ -141,20 +144,17 @@ impl<'c, 'h> Watcher<'c, 'h> {
             order,
             connections: FxHashMap::default(),
             triggers: FxHashMap::default(),
-            naming_connections: naming_connections(prepared.history),
+            connections_with_zxids: connections_with_zxids(prepared.history),
             sent: Vec::new(),
             matched: 0,
         }
     }
 
     fn run(mut self) -> Result<usize, Box<Violation>> {
-        for &(process, _) in self
-            .naming_connections
-            .iter()
-            .filter(|(_, begin)| *begin == 0)
-        {
-            let connection = self.connections.entry(process).or_default();
-            connection.names_zxids = true;
+        for &(process, begin) in &self.connections_with_zxids {
+            if begin == 0 {
+                self.connections.entry(process).or_default().sends_zxids = true;
+            }
         }
         let history = self.prepared.history;
         for (index, record) in (0..).zip(&history.records) {
@@ -162,7 +162,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
             match &record.body {
                 Body::Return { .. } | Body::Lost { .. } => {
                     let request = self.prepared.request_of[index as usize];
-                    self.completed(index, process, &self.prepared.requests[request as usize])?;
+                    self.completed(index, process, self.prepared.request(request))?;
                 }
                 // Reconfigurations are not recorded in the history.
                 Body::Notify { path, .. } if **path == *CONFIG => {
@@ -205,8 +205,8 @@ impl<'c, 'h> Watcher<'c, 'h> {
         match (request.op, request.reply) {
             (Op::RemoveWatches { watches, .. }, Some(Err(ErrorCode::NO_WATCHER))) => {
                 let zxid = self.order.map_or(0, |_| request.zxid);
-                let standing = connection.standing(path, *watches, zxid);
-                if let Some(registered) = standing {
+                let registered_by = connection.registered_by(path, *watches, zxid);
+                if let Some(registered) = registered_by {
                     let indices = [registered, request.invoke, index];
                     let reason =
                         format!("a watch on {path} was registered, but the server has none");
@@ -275,13 +275,13 @@ impl<'c, 'h> Watcher<'c, 'h> {
             Rc::new(triggers.unwrap_or_default())
         });
         let connection = self.connections.entry(process).or_default();
-        if connection.left_out {
+        if connection.omitted {
             return;
         }
         connection.displace_others(key);
         let mut fresh = Registration::new(triggers.clone(), origin);
         if let Some(known) = connection.take(key) {
-            let stays = if key.0.is_once() {
+            let stays = if key.0.is_one_shot() {
                 // A watch that fired without a notification, because the client may not read the
                 // node, is consumed.
                 known.next().is_none_or(|next| next.zxid > origin.zxid)
@@ -311,17 +311,17 @@ impl<'c, 'h> Watcher<'c, 'h> {
         let path = self
             .order
             .map_or("", |order| order.tree.paths.name(trigger.path));
-        let late = if key.0.is_once() {
+        let late = if key.0.is_one_shot() {
             None
         } else {
             self.comes_after(process, records, &trigger, path)
         };
-        let (property, came) = if key.0.is_once() || late.is_some() {
-            (Property::WatchBeforeData, "came before its notification")
+        let (property, came) = if key.0.is_one_shot() || late.is_some() {
+            (Property::WatchBeforeData, "arrived before its notification")
         } else {
             (
                 Property::WatchOneShot,
-                "came, and the notification was skipped",
+                "arrived, and its notification never did",
             )
         };
         let reason = format!(
@@ -334,7 +334,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
         self.violation(property, &indices, reason)
     }
 
-    /// The later record on the same connection with the notification of a trigger.
+    /// Finds the notification of `trigger` among the connection's records after `records`.
     fn comes_after(
         &self,
         process: u32,

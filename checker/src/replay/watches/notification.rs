@@ -10,7 +10,7 @@ use crate::model::{Access, NO_PATH, READ};
 use crate::verdict::{Property, Violation};
 
 enum Cause {
-    /// A watch, by the record that registered it, and the event, if only one is possible.
+    /// A registered watch: the record that registered it, and the event if only one is possible.
     Watch(u32, Option<Trigger>),
     /// A watch that may be registered.
     PossibleWatch,
@@ -40,7 +40,7 @@ impl<'h> Watcher<'_, 'h> {
         event: EventType,
         path: &'h str,
     ) -> Result<(), Box<Violation>> {
-        if self.connections.entry(process).or_default().left_out {
+        if self.connections.entry(process).or_default().omitted {
             return Ok(());
         }
         self.matched += 1;
@@ -85,12 +85,12 @@ impl<'h> Watcher<'_, 'h> {
         let unseen = (self.order).is_none_or(|order| events::may_be_unseen(order, notified));
         let connection = self.connections.entry(process).or_default();
         // A setWatches in flight may have generated the notification.
-        let made_up = notified.zxid <= 0 && !connection.set_watches_pending.is_empty();
+        let from_set_watches = notified.zxid <= 0 && !connection.set_watches_pending.is_empty();
         let mut cause = Cause::None;
         for key in keys_seeing(notified.event, path) {
-            let once = key.0.is_once();
+            let once = key.0.is_one_shot();
             if once && connection.possible.remove(&key) {
-                connection.used_up.insert(key, Vec::new());
+                connection.consumed.insert(key, Vec::new());
                 if let Cause::None = cause {
                     cause = Cause::PossibleWatch;
                 }
@@ -104,7 +104,7 @@ impl<'h> Watcher<'_, 'h> {
                 || origin.node.fits(notified.event)
                     && (notified.zxid <= 0 || notified.zxid > origin.zxid);
             let of = if fits {
-                registration.accept(notified, unseen || made_up && !once)
+                registration.accept(notified, unseen || from_set_watches && !once)
             } else {
                 None
             };
@@ -118,7 +118,7 @@ impl<'h> Watcher<'_, 'h> {
             // All one-shot watches that see the event have fired: a second notification needs a new
             // registration.
             if once && of.is_some() {
-                drop(connection.used_up.insert(key, vec![origin.record, index]))
+                drop(connection.consumed.insert(key, vec![origin.record, index]))
             } else {
                 connection.put(key, registration)
             }
@@ -162,9 +162,9 @@ impl<'h> Watcher<'_, 'h> {
         let Some(other) = order.transaction_at(zxid).filter(|_| !did) else {
             return Ok(());
         };
-        let other = &self.prepared.requests[other as usize];
+        let other = self.prepared.request(other);
         let reason = format!(
-            "{} on {path} names {zxid:#x}, but the request at that zxid did something else",
+            "the notification of {} on {path} has zxid {zxid:#x}, but the write at that zxid did not cause it",
             event.name()
         );
         let indices = [other.invoke, other.done, index];
@@ -189,33 +189,27 @@ impl<'h> Watcher<'_, 'h> {
             let Some(registration) = connection.at(key) else {
                 continue;
             };
+            let reports = format!("the watch on {} reports {event} of {path}", key.1);
             let (property, reason) = match registration.why_unexpected(notified) {
-                _ if key.0.is_once() => {
+                _ if key.0.is_one_shot() => {
                     let next = registration.next();
                     let next = next.map_or("another event", |next| next.event.name());
                     let reason = format!("the watch on {path} can only have fired on {next}");
                     (Property::WatchNotSpurious, reason)
                 }
-                Unexpected::Repeated => (
-                    Property::WatchOneShot,
-                    format!(
-                        "the watch on {} reports {event} of {path} a second time",
-                        key.1
-                    ),
-                ),
-                Unexpected::Skipped(due) => (
-                    Property::WatchOneShot,
-                    format!(
-                        "the watch on {} reports {event} of {path}, but has skipped a change at {due:#x}",
-                        key.1
-                    ),
-                ),
+                Unexpected::Repeated => {
+                    (Property::WatchOneShot, format!("{reports} a second time"))
+                }
+                Unexpected::Skipped(due) => {
+                    let reason = format!("{reports}, but has skipped a change at {due:#x}");
+                    (Property::WatchOneShot, reason)
+                }
                 Unexpected::NoTrigger => continue,
             };
             return Err(self.violation(property, &[registration.origin.record, index], reason));
         }
         let mut keys = keys_seeing(notified.event, path);
-        if let Some(spent) = keys.find_map(|key| connection.used_up.get(&key)) {
+        if let Some(spent) = keys.find_map(|key| connection.consumed.get(&key)) {
             let reason = format!("a second notification came for one registration on {path}");
             let records = [spent, &[index][..]].concat();
             return Err(self.violation(Property::WatchOneShot, &records, reason));
@@ -234,8 +228,9 @@ impl<'h> Watcher<'_, 'h> {
         (record, of): (u32, Option<Trigger>),
     ) -> Result<(), Box<Violation>> {
         let zxid = match (self.order, of) {
-            // The zxid proves nothing if the search has assigned it.
-            (Some(order), Some(of)) if order.surely_fired(of.zxid, of.event, of.path) => of.zxid,
+            // Use the event's zxid only if it is certain, because a zxid that the search assigned
+            // is a guess.
+            (Some(order), Some(of)) if order.certainly_fired(of.zxid, of.event, of.path) => of.zxid,
             (None, _) if event_zxid > 0 => event_zxid,
             (_, _) => return Ok(()),
         };
@@ -265,16 +260,17 @@ impl<'h> Watcher<'_, 'h> {
         Ok(())
     }
 
-    /// P7 for a notification without a zxid that only one write can have caused.
+    /// Checks P7 for a notification without a zxid that only the write at `zxid` can have caused:
+    /// the notification must not arrive before that write, or any write ordered before it, was
+    /// sent.
     fn check_sent(&self, index: u32, zxid: i64) -> Result<(), Box<Violation>> {
         let upto = self.sent.partition_point(|&(at, _)| at <= zxid);
         let Some(&(_, latest)) = upto.checked_sub(1).and_then(|last| self.sent.get(last)) else {
             return Ok(());
         };
-        let latest = &self.prepared.requests[latest as usize];
-        let header = &self.prepared.history.header;
+        let latest = self.prepared.request(latest);
         let notified_at = self.prepared.history.records[index as usize].time;
-        let tolerance = header.clock_error_ns.saturating_mul(2);
+        let tolerance = self.prepared.history.header.clock_tolerance_ns();
         if latest.call <= notified_at.saturating_add(tolerance) {
             return Ok(());
         }

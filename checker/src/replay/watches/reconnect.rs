@@ -8,7 +8,7 @@ use super::{Watcher, events};
 use crate::history::{Body, EventType, Path, SessionEvent};
 use crate::verdict::{Property, Violation};
 
-/// A watch in a setWatches; true if it waits for the creation of the node.
+/// A watch in a setWatches request, and whether it waits for the creation of the node.
 type Entry<'h> = (WatchKey<'h>, bool);
 
 fn entries<'h>(
@@ -41,11 +41,11 @@ impl<'h> Watcher<'_, 'h> {
     ) -> Result<(), Box<Violation>> {
         let connection = self.connections.entry(process).or_default();
         match event {
-            SessionEvent::SetWatches { .. } if connection.left_out => {}
+            SessionEvent::SetWatches { .. } if connection.omitted => {}
             SessionEvent::SetWatches { .. } => connection.set_watches_pending.push_back(index),
             SessionEvent::WatchesLeftOut => {
                 *connection = Connection {
-                    left_out: true,
+                    omitted: true,
                     ..Connection::default()
                 }
             }
@@ -63,7 +63,7 @@ impl<'h> Watcher<'_, 'h> {
             | SessionEvent::Abandoned { .. } => {
                 *connection = Connection {
                     beginning_recorded: true,
-                    names_zxids: self.naming_connections.contains(&(process, index)),
+                    sends_zxids: self.connections_with_zxids.contains(&(process, index)),
                     ..Connection::default()
                 }
             }
@@ -100,21 +100,16 @@ impl<'h> Watcher<'_, 'h> {
         // The events that the server must have reported, and those that it may have.
         let (mut due, mut possible) = (Vec::new(), Vec::new());
         for (key, for_creation) in entries(data, exist, child) {
-            match self
-                .order
-                .filter(|order| !events::is_ambiguous(order, key.1))
-            {
-                Some(order) => {
-                    match events::missed(order, key, for_creation, *relative_zxid, zxid) {
-                        Some(event) => due.push((event, key.1)),
-                        None => self.register(process, key, origin),
-                    }
-                }
-                None => {
-                    let connection = self.connections.entry(process).or_default();
-                    connection.possible.insert(key);
-                    possible.push((key, for_creation));
-                }
+            let order = self.order;
+            let Some(order) = order.filter(|order| !events::is_ambiguous(order, key.1)) else {
+                let connection = self.connections.entry(process).or_default();
+                connection.possible.insert(key);
+                possible.push((key, for_creation));
+                continue;
+            };
+            match events::missed(order, key, for_creation, *relative_zxid, zxid) {
+                Some(event) => due.push((event, key.1)),
+                None => self.register(process, key, origin),
             }
         }
         // Persistent watches report no missed changes.
@@ -143,7 +138,8 @@ impl<'h> Watcher<'_, 'h> {
             });
             record.is_none() || !may_be && !due.contains(&(event, path))
         });
-        // P12: the remaining notifications may belong to another setWatches in flight.
+        // The remaining notifications violate P12, unless another setWatches is still in flight and
+        // may explain them.
         let is_known = self.order.is_some() || connection.beginning_recorded;
         let mut left = notified.iter();
         match left.find_map(|&(event, path, record)| Some((event, path, record?))) {
@@ -151,7 +147,7 @@ impl<'h> Watcher<'_, 'h> {
                 if connection.set_watches_pending.is_empty() && is_known =>
             {
                 let reason = format!(
-                    "setWatches had no reason to report {} of {path}",
+                    "{} of {path} was notified during a setWatches, but no watch in that request had missed such a change",
                     event.name()
                 );
                 let indices = [sent, record, index];

@@ -5,9 +5,10 @@
 //! An event that certainly happened, and that the client may read, cannot be skipped; an uncertain
 //! one can. The events of one write may be delivered in any order.
 //!
-//! addWatch registers a persistent watch on the node and on the list of its children, or a
-//! recursive one on the node and everything below. Servers before 3.9 keep one mode per path; there
-//! a newer watch may have replaced an older one, which then need not fire any more.
+//! addWatch registers either a persistent watch on a node and its child list, or a recursive watch
+//! on a node and all its descendants. Servers before 3.9 keep only one watch mode per path. On
+//! those servers a newer watch may have replaced an older one, so the older watch is no longer
+//! required to fire.
 //!
 //! See P10 to P12 in `docs/CHECKER.md`, and ZOOKEEPER-4466.
 
@@ -21,15 +22,15 @@ const CURSORS_MAX: usize = 32;
 /// The events that a watch fires on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
-    /// One-shot, from exists and getData: the node.
+    /// A one-shot watch on the node, set by exists or getData.
     Data,
-    /// One-shot, from getChildren: the list of its children.
+    /// A one-shot watch on the node's child list, set by getChildren.
     Child,
-    /// From a persistent addWatch: the node.
+    /// The part of a persistent watch that covers the node.
     Node,
-    /// From a persistent addWatch: the list of its children.
+    /// The part of a persistent watch that covers the node's child list.
     List,
-    /// From a recursive addWatch: the node and every node below.
+    /// A recursive watch on the node and all its descendants.
     Below,
 }
 
@@ -64,7 +65,7 @@ impl Scope {
     }
 
     /// True for one-shot watches.
-    pub fn is_once(self) -> bool {
+    pub fn is_one_shot(self) -> bool {
         matches!(self, Scope::Data | Scope::Child)
     }
 
@@ -78,7 +79,7 @@ impl Scope {
         }
     }
 
-    /// The watches that it replaces on servers that keep one mode per path.
+    /// The watches that a watch with this scope replaces on servers that keep one mode per path.
     pub fn displaces(self) -> &'static [Scope] {
         match self {
             Scope::Data => &[Scope::Node, Scope::Below],
@@ -157,7 +158,7 @@ impl Triggers {
         }
     }
 
-    /// The end of the events with the same zxid as the one at `at`.
+    /// Returns the index after the last event that has the same zxid as the event at index `at`.
     fn end(&self, at: usize) -> usize {
         let zxid = self.list[at].zxid;
         let rest = &self.list[at..];
@@ -207,7 +208,8 @@ impl Triggers {
     }
 }
 
-/// How far a client was notified: of all events before a write, and of some events of that write.
+/// A position in the list of events. The client has been notified of all events before one write,
+/// and possibly of some events of that write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Cursor {
     /// Index of the first event of that write.
@@ -216,26 +218,27 @@ struct Cursor {
     notified: Vec<usize>,
 }
 
-/// Whether the node existed when a one-shot watch was registered. Both, if it was registered
-/// several times.
+/// Whether the node existed when a one-shot watch was registered. Both flags can be set if the
+/// watch was registered several times.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeExistence {
     pub present: bool,
     pub absent: bool,
 }
 
+/// How and when a watch was registered.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Origin {
-    /// The state in which it was registered.
+    /// The zxid of the state in which the watch was registered.
     pub zxid: i64,
-    /// The reply that registered it.
+    /// The record of the reply that registered the watch.
     pub record: u32,
-    /// Whether it is certainly registered. If not, it may fire, but need not.
+    /// Whether the watch is certainly registered. If not, it may fire but is not required to.
     pub sure: bool,
-    /// Registered by setWatches: only requests sent after the reply to that can prove that a
-    /// notification is missing.
+    /// Whether setWatches registered the watch. If so, only a request sent after the reply to that
+    /// setWatches can prove that a notification is missing.
     pub by_set_watches: bool,
-    /// Used only in a partial history, where the events are not known.
+    /// Used only for an open history, in which the events are not known.
     pub node: NodeExistence,
 }
 
@@ -291,12 +294,13 @@ impl Registration {
     }
 
     /// True if it is uncertain which event the last notification belonged to.
-    pub fn is_unclear(&self) -> bool {
+    pub fn is_ambiguous(&self) -> bool {
         self.cursors.len() > 1
     }
 
-    /// A reply showed `zxid`: cursors with a missing notification up to there are impossible. An
-    /// uncertain watch may have fired or not, so it keeps all of them.
+    /// Handles a reply at `zxid` by dropping the cursors under which a notification up to `zxid`
+    /// would be missing. A watch that may not be registered keeps all its cursors, because it need
+    /// not fire.
     pub fn completed(&mut self, zxid: i64) {
         if !self.origin.sure {
             return;
@@ -335,7 +339,7 @@ impl Registration {
             (false, false) => {}
         }
         if next.len() > CURSORS_MAX {
-            next = self.farthest_behind();
+            next = self.earliest_cursor();
             self.origin.sure = false;
         }
         self.cursors = next;
@@ -346,8 +350,9 @@ impl Registration {
         Some(of)
     }
 
-    /// The cursor that allows every notification that any of them allows.
-    fn farthest_behind(&self) -> Vec<Cursor> {
+    /// Returns a single cursor at the earliest position. It accepts every notification that one of
+    /// the current cursors accepts.
+    fn earliest_cursor(&self) -> Vec<Cursor> {
         let first = self.cursors.iter().map(|cursor| cursor.at).min();
         let notified = Vec::new();
         first
@@ -378,25 +383,24 @@ impl Registration {
 mod tests {
     use super::*;
 
-    fn trigger(zxid: i64, path: PathId, must: bool) -> Trigger {
+    /// Registers a watch at zxid 4. Each trigger is a zxid, a path, and whether it must be
+    /// notified.
+    fn registration(triggers: &[(i64, PathId, bool)]) -> Registration {
         let (event, acl) = (EventType::NodeDataChanged, None);
-        Trigger {
+        let triggers = triggers.iter().map(|&(zxid, path, must)| Trigger {
             zxid,
             event,
             path,
             acl,
             must,
-        }
-    }
-
-    fn registration(triggers: Vec<Trigger>) -> Registration {
+        });
         let (zxid, sure) = (4, true);
         let origin = Origin {
             zxid,
             sure,
             ..Origin::default()
         };
-        Registration::new(Rc::new(Triggers::new(triggers)), origin)
+        Registration::new(Rc::new(Triggers::new(triggers.collect())), origin)
     }
 
     fn notified(zxid: i64, path: PathId) -> Notification {
@@ -404,18 +408,13 @@ mod tests {
         Notification { zxid, event, path }
     }
 
-    fn due(standing: &Registration) -> Option<i64> {
-        standing.due().map(|due| due.zxid)
+    fn due(registered_by: &Registration) -> Option<i64> {
+        registered_by.due().map(|due| due.zxid)
     }
 
     #[test]
     fn only_uncertain_events_can_be_skipped() {
-        let triggers = vec![
-            trigger(5, 1, true),
-            trigger(6, 1, false),
-            trigger(7, 1, true),
-        ];
-        let mut watch = registration(triggers.clone());
+        let mut watch = registration(&[(5, 1, true), (6, 1, false), (7, 1, true)]);
         assert_eq!(due(&watch), Some(5));
         assert_eq!(watch.accept(notified(7, 1), false), None);
         assert_eq!(watch.why_unexpected(notified(7, 1)), Unexpected::Skipped(5));
@@ -432,34 +431,24 @@ mod tests {
 
     #[test]
     fn notification_without_a_zxid_may_match_several_events() {
-        let triggers = vec![
-            trigger(5, 1, false),
-            trigger(6, 1, true),
-            trigger(7, 1, true),
-        ];
-        let mut watch = registration(triggers);
+        let mut watch = registration(&[(5, 1, false), (6, 1, true), (7, 1, true)]);
         assert_eq!(
             watch.accept(notified(-1, 1), false).map(|of| of.len()),
             Some(2)
         );
         // If it was for 5, then 6 is due; if it was for 6, then 7 is due.
-        assert!(watch.is_unclear());
+        assert!(watch.is_ambiguous());
         assert_eq!(due(&watch), Some(7));
         watch.completed(6);
         assert_eq!(due(&watch), Some(7));
-        assert!(!watch.is_unclear());
+        assert!(!watch.is_ambiguous());
         assert!(watch.accept(notified(-1, 1), false).is_some());
         assert_eq!(watch.accept(notified(-1, 1), false), None);
     }
 
     #[test]
     fn events_of_one_transaction_all_arrive_in_any_order() {
-        let triggers = vec![
-            trigger(5, 1, true),
-            trigger(5, 2, true),
-            trigger(6, 1, true),
-        ];
-        let mut watch = registration(triggers);
+        let mut watch = registration(&[(5, 1, true), (5, 2, true), (6, 1, true)]);
         assert!(watch.accept(notified(5, 2), false).is_some());
         assert_eq!(
             (due(&watch), watch.accept(notified(6, 1), false)),
@@ -472,7 +461,7 @@ mod tests {
 
     #[test]
     fn uncertain_watch_need_not_fire() {
-        let mut watch = registration(vec![trigger(5, 1, true), trigger(6, 2, true)]);
+        let mut watch = registration(&[(5, 1, true), (6, 2, true)]);
         watch.origin.sure = false;
         assert_eq!(due(&watch), None);
         assert!(watch.accept(notified(6, 2), false).is_some());
@@ -482,10 +471,10 @@ mod tests {
     #[test]
     fn earliest_cursor_is_kept_when_there_are_too_many() {
         let notifications = 8..8 + 2 * CURSORS_MAX as i64;
-        let mut triggers = vec![trigger(7, 2, true)];
-        triggers.extend(notifications.clone().map(|zxid| trigger(zxid, 1, false)));
-        triggers.push(trigger(1000, 2, true));
-        let mut watch = registration(triggers);
+        let mut triggers = vec![(7, 2, true)];
+        triggers.extend(notifications.clone().map(|zxid| (zxid, 1, false)));
+        triggers.push((1000, 2, true));
+        let mut watch = registration(&triggers);
         watch.origin.sure = false;
         for _ in notifications {
             assert_eq!(watch.accept(notified(-1, 1), true), Some(Vec::new()));
@@ -497,7 +486,7 @@ mod tests {
 
     #[test]
     fn reply_does_not_advance_an_uncertain_watch() {
-        let mut watch = registration(vec![trigger(5, 1, true), trigger(9, 2, true)]);
+        let mut watch = registration(&[(5, 1, true), (9, 2, true)]);
         watch.origin.sure = false;
         assert_eq!(watch.accept(notified(-1, 2), true), Some(Vec::new()));
         watch.completed(8);

@@ -30,6 +30,19 @@ pub enum Line {
 
 pub use Line::{Lost, Note, Request};
 
+/// Checks a history with the default options, and verifies the certificate of a valid verdict.
+pub fn verify(history: &History) -> Verdict {
+    check_verified(history, &Options::default())
+}
+
+/// Returns the default options with a limit on the zxids that the search may try.
+pub fn with_tries(tries_max: u64) -> Options {
+    Options {
+        tries_max,
+        ..Options::default()
+    }
+}
+
 pub fn request(session: i64, time: (u64, u64), op: Op, zxid: i64, result: SubReply) -> Line {
     Request {
         session,
@@ -54,6 +67,8 @@ pub fn session_event(session: i64, time: u64, event: SessionEvent) -> Line {
     }
 }
 
+/// Returns a header whose start state, at zxid 4, has the nodes `/a`, `/x` and `/y` with data "0",
+/// `/q`, which has had three children, and `/secret`, which only its owner may access.
 pub fn start() -> Header {
     let node = |path: &str, data: &str, zxid: i64, creates: i32| StartNode {
         path: path.into(),
@@ -92,6 +107,8 @@ pub fn stat(czxid: i64, mzxid: i64, version: i32, data: &str) -> Stat {
     }
 }
 
+/// Builds a history in which each session has its own process. The times in `lines` are in
+/// milliseconds.
 pub fn history(header: Header, lines: &[Line]) -> History {
     let mut history = History::new(header);
     let mut events = Vec::new();
@@ -111,15 +128,8 @@ pub fn history(header: Header, lines: &[Line]) -> History {
                 result,
             } => {
                 events.push((time.0 * MS, *session, invoke(*session, op)));
-                events.push((
-                    time.1 * MS,
-                    *session,
-                    Body::Return {
-                        xid,
-                        zxid: *zxid,
-                        result: result.clone(),
-                    },
-                ));
+                let (zxid, result) = (*zxid, result.clone());
+                events.push((time.1 * MS, *session, Body::Return { xid, zxid, result }));
             }
             Lost { session, time, op } => {
                 events.push((time.0 * MS, *session, invoke(*session, op)));
@@ -142,16 +152,13 @@ pub fn history(header: Header, lines: &[Line]) -> History {
 /// Asserts that `lines` violate `property`, and that removing any one line listed in `needed` makes
 /// them valid.
 pub fn assert_violates_in(header: Header, property: Property, lines: &[Line], needed: &[usize]) {
-    let verdict = check_verified(&history(header.clone(), lines), &Options::default());
+    let verdict = verify(&history(header.clone(), lines));
     assert_eq!(verdict.property(), Some(property), "{verdict}");
     for &index in needed {
         let mut rest = lines.to_vec();
         rest.remove(index);
-        let verdict = check_verified(&history(header.clone(), &rest), &Options::default());
-        assert!(
-            matches!(verdict, Verdict::Valid(_)),
-            "without line {index}: {verdict}"
-        );
+        let verdict = verify(&history(header.clone(), &rest));
+        assert_eq!(verdict.word(), "valid", "without line {index}: {verdict}");
     }
 }
 
@@ -160,8 +167,8 @@ pub fn assert_violates(property: Property, lines: &[Line], needed: &[usize]) {
 }
 
 pub fn assert_valid(lines: &[Line]) {
-    let verdict = check_verified(&history(start(), lines), &Options::default());
-    assert!(matches!(verdict, Verdict::Valid(_)), "{verdict}");
+    let verdict = verify(&history(start(), lines));
+    assert_eq!(verdict.word(), "valid", "{verdict}");
 }
 
 pub fn create_with(path: &str, ephemeral: bool, sequential: bool) -> Op {
@@ -177,23 +184,13 @@ pub fn create_with(path: &str, ephemeral: bool, sequential: bool) -> Op {
 }
 
 pub fn create(session: i64, time: (u64, u64), path: &str, zxid: i64) -> Line {
-    request(
-        session,
-        time,
-        create_with(path, false, false),
-        zxid,
-        Ok(Reply::Path(path.into())),
-    )
+    let op = op::create(path, "");
+    request(session, time, op, zxid, Ok(Reply::Path(path.into())))
 }
 
 pub fn set(session: i64, time: (u64, u64), path: &str, data: &str, stat: Stat) -> Line {
-    request(
-        session,
-        time,
-        op::set(path, data, -1),
-        stat.mzxid,
-        Ok(Reply::Stat(stat)),
-    )
+    let op = op::set(path, data, -1);
+    request(session, time, op, stat.mzxid, Ok(Reply::Stat(stat)))
 }
 
 pub fn get(session: i64, time: (u64, u64), path: &str, data: &str, stat: Stat, zxid: i64) -> Line {
@@ -209,20 +206,9 @@ pub fn get_watching(
     zxid: i64,
     watch: bool,
 ) -> Line {
-    let op = Op::Get {
-        path: path.into(),
-        watch,
-    };
-    request(
-        session,
-        time,
-        op,
-        zxid,
-        Ok(Reply::Data {
-            data: Some(data.into()),
-            stat,
-        }),
-    )
+    let (path, data) = (path.into(), Some(data.into()));
+    let reply = Reply::Data { data, stat };
+    request(session, time, Op::Get { path, watch }, zxid, Ok(reply))
 }
 
 pub fn exists(
@@ -237,15 +223,19 @@ pub fn exists(
 }
 
 pub fn notify(session: i64, time: u64, event: EventType, path: &str, zxid: i64) -> Line {
+    let path = path.into();
+    let body = Body::Notify { zxid, event, path };
     Note {
         session,
         time,
-        body: Body::Notify {
-            zxid,
-            event,
-            path: path.into(),
-        },
+        body,
     }
+}
+
+/// An auth packet that adds the digest identity `id`.
+pub fn auth(session: i64, time: u64, id: &str) -> Line {
+    let identity = Identity::new("digest", id);
+    session_event(session, time, SessionEvent::Auth { identity })
 }
 
 pub fn connected(session: i64, time: u64, timeout_ms: u64) -> Line {
@@ -268,25 +258,19 @@ pub fn synced(session: i64, time: (u64, u64)) -> Line {
     request(session, time, op, 4, Ok(Reply::Done))
 }
 
+/// The Stat of `/a` in the [`start`] state.
 pub const A0: Stat = Stat {
     czxid: 1,
     mzxid: 1,
-    pzxid: 1,
-    data_length: 1,
-    ..ZERO
-};
-pub const ZERO: Stat = Stat {
-    czxid: 0,
-    mzxid: 0,
     ctime: 0,
     mtime: 0,
     version: 0,
     cversion: 0,
     aversion: 0,
     ephemeral_owner: 0,
-    data_length: 0,
+    data_length: 1,
     num_children: 0,
-    pzxid: 0,
+    pzxid: 1,
 };
 
 pub fn ephemeral(session: i64, time: (u64, u64), zxid: i64) -> Line {
@@ -296,9 +280,4 @@ pub fn ephemeral(session: i64, time: (u64, u64), zxid: i64) -> Line {
 
 pub fn closed(session: i64, time: (u64, u64), zxid: i64) -> Line {
     request(session, time, Op::Close, zxid, Ok(Reply::Done))
-}
-
-pub fn both(results: Vec<SubReply>, time: (u64, u64)) -> Line {
-    let ops = vec![op::set("/x", "1", 0), op::set("/y", "1", 0)];
-    request(1, time, Op::Multi { ops }, 5, Ok(Reply::Multi(results)))
 }

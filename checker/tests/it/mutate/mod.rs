@@ -1,4 +1,4 @@
-//! Mutators: each violates one property, and no other, in a valid history.
+//! Mutators, each of which changes a valid history so that it violates exactly one property.
 //!
 //! A mutator searches for the places where one small change violates its property, chooses one at
 //! random and changes it. It returns None if there is no such place. It avoids nodes that
@@ -10,14 +10,14 @@ mod persistent_watch;
 mod read;
 mod watch;
 
-pub use crate::dice::Dice;
+pub use crate::rng::Rng;
 use gamekeeper_checker::Property;
 use gamekeeper_checker::history::{read as read_history, *};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Mutates a history so that it violates one property. Returns None if no record is suitable.
-pub type Mutator = fn(&Run<'_>, &mut Dice) -> Option<History>;
+pub type Mutator = fn(&Run<'_>, &mut Rng) -> Option<History>;
 
 /// One or two mutators per property.
 pub const MUTATORS: [(Property, &str, Mutator); 25] = [
@@ -33,23 +33,23 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     ),
     (
         Property::SessionFifo,
-        "two transactions of a session change places",
+        "two writes of a session are reordered",
         order::out_of_order,
     ),
     (
         Property::ReadYourWrites,
-        "a read sees less than its session wrote",
+        "a read misses a write of its own session",
         order::before_own_write,
     ),
     (
         Property::MonotonicReads,
-        "a read sees less than one before it",
+        "a read sees an older state than the previous read",
         order::back_in_time,
     ),
     (
         Property::OneOrder,
         "a read misses a write that was in flight",
-        read::misses_running_write,
+        read::misses_in_flight_write,
     ),
     (
         Property::NoFutureReads,
@@ -84,7 +84,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     (
         Property::WatchNotSpurious,
         "a notification has no watch",
-        watch::unasked,
+        watch::without_watch,
     ),
     (
         Property::WatchNotSpurious,
@@ -104,7 +104,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     (
         Property::SequentialNames,
         "a sequential node has the number of another",
-        node::number_again,
+        node::duplicate_number,
     ),
     (
         Property::MultiAtomic,
@@ -118,7 +118,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     ),
     (
         Property::StatArithmetic,
-        "a Stat miscounts",
+        "a Stat has a wrong field",
         node::miscounts,
     ),
     (
@@ -134,7 +134,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
     (
         Property::ZxidSanity,
         "two transactions at one zxid",
-        order::one_number_twice,
+        order::duplicate_zxid,
     ),
     (
         Property::AccessControl,
@@ -149,7 +149,7 @@ pub const MUTATORS: [(Property, &str, Mutator); 25] = [
 ];
 
 /// Mutators for histories with persistent watches, which the simulator's clients do not use.
-pub const OF_PERSISTENT: [(Property, &str, Mutator); 5] = [
+pub const PERSISTENT_WATCH_MUTATORS: [(Property, &str, Mutator); 5] = [
     (
         Property::WatchBeforeData,
         "a persistent watch is notified after newer data",
@@ -168,20 +168,20 @@ pub const OF_PERSISTENT: [(Property, &str, Mutator); 5] = [
     (
         Property::WatchNotSpurious,
         "a persistent watch is notified without a change",
-        persistent_watch::of_nothing,
+        persistent_watch::without_change,
     ),
     (
         Property::WatchNotSpurious,
         "a recursive watch is notified of a child list change",
-        persistent_watch::of_a_list,
+        persistent_watch::child_list_change,
     ),
 ];
 
 /// Mutators for histories in which clients reconnect with watches.
-pub const OF_RETURNING: [(Property, &str, Mutator); 1] = [(
+pub const RECONNECT_MUTATORS: [(Property, &str, Mutator); 1] = [(
     Property::NoFutureReads,
     "watches are re-registered at a future zxid",
-    watch::again_too_early,
+    watch::future_set_watches,
 )];
 
 /// Loads simulator runs with their servers' log: the stored fixtures or, with `RUNS=DIR`, a
@@ -256,16 +256,7 @@ impl<'h> Invocation<'h> {
 
     /// The Stat in the response.
     pub fn stat(&self) -> Option<&'h Stat> {
-        match self.result? {
-            Ok(
-                Reply::Created { stat, .. }
-                | Reply::Stat(stat)
-                | Reply::Data { stat, .. }
-                | Reply::NamesStat { stat, .. }
-                | Reply::Acl { stat, .. },
-            ) => Some(stat),
-            Ok(Reply::Done | Reply::Path(_) | Reply::Names(_) | Reply::Multi(_)) | Err(_) => None,
-        }
+        self.result?.as_ref().ok()?.stat()
     }
 
     /// The greatest zxid in its Stat.
@@ -279,7 +270,7 @@ impl<'h> Invocation<'h> {
 pub struct Run<'h> {
     pub history: &'h History,
     /// In the order sent.
-    pub asked: Vec<Invocation<'h>>,
+    pub requests: Vec<Invocation<'h>>,
     /// Requests of each session, in the order sent.
     pub sessions: BTreeMap<i64, Vec<usize>>,
     /// The completed transactions by zxid.
@@ -290,27 +281,19 @@ pub struct Run<'h> {
 
 impl<'h> Run<'h> {
     pub fn of(history: &'h History) -> Self {
-        let mut asked: Vec<Invocation<'h>> = Vec::new();
+        let mut requests: Vec<Invocation<'h>> = Vec::new();
         let mut open: BTreeMap<(u32, i32), usize> = BTreeMap::new();
-        for (
-            index,
-            Record {
-                process,
-                time,
-                body,
-                ..
-            },
-        ) in history.records.iter().enumerate()
-        {
-            match body {
+        for (index, record) in history.records.iter().enumerate() {
+            let (process, time) = (record.process, record.time);
+            match &record.body {
                 Body::Invoke { session, xid, op } => {
-                    open.insert((*process, *xid), asked.len());
-                    asked.push(Invocation {
+                    open.insert((process, *xid), requests.len());
+                    requests.push(Invocation {
                         invoke: index,
                         done: index,
-                        process: *process,
+                        process,
                         session: *session,
-                        call: *time,
+                        call: time,
                         ret: u64::MAX,
                         zxid: 0,
                         op,
@@ -318,15 +301,11 @@ impl<'h> Run<'h> {
                     });
                 }
                 Body::Return { xid, zxid, result } => {
-                    let asked = &mut asked[open[&(*process, *xid)]];
-                    (asked.done, asked.ret, asked.zxid) = (index, *time, *zxid);
-                    asked.result = Some(result);
+                    let request = &mut requests[open[&(process, *xid)]];
+                    (request.done, request.ret, request.zxid) = (index, time, *zxid);
+                    request.result = Some(result);
                 }
-                Body::Lost { .. }
-                | Body::Notify { .. }
-                | Body::Session(_)
-                | Body::Ping { .. }
-                | Body::Final => {}
+                _ => {}
             }
         }
         let mut run = Run {
@@ -334,23 +313,36 @@ impl<'h> Run<'h> {
             sessions: BTreeMap::new(),
             writes: BTreeMap::new(),
             ambiguous: BTreeSet::new(),
-            asked: Vec::new(),
+            requests: Vec::new(),
         };
-        for (number, asked) in asked.iter().enumerate() {
-            run.sessions.entry(asked.session).or_default().push(number);
-            if asked.is_write() {
-                run.writes.insert(asked.zxid, number);
-            } else if asked.result.is_none() {
-                touched(asked.op, &mut run.ambiguous);
+        for (number, request) in requests.iter().enumerate() {
+            run.sessions
+                .entry(request.session)
+                .or_default()
+                .push(number);
+            if request.is_write() {
+                run.writes.insert(request.zxid, number);
+            } else if request.result.is_none() {
+                let writes = request.op.parts().iter().filter(|op| op.is_transaction());
+                run.ambiguous
+                    .extend(writes.filter_map(Op::path).map(|path| &**path));
             }
         }
         run.sessions.remove(&0);
-        run.asked = asked;
+        run.requests = requests;
         run
     }
 
+    /// Returns the requests that satisfy `filter`, in the order sent.
+    pub fn select(&self, filter: impl Fn(&Invocation<'h>) -> bool) -> Vec<&Invocation<'h>> {
+        self.requests
+            .iter()
+            .filter(|request| filter(request))
+            .collect()
+    }
+
     /// True if no indeterminate write can have affected a path.
-    pub fn is_clear(&self, path: &str) -> bool {
+    pub fn is_unambiguous(&self, path: &str) -> bool {
         let related = |ambiguous: &&str| {
             path.starts_with(*ambiguous)
                 || ambiguous
@@ -364,17 +356,18 @@ impl<'h> Run<'h> {
     pub fn position(&self, session: i64, index: usize) -> i64 {
         let before = self.sessions[&session][..index]
             .iter()
-            .map(|&number| &self.asked[number]);
-        let placed = before.filter(|asked| asked.is_write() || asked.is_read() || asked.is_sync());
-        placed.map(|asked| asked.zxid).max().unwrap_or(0)
+            .map(|&number| &self.requests[number]);
+        let placed =
+            before.filter(|request| request.is_write() || request.is_read() || request.is_sync());
+        placed.map(|request| request.zxid).max().unwrap_or(0)
     }
 
     /// Other sessions' reads of the same path at the same zxid.
-    pub fn twins<'a>(
+    pub fn peer_reads<'a>(
         &'a self,
         read: &'a Invocation<'h>,
     ) -> impl Iterator<Item = &'a Invocation<'h>> {
-        self.asked.iter().filter(|twin| {
+        self.requests.iter().filter(|twin| {
             twin.is_read()
                 && (twin.zxid, twin.path()) == (read.zxid, read.path())
                 && twin.session != read.session
@@ -383,24 +376,24 @@ impl<'h> Run<'h> {
 
     /// True if no other session read the same path at the same zxid.
     pub fn is_alone(&self, read: &Invocation<'h>) -> bool {
-        self.twins(read).next().is_none()
+        self.peer_reads(read).next().is_none()
     }
 
     /// Returns the history with a different response to one request.
     pub fn with_reply(
         &self,
-        asked: &Invocation<'_>,
+        request: &Invocation<'_>,
         zxid: i64,
-        reported: &Result<Reply, ErrorCode>,
+        response: &Result<Reply, ErrorCode>,
     ) -> History {
         let mut history = self.history.clone();
         if let Body::Return {
             zxid: place,
             result,
             ..
-        } = &mut history.records[asked.done].body
+        } = &mut history.records[request.done].body
         {
-            (*place, *result) = (zxid, reported.clone());
+            (*place, *result) = (zxid, response.clone());
         }
         history
     }
@@ -419,13 +412,5 @@ impl<'h> Run<'h> {
         }
         history.records.sort_by_key(|record| record.time);
         history
-    }
-}
-
-fn touched<'h>(op: &'h Op, paths: &mut BTreeSet<&'h str>) {
-    match op {
-        Op::Multi { ops } => ops.iter().for_each(|op| touched(op, paths)),
-        op if op.is_transaction() => paths.extend(op.path().map(|path| &**path)),
-        _ => {}
     }
 }

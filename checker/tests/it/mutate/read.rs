@@ -2,35 +2,28 @@
 //!
 //! No indeterminate write can explain the changed responses.
 
-use super::{Dice, Invocation, Run};
+use super::{Invocation, Rng, Run};
 use gamekeeper_checker::history::*;
 
 /// Returns data of the given length that no workload writes.
-fn alien(length: usize) -> Option<Value> {
+fn unwritten_data(length: usize) -> Option<Value> {
     (length > 0).then(|| Value::from(vec![b'~'; length]))
 }
 
 /// P7: the bytes of a read are replaced.
-pub fn invented(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Invocation<'_>> = run
-        .asked
-        .iter()
-        .filter(|read| data_length_read(read) > 0 && is_written(run, read) && run.is_alone(read))
-        .collect();
-    with_other_bytes(run, dice.pick(&places)?)
+pub fn invented(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    let targets = run
+        .select(|read| data_length_read(read) > 0 && is_written(run, read) && run.is_alone(read));
+    with_other_bytes(run, rng.pick(&targets)?)
 }
 
 /// P18: two sessions read a path at the same zxid, and one gets different data.
-pub fn differs_from_twin(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let places: Vec<&Invocation<'_>> = run
-        .asked
-        .iter()
-        .filter(|read| {
-            let same_kind = |twin: &Invocation<'_>| matches!(twin.op, Op::Get { .. });
-            data_length_read(read) > 0 && is_written(run, read) && run.twins(read).any(same_kind)
-        })
-        .collect();
-    with_other_bytes(run, dice.pick(&places)?)
+pub fn differs_from_twin(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    let targets = run.select(|read| {
+        let same_kind = |twin: &Invocation<'_>| matches!(twin.op, Op::Get { .. });
+        data_length_read(read) > 0 && is_written(run, read) && run.peer_reads(read).any(same_kind)
+    });
+    with_other_bytes(run, rng.pick(&targets)?)
 }
 
 /// True if a completed write produced the data that was read. Otherwise the checker could attribute
@@ -53,11 +46,11 @@ fn with_other_bytes(run: &Run<'_>, read: &Invocation<'_>) -> Option<History> {
     let Some(Ok(Reply::Data { stat, .. })) = read.result else {
         return None;
     };
-    let reported = Ok(Reply::Data {
-        data: alien(data_length_read(read)),
+    let response = Ok(Reply::Data {
+        data: unwritten_data(data_length_read(read)),
         stat: *stat,
     });
-    Some(run.with_reply(read, read.zxid, &reported))
+    Some(run.with_reply(read, read.zxid, &response))
 }
 
 /// Returns pairs of a read and an older read of the same node whose response can replace it. `fits`
@@ -66,9 +59,9 @@ fn outdated<'a, 'h>(
     run: &'a Run<'h>,
     fits: impl Fn(&Invocation<'h>, &Invocation<'h>) -> bool,
 ) -> Vec<(&'a Invocation<'h>, &'a Invocation<'h>)> {
-    let mut places = Vec::new();
+    let mut targets = Vec::new();
     let reads: Vec<&Invocation<'_>> = run
-        .asked
+        .requests
         .iter()
         .filter(|read| data_length_read(read) > 0)
         .collect();
@@ -79,7 +72,7 @@ fn outdated<'a, 'h>(
         let Some(write) = run
             .writes
             .get(&stat.mzxid)
-            .map(|&number| &run.asked[number])
+            .map(|&number| &run.requests[number])
         else {
             continue;
         };
@@ -90,18 +83,18 @@ fn outdated<'a, 'h>(
             old.path() == read.path() && same_node
         };
         if fits(read, write) {
-            places.extend(reads.iter().find(older).map(|old| (*read, *old)));
+            targets.extend(reads.iter().find(older).map(|old| (*read, *old)));
         }
     }
-    places
+    targets
 }
 
 fn missing(
     run: &Run<'_>,
-    dice: &mut Dice,
+    rng: &mut Rng,
     fits: impl Fn(&Invocation<'_>, &Invocation<'_>) -> bool,
 ) -> Option<History> {
-    let (read, old) = dice.pick(&outdated(run, fits))?;
+    let (read, old) = rng.pick(&outdated(run, fits))?;
     Some(run.with_reply(read, read.zxid, old.result?))
 }
 
@@ -110,20 +103,20 @@ fn is_multi(write: &Invocation<'_>) -> bool {
 }
 
 /// P6: a read misses a write that was in flight when the read was sent.
-pub fn misses_running_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    missing(run, dice, |read, write| {
+pub fn misses_in_flight_write(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    missing(run, rng, |read, write| {
         !is_multi(write) && write.ret >= read.call && write.session != read.session
     })
 }
 
 /// P9: a read misses a write that completed before the read was sent.
-pub fn misses_completed_write(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    missing(run, dice, |read, write| {
+pub fn misses_completed_write(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    missing(run, rng, |read, write| {
         !is_multi(write) && write.ret < read.call
     })
 }
 
 /// P16: a read misses what a multi did to its path.
-pub fn misses_part_of_multi(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    missing(run, dice, |_, write| is_multi(write))
+pub fn misses_part_of_multi(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    missing(run, rng, |_, write| is_multi(write))
 }

@@ -1,6 +1,6 @@
 //! Mutators of notifications (P10 to P12) and of watches that are registered again (P7).
 
-use super::{Dice, Invocation, Run};
+use super::{Invocation, Rng, Run};
 use gamekeeper_checker::history::*;
 use std::collections::BTreeMap;
 
@@ -16,10 +16,13 @@ pub struct Notified<'h> {
 
 /// Returns the notifications that a completed write caused on an unambiguous path, for watches set
 /// by a completed read on the same connection.
-fn reported<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
+fn notified<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
     let mut waiting: BTreeMap<(u32, &str), usize> = BTreeMap::new();
-    let replies: BTreeMap<usize, &Invocation<'_>> =
-        run.asked.iter().map(|asked| (asked.done, asked)).collect();
+    let replies: BTreeMap<usize, &Invocation<'_>> = run
+        .requests
+        .iter()
+        .map(|request| (request.done, request))
+        .collect();
     let mut found = Vec::new();
     let history: &'h History = run.history;
     for (at, Record { process, body, .. }) in history.records.iter().enumerate() {
@@ -27,13 +30,13 @@ fn reported<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
             Body::Return { .. } => {
                 let watching = replies
                     .get(&at)
-                    .filter(|asked| asked.is_read() && watches(asked.op));
-                waiting.extend(watching.map(|asked| ((*process, asked.path()), at)));
+                    .filter(|request| request.is_read() && watches(request.op));
+                waiting.extend(watching.map(|request| ((*process, request.path()), at)));
             }
             Body::Session(_) => waiting.retain(|(other, _), _| other != process),
             Body::Notify { zxid, event, path } => {
-                let asked = waiting.remove(&(*process, &**path)).is_some();
-                if asked && run.writes.contains_key(zxid) && run.is_clear(path) {
+                let is_watched = waiting.remove(&(*process, &**path)).is_some();
+                if is_watched && run.writes.contains_key(zxid) && run.is_unambiguous(path) {
                     let (zxid, event, process) = (*zxid, *event, *process);
                     found.push(Notified {
                         at,
@@ -44,7 +47,7 @@ fn reported<'h>(run: &Run<'h>) -> Vec<Notified<'h>> {
                     });
                 }
             }
-            Body::Invoke { .. } | Body::Lost { .. } | Body::Ping { .. } | Body::Final => {}
+            _ => {}
         }
     }
     found
@@ -59,21 +62,21 @@ pub fn watches(op: &Op) -> bool {
 }
 
 /// Returns the response that immediately follows a notification, if it shows the notified change.
-pub fn next_reply(run: &Run<'_>, reported: &Notified<'_>) -> Option<usize> {
-    let later = run.history.records.iter().enumerate().skip(reported.at + 1);
-    let mut own = later.filter(|(_, record)| record.process == reported.process);
+pub fn next_reply(run: &Run<'_>, notified: &Notified<'_>) -> Option<usize> {
+    let later = run.history.records.iter().enumerate().skip(notified.at + 1);
+    let mut own = later.filter(|(_, record)| record.process == notified.process);
     let (at, _) = own.next()?;
-    let reply = run.asked.iter().find(|asked| asked.done == at)?;
+    let reply = run.requests.iter().find(|request| request.done == at)?;
     let counts = reply.is_read() || reply.is_write() && !matches!(reply.op, Op::Close);
-    (counts && reply.zxid >= reported.zxid).then_some(at)
+    (counts && reply.zxid >= notified.zxid).then_some(at)
 }
 
 /// Moves one of these notifications after the next response that shows its change.
-pub fn delayed(run: &Run<'_>, reported: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
-    let places = reported
+pub fn delayed(run: &Run<'_>, notified: &[Notified<'_>], rng: &mut Rng) -> Option<History> {
+    let targets = notified
         .iter()
-        .filter_map(|reported| Some((reported.at, next_reply(run, reported)?)));
-    let (early, late) = dice.pick(&places.collect::<Vec<_>>())?;
+        .filter_map(|notified| Some((notified.at, next_reply(run, notified)?)));
+    let (early, late) = rng.pick(&targets.collect::<Vec<_>>())?;
     let mut history = run.history.clone();
     let mut notification = history.records.remove(early);
     notification.time = history.records[late - 1].time;
@@ -82,72 +85,69 @@ pub fn delayed(run: &Run<'_>, reported: &[Notified<'_>], dice: &mut Dice) -> Opt
 }
 
 /// Duplicates one of these notifications.
-pub fn doubled(run: &Run<'_>, reported: &[Notified<'_>], dice: &mut Dice) -> Option<History> {
-    let reported = dice.pick(reported)?;
+pub fn doubled(run: &Run<'_>, notified: &[Notified<'_>], rng: &mut Rng) -> Option<History> {
+    let notified = rng.pick(notified)?;
     let mut history = run.history.clone();
-    let again = history.records[reported.at].clone();
-    history.records.insert(reported.at + 1, again);
+    let again = history.records[notified.at].clone();
+    history.records.insert(notified.at + 1, again);
     Some(history)
 }
 
 /// Inserts a notification for an otherwise unused path before one of these notifications.
-pub fn of_unknown_path(
-    run: &Run<'_>,
-    reported: &[Notified<'_>],
-    dice: &mut Dice,
-) -> Option<History> {
-    let reported = dice.pick(reported)?;
+pub fn of_unknown_path(run: &Run<'_>, notified: &[Notified<'_>], rng: &mut Rng) -> Option<History> {
+    let notified = rng.pick(notified)?;
     let mut history = run.history.clone();
-    let mut other = history.records[reported.at].clone();
+    let mut other = history.records[notified.at].clone();
     other.body = Body::Notify {
-        zxid: reported.zxid,
+        zxid: notified.zxid,
         event: EventType::NodeDataChanged,
-        path: format!("{}-nobody-asked", reported.path).as_str().into(),
+        path: format!("{}-unwatched", notified.path).as_str().into(),
     };
-    history.records.insert(reported.at, other);
+    history.records.insert(notified.at, other);
     Some(history)
 }
 
 /// P10: a notification comes after the next reply that shows the change.
-pub fn too_late(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    delayed(run, &reported(run), dice)
+pub fn too_late(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    delayed(run, &notified(run), rng)
 }
 
 /// P11: a notification comes twice.
-pub fn twice(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    doubled(run, &reported(run), dice)
+pub fn twice(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    doubled(run, &notified(run), rng)
 }
 
 /// P12: a notification of a node without a watch.
-pub fn unasked(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    of_unknown_path(run, &reported(run), dice)
+pub fn without_watch(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    of_unknown_path(run, &notified(run), rng)
 }
 
 /// P12: a notification has the wrong type.
-pub fn of_another_type(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let mut places = reported(run);
-    places.retain(|reported| reported.event == EventType::NodeDataChanged);
+pub fn of_another_type(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    let mut targets = notified(run);
+    targets.retain(|notified| notified.event == EventType::NodeDataChanged);
     let mut history = run.history.clone();
-    if let Body::Notify { event, .. } = &mut history.records[dice.pick(&places)?.at].body {
+    if let Body::Notify { event, .. } = &mut history.records[rng.pick(&targets)?.at].body {
         *event = EventType::NodeCreated;
     }
     Some(history)
 }
 
 /// P7: watches are registered again in a state that contains writes sent later.
-pub fn again_too_early(run: &Run<'_>, dice: &mut Dice) -> Option<History> {
-    let blur = 2 * run.history.header.clock_error_ns;
-    let writes = || run.writes.values().map(|&number| &run.asked[number]);
-    let mut places = Vec::new();
+pub fn future_set_watches(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
+    let tolerance = 2 * run.history.header.clock_error_ns;
+    let writes = || run.writes.values().map(|&number| &run.requests[number]);
+    let mut targets = Vec::new();
     for (at, record) in run.history.records.iter().enumerate() {
         let Body::Session(SessionEvent::SetWatchesDone { zxid }) = &record.body else {
             continue;
         };
-        let later = writes().find(|write| write.call > record.time + blur && write.zxid > *zxid);
-        places.extend(later.map(|write| (at, write.zxid)));
+        let later =
+            writes().find(|write| write.call > record.time + tolerance && write.zxid > *zxid);
+        targets.extend(later.map(|write| (at, write.zxid)));
     }
     let mut history = run.history.clone();
-    let (at, later) = dice.pick(&places)?;
+    let (at, later) = rng.pick(&targets)?;
     history.records[at].body = Body::Session(SessionEvent::SetWatchesDone { zxid: later });
     Some(history)
 }

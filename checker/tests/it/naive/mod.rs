@@ -1,4 +1,5 @@
-//! An enumerator: tries every order to decide whether one explains a history.
+//! A brute-force enumerator that decides whether a history is consistent by trying every order. The
+//! rule names W1 to R4 are defined in `gamekeeper_checker::certify`.
 //!
 //! It handles only histories of about a dozen requests without watches, ACLs or reconnects.
 //! Completed writes are placed at their zxid. An indeterminate write or a session end may have any
@@ -19,70 +20,50 @@ struct Invocation<'h> {
 
 /// A change that may have happened at a free zxid.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Maybe {
+enum Candidate {
     Lost(usize),
     End(i64),
 }
 
 struct Naive<'h> {
-    asked: Vec<Invocation<'h>>,
+    requests: Vec<Invocation<'h>>,
     /// Zxids that a change can have, sorted.
     numbers: Vec<i64>,
-    maybes: Vec<Maybe>,
+    candidates: Vec<Candidate>,
 }
 
 /// The changes placed so far.
 #[derive(Clone, Default)]
 struct Placed {
-    at: BTreeMap<i64, Maybe>,
+    at: BTreeMap<i64, Candidate>,
     ended: BTreeSet<i64>,
 }
 
 /// True if an order of the writes and prefixes for the reads explain the history.
 pub fn consistent(history: &History) -> bool {
-    let asked = requests(history);
-    let given = match &history.header.start {
-        Start::Nodes { nodes, .. } => nodes.iter().find_map(|node| node.server_deletion),
-        Start::Fresh => None,
-    };
-    let creates = asked.iter().flat_map(|asked| asked.op.parts());
-    let creates = creates.filter(|part| {
-        matches!(
-            part,
-            Op::Create {
-                server_deletion: Some(_),
-                ..
-            }
-        )
-    });
-    let lapses = creates.count() + usize::from(given.is_some());
+    let requests = pair_requests(history);
     let naive = Naive {
-        numbers: numbers(&asked, lapses),
-        maybes: maybes(&asked),
-        asked,
+        numbers: numbers(&requests),
+        candidates: candidates(&requests),
+        requests,
     };
-    let (state, _) = model::start_with(given);
+    let (state, _) = model::start();
     let before = naive.numbers.first().map_or(i64::MAX, |first| first - 1);
     naive.reply_rules_hold()
         && naive.reads_hold(&state, i64::MIN, before)
         && naive.search(0, &state, &Placed::default())
 }
 
-fn requests(history: &History) -> Vec<Invocation<'_>> {
-    let mut asked: Vec<Invocation<'_>> = Vec::new();
+fn pair_requests(history: &History) -> Vec<Invocation<'_>> {
+    let mut requests: Vec<Invocation<'_>> = Vec::new();
     let mut open: BTreeMap<(u32, i32), usize> = BTreeMap::new();
-    for Record {
-        process,
-        time,
-        body,
-        ..
-    } in &history.records
-    {
-        match body {
+    for record in &history.records {
+        let (process, time) = (&record.process, &record.time);
+        match &record.body {
             Body::Invoke { session, xid, op } => {
-                open.insert((*process, *xid), asked.len());
+                open.insert((*process, *xid), requests.len());
                 let (session, call) = (*session, *time);
-                asked.push(Invocation {
+                requests.push(Invocation {
                     session,
                     call,
                     ret: None,
@@ -92,28 +73,30 @@ fn requests(history: &History) -> Vec<Invocation<'_>> {
                 });
             }
             Body::Return { xid, zxid, result } => {
-                let asked = &mut asked[open[&(*process, *xid)]];
-                (asked.ret, asked.zxid, asked.reply) = (Some(*time), *zxid, Some(result));
+                let request = &mut requests[open[&(*process, *xid)]];
+                (request.ret, request.zxid, request.reply) = (Some(*time), *zxid, Some(result));
             }
             _ => {}
         }
     }
-    asked
+    requests
 }
 
-fn maybes(asked: &[Invocation<'_>]) -> Vec<Maybe> {
-    let lost = |asked: &Invocation<'_>| {
-        asked.reply.is_none() && asked.op.is_transaction() && *asked.op != Op::Close
+fn candidates(requests: &[Invocation<'_>]) -> Vec<Candidate> {
+    let lost = |request: &Invocation<'_>| {
+        request.reply.is_none() && request.op.is_transaction() && *request.op != Op::Close
     };
-    let numbers = 0..asked.len();
-    let mut maybes: Vec<Maybe> = numbers
-        .filter(|&number| lost(&asked[number]))
-        .map(Maybe::Lost)
+    let numbers = 0..requests.len();
+    let mut candidates: Vec<Candidate> = numbers
+        .filter(|&number| lost(&requests[number]))
+        .map(Candidate::Lost)
         .collect();
-    let owners = asked.iter().filter(|asked| makes_ephemeral(asked.op));
-    let owners: BTreeSet<i64> = owners.map(|asked| asked.session).collect();
-    maybes.extend(owners.into_iter().map(Maybe::End));
-    maybes
+    let owners = requests
+        .iter()
+        .filter(|request| makes_ephemeral(request.op));
+    let owners: BTreeSet<i64> = owners.map(|request| request.session).collect();
+    candidates.extend(owners.into_iter().map(Candidate::End));
+    candidates
 }
 
 fn makes_ephemeral(op: &Op) -> bool {
@@ -124,19 +107,20 @@ fn makes_ephemeral(op: &Op) -> bool {
     }
 }
 
-/// All zxids from the start to the last one seen, and a few more in every epoch, for writes that no
-/// client saw. In a wide gap only as many as can be needed at either end.
-fn numbers(asked: &[Invocation<'_>], lapses: usize) -> Vec<i64> {
-    let spare = (maybes(asked).len() + lapses) as i64;
+/// Returns the zxids that a change can have: those near a zxid that a client saw, and those near
+/// the start of an epoch. "Near" is a distance that leaves a zxid for every possible unobserved
+/// change.
+fn numbers(requests: &[Invocation<'_>]) -> Vec<i64> {
+    let spare = candidates(requests).len() as i64;
     let mut last: BTreeMap<i64, i64> = BTreeMap::from([(0, START_ZXID)]);
-    for zxid in asked.iter().flat_map(named_by) {
+    for zxid in requests.iter().flat_map(named_by) {
         let known = last.entry(zxid >> 32).or_insert(zxid);
         *known = zxid.max(*known);
     }
     let mut numbers = BTreeSet::new();
     for (epoch, last) in last.range(0..) {
         let first = (epoch << 32).max(START_ZXID) + 1;
-        let named = asked.iter().flat_map(named_by).chain([first, *last]);
+        let named = requests.iter().flat_map(named_by).chain([first, *last]);
         for zxid in named.filter(|zxid| zxid >> 32 == *epoch) {
             numbers.extend((zxid - spare).max(first)..=(zxid + spare).min(last + spare));
         }
@@ -145,20 +129,17 @@ fn numbers(asked: &[Invocation<'_>], lapses: usize) -> Vec<i64> {
 }
 
 /// Every zxid in a response.
-fn named_by(asked: &Invocation<'_>) -> Vec<i64> {
+fn named_by(request: &Invocation<'_>) -> Vec<i64> {
     fn of_reply(reply: &Reply) -> Vec<i64> {
         match reply {
-            Reply::Created { stat, .. }
-            | Reply::Stat(stat)
-            | Reply::Data { stat, .. }
-            | Reply::NamesStat { stat, .. }
-            | Reply::Acl { stat, .. } => vec![stat.czxid, stat.mzxid, stat.pzxid],
             Reply::Multi(parts) => parts.iter().flatten().flat_map(of_reply).collect(),
-            Reply::Done | Reply::Path(_) | Reply::Names(_) => Vec::new(),
+            reply => reply
+                .stat()
+                .map_or(Vec::new(), |stat| vec![stat.czxid, stat.mzxid, stat.pzxid]),
         }
     }
-    let reported = asked.reply.and_then(|reply| reply.as_ref().ok());
-    let header = asked.reply.map(|_| asked.zxid);
+    let reported = request.reply.and_then(|reply| reply.as_ref().ok());
+    let header = request.reply.map(|_| request.zxid);
     reported
         .map_or(Vec::new(), of_reply)
         .into_iter()
@@ -168,30 +149,30 @@ fn named_by(asked: &Invocation<'_>) -> Vec<i64> {
 
 impl Naive<'_> {
     fn transactions(&self) -> impl Iterator<Item = &Invocation<'_>> {
-        self.asked
+        self.requests
             .iter()
-            .filter(|asked| asked.reply.is_some() && asked.op.is_transaction())
+            .filter(|request| request.reply.is_some() && request.op.is_transaction())
     }
 
     fn reads(&self) -> impl Iterator<Item = &Invocation<'_>> {
-        self.asked
+        self.requests
             .iter()
-            .filter(|asked| asked.reply.is_some() && !asked.op.is_transaction())
+            .filter(|request| request.reply.is_some() && !request.op.is_transaction())
     }
 
     /// The rules for completed requests, whose zxids are known.
     fn reply_rules_hold(&self) -> bool {
-        let numbers: BTreeSet<i64> = self.transactions().map(|asked| asked.zxid).collect();
+        let numbers: BTreeSet<i64> = self.transactions().map(|request| request.zxid).collect();
         let unique = numbers.len() == self.transactions().count();
         let sane = numbers
             .iter()
             .all(|&zxid| zxid > START_ZXID && zxid & 0xffff_ffff != 0);
-        // W1.
+        // W1: a write that returned before another was called comes first.
         let real_time = self.transactions().all(|a| {
             self.transactions()
                 .all(|b| a.ret.is_none_or(|ret| ret >= b.call) || a.zxid < b.zxid)
         });
-        // R3.
+        // R3: no read sees a write that had not been called yet.
         let no_future = self.reads().all(|read| {
             self.transactions()
                 .all(|write| write.zxid > read.zxid || Some(write.call) <= read.ret)
@@ -202,9 +183,9 @@ impl Naive<'_> {
     /// Checks W2 and R2, and that responses arrive in request order.
     fn sessions_hold(&self) -> bool {
         let completed: Vec<&Invocation<'_>> = self
-            .asked
+            .requests
             .iter()
-            .filter(|asked| asked.reply.is_some())
+            .filter(|request| request.reply.is_some())
             .collect();
         completed.iter().enumerate().all(|(number, first)| {
             completed[number + 1..]
@@ -220,17 +201,17 @@ impl Naive<'_> {
         })
     }
 
-    /// R4.
+    /// Checks R4: a read after a sync sees every write that completed before the sync was sent.
     fn syncs_hold(&self) -> bool {
         let position = |wanted: &Invocation<'_>| {
-            self.asked
+            self.requests
                 .iter()
-                .position(|asked| std::ptr::eq(asked, wanted))
-                .expect("one of them")
+                .position(|request| std::ptr::eq(request, wanted))
+                .expect("the request is in the history")
         };
         let syncs = self
             .reads()
-            .filter(|sight| matches!(sight.op, Op::Sync { .. }));
+            .filter(|read| matches!(read.op, Op::Sync { .. }));
         syncs.into_iter().all(|sync| {
             let later = |read: &&Invocation<'_>| {
                 read.session == sync.session
@@ -248,15 +229,8 @@ impl Naive<'_> {
 
     /// Checks R1 for the reads with a zxid in `from..=to`.
     fn reads_hold(&self, state: &State, from: i64, to: i64) -> bool {
-        let mut here = self
-            .reads()
-            .filter(|sight| (from..=to).contains(&sight.zxid));
-        here.all(|sight| {
-            same(
-                &model::read(state, sight.op),
-                sight.reply.expect("has a response"),
-            )
-        })
+        let mut here = self.reads().filter(|read| (from..=to).contains(&read.zxid));
+        here.all(|read| same(&model::read(state, read.op), read))
     }
 
     fn search(&self, index: usize, state: &State, placed: &Placed) -> bool {
@@ -270,116 +244,86 @@ impl Naive<'_> {
         let continues = |state: &State, placed: &Placed| {
             self.reads_hold(state, zxid, until) && self.search(index + 1, state, placed)
         };
-        if let Some(asked) = self.transactions().find(|asked| asked.zxid == zxid) {
-            let gone = placed.ended.contains(&asked.session) && *asked.op != Op::Close;
-            let (after, result) = model::write(state, asked.op, asked.session, zxid);
+        if let Some(request) = self.transactions().find(|request| request.zxid == zxid) {
+            let gone = placed.ended.contains(&request.session) && *request.op != Op::Close;
+            let (after, result) = model::write(state, request.op, request.session, zxid);
             let mut placed = placed.clone();
-            if *asked.op == Op::Close {
-                placed.ended.insert(asked.session);
+            if *request.op == Op::Close {
+                placed.ended.insert(request.session);
             }
-            return !gone
-                && same(&result, asked.reply.expect("has a response"))
-                && continues(&after, &placed);
+            return !gone && same(&result, request) && continues(&after, &placed);
         }
         if continues(state, placed) {
             return true;
         }
-        let mut lapsing = model::lapsing(state).into_iter();
-        let lapsed = lapsing.any(|(path, since)| {
-            self.may_lapse(since, zxid, placed)
-                && continues(&model::delete_by_server(state, &path, zxid), placed)
-        });
-        lapsed
-            || self.maybes.iter().any(|&maybe| {
-                if !self.may_stand(maybe, zxid, placed) {
-                    return false;
+        self.candidates.iter().any(|&candidate| {
+            if !self.may_take_effect(candidate, zxid, placed) {
+                return false;
+            }
+            let mut placed = placed.clone();
+            placed.at.insert(zxid, candidate);
+            let after = match candidate {
+                Candidate::End(session) => {
+                    placed.ended.insert(session);
+                    model::end(state, session, zxid)
                 }
-                let mut placed = placed.clone();
-                placed.at.insert(zxid, maybe);
-                let after = match maybe {
-                    Maybe::End(session) => {
-                        placed.ended.insert(session);
-                        model::end(state, session, zxid)
+                Candidate::Lost(number) => {
+                    let request = &self.requests[number];
+                    let (after, result) = model::write(state, request.op, request.session, zxid);
+                    if model::is_failure(&result) {
+                        // A write without an effect is equivalent to one that never happened.
+                        return false;
                     }
-                    Maybe::Lost(number) => {
-                        let asked = &self.asked[number];
-                        let (after, result) = model::write(state, asked.op, asked.session, zxid);
-                        let failed = match result {
-                            Err(_) => true,
-                            Ok(Reply::Multi(results)) => results.iter().any(Result::is_err),
-                            Ok(_) => false,
-                        };
-                        if failed {
-                            // Without an effect it is the same as not being placed.
-                            return false;
-                        }
-                        after
-                    }
-                };
-                continues(&after, &placed)
-            })
+                    after
+                }
+            };
+            continues(&after, &placed)
+        })
     }
 
-    /// Checks W1 and R3 for a node that the servers delete. Its TTL starts at the last write to it,
-    /// and requests that returned before the TTL elapsed precede the deletion.
-    fn may_lapse(&self, since: Option<(i64, u64)>, zxid: i64, placed: &Placed) -> bool {
-        let Some((changed, ttl_ms)) = since.filter(|&(changed, _)| changed > START_ZXID) else {
-            return true;
-        };
-        let completed = self.transactions().filter(|asked| asked.zxid <= changed);
-        let lost = placed.at.range(..=changed);
-        let lost = lost.filter_map(|(_, maybe)| match maybe {
-            Maybe::Lost(number) => Some(&self.asked[*number]),
-            Maybe::End(_) => None,
-        });
-        let called = completed.chain(lost).map(|asked| asked.call).max();
-        let over = called.unwrap_or(0) + ttl_ms * 1_000_000;
-        let mut reported = self.asked.iter().filter(|asked| asked.reply.is_some());
-        reported.all(|asked| asked.ret >= Some(over) || asked.zxid < zxid)
-    }
-
-    /// W1, W2, R2 and R3 for indeterminate writes; the end of a session comes after all of them.
-    fn may_stand(&self, maybe: Maybe, zxid: i64, placed: &Placed) -> bool {
-        if placed.at.values().any(|&other| other == maybe) {
+    /// True if real time and session order (W1, W2, R2, R3) allow a change at `zxid`. The end of a
+    /// session must come after all its writes.
+    fn may_take_effect(&self, candidate: Candidate, zxid: i64, placed: &Placed) -> bool {
+        if placed.at.values().any(|&other| other == candidate) {
             return false;
         }
-        let (number, session) = match maybe {
-            Maybe::Lost(number) => (number, self.asked[number].session),
-            Maybe::End(session) => (self.asked.len(), session),
+        let (number, session) = match candidate {
+            Candidate::Lost(number) => (number, self.requests[number].session),
+            Candidate::End(session) => (self.requests.len(), session),
         };
         if placed.ended.contains(&session) {
             return false;
         }
-        let call = self.asked.get(number).map_or(0, |asked| asked.call);
+        let call = self.requests.get(number).map_or(0, |request| request.call);
         let completed = self
-            .asked
+            .requests
             .iter()
             .enumerate()
-            .filter(|(_, asked)| asked.reply.is_some());
-        let fits = completed.into_iter().all(|(other, asked)| {
-            let own = asked.session == session;
-            let write = asked.op.is_transaction();
+            .filter(|(_, request)| request.reply.is_some());
+        let fits = completed.into_iter().all(|(other, request)| {
+            let own = request.session == session;
+            let write = request.op.is_transaction();
             // Requests that had returned before this one was called come before it.
-            let real_time = asked.ret >= Some(call) || asked.zxid < zxid;
-            let session_order = match maybe {
+            let real_time = request.ret >= Some(call) || request.zxid < zxid;
+            let session_order = match candidate {
                 _ if !own => true,
-                Maybe::End(_) if *asked.op == Op::Close => zxid < asked.zxid,
-                Maybe::End(_) => !write || asked.zxid < zxid,
-                Maybe::Lost(_) if other < number => asked.zxid < zxid,
-                Maybe::Lost(_) => !write || zxid < asked.zxid,
+                Candidate::End(_) if *request.op == Op::Close => zxid < request.zxid,
+                Candidate::End(_) => !write || request.zxid < zxid,
+                Candidate::Lost(_) if other < number => request.zxid < zxid,
+                Candidate::Lost(_) => !write || zxid < request.zxid,
             };
             real_time && session_order
         });
-        let later_sibling = |&other: &Maybe| match other {
-            Maybe::Lost(other) => other > number && self.asked[other].session == session,
-            Maybe::End(_) => false,
+        let later_sibling = |&other: &Candidate| match other {
+            Candidate::Lost(other) => other > number && self.requests[other].session == session,
+            Candidate::End(_) => false,
         };
         fits && !placed.at.values().any(later_sibling)
     }
 }
 
-/// Equal except for the order of names.
-fn same(expected: &Result<Reply, ErrorCode>, reported: &Result<Reply, ErrorCode>) -> bool {
+/// True if a request received the expected response, ignoring the order of child names.
+fn same(expected: &Result<Reply, ErrorCode>, request: &Invocation<'_>) -> bool {
     let sorted = |reply: &Result<Reply, ErrorCode>| {
         let mut reply = reply.clone();
         if let Ok(Reply::Names(names) | Reply::NamesStat { names, .. }) = &mut reply {
@@ -387,16 +331,11 @@ fn same(expected: &Result<Reply, ErrorCode>, reported: &Result<Reply, ErrorCode>
         }
         reply
     };
-    sorted(expected) == sorted(reported)
+    Some(sorted(expected)) == request.reply.map(sorted)
 }
 
 /// A history for the message of a failed test, one record per line.
 pub fn lines(history: &History) -> String {
-    let line = |Record {
-                    process,
-                    time,
-                    body,
-                    ..
-                }: &Record| format!("{process} @{time} {body:?}\n");
+    let line = |one: &Record| format!("{} @{} {:?}\n", one.process, one.time, one.body);
     history.records.iter().map(line).collect()
 }

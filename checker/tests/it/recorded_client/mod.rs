@@ -1,10 +1,11 @@
 //! Builds the history of the only recorded client, one request per line.
 
+use crate::handwritten::verify;
 use crate::op;
 use gamekeeper_checker::history::{
-    Body, ErrorCode, Header, History, Op, Record, Reply, SessionEvent, Stat, Value, World,
+    Body, ErrorCode, Header, History, Op, Reply, SessionEvent, Stat, Value, World,
 };
-use gamekeeper_checker::{Options, Property, Verdict, check, check_verified};
+use gamekeeper_checker::{Options, Property, Verdict, check};
 
 /// A client that sends requests sequentially.
 pub struct RecordedClient(pub History);
@@ -61,13 +62,13 @@ impl RecordedClient {
     }
 
     pub fn valid(self) -> RecordedClient {
-        match check_verified(&self.0, &Options::default()) {
+        match verify(&self.0) {
             Verdict::Valid(_) => self,
             other => panic!("{other}"),
         }
     }
 
-    pub fn breaks(self, property: Property) {
+    pub fn violates(self, property: Property) {
         match check(&self.0, &Options::default()) {
             Verdict::Invalid(violation) => assert_eq!(violation.property, property, "{violation}"),
             other => panic!("{other}"),
@@ -98,24 +99,7 @@ pub fn stat(mzxid: i64, version: i32) -> Stat {
     }
 }
 
+/// Returns a client that has read `/p/a` at zxid 20.
 pub fn seen() -> RecordedClient {
     RecordedClient::new().get(20, "x", stat(12, 2))
-}
-
-/// Adds a second client that creates a node.
-pub fn beside(mut talk: RecordedClient, path: &str, zxid: i64) -> RecordedClient {
-    talk.0.push(2, 5, session(8));
-    for Record { time, body, .. } in RecordedClient::new()
-        .create(path, zxid)
-        .0
-        .records
-        .split_off(1)
-    {
-        let mut body = body;
-        if let Body::Invoke { session, .. } = &mut body {
-            *session = 8;
-        }
-        talk.0.push(2, time, body);
-    }
-    talk
 }

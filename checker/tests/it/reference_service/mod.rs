@@ -9,7 +9,7 @@ mod requests;
 mod session;
 mod tree;
 
-pub use crate::dice::Dice;
+pub use crate::rng::Rng;
 use gamekeeper_checker::history::*;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -22,15 +22,18 @@ struct Node {
     data: Option<Value>,
     stat: Stat,
     creates: i32,
-    /// None: open to the world.
+    /// The only identity that has access; None if the node is open to the world.
     only: Option<Identity>,
 }
 
 type Tree = BTreeMap<String, Node>;
 
+/// Watch events, each with the only identity that may be notified of it.
+type Events = Vec<(EventType, String, Option<Identity>)>;
+
 struct Applied {
     zxid: i64,
-    events: Vec<(EventType, String, Option<Identity>)>,
+    events: Events,
     tree: Rc<Tree>,
 }
 
@@ -82,7 +85,7 @@ struct Client {
 
 /// Parameters of the workload.
 #[derive(Clone, Copy)]
-pub struct Shape {
+pub struct Workload {
     pub clients: usize,
     pub steps: usize,
     pub paths: usize,
@@ -101,9 +104,9 @@ pub struct Shape {
     pub notify_zxid: bool,
 }
 
-impl Default for Shape {
+impl Default for Workload {
     fn default() -> Self {
-        Shape {
+        Workload {
             clients: 4,
             steps: 600,
             paths: 5,
@@ -119,8 +122,8 @@ impl Default for Shape {
 
 /// The service with its clients.
 pub struct ReferenceService {
-    dice: Dice,
-    shape: Shape,
+    rng: Rng,
+    workload: Workload,
     now: u64,
     epoch: i64,
     counter: i64,
@@ -130,25 +133,23 @@ pub struct ReferenceService {
     trees_from: usize,
     clients: Vec<Client>,
     pub history: History,
-    /// The ground truth: the zxid and a description of every transaction.
-    pub truth: Vec<(i64, String)>,
-    /// The same transactions as a server's log records them.
+    /// The transactions, as a server's log records them.
     pub txns: Vec<Txn>,
     value: u64,
 }
 
 /// A consistent history.
-pub fn valid_history(seed: u64, shape: Shape) -> History {
-    let mut history = valid_history_with_log(seed, shape);
+pub fn valid_history(seed: u64, workload: Workload) -> History {
+    let mut history = valid_history_with_log(seed, workload);
     history.txns.clear();
     history.header.txns = None;
     history
 }
 
 /// A consistent history, and the log of its server.
-pub fn valid_history_with_log(seed: u64, shape: Shape) -> History {
-    let mut service = ReferenceService::new(seed, shape);
-    for _ in 0..shape.steps {
+pub fn valid_history_with_log(seed: u64, workload: Workload) -> History {
+    let mut service = ReferenceService::new(seed, workload);
+    for _ in 0..workload.steps {
         service.step();
     }
     service.finish();
@@ -158,7 +159,7 @@ pub fn valid_history_with_log(seed: u64, shape: Shape) -> History {
 }
 
 impl ReferenceService {
-    pub fn new(seed: u64, shape: Shape) -> Self {
+    pub fn new(seed: u64, workload: Workload) -> Self {
         let mut tree = Tree::new();
         let node = |children: i32| Node {
             data: Some(Value::from(&b""[..])),
@@ -180,8 +181,8 @@ impl ReferenceService {
             ..Header::default()
         };
         let mut service = ReferenceService {
-            dice: Dice(seed),
-            shape,
+            rng: Rng(seed),
+            workload,
             now: SECOND,
             epoch: 1,
             counter: 0,
@@ -194,12 +195,11 @@ impl ReferenceService {
             trees_from: 0,
             clients: Vec::new(),
             history: History::new(header),
-            truth: Vec::new(),
             txns: Vec::new(),
             value: 0,
         };
-        for index in 0..shape.clients {
-            let identity = (shape.acls && index % 2 == 0)
+        for index in 0..workload.clients {
+            let identity = (workload.acls && index % 2 == 0)
                 .then(|| Identity::new("digest", &format!("u{index}:h")));
             service.clients.push(Client {
                 identity,
@@ -214,6 +214,10 @@ impl ReferenceService {
         self.history.push(client as u32, self.now, body);
     }
 
+    fn record_session(&mut self, client: usize, event: SessionEvent) {
+        self.record(client, Body::Session(event));
+    }
+
     fn zxid(&mut self) -> i64 {
         self.counter += 1;
         self.epoch << 32 | self.counter
@@ -223,42 +227,35 @@ impl ReferenceService {
         self.log.len() - 1
     }
 
-    /// A transaction without visible effect.
-    fn blank(&mut self) -> i64 {
-        let zxid = self.zxid();
-        let tree = self.log[self.head()].tree.clone();
-        self.log.push(Applied {
-            zxid,
-            events: Vec::new(),
-            tree,
-        });
-        zxid
+    /// Appends a transaction to the log, with the tree after it and the events that it fires.
+    fn append(&mut self, zxid: i64, tree: Rc<Tree>, events: Events) {
+        self.log.push(Applied { zxid, events, tree });
     }
 
     /// Performs one random action.
     pub fn step(&mut self) {
-        self.now += self.dice.below(3) as u64 * 1_000_000;
-        let client = self.dice.below(self.clients.len());
+        self.now += self.rng.below(3) as u64 * 1_000_000;
+        let client = self.rng.below(self.clients.len());
         if !self.clients[client].connected {
             return self.while_disconnected(client);
         }
-        if self.shape.losses > 0 && self.dice.one_in(self.shape.losses) {
+        if self.workload.losses > 0 && self.rng.one_in(self.workload.losses) {
             return self.lose(client);
         }
-        if self.shape.losses > 0 && self.dice.one_in(150) {
+        if self.workload.losses > 0 && self.rng.one_in(150) {
             self.epoch += 1;
             self.counter = 0;
             return;
         }
-        if self.dice.one_in(6) {
+        if self.rng.one_in(6) {
             self.apply_lost_writes();
         }
-        match self.dice.below(10) {
+        match self.rng.below(10) {
             0..=3 => self.invoke(client),
             4..=6 => self.serve(client),
             7 => {
                 let gap = self.head() - self.clients[client].position;
-                let by = self.dice.below(gap + 1);
+                let by = self.rng.below(gap + 1);
                 let to = self.clients[client].position + by;
                 self.advance(client, to);
             }
@@ -268,7 +265,7 @@ impl ReferenceService {
 
     fn apply_lost_writes(&mut self) {
         for client in 0..self.clients.len() {
-            if self.dice.one_in(2)
+            if self.rng.one_in(2)
                 && let Some((xid, op)) = self.clients[client].lost_writes.pop_front()
             {
                 let _ = self.write(client, xid, &op);
@@ -310,35 +307,25 @@ impl ReferenceService {
         match message {
             Message::Notify { zxid, event, path } => {
                 let me = &mut self.clients[client];
-                match event {
-                    EventType::NodeCreated | EventType::NodeDataChanged => {
-                        me.my_data.remove(&path);
-                        me.my_exist.remove(&path);
-                    }
-                    EventType::NodeDeleted => {
-                        me.my_data.remove(&path);
-                        me.my_exist.remove(&path);
-                        me.my_child.remove(&path);
-                    }
-                    EventType::NodeChildrenChanged => {
-                        me.my_child.remove(&path);
-                    }
+                if event != EventType::NodeChildrenChanged {
+                    me.my_data.remove(&path);
+                    me.my_exist.remove(&path);
                 }
-                let zxid = if self.shape.notify_zxid { zxid } else { -1 };
-                self.record(
-                    client,
-                    Body::Notify {
-                        zxid,
-                        event,
-                        path: path.as_str().into(),
-                    },
-                );
+                if matches!(
+                    event,
+                    EventType::NodeDeleted | EventType::NodeChildrenChanged
+                ) {
+                    me.my_child.remove(&path);
+                }
+                let zxid = if self.workload.notify_zxid { zxid } else { -1 };
+                let path = path.into();
+                self.record(client, Body::Notify { zxid, event, path });
             }
             Message::SetWatchesDone { zxid } => {
-                self.record(client, Body::Session(SessionEvent::SetWatchesDone { zxid }));
+                self.record_session(client, SessionEvent::SetWatchesDone { zxid });
             }
             Message::Reply { xid, zxid, result } => {
-                let one_mode = !self.shape.notify_zxid;
+                let one_mode = !self.workload.notify_zxid;
                 let me = &mut self.clients[client];
                 let pending = me.pending.pop_front().expect("responses arrive in order");
                 assert_eq!(pending.xid, xid);
@@ -351,21 +338,16 @@ impl ReferenceService {
                     (Op::Exists { path, watch: true }, Err(ErrorCode::NO_NODE)) => {
                         me.my_exist.insert(path.to_string());
                     }
-                    (
-                        Op::Children {
-                            path, watch: true, ..
-                        },
-                        Ok(_),
-                    ) => {
+                    (Op::Children { path, watch, .. }, Ok(_)) if *watch => {
                         me.my_child.insert(path.to_string());
                     }
-                    (op, Ok(_)) if op.arranges_watches() => me.update_persistent(op, one_mode),
+                    (op, Ok(_)) if op.manages_watches() => me.update_persistent(op, one_mode),
                     _ => {}
                 }
                 let closed = pending.op == Op::Close;
                 self.record(client, Body::Return { xid, zxid, result });
                 if closed {
-                    self.record(client, Body::Session(SessionEvent::Disconnected));
+                    self.record_session(client, SessionEvent::Disconnected);
                     self.connect_new(client);
                 }
             }
@@ -378,12 +360,7 @@ impl ReferenceService {
             while !self.clients[client].connected {
                 self.reattach(client);
             }
-            while !self.clients[client].pending.is_empty() || !self.clients[client].inbox.is_empty()
-            {
-                self.now += 1_000_000;
-                self.serve(client);
-                self.deliver(client);
-            }
+            self.drain(client);
         }
         self.record(0, Body::Final);
         for client in 0..self.clients.len() {
@@ -391,28 +368,24 @@ impl ReferenceService {
             let paths: Vec<String> = self.log[self.head()].tree.keys().cloned().collect();
             for path in paths.iter().filter(|path| !path.starts_with("/zookeeper")) {
                 self.now += 1_000_000;
-                self.send(
-                    client,
-                    Op::Get {
-                        path: path.as_str().into(),
-                        watch: false,
-                    },
-                );
-                self.send(
-                    client,
-                    Op::Children {
-                        path: path.as_str().into(),
-                        watch: false,
-                        stat: true,
-                    },
-                );
+                let (path, watch, stat) = (Path::from(path.as_str()), false, true);
+                let get = Op::Get {
+                    path: path.clone(),
+                    watch,
+                };
+                self.send(client, get);
+                self.send(client, Op::Children { path, watch, stat });
             }
-            while !self.clients[client].pending.is_empty() || !self.clients[client].inbox.is_empty()
-            {
-                self.now += 1_000_000;
-                self.serve(client);
-                self.deliver(client);
-            }
+            self.drain(client);
+        }
+    }
+
+    /// Serves all pending requests of a client and delivers all its messages.
+    fn drain(&mut self, client: usize) {
+        while !self.clients[client].pending.is_empty() || !self.clients[client].inbox.is_empty() {
+            self.now += 1_000_000;
+            self.serve(client);
+            self.deliver(client);
         }
     }
 
@@ -446,7 +419,7 @@ impl ReferenceService {
     /// Drops the trees that no client can read any more. Only a client that reconnects may see an
     /// older state than its previous server had.
     fn drop_old_trees(&mut self) {
-        if self.shape.losses > 0 {
+        if self.workload.losses > 0 {
             return;
         }
         let positions = self.clients.iter().map(|client| client.position);

@@ -1,8 +1,9 @@
 //! Persistent watches of the reference service, on the server and on the client.
 //!
-//! Since 3.9 a connection can have a watch of each mode on one path. Before, each of the two tables
-//! keeps only the last one (`one_mode`), and the oldest of those servers put recursive watches into
-//! the table of child watches as well (`older`).
+//! Since ZooKeeper 3.9, a connection can have a watch of each mode on one path. Earlier servers
+//! keep only the most recent watch per path in each of their two tables, for data and for child
+//! watches (`one_mode`). The oldest of them also put recursive watches into the child table
+//! (`older`).
 
 use super::Client;
 use gamekeeper_checker::history::*;
@@ -47,13 +48,11 @@ impl Registered {
 
     /// On servers with one mode per path, removes the watches that a one-shot watch replaces.
     pub fn replaced(&mut self, path: &str, children: bool, one_mode: bool) {
-        match children {
-            _ if !one_mode => {}
-            true => drop(self.child.remove(path)),
-            false => {
-                self.data.remove(path);
-                self.below.remove(path);
-            }
+        if one_mode && children {
+            self.child.remove(path);
+        } else if one_mode {
+            self.data.remove(path);
+            self.below.remove(path);
         }
     }
 }
@@ -87,7 +86,7 @@ impl Client {
                 return Ok(Reply::Done);
             }
             Op::RemoveWatches { path, watches } => (&**path, *watches),
-            _ => unreachable!("not about watches"),
+            _ => unreachable!("only addWatch and removeWatches are passed here"),
         };
         let (mut data, mut child) = (false, false);
         if matches!(kind, WatchKind::Any | WatchKind::Data) {
@@ -125,7 +124,7 @@ impl Client {
                 return;
             }
             Op::RemoveWatches { path, watches } => (&**path, *watches),
-            _ => unreachable!("not about watches"),
+            _ => unreachable!("only addWatch and removeWatches are passed here"),
         };
         let all = one_mode || kind == WatchKind::Any;
         if all || kind == WatchKind::Data {

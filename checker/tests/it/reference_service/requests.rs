@@ -5,16 +5,16 @@ use gamekeeper_checker::history::*;
 
 impl ReferenceService {
     pub(super) fn path(&mut self) -> String {
-        let top = self.dice.below(self.shape.paths);
-        match self.dice.below(3) {
-            0 => format!("/n{top}/c{}", self.dice.below(3)),
+        let top = self.rng.below(self.workload.paths);
+        match self.rng.below(3) {
+            0 => format!("/n{top}/c{}", self.rng.below(3)),
             _ => format!("/n{top}"),
         }
     }
 
     pub(super) fn fresh_value(&mut self) -> Option<Value> {
         self.value += 1;
-        match self.dice.below(12) {
+        match self.rng.below(12) {
             0 => None,
             1 => Some("same".into()),
             _ => Some(Value::from(format!("v{}", self.value).as_str())),
@@ -23,22 +23,22 @@ impl ReferenceService {
 
     pub(super) fn acl(&mut self, client: usize) -> std::sync::Arc<[Acl]> {
         match &self.clients[client].identity {
-            Some(_) if self.dice.one_in(12) => [Acl::new(31, "auth", "")].into(),
+            Some(_) if self.rng.one_in(12) => [Acl::new(31, "auth", "")].into(),
             _ => Acl::open(),
         }
     }
 
     pub(super) fn write_op(&mut self, client: usize, inside: bool) -> Op {
         let path: Path = self.path().as_str().into();
-        let version = match self.dice.below(3) {
-            0 => self.dice.below(4) as i32,
+        let version = match self.rng.below(3) {
+            0 => self.rng.below(4) as i32,
             _ => -1,
         };
-        match self.dice.below(if inside { 8 } else { 9 }) {
+        match self.rng.below(if inside { 8 } else { 9 }) {
             0..=2 => {
                 let (ephemeral, sequential) = (
-                    self.dice.one_in(3),
-                    self.shape.sequential && self.dice.one_in(3),
+                    self.rng.one_in(3),
+                    self.workload.sequential && self.rng.one_in(3),
                 );
                 let path = if sequential {
                     format!("{path}/s-").as_str().into()
@@ -46,7 +46,7 @@ impl ReferenceService {
                     path
                 };
                 let acl = self.acl(client);
-                let stat = self.dice.one_in(2) && !inside;
+                let stat = self.rng.one_in(2) && !inside;
                 Op::Create {
                     path,
                     data: self.fresh_value(),
@@ -65,7 +65,7 @@ impl ReferenceService {
             6 => Op::Delete { path, version },
             7 if inside => Op::Check { path, version },
             7 => {
-                let count = self.dice.below(4);
+                let count = self.rng.below(4);
                 Op::Multi {
                     ops: (0..count).map(|_| self.write_op(client, true)).collect(),
                 }
@@ -79,18 +79,18 @@ impl ReferenceService {
     }
 
     pub(super) fn read_op(&mut self) -> Op {
-        if self.shape.persistent_one_in > 0 && self.dice.one_in(self.shape.persistent_one_in) {
+        if self.workload.persistent_one_in > 0 && self.rng.one_in(self.workload.persistent_one_in) {
             return self.persistent_op();
         }
         let path: Path = self.path().as_str().into();
-        let watch = self.shape.watches > 0 && self.dice.one_in(self.shape.watches);
-        match self.dice.below(10) {
+        let watch = self.workload.watches > 0 && self.rng.one_in(self.workload.watches);
+        match self.rng.below(10) {
             0..=2 => Op::Get { path, watch },
             3..=5 => Op::Exists { path, watch },
             6..=7 => Op::Children {
                 path,
                 watch,
-                stat: self.dice.one_in(2),
+                stat: self.rng.one_in(2),
             },
             8 => Op::GetAcl { path },
             _ => Op::Sync { path },
@@ -98,15 +98,15 @@ impl ReferenceService {
     }
 
     fn persistent_op(&mut self) -> Op {
-        let path: Path = match self.dice.below(6) {
+        let path: Path = match self.rng.below(6) {
             0 => "/".into(),
             _ => self.path().as_str().into(),
         };
-        let kinds = if self.shape.notify_zxid { 5 } else { 3 };
-        match self.dice.below(4) {
+        let kinds = if self.workload.notify_zxid { 5 } else { 3 };
+        match self.rng.below(4) {
             0 => Op::RemoveWatches {
                 path,
-                watches: WatchKind::of_number(1 + self.dice.below(kinds) as i32).unwrap(),
+                watches: WatchKind::of_number(1 + self.rng.below(kinds) as i32).unwrap(),
             },
             1 => Op::AddWatch {
                 path,
@@ -123,7 +123,7 @@ impl ReferenceService {
         if self.clients[client].pending.len() >= 4 || self.clients[client].closing {
             return;
         }
-        let op = match self.dice.below(40) {
+        let op = match self.rng.below(40) {
             0 => Op::Close,
             1..=19 => self.write_op(client, false),
             _ => self.read_op(),

@@ -5,17 +5,21 @@ use gamekeeper_checker::history::*;
 use std::collections::BTreeSet;
 
 impl ReferenceService {
+    fn record_connecting(&mut self, client: usize, session: i64, last_zxid_seen: i64) {
+        let event = SessionEvent::Connecting {
+            session,
+            last_zxid_seen,
+        };
+        self.record_session(client, event);
+    }
+
     pub(super) fn connect_new(&mut self, client: usize) {
         let session = self.next_session;
         self.next_session += 1;
-        self.record(
-            client,
-            Body::Session(SessionEvent::Connecting {
-                session: 0,
-                last_zxid_seen: 0,
-            }),
-        );
-        self.blank();
+        self.record_connecting(client, 0, 0);
+        // Creating a session is a transaction that does not change the tree.
+        let (zxid, tree) = (self.zxid(), self.log[self.head()].tree.clone());
+        self.append(zxid, tree, Vec::new());
         self.now += 1000;
         let head = self.head();
         let old = std::mem::take(&mut self.clients[client]);
@@ -32,20 +36,16 @@ impl ReferenceService {
     }
 
     pub(super) fn connected(&mut self, client: usize, reattached: bool) {
-        let session = self.clients[client].session;
-        let address = Some("10.0.0.1".into());
-        self.record(
-            client,
-            Body::Session(SessionEvent::Connected {
-                session,
-                timeout_ms: TIMEOUT_MS,
-                reattached,
-                address,
-            }),
-        );
+        let event = SessionEvent::Connected {
+            session: self.clients[client].session,
+            timeout_ms: TIMEOUT_MS,
+            reattached,
+            address: Some("10.0.0.1".into()),
+        };
+        self.record_session(client, event);
         if let Some(identity) = self.clients[client].identity.clone() {
-            self.record(client, Body::Session(SessionEvent::Auth { identity }));
-            self.record(client, Body::Session(SessionEvent::AuthDone { ok: true }));
+            self.record_session(client, SessionEvent::Auth { identity });
+            self.record_session(client, SessionEvent::AuthDone { ok: true });
         }
     }
 
@@ -63,16 +63,16 @@ impl ReferenceService {
             .filter(|pending| !pending.completed && pending.op.is_transaction());
         me.lost_writes
             .extend(in_flight.map(|pending| (pending.xid, pending.op.clone())));
-        let reach = self.dice.below(me.lost_writes.len() + 1);
+        let reach = self.rng.below(me.lost_writes.len() + 1);
         me.lost_writes.truncate(reach);
         for pending in pending {
             self.record(client, Body::Lost { xid: pending.xid });
         }
-        self.record(client, Body::Session(SessionEvent::Disconnected));
+        self.record_session(client, SessionEvent::Disconnected);
     }
 
     pub(super) fn while_disconnected(&mut self, client: usize) {
-        match self.dice.below(12) {
+        match self.rng.below(12) {
             0..=3 => self.apply_lost_writes(),
             4 => self.expire(client),
             5..=6 => self.reattach(client),
@@ -81,10 +81,8 @@ impl ReferenceService {
     }
 
     pub(super) fn expire(&mut self, client: usize) {
-        let session = self.clients[client].session;
         if !self.alive(client) {
-            self.report_expiry(client);
-            return;
+            return self.report_expiry(client);
         }
         self.now = self
             .now
@@ -98,23 +96,16 @@ impl ReferenceService {
                 }
             }
         }
-        self.close_session(client, session);
-        if self.dice.one_in(2) {
+        self.close_session(client);
+        if self.rng.one_in(2) {
             self.report_expiry(client);
         }
     }
 
     pub(super) fn report_expiry(&mut self, client: usize) {
-        let (session, last_zxid_seen) =
-            (self.clients[client].session, self.clients[client].last_zxid);
-        self.record(
-            client,
-            Body::Session(SessionEvent::Connecting {
-                session,
-                last_zxid_seen,
-            }),
-        );
-        self.record(client, Body::Session(SessionEvent::Expired { session }));
+        let session = self.clients[client].session;
+        self.record_connecting(client, session, self.clients[client].last_zxid);
+        self.record_session(client, SessionEvent::Expired { session });
         self.connect_new(client);
     }
 
@@ -131,15 +122,8 @@ impl ReferenceService {
             .log
             .partition_point(|applied| applied.zxid < last)
             .min(self.head());
-        let position = lowest + self.dice.below(self.head() - lowest + 1);
-        let session = self.clients[client].session;
-        self.record(
-            client,
-            Body::Session(SessionEvent::Connecting {
-                session,
-                last_zxid_seen: last,
-            }),
-        );
+        let position = lowest + self.rng.below(self.head() - lowest + 1);
+        self.record_connecting(client, self.clients[client].session, last);
         let me = &mut self.clients[client];
         me.position = position;
         me.connected = true;
@@ -200,20 +184,18 @@ impl ReferenceService {
                 Some(_) => drop(me.child_watches.insert(path.to_string())),
             }
         }
-        let one_mode = !self.shape.notify_zxid;
+        let one_mode = !self.workload.notify_zxid;
         for (path, mode) in &persistent {
             me.add_watch(path, *mode, one_mode, false);
         }
         me.inbox.push_back(Message::SetWatchesDone { zxid: at });
-        self.record(
-            client,
-            Body::Session(SessionEvent::SetWatches {
-                relative_zxid,
-                data,
-                exist,
-                child,
-                persistent,
-            }),
-        );
+        let event = SessionEvent::SetWatches {
+            relative_zxid,
+            data,
+            exist,
+            child,
+            persistent,
+        };
+        self.record_session(client, event);
     }
 }

@@ -1,6 +1,6 @@
 //! The tree of the reference service: a map that is copied at every write.
 
-use super::{Applied, Node, ReferenceService, Tree};
+use super::{Events, Node, ReferenceService, Tree};
 use gamekeeper_checker::history::*;
 use std::rc::Rc;
 
@@ -10,15 +10,14 @@ impl ReferenceService {
     }
 
     pub(super) fn read(&mut self, client: usize, op: &Op) -> Result<Reply, ErrorCode> {
-        if op.arranges_watches() {
-            let one_mode = !self.shape.notify_zxid;
-            let older = one_mode && self.dice.one_in(2);
+        let one_mode = !self.workload.notify_zxid;
+        if op.manages_watches() {
+            let older = one_mode && self.rng.one_in(2);
             return self.clients[client].arrange(op, one_mode, older);
         }
         let Some(path) = op.path().filter(|_| !matches!(op, Op::Sync { .. })) else {
             return Ok(Reply::Done);
         };
-        let one_mode = !self.shape.notify_zxid;
         let tree = self.log[self.clients[client].position].tree.clone();
         let found = tree.get(&**path);
         let may = found.is_none_or(|node| self.may(client, node));
@@ -35,11 +34,7 @@ impl ReferenceService {
         }
         let stat = shown(node);
         let names = || {
-            let prefix = if **path == *"/" {
-                "/".to_string()
-            } else {
-                format!("{path}/")
-            };
+            let prefix = format!("{}/", path.trim_end_matches('/'));
             let below = tree.keys().filter_map(|key| key.strip_prefix(&prefix));
             below
                 .filter(|name| !name.is_empty() && !name.contains('/'))
@@ -66,12 +61,11 @@ impl ReferenceService {
                     me.child_watches.insert(path.to_string());
                     me.persistent.replaced(path, true, one_mode);
                 }
-                match with_stat {
-                    true => Reply::NamesStat {
-                        names: names(),
-                        stat,
-                    },
-                    false => Reply::Names(names()),
+                let names = names();
+                if *with_stat {
+                    Reply::NamesStat { names, stat }
+                } else {
+                    Reply::Names(names)
                 }
             }
             Op::GetAcl { .. } => {
@@ -137,33 +131,13 @@ impl ReferenceService {
             xid,
             kind,
         });
-        self.truth
-            .push((zxid, format!("session {session:#x} {op:?} -> {result:?}")));
-        self.log.push(Applied {
-            zxid,
-            events,
-            tree: Rc::new(tree),
-        });
+        self.append(zxid, Rc::new(tree), events);
         (zxid, result)
     }
 
-    pub(super) fn close_session(&mut self, client: usize, session: i64) {
-        let zxid = self.zxid();
-        let mut tree = (*self.log[self.head()].tree).clone();
-        let mut events = Vec::new();
-        end_session(session, zxid, &mut tree, &mut events);
-        self.txns.push(Txn {
-            zxid,
-            session,
-            xid: 0,
-            kind: TxnKind::Close,
-        });
-        self.truth.push((zxid, format!("expiry of {session:#x}")));
-        self.log.push(Applied {
-            zxid,
-            events,
-            tree: Rc::new(tree),
-        });
+    /// Expires the client's session.
+    pub(super) fn close_session(&mut self, client: usize) {
+        let _ = self.write(client, 0, &Op::Close);
         self.clients[client].closing = true;
         self.clients[client].lost_writes.clear();
     }
@@ -174,13 +148,20 @@ impl ReferenceService {
         op: &Op,
         zxid: i64,
         tree: &mut Tree,
-        events: &mut Vec<(EventType, String, Option<Identity>)>,
+        events: &mut Events,
     ) -> Result<Reply, ErrorCode> {
         let time = self.now as i64 / 1_000_000;
         let path = op.path().expect("single writes name a path").to_string();
         let parent = parent_of(&path);
-        let node = tree.get(&path).cloned();
-        let holder = tree.get(&parent).cloned();
+        let accessible = |node: Option<&Node>| match node {
+            None => Err(ErrorCode::NO_NODE),
+            Some(node) if !self.may(client, node) => Err(ErrorCode::NO_AUTH),
+            Some(node) => Ok(node.clone()),
+        };
+        let only = |acl: &[Acl]| {
+            let identity = self.clients[client].identity.clone();
+            identity.filter(|_| &*acl[0].identity.scheme == "auth")
+        };
         let version_is = |wanted: i32, actual: i32| {
             if wanted == -1 || wanted == actual {
                 Ok(())
@@ -197,10 +178,7 @@ impl ReferenceService {
                 stat: with_stat,
                 ..
             } => {
-                let holder = holder.ok_or(ErrorCode::NO_NODE)?;
-                if !self.may(client, &holder) {
-                    return Err(ErrorCode::NO_AUTH);
-                }
+                let holder = accessible(tree.get(&parent))?;
                 let path = if *sequential {
                     format!("{path}{:010}", holder.creates)
                 } else {
@@ -212,9 +190,7 @@ impl ReferenceService {
                 if holder.stat.ephemeral_owner != 0 {
                     return Err(ErrorCode::NO_CHILDREN_FOR_EPHEMERALS);
                 }
-                let only = (&*acl[0].identity.scheme == "auth")
-                    .then(|| self.clients[client].identity.clone())
-                    .flatten();
+                let only = only(acl);
                 let ephemeral_owner = if *ephemeral {
                     self.clients[client].session
                 } else {
@@ -236,12 +212,14 @@ impl ReferenceService {
                     creates: 0,
                     only: only.clone(),
                 };
-                let reply = match with_stat {
-                    true => Reply::Created {
-                        path: path.as_str().into(),
-                        stat: shown(&made),
-                    },
-                    false => Reply::Path(path.as_str().into()),
+                let (created, stat) = (path.as_str().into(), shown(&made));
+                let reply = if *with_stat {
+                    Reply::Created {
+                        path: created,
+                        stat,
+                    }
+                } else {
+                    Reply::Path(created)
                 };
                 tree.insert(path.clone(), made);
                 let holder = tree.get_mut(&parent).expect("checked above");
@@ -253,11 +231,8 @@ impl ReferenceService {
                 Ok(reply)
             }
             Op::Delete { version, .. } => {
-                let holder = holder.ok_or(ErrorCode::NO_NODE)?;
-                if !self.may(client, &holder) {
-                    return Err(ErrorCode::NO_AUTH);
-                }
-                let node = node.ok_or(ErrorCode::NO_NODE)?;
+                accessible(tree.get(&parent))?;
+                let node = tree.get(&path).ok_or(ErrorCode::NO_NODE)?;
                 version_is(*version, node.stat.version)?;
                 if node.stat.num_children > 0 {
                     return Err(ErrorCode::NOT_EMPTY);
@@ -266,10 +241,7 @@ impl ReferenceService {
                 Ok(Reply::Done)
             }
             Op::Set { data, version, .. } => {
-                let node = node.ok_or(ErrorCode::NO_NODE)?;
-                if !self.may(client, &node) {
-                    return Err(ErrorCode::NO_AUTH);
-                }
+                let node = accessible(tree.get(&path))?;
                 version_is(*version, node.stat.version)?;
                 let node = tree.get_mut(&path).expect("checked above");
                 node.data = data.clone();
@@ -281,24 +253,16 @@ impl ReferenceService {
                 Ok(Reply::Stat(shown(node)))
             }
             Op::SetAcl { acl, version, .. } => {
-                let node = node.ok_or(ErrorCode::NO_NODE)?;
-                if !self.may(client, &node) {
-                    return Err(ErrorCode::NO_AUTH);
-                }
+                let node = accessible(tree.get(&path))?;
                 version_is(*version, node.stat.aversion)?;
-                let only = (&*acl[0].identity.scheme == "auth")
-                    .then(|| self.clients[client].identity.clone())
-                    .flatten();
+                let only = only(acl);
                 let node = tree.get_mut(&path).expect("checked above");
                 node.only = only;
                 node.stat.aversion += 1;
                 Ok(Reply::Stat(shown(node)))
             }
             Op::Check { version, .. } => {
-                let node = node.ok_or(ErrorCode::NO_NODE)?;
-                if !self.may(client, &node) {
-                    return Err(ErrorCode::NO_AUTH);
-                }
+                let node = accessible(tree.get(&path))?;
                 version_is(*version, node.stat.version)?;
                 Ok(Reply::Done)
             }
@@ -321,12 +285,7 @@ fn shown(node: &Node) -> Stat {
     }
 }
 
-fn remove(
-    path: &str,
-    zxid: i64,
-    tree: &mut Tree,
-    events: &mut Vec<(EventType, String, Option<Identity>)>,
-) {
+fn remove(path: &str, zxid: i64, tree: &mut Tree, events: &mut Events) {
     let node = tree.remove(path).expect("only what exists is removed");
     let parent = parent_of(path);
     let holder = tree.get_mut(&parent).expect("parents outlive children");
@@ -336,12 +295,7 @@ fn remove(
     events.push((EventType::NodeChildrenChanged, parent, holder.only.clone()));
 }
 
-fn end_session(
-    session: i64,
-    zxid: i64,
-    tree: &mut Tree,
-    events: &mut Vec<(EventType, String, Option<Identity>)>,
-) {
+fn end_session(session: i64, zxid: i64, tree: &mut Tree, events: &mut Events) {
     let owned: Vec<String> = tree
         .iter()
         .filter(|(_, node)| node.stat.ephemeral_owner == session)

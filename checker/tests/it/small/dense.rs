@@ -2,18 +2,19 @@
 //! several indeterminate writes and Stats that show their effects.
 
 use super::model::{self, State};
-use crate::dice::Dice;
+use crate::op;
+use crate::rng::Rng;
 use gamekeeper_checker::history::*;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Number of sessions that lose requests. Two further sessions lose none.
-const LOSERS: usize = 3;
+const LOSSY_SESSIONS: usize = 3;
 
 /// The session that performs the final reads.
 const LAST: i64 = 6;
 
 struct Dense {
-    dice: Dice,
+    rng: Rng,
     now: u64,
     xid: i32,
     zxid: i64,
@@ -31,8 +32,8 @@ struct Dense {
 
 /// A consistent history without the servers' log.
 pub fn dense(seed: u64) -> History {
-    let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-    let (state, start) = model::start_with(None);
+    let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let (state, start) = model::start();
     let mut dense = Dense {
         now: 0,
         xid: 0,
@@ -43,17 +44,17 @@ pub fn dense(seed: u64) -> History {
             ..Header::default()
         }),
         lost: BTreeMap::new(),
-        lost_max: 2 + dice.below(4),
+        lost_max: 2 + rng.below(4),
         seen: BTreeMap::new(),
         gone: Vec::new(),
-        ephemeral: dice.one_in(4),
-        dice,
+        ephemeral: rng.one_in(4),
+        rng,
     };
-    for _ in 0..8 + dense.dice.below(10) {
+    for _ in 0..8 + dense.rng.below(10) {
         dense.step();
     }
     for path in ["/a", "/b", "/a/k"] {
-        if dense.dice.one_in(2) {
+        if dense.rng.one_in(2) {
             dense.read(LAST, path.into(), dense.log.len() - 1);
         }
     }
@@ -62,24 +63,24 @@ pub fn dense(seed: u64) -> History {
 
 impl Dense {
     fn step(&mut self) {
-        let loser = 1 + self.dice.below(LOSERS) as i64;
-        let onlooker = 4 + self.dice.below(2) as i64;
-        match self.dice.below(12) {
-            0..=3 => self.lose(loser),
+        let lossy = 1 + self.rng.below(LOSSY_SESSIONS) as i64;
+        let observer = 4 + self.rng.below(2) as i64;
+        match self.rng.below(12) {
+            0..=3 => self.lose(lossy),
             4..=6 => {
-                let found = self.lost.get_mut(&loser).and_then(VecDeque::pop_front);
-                if let Some(op) = found.filter(|_| !self.dice.one_in(6)) {
-                    let _ = self.apply(loser, &op);
+                let found = self.lost.get_mut(&lossy).and_then(VecDeque::pop_front);
+                if let Some(op) = found.filter(|_| !self.rng.one_in(6)) {
+                    let _ = self.apply(lossy, &op);
                 }
             }
-            7 if self.ephemeral => self.end(loser),
-            7..=8 => self.ask(onlooker),
-            9 => self.ask(loser),
+            7 if self.ephemeral => self.end(lossy),
+            7..=8 => self.ask(observer),
+            9 => self.ask(lossy),
             _ => {
-                let seen = self.seen.get(&onlooker).copied().unwrap_or(0);
-                let at = seen + self.dice.below(self.log.len() - seen);
+                let seen = self.seen.get(&observer).copied().unwrap_or(0);
+                let at = seen + self.rng.below(self.log.len() - seen);
                 let path = self.path();
-                self.read(onlooker, path, at);
+                self.read(observer, path, at);
             }
         }
     }
@@ -94,7 +95,7 @@ impl Dense {
     }
 
     fn end(&mut self, session: i64) {
-        if !self.gone.contains(&session) && self.dice.one_in(2) {
+        if !self.gone.contains(&session) && self.rng.one_in(2) {
             self.zxid += 1;
             let state = model::end(self.state(), session, self.zxid);
             self.log.push((self.zxid, state));
@@ -119,7 +120,7 @@ impl Dense {
 
     fn read(&mut self, session: i64, path: Path, at: usize) {
         let watch = false;
-        let op = match self.dice.below(4) {
+        let op = match self.rng.below(4) {
             0 => Op::Children {
                 path,
                 watch,
@@ -157,25 +158,21 @@ impl Dense {
 
     /// Applies a write, occasionally skipping a zxid before it.
     fn apply(&mut self, session: i64, op: &Op) -> (i64, Result<Reply, ErrorCode>) {
-        self.zxid += if self.dice.one_in(8) { 2 } else { 1 };
+        self.zxid += if self.rng.one_in(8) { 2 } else { 1 };
         let (state, result) = model::write(self.state(), op, session, self.zxid);
         self.log.push((self.zxid, state));
         (self.zxid, result)
     }
 
     fn fails(&self, op: &Op, session: i64) -> bool {
-        match model::write(self.state(), op, session, self.zxid + 1).1 {
-            Err(_) => true,
-            Ok(Reply::Multi(results)) => results.iter().any(Result::is_err),
-            Ok(_) => false,
-        }
+        model::is_failure(&model::write(self.state(), op, session, self.zxid + 1).1)
     }
 
     /// Generates a write, usually one that would succeed. `multis` out of ten are multis.
     fn likely_op(&mut self, session: i64, multis: usize) -> Op {
         let mut op = self.op(multis);
         for _ in 0..5 {
-            if self.fails(&op, session) && !self.dice.one_in(10) {
+            if self.fails(&op, session) && !self.rng.one_in(10) {
                 op = self.op(multis);
             }
         }
@@ -183,12 +180,12 @@ impl Dense {
     }
 
     fn op(&mut self, multis: usize) -> Op {
-        if self.dice.below(10) >= multis {
+        if self.rng.below(10) >= multis {
             return self.single();
         }
         let path = self.path();
-        let delete = || delete(&path);
-        let ops = match self.dice.below(6) {
+        let delete = || op::delete(path.clone(), -1);
+        let ops = match self.rng.below(6) {
             0 => vec![delete(), self.create(&path), self.set(&path)],
             1 => vec![self.set(&path), delete(), self.create(&path)],
             // Two nodes at one path in one transaction.
@@ -198,27 +195,27 @@ impl Dense {
                 first.into_iter().chain(second).collect()
             }
             3 => vec![self.set(&path), self.set(&path)],
-            _ => (0..2 + self.dice.below(2)).map(|_| self.single()).collect(),
+            _ => (0..2 + self.rng.below(2)).map(|_| self.single()).collect(),
         };
         Op::Multi { ops }
     }
 
     fn single(&mut self) -> Op {
         let path = self.path();
-        match self.dice.below(8) {
+        match self.rng.below(8) {
             0..=2 => self.create(&path),
             3..=5 => self.set(&path),
-            _ => delete(&path),
+            _ => op::delete(path, -1),
         }
     }
 
     fn path(&mut self) -> Path {
-        ["/a", "/a/k", "/a/k", "/b", "/b"][self.dice.below(5)].into()
+        ["/a", "/a/k", "/a/k", "/b", "/b"][self.rng.below(5)].into()
     }
 
     fn create(&mut self, path: &Path) -> Op {
-        let sequential = self.dice.one_in(3);
-        let numbered = ["/a/s-", "/b/s-"][self.dice.below(2)];
+        let sequential = self.rng.one_in(3);
+        let numbered = ["/a/s-", "/b/s-"][self.rng.below(2)];
         Op::Create {
             path: if sequential {
                 numbered.into()
@@ -227,29 +224,22 @@ impl Dense {
             },
             data: Some("".into()),
             acl: Acl::open(),
-            ephemeral: self.ephemeral && self.dice.one_in(2),
+            ephemeral: self.ephemeral && self.rng.one_in(2),
             server_deletion: None,
             sequential,
-            stat: self.dice.one_in(2),
+            stat: self.rng.one_in(2),
         }
     }
 
     fn set(&mut self, path: &Path) -> Op {
         Op::Set {
             path: path.clone(),
-            data: Some(["", "", "x", "y"][self.dice.below(4)].into()),
-            version: if self.dice.one_in(8) {
-                self.dice.below(3) as i32
+            data: Some(["", "", "x", "y"][self.rng.below(4)].into()),
+            version: if self.rng.one_in(8) {
+                self.rng.below(3) as i32
             } else {
                 -1
             },
         }
-    }
-}
-
-fn delete(path: &Path) -> Op {
-    Op::Delete {
-        path: path.clone(),
-        version: -1,
     }
 }

@@ -10,7 +10,6 @@ pub struct Leaf {
     data: Option<Value>,
     stat: Stat,
     creates: i32,
-    server_deletion: Option<ServerDeletion>,
 }
 
 /// All nodes by path.
@@ -19,8 +18,8 @@ pub type State = BTreeMap<String, Leaf>;
 /// The last transaction before every small history.
 pub const START_ZXID: i64 = 4;
 
-/// Returns the start state, in which `/a` has the given `server_deletion`.
-pub fn start_with(server_deletion: Option<ServerDeletion>) -> (State, Start) {
+/// Returns the start state, which has the nodes `/` and `/a`.
+pub fn start() -> (State, Start) {
     let mut state = State::new();
     let leaf = |data: &str, zxid: i64, children: i32| Leaf {
         data: Some(data.into()),
@@ -33,30 +32,20 @@ pub fn start_with(server_deletion: Option<ServerDeletion>) -> (State, Start) {
             ..Stat::default()
         },
         creates: children,
-        server_deletion: None,
     };
     let mut nodes = Vec::new();
-    let a = Leaf {
-        server_deletion,
-        ..leaf("0", 4, 0)
-    };
-    for (path, leaf) in [("/", leaf("", 0, 2)), ("/a", a)] {
+    for (path, leaf) in [("/", leaf("", 0, 2)), ("/a", leaf("0", 4, 0))] {
         nodes.push(StartNode {
             path: path.into(),
             data: leaf.data.clone(),
             stat: shown(&leaf),
             acl: Vec::new(),
-            server_deletion: leaf.server_deletion,
+            server_deletion: None,
         });
         state.insert(path.into(), leaf);
     }
-    (
-        state,
-        Start::Nodes {
-            zxid: START_ZXID,
-            nodes,
-        },
-    )
+    let zxid = START_ZXID;
+    (state, Start::Nodes { zxid, nodes })
 }
 
 fn shown(leaf: &Leaf) -> Stat {
@@ -106,46 +95,12 @@ pub fn write(state: &State, op: &Op, session: i64, zxid: i64) -> (State, Result<
     }
 }
 
-/// Returns the events that a write would fire, in order; none if it fails.
-pub fn events(state: &State, op: &Op, session: i64, zxid: i64) -> Vec<(EventType, String)> {
-    let (after, result) = write(state, op, session, zxid);
-    match (op, result) {
-        (Op::Multi { ops }, Ok(Reply::Multi(results))) if results.iter().all(Result::is_ok) => {
-            let mut state = state.clone();
-            let mut all = Vec::new();
-            for op in ops {
-                let (after, _) = write(&state, op, session, zxid);
-                all.extend(events_between(&state, &after));
-                state = after;
-            }
-            all
-        }
-        _ => events_between(state, &after),
+/// True if a write, or any part of a multi, failed.
+pub fn is_failure(result: &Result<Reply, ErrorCode>) -> bool {
+    match result {
+        Ok(Reply::Multi(results)) => results.iter().any(Result::is_err),
+        result => result.is_err(),
     }
-}
-
-/// Returns the events that fire when `before` becomes `after` in one step.
-pub fn events_between(before: &State, after: &State) -> Vec<(EventType, String)> {
-    let mut events = Vec::new();
-    let paths: std::collections::BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    for path in paths {
-        let mut fire = |event| events.push((event, path.clone()));
-        match (before.get(path), after.get(path)) {
-            (None, Some(_)) => fire(EventType::NodeCreated),
-            (Some(_), None) => fire(EventType::NodeDeleted),
-            (Some(old), Some(new)) => {
-                if old.stat.version != new.stat.version {
-                    fire(EventType::NodeDataChanged);
-                }
-                let children = |leaf: &Leaf| (leaf.creates, leaf.stat.num_children);
-                if children(old) != children(new) {
-                    fire(EventType::NodeChildrenChanged);
-                }
-            }
-            (None, None) => {}
-        }
-    }
-    events
 }
 
 fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Reply, ErrorCode> {
@@ -160,15 +115,15 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Reply, 
         Op::Create {
             data,
             ephemeral,
-            server_deletion,
             sequential,
             stat: with_stat,
             ..
         } => {
             let above = state.get(&parent).ok_or(ErrorCode::NO_NODE)?;
-            let path = match sequential {
-                true => format!("{path}{:010}", above.creates),
-                false => path,
+            let path = if *sequential {
+                format!("{path}{:010}", above.creates)
+            } else {
+                path
             };
             if state.contains_key(&path) {
                 return Err(ErrorCode::NODE_EXISTS);
@@ -184,23 +139,22 @@ fn single(state: &mut State, op: &Op, session: i64, zxid: i64) -> Result<Reply, 
                 data_length: data.as_ref().map_or(0, |data| data.bytes().len() as i32),
                 ..Stat::default()
             };
-            state.insert(
-                path.clone(),
-                Leaf {
-                    data: data.clone(),
-                    stat,
-                    creates: 0,
-                    server_deletion: *server_deletion,
-                },
-            );
+            let (data, creates) = (data.clone(), 0);
+            let leaf = Leaf {
+                data,
+                stat,
+                creates,
+            };
+            state.insert(path.clone(), leaf);
             let above = state.get_mut(&parent).expect("found above");
             above.creates += 1;
             above.stat.num_children += 1;
             above.stat.pzxid = zxid;
             let path = path.as_str().into();
-            Ok(match with_stat {
-                true => Reply::Created { path, stat },
-                false => Reply::Path(path),
+            Ok(if *with_stat {
+                Reply::Created { path, stat }
+            } else {
+                Reply::Path(path)
             })
         }
         Op::Delete { version, .. } => {
@@ -245,24 +199,6 @@ pub fn end(state: &State, session: i64, zxid: i64) -> State {
     after
 }
 
-/// Returns the nodes that the servers may delete, ignoring time. A TTL node comes with the zxid of
-/// its last write and its TTL.
-pub fn lapsing(state: &State) -> Vec<(String, Option<(i64, u64)>)> {
-    let childless = state.iter().filter(|(_, leaf)| leaf.stat.num_children == 0);
-    let lapsing = childless.filter_map(|(path, leaf)| match leaf.server_deletion? {
-        ServerDeletion::Container => (leaf.creates > 0).then(|| (path.clone(), None)),
-        ServerDeletion::Ttl(ttl_ms) => Some((path.clone(), Some((leaf.stat.mzxid, ttl_ms)))),
-    });
-    lapsing.collect()
-}
-
-/// Returns the state after the servers have deleted a node.
-pub fn delete_by_server(state: &State, path: &str, zxid: i64) -> State {
-    let mut after = state.clone();
-    remove(&mut after, path, zxid);
-    after
-}
-
 /// Returns the response to a read or a sync in a state. Child names are sorted.
 pub fn read(state: &State, op: &Op) -> Result<Reply, ErrorCode> {
     if matches!(op, Op::Sync { .. }) {
@@ -287,9 +223,10 @@ pub fn read(state: &State, op: &Op) -> Result<Reply, ErrorCode> {
             let hidden = (path == "/").then(|| "zookeeper".into());
             let mut names: Vec<Path> = names.chain(hidden).collect();
             names.sort();
-            match with_stat {
-                true => Reply::NamesStat { names, stat },
-                false => Reply::Names(names),
+            if *with_stat {
+                Reply::NamesStat { names, stat }
+            } else {
+                Reply::Names(names)
             }
         }
         _ => Reply::Stat(stat),

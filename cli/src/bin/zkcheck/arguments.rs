@@ -45,14 +45,14 @@ Exit code:
 )]
 pub struct Arguments {
     #[command(subcommand)]
-    pub verb: Option<Verb>,
+    pub command: Option<Command>,
     /// What to check, and how.
     #[command(flatten)]
     pub check: CheckArguments,
 }
 
 #[derive(Subcommand, Debug)]
-pub enum Verb {
+pub enum Command {
     /// List the checked properties, P1 to P20, one per line.
     Properties,
 }
@@ -76,7 +76,7 @@ pub struct CheckArguments {
     /// verdict.
     #[arg(long)]
     pub strict: bool,
-    /// Do not verify valid verdicts a second time.
+    /// Skip the second, independent check that confirms a valid verdict.
     #[arg(long)]
     pub no_verify: bool,
     #[command(flatten)]
@@ -104,7 +104,7 @@ impl CheckArguments {
 }
 
 /// Formats a command-line error as one line: the problem, a suggestion, and a pointer to the help.
-pub fn in_one_line(error: &clap::Error) -> String {
+pub fn format_error(error: &clap::Error) -> String {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => Some(text.clone()),
         Some(ContextValue::Strings(texts)) => texts.first().cloned(),
@@ -113,23 +113,20 @@ pub fn in_one_line(error: &clap::Error) -> String {
     let rendered = error.to_string();
     let first = rendered.lines().next().unwrap_or_default();
     let first = first.strip_prefix("error: ").unwrap_or(first);
-    let meant = text(ContextKind::SuggestedArg)
+    let suggestion = text(ContextKind::SuggestedArg)
         .or_else(|| text(ContextKind::SuggestedValue))
         .or_else(|| text(ContextKind::SuggestedSubcommand));
     let values = match error.get(ContextKind::ValidValue) {
         Some(ContextValue::Strings(values)) if !values.is_empty() => Some(values.join(", ")),
         _ => None,
     };
-    let hint = match (meant, error.kind()) {
-        (Some(meant), _) => format!("did you mean `{meant}`?"),
-        (None, _) if let Some(values) = values => format!("expected one of {values}"),
-        (None, ErrorKind::UnknownArgument) => "to pass a file of that name, write `./NAME`".into(),
+    let hint = match (suggestion, error.kind()) {
+        (Some(suggestion), _) => format!("; did you mean `{suggestion}`?"),
+        (None, _) if let Some(values) = values => format!("; expected one of {values}"),
+        (None, ErrorKind::UnknownArgument) => {
+            "; to pass a file of that name, write `./NAME`".into()
+        }
         (None, _) => String::new(),
-    };
-    let hint = if hint.is_empty() {
-        hint
-    } else {
-        format!("; {hint}")
     };
     format!("{first}{hint} (see `zkcheck --help`)")
 }
@@ -141,7 +138,7 @@ mod tests {
 
     fn error_line(words: &[&str]) -> String {
         let words = ["zkcheck"].iter().chain(words);
-        in_one_line(&Arguments::try_parse_from(words).unwrap_err())
+        format_error(&Arguments::try_parse_from(words).unwrap_err())
     }
 
     #[test]
@@ -168,9 +165,9 @@ mod tests {
     #[test]
     fn files_and_subcommands_are_parsed_independently() {
         let files = Arguments::try_parse_from(["zkcheck", "--json", "a", "-"]).unwrap();
-        assert!(files.verb.is_none());
+        assert!(files.command.is_none());
         assert_eq!(files.check.files.len(), 2);
-        let verb = Arguments::try_parse_from(["zkcheck", "properties"]).unwrap();
-        assert!(matches!(verb.verb, Some(Verb::Properties)));
+        let command = Arguments::try_parse_from(["zkcheck", "properties"]).unwrap();
+        assert!(matches!(command.command, Some(Command::Properties)));
     }
 }

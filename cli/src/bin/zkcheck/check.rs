@@ -6,6 +6,7 @@ use crate::outcome::Outcome;
 use crate::{EXIT_UNREADABLE, output_error, source, third_party};
 use gamekeeper_checker::txnlog::{self, Order};
 use gamekeeper_checker::{Options, Verdict, check, check_verified};
+use std::path::PathBuf;
 
 /// Checks all files. Returns the exit code.
 ///
@@ -18,13 +19,8 @@ pub fn run(arguments: &CheckArguments) -> Result<u8, String> {
     if arguments.explain.reduce.is_some() && arguments.files.len() > 1 {
         return Err("--reduce writes a single file, so it accepts only one history; run zkcheck once per history".into());
     }
-    if arguments
-        .files
-        .iter()
-        .filter(|file| file.as_os_str() == "-")
-        .count()
-        > 1
-    {
+    let is_stdin = |file: &&PathBuf| file.as_os_str() == "-";
+    if arguments.files.iter().filter(is_stdin).count() > 1 {
         return Err("standard input can be read only once; pass `-` at most once".into());
     }
     let options = arguments.options();
@@ -82,7 +78,7 @@ fn check_history(
     };
     let file = input.name();
     if !orders.is_empty() {
-        if !txnlog::knows(orders, &history) {
+        if !txnlog::covers_sessions(orders, &history) {
             let reason = format!(
                 "{}: none of its sessions is in the servers' logs: the logs belong to another ensemble or do not reach back far enough",
                 file.display()
@@ -98,8 +94,8 @@ fn check_history(
     };
     let verdict = match checker(&history, options) {
         Verdict::Malformed { record, reason } => {
-            let place = source::place(&mut input, record);
-            let reason = format!("{}: {place}: {reason}", input.name().display());
+            let location = source::location(&mut input, record);
+            let reason = format!("{}: {location}: {reason}", input.name().display());
             return Ok(Outcome::Unreadable(reason));
         }
         Verdict::Valid(summary) if summary.transactions + summary.reads == 0 => {
@@ -126,11 +122,7 @@ fn worse(left: u8, right: u8) -> u8 {
         3 => 1,
         _ => 0,
     };
-    if rank(right) > rank(left) {
-        right
-    } else {
-        left
-    }
+    std::cmp::max_by_key(left, right, |code| rank(*code))
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ impl ExplainArguments {
     /// Explains a violation and writes the reduced history, if requested.
     ///
     /// # Errors
-    /// A file could not be written: one line that names it.
+    /// The reduced history cannot be written. The message names the file.
     pub fn apply(
         &self,
         history: &History,
@@ -47,7 +47,7 @@ impl ExplainArguments {
     /// Writes the reduced history, if requested.
     ///
     /// # Errors
-    /// A file could not be written: one line that names it.
+    /// The reduced history cannot be written. The message names the file.
     pub fn write(&self, explanation: &Explanation) -> Result<(), String> {
         if let (Some(file), Some(reduced)) = (&self.reduce, &explanation.reduced) {
             fs::write(file, &reduced.file)

@@ -1,8 +1,8 @@
 //! One input: a file, a pipe or standard input.
 //!
-//! The first bytes are read in advance, to recognise the format. An input that can be read only
-//! once (standard input, a pipe, `<(zcat soak.jsonl.gz)`) is opened once, and those bytes are not
-//! lost.
+//! The first bytes are read in advance, to recognise the format. Some inputs can be read only once
+//! (standard input, a pipe, `<(zcat soak.jsonl.gz)`), so these bytes are kept and put back in front
+//! of the rest.
 
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
@@ -24,12 +24,12 @@ pub struct Input {
     /// The first bytes; the whole first line unless it is longer.
     beginning: Vec<u8>,
     /// The unread input, until [`Input::bytes`] takes it.
-    kept: Option<Kept>,
+    unread: Option<Unread>,
     /// The length, for regular files only.
     length: Option<u64>,
 }
 
-enum Kept {
+enum Unread {
     /// A file, positioned at its start.
     Whole(File),
     /// A stream, positioned after `beginning`.
@@ -47,7 +47,7 @@ impl Input {
         let mut input = Input {
             name: name.to_owned(),
             beginning: Vec::with_capacity(BEGINNING_BYTES),
-            kept: None,
+            unread: None,
             length: None,
         };
         input.begin().map_err(|error| match error.kind() {
@@ -82,10 +82,10 @@ impl Input {
         if !metadata.is_file() {
             return self.begin_stream(Box::new(file));
         }
-        let mut look = file.by_ref().take(BEGINNING_BYTES as u64);
-        look.read_to_end(&mut self.beginning)?;
+        let mut prefix = file.by_ref().take(BEGINNING_BYTES as u64);
+        prefix.read_to_end(&mut self.beginning)?;
         file.rewind()?;
-        (self.kept, self.length) = (Some(Kept::Whole(file)), Some(metadata.len()));
+        (self.unread, self.length) = (Some(Unread::Whole(file)), Some(metadata.len()));
         Ok(())
     }
 
@@ -102,7 +102,7 @@ impl Input {
                 Err(error) => return Err(error),
             }
         }
-        self.kept = Some(Kept::Rest(stream));
+        self.unread = Some(Unread::Rest(stream));
         Ok(())
     }
 
@@ -125,9 +125,9 @@ impl Input {
     /// # Errors
     /// The file cannot be reopened.
     pub fn bytes(&mut self) -> io::Result<Box<dyn Read>> {
-        Ok(match self.kept.take() {
-            Some(Kept::Whole(file)) => Box::new(file),
-            Some(Kept::Rest(rest)) => Box::new(Cursor::new(self.beginning.clone()).chain(rest)),
+        Ok(match self.unread.take() {
+            Some(Unread::Whole(file)) => Box::new(file),
+            Some(Unread::Rest(rest)) => Box::new(Cursor::new(self.beginning.clone()).chain(rest)),
             None if self.length.is_some() => Box::new(File::open(&self.name)?),
             None => Box::new(io::empty()),
         })

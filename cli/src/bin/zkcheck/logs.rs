@@ -11,27 +11,24 @@ const VERSION: &str = "version-2";
 
 #[derive(Args, Debug)]
 pub struct LogArguments {
-    /// Read the transaction logs in this ZooKeeper `dataDir` to resolve requests without a
-    /// response. Repeat the option for each server. Use `DIR,DIR` for a server with a separate
-    /// `dataLogDir`.
+    /// Read the transaction logs in this ZooKeeper `dataDir` to determine the outcome of requests
+    /// without a response. Repeat the option for each server. Use `DIR,DIR` for a server with a
+    /// separate `dataLogDir`.
     #[arg(long = "log", value_name = "DIR", conflicts_with = "ignore_zxid")]
     servers: Vec<PathBuf>,
 }
 
 impl LogArguments {
-    /// Returns the transaction orders found in the logs. If they diverge, prints the zxid at which
-    /// they do.
+    /// Returns the distinct sequences of transactions in the servers' logs. If there are several,
+    /// prints the zxid at which they diverge.
     ///
     /// # Errors
-    /// One line that names the directory or file that cannot be read.
+    /// A directory or file cannot be read. The message names it.
     pub fn orders(&self) -> Result<Vec<Order>, String> {
-        let servers: Result<Vec<Server>, String> = self
-            .servers
-            .iter()
-            .map(|directories| read(directories))
-            .collect();
+        let servers = self.servers.iter().map(|directories| read(directories));
+        let servers: Result<Vec<Server>, String> = servers.collect();
         let orders = txnlog::orders(&servers?);
-        if let Some(zxid) = txnlog::parting(&orders) {
+        if let Some(zxid) = txnlog::first_divergence(&orders) {
             eprintln!(
                 "zkcheck: the servers' logs contain {} different orders, from {zxid:#x} on: the ensemble lost transactions, or replicas differ (Apache ZooKeeper 3.8 has a known bug that causes this: ZOOKEEPER-4643)",
                 orders.len()

@@ -26,7 +26,7 @@ mod properties;
 mod source;
 mod third_party;
 
-use arguments::{Arguments, Verb};
+use arguments::{Arguments, Command};
 use clap::Parser;
 use gamekeeper_checker::explain::describe::plain;
 use std::io;
@@ -43,11 +43,11 @@ fn main() -> ExitCode {
             let _ = error.print();
             return ExitCode::SUCCESS;
         }
-        Err(error) => return report_error(&arguments::in_one_line(&error)),
+        Err(error) => return report_error(&arguments::format_error(&error)),
     };
-    let done = match &arguments.verb {
+    let done = match &arguments.command {
         None => check::run(&arguments.check),
-        Some(Verb::Properties) => properties::run(),
+        Some(Command::Properties) => properties::run(),
     };
     match done {
         Ok(code) => ExitCode::from(code),

@@ -85,9 +85,7 @@ fn json_of(outcome: &Outcome) -> Value {
             Some(explanation) => json_of_explanation(explanation),
         },
         Outcome::Explained(explanation) => json_of_explanation(explanation),
-        Outcome::Empty => {
-            json!({ "verdict": "unknown", "reason": EMPTY, "cure": EMPTY_HINT })
-        }
+        Outcome::Empty => json!({ "verdict": "unknown", "reason": EMPTY, "cure": EMPTY_HINT }),
         Outcome::Checked(Verdict::Valid(summary)) => {
             let mut object = json!({
                 "verdict": "valid", "world": summary.world,
@@ -95,7 +93,7 @@ fn json_of(outcome: &Outcome) -> Value {
                 "reads": summary.reads, "sessions": summary.sessions,
                 "notifications": summary.notifications, "unanswered": summary.indeterminate,
             });
-            // In a partial history there is no order, so nothing was resolved.
+            // The checker resolves indeterminate requests only in a closed history.
             if summary.world == World::Closed {
                 object["resolved"] = summary.resolved.into();
             }

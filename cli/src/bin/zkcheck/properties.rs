@@ -4,20 +4,15 @@ use crate::output_error;
 use gamekeeper_checker::Property;
 use std::io::{self, Write};
 
-/// Returns the exit code.
+/// Prints one line per property, and returns the exit code.
 ///
 /// # Errors
 /// Standard output cannot be written.
 pub fn run() -> Result<u8, String> {
     let mut output = io::stdout().lock();
     let lines = Property::ALL.iter().try_for_each(|property| {
-        writeln!(
-            output,
-            "{:<4}{:<28} {}",
-            property.code(),
-            property.name(),
-            property.demands()
-        )
+        let (code, name) = (property.code(), property.name());
+        writeln!(output, "{code:<4}{name:<28} {}", property.demands())
     });
     lines.or_else(output_error).map(|()| 0)
 }

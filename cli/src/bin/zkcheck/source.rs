@@ -10,7 +10,7 @@ const BUFFER_BYTES: usize = 1 << 18;
 /// Reads a whole history.
 ///
 /// # Errors
-/// One line that names the input, the line and the field.
+/// The input is unreadable or malformed. The message names the input, the line and the field.
 pub fn read(input: &mut Input) -> Result<History, String> {
     let named = |input: &Input, error: &dyn std::fmt::Display| {
         format!("{}: {error}", input.name().display())
@@ -21,7 +21,7 @@ pub fn read(input: &mut Input) -> Result<History, String> {
 }
 
 /// Returns the line number of a record, or its record number if the input cannot be reread.
-pub fn place(input: &mut Input, record: usize) -> String {
+pub fn location(input: &mut Input, record: usize) -> String {
     let line = input.length().and_then(|_| line_of(input, record));
     match line {
         Some(line) => format!("line {line}"),

@@ -60,7 +60,7 @@ pub fn is_third_party(input: &Input, arguments: &ThirdPartyArguments) -> bool {
 /// input, if it is not a third-party history.
 ///
 /// # Errors
-/// A file could not be written: one line that names it.
+/// The reduced history cannot be written. The message names the file.
 pub fn check(
     input: &mut Input,
     arguments: &ThirdPartyArguments,

@@ -54,7 +54,7 @@ fn run(arguments: &[&str], files: &[&Path]) -> Output {
 }
 
 /// Runs zkcheck with `bytes` on standard input, under a memory limit.
-fn fed(arguments: &[&str], bytes: &[u8]) -> Output {
+fn run_piped(arguments: &[&str], bytes: &[u8]) -> Output {
     let limited = format!("ulimit -v {MEMORY_KIB_MAX}; exec \"$0\" \"$@\"");
     let mut child = Command::new("sh")
         .args(["-c", &limited, env!("CARGO_BIN_EXE_zkcheck")])
@@ -100,78 +100,53 @@ fn hostile() -> Vec<(&'static str, Vec<u8>, &'static str)> {
         r#"{{"type":"invoke","ops":{}"#,
         r#"[{"ops":"#.repeat(100_000)
     );
-    vec![
+    let truncated_header = HEADER.as_bytes()[..12].to_vec();
+    let no_header = lines(&[REQUEST, RESPONSE]).into_bytes();
+    let future = br#"{"type":"header","version":999}"#.to_vec();
+    let no_xid = with(r#"{"type":"fail","process":1,"time":20,"zxid":9}"#);
+    let no_request = lines(&[HEADER, RESPONSE]).into_bytes();
+    let mut inputs = vec![
         ("empty", Vec::new(), "empty"),
         ("only blank lines", b"\n\n\n".to_vec(), "empty"),
         ("truncated in a record", truncated, "line 3"),
-        (
-            "truncated in the header",
-            HEADER.as_bytes()[..12].to_vec(),
-            "line 1",
-        ),
+        ("truncated in the header", truncated_header, "line 1"),
         ("garbage", garbage, "zkcheck: -: "),
         ("zeros", vec![0; 100_000], "zkcheck: -: "),
         ("invalid UTF-8", not_utf8, "line 3: invalid UTF-8"),
+        ("no header", no_header, "line 1"),
+        ("a future version", future, "version"),
+        ("a field missing", no_xid, "line 3, field `xid`"),
+        ("deep nesting", with(&nested), "line 3"),
+        ("a response without a request", no_request, "record 1"),
+    ];
+    for (what, valid, invalid, named) in [
+        ("a wrong type", "20", "\"soon\"", "line 3, field `time`"),
+        ("a negative time", "20", "-20", "line 3, field `time`"),
+        ("a number too large", ":9", ":9e99", "line 3, field `zxid`"),
         (
-            "no header",
-            lines(&[REQUEST, RESPONSE]).into_bytes(),
-            "line 1",
-        ),
-        (
-            "a future version",
-            br#"{"type":"header","version":999}"#.to_vec(),
-            "version",
-        ),
-        (
-            "a wrong type",
-            with(&RESPONSE.replace("20", "\"soon\"")),
-            "line 3, field `time`",
-        ),
-        (
-            "a negative time",
-            with(&RESPONSE.replace("20", "-20")),
-            "line 3, field `time`",
-        ),
-        (
-            "a number too large",
-            with(&RESPONSE.replace(":9", ":9e99")),
-            "line 3, field `zxid`",
-        ),
-        (
-            "an unknown error code",
-            with(&RESPONSE.replace("NoNode", "NoLuck")),
+            "an unknown code",
+            "NoNode",
+            "NoLuck",
             "line 3, field `error`",
         ),
-        (
-            "a field missing",
-            with(r#"{"type":"fail","process":1,"time":20,"zxid":9}"#),
-            "line 3, field `xid`",
-        ),
-        ("deep nesting", with(&nested), "line 3"),
-        (
-            "a response without a request",
-            lines(&[HEADER, RESPONSE]).into_bytes(),
-            "record 1",
-        ),
-        (
-            "time going backwards",
-            with(&RESPONSE.replace("20", "5")),
-            "record 2",
-        ),
-    ]
+        ("time going backwards", "20", "5", "record 2"),
+    ] {
+        inputs.push((what, with(&RESPONSE.replace(valid, invalid)), named));
+    }
+    inputs
 }
 
 #[test]
 fn malformed_input_is_rejected_in_one_line() {
     for (what, bytes, named) in hostile() {
-        assert_rejected(what, &fed(&[], &bytes), named);
+        assert_rejected(what, &run_piped(&[], &bytes), named);
     }
 }
 
 #[test]
 fn json_error_is_one_object() {
     for (what, bytes, _) in hostile() {
-        let output = fed(&["--json"], &bytes);
+        let output = run_piped(&["--json"], &bytes);
         assert_eq!(output.status.code(), Some(2), "{what}");
         let object: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!(object["verdict"], "unreadable", "{what}");
@@ -181,9 +156,9 @@ fn json_error_is_one_object() {
 #[test]
 fn huge_lines_are_rejected_with_bounded_memory() {
     let long = [HEADER.as_bytes(), b"\n", &vec![b'a'; 40 << 20]].concat();
-    assert_rejected("a long line", &fed(&[], &long), "line 2: longer than");
+    assert_rejected("a long line", &run_piped(&[], &long), "line 2: longer than");
     let no_lines = vec![b'{'; 40 << 20];
-    assert_rejected("no line at all", &fed(&[], &no_lines), "line 1");
+    assert_rejected("no line at all", &run_piped(&[], &no_lines), "line 1");
     for (field, item) in [
         ("results", "{},"),
         ("ops", "{},"),
@@ -194,7 +169,7 @@ fn huge_lines_are_rejected_with_bounded_memory() {
         let line =
             format!(r#"{{"type":"ok","process":1,"time":20,"xid":1,"zxid":9,"{field}":[{items}"#);
         let bytes = lines(&[HEADER, REQUEST, &line]);
-        assert_rejected(field, &fed(&[], bytes.as_bytes()), "line 3");
+        assert_rejected(field, &run_piped(&[], bytes.as_bytes()), "line 3");
     }
 }
 
@@ -232,8 +207,8 @@ fn the_worst_of_several_files_is_the_exit_code() {
 
 #[test]
 fn standard_input_is_checked_like_a_file() {
-    assert_eq!(fed(&[], valid().as_bytes()).status.code(), Some(0));
-    let output = fed(&[], invalid().as_bytes());
+    assert_eq!(run_piped(&[], valid().as_bytes()).status.code(), Some(0));
+    let output = run_piped(&[], invalid().as_bytes());
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stdout).contains("P5 monotonic-reads"));
     assert!(output.stderr.is_empty());
@@ -279,7 +254,7 @@ fn violation_is_explained_and_reduced() {
     assert_eq!(run(&[], &[&small]).status.code(), Some(1));
     let object = run(&["--json", "--explain"], &[&bad]);
     let object: serde_json::Value = serde_json::from_slice(&object.stdout).unwrap();
-    assert_eq!(object["reduced"]["story"].as_array().unwrap().len(), 2);
+    assert_eq!(object["reduced"]["timeline"].as_array().unwrap().len(), 2);
     assert_eq!(object["evidence"][1]["zxid"], 8);
 }
 
@@ -378,10 +353,10 @@ fn history_without_a_response_is_unknown() {
     let registers = b"# client\tcall\treturn\tf\tkey\targ1\targ2\tout\tzxid\n";
     for empty in [lines(&[HEADER]), lines(&[HEADER, REQUEST])] {
         for bytes in [empty.as_bytes(), registers] {
-            let output = fed(&[], bytes);
-            let said = text(&output.stdout);
-            assert_eq!(output.status.code(), Some(3), "{said}");
-            assert!(said.contains("nothing was checked"), "{said}");
+            let output = run_piped(&[], bytes);
+            let printed = text(&output.stdout);
+            assert_eq!(output.status.code(), Some(3), "{printed}");
+            assert!(printed.contains("nothing was checked"), "{printed}");
         }
     }
 }

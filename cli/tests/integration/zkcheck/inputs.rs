@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const OWN: &str = r#"{"type":"header","version":1}
+const NATIVE: &str = r#"{"type":"header","version":1}
 {"type":"invoke","process":1,"time":10,"session":"0x1","xid":1,"f":"get","path":"/a"}
 {"type":"fail","process":1,"time":20,"xid":1,"zxid":9,"error":"NoNode"}
 "#;
@@ -16,8 +16,8 @@ const LOG: &str =
     "INFO  jepsen.util - 0\t:invoke\t:write\t1\nINFO  jepsen.util - 0\t:ok\t:write\t1\n";
 
 /// One history in each text format.
-const FORMS: [(&str, &str); 5] = [
-    ("own.jsonl", OWN),
+const FORMATS: [(&str, &str); 5] = [
+    ("own.jsonl", NATIVE),
     ("registers.tsv", REGISTERS),
     ("events.edn", EVENTS),
     ("events.json", JSON),
@@ -44,13 +44,13 @@ fn shell(line: &str, file: &Path) -> Output {
     command.arg(file).output().unwrap()
 }
 
-fn words(output: &Output) -> String {
+fn printed_text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into()
 }
 
 /// Asserts exit code 2 and one line of output that contains all of `named`.
 fn assert_rejected(output: &Output, named: &[&str]) {
-    let printed = words(output);
+    let printed = printed_text(output);
     assert_eq!(output.status.code(), Some(2), "{printed}");
     assert_eq!(printed.lines().count(), 1, "{printed}");
     for named in named {
@@ -60,10 +60,10 @@ fn assert_rejected(output: &Output, named: &[&str]) {
 
 #[test]
 fn streams_are_checked_like_files() {
-    for (name, text) in FORMS {
+    for (name, text) in FORMATS {
         let file = file(name, text);
         let verdict = |output: &Output| {
-            let printed = words(output);
+            let printed = printed_text(output);
             let (_, verdict) = printed.split_once(": ").expect(name);
             (output.status.code(), verdict.to_owned())
         };
@@ -83,7 +83,7 @@ fn streams_are_checked_like_files() {
 
 #[test]
 fn byte_order_marks_and_line_endings_do_not_change_the_verdict() {
-    for (name, text) in FORMS {
+    for (name, text) in FORMATS {
         for (kind, bytes) in [
             ("marked", format!("\u{feff}{text}")),
             ("windows", text.replace('\n', "\r\n")),
@@ -91,15 +91,15 @@ fn byte_order_marks_and_line_endings_do_not_change_the_verdict() {
             ("endless", text.trim_end().to_owned()),
         ] {
             let output = run(&[], &file(&format!("{kind}-{name}"), bytes));
-            let printed = words(&output);
+            let printed = printed_text(&output);
             assert_eq!(output.status.code(), Some(0), "{kind} {name}: {printed}");
         }
     }
 }
 
 #[test]
-fn standard_input_is_named_once() {
-    let file = file("once.jsonl", OWN);
+fn standard_input_cannot_be_passed_twice() {
+    let file = file("once.jsonl", NATIVE);
     assert_rejected(&shell(r#""$0" - - < "$1""#, &file), &["standard input"]);
 }
 
@@ -117,7 +117,7 @@ fn unrecognised_input_error_describes_the_expected_header() {
     assert_rejected(&run(&[], &other), &["line 1", "header", "--format"]);
     let number = file("number", "{\"type\":\"header\",\"version\":1}\n7\n");
     assert_rejected(&run(&[], &number), &["line 2", "expected an object"]);
-    let tail = file("tail.jsonl", OWN.split_once('\n').unwrap().1);
+    let tail = file("tail.jsonl", NATIVE.split_once('\n').unwrap().1);
     assert_rejected(
         &run(&[], &tail),
         &["line 1", "first line must be", "invoke"],
@@ -138,14 +138,14 @@ fn errors_are_short_even_for_long_input() {
         );
         let output = run(&[], &file);
         assert_rejected(&output, &["line 2"]);
-        assert!(words(&output).len() < 1000);
+        assert!(printed_text(&output).len() < 1000);
     }
     let header = format!("{{\"type\":\"header\",\"version\":1,\"world\":\"{long}\"}}\n");
     let events = format!("{{:process 0 :type :invoke :f :{long} :value nil}}\n");
     for (name, text) in [("header.jsonl", header), ("long.edn", events)] {
         let output = run(&[], &file(name, text));
         assert_rejected(&output, &["line 1"]);
-        assert!(words(&output).len() < 1000);
+        assert!(printed_text(&output).len() < 1000);
     }
 }
 
@@ -169,7 +169,7 @@ fn history_without_client_events_is_not_valid() {
 
 #[test]
 fn inconsistent_record_is_reported_with_its_line() {
-    let (header, rest) = OWN.split_once('\n').unwrap();
+    let (header, rest) = NATIVE.split_once('\n').unwrap();
     let log = r#"{"type":"txn","zxid":3,"session":"0x1","xid":1,"f":"write"}"#;
     let again = rest.lines().last().unwrap();
     let twice = file("twice.jsonl", format!("{header}\n{log}\n\n{rest}{again}\n"));
@@ -211,12 +211,12 @@ fn maps_and_sets_are_compared_regardless_of_order() {
 
 /// Returns the native history followed by a read of an older state.
 fn older() -> String {
-    let rest = OWN.split_once('\n').unwrap().1;
+    let rest = NATIVE.split_once('\n').unwrap().1;
     let older = rest.replace("10", "30").replace("20", "40");
     let older = older
         .replace("\"xid\":1", "\"xid\":2")
         .replace(":9,", ":8,");
-    format!("{OWN}{older}")
+    format!("{NATIVE}{older}")
 }
 
 /// Returns the backticked keys in the guide's table row that starts with `row`.
@@ -237,7 +237,7 @@ fn json_has_the_documented_keys() {
     let swap = "1\t40\t50\tc\tx\ta\tb\t1\t-1\n";
     let stale = REGISTERS.replace("\ta\t-1", "\tb\t-1");
     let wrong_tsv = file("wrong.tsv", &stale);
-    let own = file("json.jsonl", OWN);
+    let own = file("json.jsonl", NATIVE);
     let without_zxids = r#"{"type":"header","version":1}
 {"type":"invoke","process":1,"time":1,"session":"0x1","xid":1,"f":"create","path":"/a"}
 {"type":"ok","process":1,"time":2,"xid":1,"zxid":0,"answer":"path","path":"/a"}"#;
@@ -245,32 +245,30 @@ fn json_has_the_documented_keys() {
     let other = file("json.tsv", REGISTERS);
     let undecided = file("undecided.tsv", format!("{REGISTERS}{swap}"));
     let empty = file("empty", "");
-    let invalid = "| invalid | ";
-    let theirs = "| invalid, third-party | ";
-    for (arguments, file, rows) in [
-        ("", &own, &["| valid | "][..]),
-        ("", &wrong, &[invalid]),
-        ("--explain", &wrong, &["| invalid, with"]),
-        ("", &without_zxids, &["| unknown | "]),
-        ("", &empty, &["| unreadable | "]),
-        ("", &other, &["| valid, third-party | "]),
-        ("", &wrong_tsv, &[theirs]),
-        ("--explain", &wrong_tsv, &["| invalid, third-party, with"]),
+    for (arguments, file, row) in [
+        ("", &own, "| valid | "),
+        ("", &wrong, "| invalid | "),
+        ("--explain", &wrong, "| invalid, with"),
+        ("", &without_zxids, "| unknown | "),
+        ("", &empty, "| unreadable | "),
+        ("", &other, "| valid, third-party | "),
+        ("", &wrong_tsv, "| invalid, third-party | "),
+        ("--explain", &wrong_tsv, "| invalid, third-party, with"),
         (
             "--configurations 0",
             &undecided,
-            &["| unknown, third-party | "],
+            "| unknown, third-party | ",
         ),
     ] {
         let arguments: Vec<&str> = arguments.split_whitespace().chain(["--json"]).collect();
         let output = run(&arguments, file);
-        let object: serde_json::Value = serde_json::from_slice(&output.stdout).expect(rows[0]);
-        let mut keys: Vec<String> = rows.iter().flat_map(|row| keys_of(guide, row)).collect();
+        let object: serde_json::Value = serde_json::from_slice(&output.stdout).expect(row);
+        let mut keys = keys_of(guide, row);
         keys.extend(["file".to_owned(), "verdict".to_owned()]);
         keys.sort();
         let printed: Vec<&String> = object.as_object().unwrap().keys().collect();
         assert_eq!(printed, keys.iter().collect::<Vec<_>>(), "{object}");
-        let word = rows[0].trim_start_matches("| ").split([' ', ',']).next();
+        let word = row.trim_start_matches("| ").split([' ', ',']).next();
         assert_eq!(object["verdict"].as_str(), word);
     }
 }

@@ -8,7 +8,7 @@ use gamekeeper_checker::explain::{Budget, Reduced};
 use gamekeeper_cli::third_party::{self as operations, Checked};
 use gamekeeper_linearizability::Verdict;
 use gamekeeper_linearizability::formats::{Settings, check};
-use generate::dice::Dice;
+use generate::rng::Rng;
 use generate::{Values, generate};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -38,8 +38,8 @@ fn small(checked: &Checked) -> String {
     String::from_utf8(reduced(checked).file.clone()).unwrap()
 }
 
-/// Returns the failing operation without line and interval, and the preceding states
-/// of an invalid history.
+/// Returns the failing operation of an invalid history, without its line number and time interval,
+/// and the states that were possible before it.
 fn evidence(checked: &Checked) -> (String, Vec<String>) {
     let Verdict::Invalid(found) = &checked.report.verdict else {
         panic!("not invalid: {}", checked.report);
@@ -71,44 +71,40 @@ enum Object {
 }
 
 /// A request: its `:f`, its remaining EDN fields, and its numeric arguments.
-struct Asked {
+struct Request {
     f: &'static str,
     rest: String,
     numbers: [usize; 2],
 }
 
 impl Object {
-    fn ask(&self, dice: &mut Dice, process: usize, fresh: usize) -> Asked {
-        let asked = |f, rest: String, numbers| Asked { f, rest, numbers };
+    fn generate_request(&self, rng: &mut Rng, process: usize, fresh: usize) -> Request {
+        let request = |f, rest: String, numbers| Request { f, rest, numbers };
         let nil = || ":value nil".to_string();
-        let key = dice.below(2);
-        let half = dice.one_in(2);
+        let key = rng.below(2);
+        let half = rng.one_in(2);
         match self {
-            Object::Queue(_) if half => asked("enqueue", format!(":value {fresh}"), [fresh, 0]),
-            Object::Queue(_) => asked("dequeue", nil(), [0, 0]),
-            Object::Set(_) if half => asked("add", format!(":value {fresh}"), [fresh, 0]),
-            Object::Set(_) => asked("read", nil(), [0, 0]),
-            Object::Mutex(Some(holder)) if *holder == process => asked("release", nil(), [0, 0]),
-            Object::Mutex(_) => asked("acquire", nil(), [0, 0]),
+            Object::Queue(_) if half => request("enqueue", format!(":value {fresh}"), [fresh, 0]),
+            Object::Queue(_) => request("dequeue", nil(), [0, 0]),
+            Object::Set(_) if half => request("add", format!(":value {fresh}"), [fresh, 0]),
+            Object::Set(_) => request("read", nil(), [0, 0]),
+            Object::Mutex(Some(holder)) if *holder == process => request("release", nil(), [0, 0]),
+            Object::Mutex(_) => request("acquire", nil(), [0, 0]),
             Object::Texts(_) if half => {
                 let rest = format!(":key \"{key}\", :value \"{fresh}.\"");
-                asked("append", rest, [key, fresh])
+                request("append", rest, [key, fresh])
             }
-            Object::Texts(_) => asked("get", format!(":key \"{key}\", :value nil"), [key, 0]),
+            Object::Texts(_) => request("get", format!(":key \"{key}\", :value nil"), [key, 0]),
         }
     }
 
     /// Applies the request and returns the response, or `None` if an acquire has to wait.
-    fn respond(&mut self, asked: &Asked, process: usize) -> Option<String> {
-        let [a, b] = asked.numbers;
-        let shown = |numbers: &[usize]| {
-            let numbers: Vec<String> = numbers.iter().map(usize::to_string).collect();
-            format!("[{}]", numbers.join(" "))
-        };
-        Some(match (self, asked.f) {
+    fn respond(&mut self, request: &Request, process: usize) -> Option<String> {
+        let [a, b] = request.numbers;
+        Some(match (self, request.f) {
             (Object::Queue(queue), "enqueue") => {
                 queue.push_back(a);
-                asked.rest.clone()
+                request.rest.clone()
             }
             (Object::Queue(queue), _) => match queue.pop_front() {
                 Some(first) => format!(":value {first}"),
@@ -116,20 +112,20 @@ impl Object {
             },
             (Object::Set(set), "add") => {
                 set.insert(a);
-                asked.rest.clone()
+                request.rest.clone()
             }
             (Object::Set(set), _) => {
-                let numbers: Vec<usize> = set.iter().copied().collect();
-                format!(":value #{{{}}}", shown(&numbers).trim_matches(['[', ']']))
+                let numbers: Vec<String> = set.iter().map(usize::to_string).collect();
+                format!(":value #{{{}}}", numbers.join(" "))
             }
             (Object::Mutex(Some(_)), "acquire") => return None,
             (Object::Mutex(holder), f) => {
                 *holder = (f == "acquire").then_some(process);
-                asked.rest.clone()
+                request.rest.clone()
             }
             (Object::Texts(texts), "append") => {
                 texts.entry(a).or_default().push_str(&format!("{b}."));
-                asked.rest.clone()
+                request.rest.clone()
             }
             (Object::Texts(texts), _) => {
                 let text = texts.get(&a).cloned().unwrap_or_default();
@@ -142,19 +138,19 @@ impl Object {
 /// Generates a history of `requests` requests by four concurrent processes.
 fn history(mut object: Object, seed: u64, requests: usize) -> String {
     const PROCESSES: usize = 4;
-    let mut dice = Dice(seed);
-    let mut open: [Option<(Asked, Option<String>)>; PROCESSES] = Default::default();
+    let mut rng = Rng(seed);
+    let mut open: [Option<(Request, Option<String>)>; PROCESSES] = Default::default();
     let mut lines = Vec::new();
-    let (mut asked, mut fresh) = (0, 0);
-    while asked < requests {
-        let process = dice.below(PROCESSES);
+    let mut sent = 0;
+    while sent < requests {
+        let process = rng.below(PROCESSES);
         let line = |kind: &str, f: &str, rest: &str| {
             format!("{{:process {process}, :type :{kind}, :f :{f}, {rest}}}\n")
         };
         match open[process].take() {
             None => {
-                (asked, fresh) = (asked + 1, fresh + 1);
-                let request = object.ask(&mut dice, process, fresh);
+                sent += 1;
+                let request = object.generate_request(&mut rng, process, sent);
                 lines.push(line("invoke", request.f, &request.rest));
                 open[process] = Some((request, None));
             }
@@ -163,7 +159,7 @@ fn history(mut object: Object, seed: u64, requests: usize) -> String {
                 open[process] = Some((request, response));
             }
             // Occasionally the response is lost.
-            Some((request, Some(_))) if dice.one_in(30) => {
+            Some((request, Some(_))) if rng.one_in(30) => {
                 lines.push(line("info", request.f, &request.rest));
             }
             Some((request, Some(response))) => lines.push(line("ok", request.f, &response)),
@@ -173,7 +169,7 @@ fn history(mut object: Object, seed: u64, requests: usize) -> String {
 }
 
 /// Swaps the results of two reads in the last third, or duplicates a completed acquire.
-fn corrupt(text: &str, dice: &mut Dice) -> String {
+fn corrupt(text: &str, rng: &mut Rng) -> String {
     let mut lines: Vec<String> = text.lines().map(str::to_string).collect();
     let reads = |line: &String| {
         let observers = [":read", ":get", ":dequeue", ":acquire"];
@@ -183,7 +179,7 @@ fn corrupt(text: &str, dice: &mut Dice) -> String {
     let reads: Vec<usize> = (late..lines.len())
         .filter(|&at| reads(&lines[at]))
         .collect();
-    let (Some(at), Some(other)) = (dice.pick(&reads), dice.pick(&reads)) else {
+    let (Some(at), Some(other)) = (rng.pick(&reads), rng.pick(&reads)) else {
         return text.to_string();
     };
     if lines[at].contains(":acquire") {
@@ -202,7 +198,7 @@ fn corrupt(text: &str, dice: &mut Dice) -> String {
 
 /// Generates invalid histories of one kind of object.
 fn invalid(object: fn() -> Object, requests: usize) -> Vec<String> {
-    let corrupted = |seed| corrupt(&history(object(), seed, requests), &mut Dice(!seed));
+    let corrupted = |seed| corrupt(&history(object(), seed, requests), &mut Rng(!seed));
     let is_invalid = |text: &String| {
         let report = check(text.as_bytes(), &empty());
         report.is_ok_and(|report| report.code() == 1)
@@ -211,7 +207,7 @@ fn invalid(object: fn() -> Object, requests: usize) -> Vec<String> {
 }
 
 /// Asserts the invariants of a reduction, and returns the number of remaining operations.
-fn holds(text: &str) -> usize {
+fn check_reduction(text: &str) -> usize {
     let checked = explained(text);
     assert!(reduced(&checked).minimal, "{text}");
     let small = small(&checked);
@@ -231,10 +227,10 @@ fn holds(text: &str) -> usize {
     left
 }
 
-fn hold(object: fn() -> Object, requests: usize, left_max: usize) {
+fn check_reductions(object: fn() -> Object, requests: usize, left_max: usize) {
     let mut left: Vec<usize> = invalid(object, requests)
         .iter()
-        .map(|text| holds(text))
+        .map(|text| check_reduction(text))
         .collect();
     left.sort_unstable();
     assert!(left.len() >= 5, "only {} were invalid", left.len());
@@ -242,23 +238,23 @@ fn hold(object: fn() -> Object, requests: usize, left_max: usize) {
 }
 
 #[test]
-fn reduced_queues_fail_by_the_same_dequeue() {
-    hold(|| Object::Queue(VecDeque::new()), 40, 4);
+fn reduced_queues_fail_at_the_same_dequeue() {
+    check_reductions(|| Object::Queue(VecDeque::new()), 40, 4);
 }
 
 #[test]
-fn reduced_sets_fail_by_the_same_read() {
-    hold(|| Object::Set(BTreeSet::new()), 40, 16);
+fn reduced_sets_fail_at_the_same_read() {
+    check_reductions(|| Object::Set(BTreeSet::new()), 40, 16);
 }
 
 #[test]
-fn reduced_locks_fail_by_the_same_acquire() {
-    hold(|| Object::Mutex(None), 40, 2);
+fn reduced_locks_fail_at_the_same_acquire() {
+    check_reductions(|| Object::Mutex(None), 40, 2);
 }
 
 #[test]
-fn reduced_texts_fail_by_the_same_get() {
-    hold(|| Object::Texts(BTreeMap::new()), 40, 8);
+fn reduced_texts_fail_at_the_same_get() {
+    check_reductions(|| Object::Texts(BTreeMap::new()), 40, 8);
 }
 
 /// Generates a register history.
@@ -276,12 +272,12 @@ fn generated(seed: u64, values: Values, broken: bool) -> String {
 }
 
 #[test]
-fn reduced_registers_fail_by_the_same_operation() {
+fn reduced_registers_fail_at_the_same_operation() {
     let mut left = Vec::new();
     for seed in 0..6 {
         for values in [Values::Few, Values::Distinct] {
             for broken in [true, false] {
-                left.push(holds(&generated(seed, values, broken)));
+                left.push(check_reduction(&generated(seed, values, broken)));
             }
         }
     }

@@ -2,8 +2,9 @@
 //!
 //! While the store runs, the two copies are overwritten sequentially, the second only after the
 //! first is durable, so a power loss corrupts at most one of them. Both are durable before
-//! [`LogEvent::EpochsDurable`], so one corrupt copy loses no promise (row D12). The second file is
-//! created only after the first is durable, so its existence proves that promises were made.
+//! [`LogEvent::EpochsDurable`], so one corrupt copy loses no promise (row D12 of the fault model in
+//! `docs/SIMULATION.md`). The second file is created only after the first is durable, so its
+//! existence proves that promises were made.
 //!
 //! In ZooKeeper: the files `acceptedEpoch` and `currentEpoch`.
 
@@ -104,22 +105,26 @@ pub(super) fn newest(a: Option<EpochCopy>, b: Option<EpochCopy>) -> Option<Epoch
     }
 }
 
-/// Steps that replace both files. Recovery cannot rely on bytes or names that an earlier process
-/// only believed to be durable (rows D1, D5).
+/// Steps that replace both files with new ones. Recovery does not reuse the old files, because an
+/// earlier process may have left their content or their names visible but not durable (rows D1,
+/// D5).
 pub(super) fn rewrite_steps(copy: &EpochCopy) -> Vec<JobStep> {
     let mut steps = replace_file(EPOCH_A, names::temp(EPOCH_A), copy.encode());
     steps.extend(replace_file(EPOCH_B, names::temp(EPOCH_B), copy.encode()));
     steps
 }
 
-#[derive(Clone, Debug)]
+/// Writes epoch records while the store runs.
+#[derive(Clone, Debug, Default)]
 pub(super) struct EpochSaver {
     seq: u64,
+    /// True once both files exist, so that they can be overwritten.
     in_place: bool,
     waiting: VecDeque<EpochRecord>,
     job: Option<JobId>,
     retry_at: Option<Mono>,
     full: bool,
+    /// True if a failed attempt to create the files may have left temporary files behind.
     temps_left: bool,
 }
 
@@ -129,11 +134,7 @@ impl EpochSaver {
         EpochSaver {
             seq: found.map_or(0, |c| c.seq),
             in_place: found.is_some(),
-            waiting: VecDeque::new(),
-            job: None,
-            retry_at: None,
-            full: false,
-            temps_left: false,
+            ..EpochSaver::default()
         }
     }
 

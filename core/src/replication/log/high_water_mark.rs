@@ -1,9 +1,10 @@
 //! The high-water mark: a small file that records how far the log was durable.
 //!
 //! The mark is written with a delay, so it is a lower bound: a log that ends before it has lost its
-//! tail (row D14), but a log that reaches it may still lack records. The file has two slots, a page
-//! apart, that are written alternately. A position is valid only while the chain of segments still
-//! contains it, so a log truncation need not update the mark.
+//! tail (row D14 of the fault model in `docs/SIMULATION.md`), but a log that reaches it may still
+//! lack records. The file has two slots, a page apart, that are written alternately. Recovery
+//! ignores a position in a segment that is no longer the active one, and every truncation starts a
+//! new segment, so a truncation need not update the mark.
 
 use super::jobs::{JobId, JobResult, Jobs};
 use super::names::{MARK, NUMBER_END};

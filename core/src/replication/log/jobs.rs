@@ -1,10 +1,10 @@
 //! Jobs: disk operations grouped into steps.
 //!
 //! The operations of a step are submitted together and take effect in order. The next step is
-//! submitted only when all of them have succeeded. A file therefore gets its final name in the step
-//! after the one that synced it, and a file with its final name is complete. When a job fails, its
-//! later steps do not run. A step marked `best_effort`, such as deleting obsolete files, never
-//! fails the job.
+//! submitted only when all of them have succeeded. For example, one step writes and syncs a
+//! temporary file and the next one renames it, so a file that has its final name is always
+//! complete. When a job fails, its later steps do not run. A step marked `best_effort`, such as
+//! deleting obsolete files, never fails the job.
 
 use super::{StoreError, StoreOut};
 use crate::base::disk::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskToken, DiskValue};
@@ -50,8 +50,8 @@ impl Failure {
         self.error == DiskError::NoSpace
     }
 
-    /// True when a sync of the directory failed. Then no name created since the last successful one
-    /// is known to be durable, whichever module created it.
+    /// True if a sync of the directory failed. In that case no file name created since the last
+    /// successful sync is known to be durable, including those of other jobs.
     pub fn directory_unsynced(&self) -> bool {
         self.verb == "sync-dir" && !self.no_space()
     }

@@ -1,12 +1,13 @@
-//! The store of one server: write-ahead log, snapshots and epochs, as a state machine over numbered
-//! disk operations.
+//! The durable storage of one server: the write-ahead log, the snapshots and the epoch record. The
+//! store is a state machine that emits disk operations and consumes their completions.
 //!
-//! It does not interpret payloads and does not decide what to keep; [`Replication`](super::Replication) does.
+//! The store does not interpret payloads. [`Replication`](super::Replication) decides what to
+//! append or truncate, and when to take a snapshot.
 //!
 //! Invariants: nothing is reported durable ([`LogEvent`]) before the disk has confirmed it.
 //! Recovery keeps every record whose sync returned. It distinguishes a corrupt log from a torn tail
 //! by what other records and files prove to have been durable, never by a heuristic (rows D1 to D16
-//! of the fault model).
+//! of the fault model in `docs/SIMULATION.md`).
 //!
 //! Each module depends only on those above it. The file formats are in `docs/FORMATS.md`.
 //!
@@ -71,9 +72,9 @@ pub struct EpochRecord {
     pub incarnation: Option<Incarnation>,
     /// Stored once a configuration is committed, so that it survives the loss of the log.
     pub ensemble: Option<EnsembleId>,
-    /// No other voter has this replica's data.
+    /// True if this replica is the only voter, so that no other voter has its data.
     pub is_sole_voter: bool,
-    /// Another server may have received data from this directory, or sent data to it.
+    /// True once this server has seen a peer, and may therefore have exchanged data with it.
     pub has_met_peers: bool,
     /// This server has been a member of the ensemble.
     pub was_member: bool,

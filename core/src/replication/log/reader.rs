@@ -2,8 +2,8 @@
 //!
 //! A chunk that cannot be read is retried sector by sector, so that one bad sector does not hide
 //! the valid records next to it. Unreadable sectors are replaced by zeroes, which fail every
-//! checksum. The end of the last one is recorded, because recovery must distinguish unreadable
-//! bytes from unwritten ones.
+//! checksum. The reader records where the last unreadable sector ends, because recovery must
+//! distinguish unreadable bytes from unwritten ones.
 
 use crate::base::disk::{DiskError, DiskOp, DiskValue};
 use bytes::{Bytes, BytesMut};
@@ -14,21 +14,22 @@ const SECTOR_BYTES: u64 = 512;
 #[derive(Clone, Debug)]
 pub(super) struct FileReader {
     file: String,
-    piece: u64,
+    chunk_bytes: u64,
     len: u64,
-    careful_upto: u64,
+    /// After a failed read: the offset up to which the file is read one sector at a time.
+    by_sector_upto: u64,
     unreadable_end: u64,
     bytes: BytesMut,
 }
 
 impl FileReader {
-    /// Reads up to `len` bytes, `piece` at a time.
-    pub fn new(file: String, len: u64, piece: u64) -> FileReader {
+    /// Reads up to `len` bytes, `chunk_bytes` at a time.
+    pub fn new(file: String, len: u64, chunk_bytes: u64) -> FileReader {
         FileReader {
             file,
-            piece: piece.max(1),
+            chunk_bytes: chunk_bytes.max(1),
             len,
-            careful_upto: 0,
+            by_sector_upto: 0,
             unreadable_end: 0,
             bytes: BytesMut::with_capacity(usize::try_from(len).unwrap_or(0)),
         }
@@ -65,8 +66,8 @@ impl FileReader {
             // A read returns bytes; anything else counts as a failed read.
             Ok(DiskValue::Done | DiskValue::Listing(_))
             | Err(DiskError::Io | DiskError::Denied | DiskError::NoSpace | DiskError::Exists) => {
-                if next_len > SECTOR_BYTES && at >= self.careful_upto {
-                    self.careful_upto = at + next_len;
+                if next_len > SECTOR_BYTES && at >= self.by_sector_upto {
+                    self.by_sector_upto = at + next_len;
                 } else {
                     self.bytes.resize((at + next_len) as usize, 0);
                     self.unreadable_end = at + next_len;
@@ -82,12 +83,12 @@ impl FileReader {
 
     fn next_len(&self) -> u64 {
         let at = self.bytes.len() as u64;
-        let piece = if at < self.careful_upto {
+        let chunk_bytes = if at < self.by_sector_upto {
             SECTOR_BYTES - at % SECTOR_BYTES
         } else {
-            self.piece
+            self.chunk_bytes
         };
-        piece.min(self.len - at)
+        chunk_bytes.min(self.len - at)
     }
 }
 
@@ -95,8 +96,8 @@ impl FileReader {
 mod tests {
     use super::*;
 
-    fn read_all(file: &[u8], bad: std::ops::Range<u64>, piece: u64) -> (Bytes, u64) {
-        let mut reader = FileReader::new("f".into(), file.len() as u64, piece);
+    fn read_all(file: &[u8], bad: std::ops::Range<u64>, chunk_bytes: u64) -> (Bytes, u64) {
+        let mut reader = FileReader::new("f".into(), file.len() as u64, chunk_bytes);
         while let Some(DiskOp::Read { offset, len, .. }) = reader.op() {
             let (from, to) = (offset as usize, (offset + len) as usize);
             let hit = bad.start < offset + len && offset < bad.end;
@@ -112,13 +113,13 @@ mod tests {
     #[test]
     fn a_bad_sector_hides_only_itself() {
         let file: Vec<u8> = (0..5000u32).map(|n| n as u8 | 1).collect();
-        for piece in [100, 512, 700, 4096, 1 << 20] {
-            let (bytes, unreadable_end) = read_all(&file, 1024..1536, piece);
+        for chunk_bytes in [100, 512, 700, 4096, 1 << 20] {
+            let (bytes, unreadable_end) = read_all(&file, 1024..1536, chunk_bytes);
             assert_eq!(bytes.len(), file.len());
             let lost: Vec<usize> = (0..file.len()).filter(|i| bytes[*i] != file[*i]).collect();
             assert!(
                 lost.iter().all(|i| (512..2048).contains(i)),
-                "piece {piece}"
+                "chunk_bytes {chunk_bytes}"
             );
             assert!((1536..2048).contains(&unreadable_end));
         }

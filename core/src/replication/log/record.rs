@@ -2,9 +2,12 @@
 //!
 //! The checksum in a record's header covers its segment and offset as well as its zxid and length.
 //! A misdirected write is therefore detected both where it landed and at its intended position,
-//! which holds stale bytes (row D13). `synced_upto` is the offset up to which the segment was
-//! durable when the record was written: anything missing before that offset was lost (row D3). The
-//! header has its own checksum, so it proves this even if the payload is corrupt.
+//! which holds stale bytes (row D13 of the fault model in `docs/SIMULATION.md`).
+//!
+//! The header also holds `synced_upto`, the offset up to which the segment was durable when the
+//! record was written. A record that is missing before that offset was therefore corrupted, not
+//! torn by a power loss (row D3). The header has its own checksum, so `synced_upto` can be trusted
+//! even if the payload is corrupt.
 
 use super::Entry;
 use crate::base::ids::Zxid;

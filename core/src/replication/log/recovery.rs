@@ -315,9 +315,9 @@ impl Recovery {
         self.targets = targets;
     }
 
-    /// Ignores a last segment that is shorter than a header, unless the mark proves that it was in
-    /// use. Gamekeeper never leaves such a file under a final name, but one from another source
-    /// must not prevent startup (ZOOKEEPER-2332). The repair deletes it.
+    /// Ignores a last segment that is shorter than a header, provided that the high-water mark
+    /// points to an earlier segment. Gamekeeper never leaves such a file under a final name, but if
+    /// another tool does, the server must still start (ZOOKEEPER-2332). The repair deletes it.
     fn forget_unfinished_segments(&mut self) {
         let marked = self.contents.mark.map(|m| m.position.segment);
         while let Some((id, None)) = self.contents.active_segment()

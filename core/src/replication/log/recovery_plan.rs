@@ -7,7 +7,7 @@
 //! | the walk stops | meaning |
 //! |---|---|
 //! | in a closed segment before its end | corruption: a segment is closed only when it is durable |
-//! | in the active segment, and more is proven to have been durable | corruption (row D3) |
+//! | in the active segment, and more is proven to have been durable | corruption (row D3 of the fault model in `docs/SIMULATION.md`) |
 //! | in the active segment, at unreadable bytes | corruption: unreadable is not the same as torn |
 //! | in the active segment, otherwise | the end of the log: nothing after it was reported durable, so it is removed |
 //! | anywhere, but the snapshot covers what is missing | harmless: continue after the gap |
@@ -102,14 +102,17 @@ impl RecoveryPlan {
 
 /// The result of walking the log to its end or to its first gap.
 struct ChainWalk {
+    /// The last zxid that the walk reached, and the position at which its record ends.
     last: Zxid,
     end: LogPosition,
     floor_end: LogPosition,
     tail: Vec<Entry>,
     index: Vec<Indexed>,
+    /// The records of the segment in which the walk stopped, and that segment's index in the chain.
     in_segment: Vec<FoundRecord>,
     stopped_in: usize,
     corrupt: bool,
+    /// True if records are missing, but the snapshot contains their effects.
     covered_hole: bool,
 }
 
@@ -254,8 +257,9 @@ impl DiskContents {
     }
 
     /// Computes the plan. All segments of [`DiskContents::to_scan`] must have been read. If the
-    /// last one holds at most `moved_bytes_max`, the new segment replaces it, so that restarts do
-    /// not accumulate files. A directory that has lost data gets the new `incarnation`.
+    /// last segment holds at most `moved_bytes_max` bytes of records, they move to the new segment,
+    /// so that restarts do not accumulate small files. A directory that has lost data gets the new
+    /// `incarnation`.
     pub fn plan_recovery(&self, moved_bytes_max: u64, incarnation: Incarnation) -> RecoveryPlan {
         let segments = self.needed();
         let lost_segment = match self.active_segment() {
@@ -280,7 +284,8 @@ impl DiskContents {
             copy.seq += 1;
             copy.record.incarnation = Some(incarnation);
             copy.record.accepted = copy.record.accepted.max(last);
-            // The log may lack the history of the old current epoch.
+            // A current epoch asserts that the log holds that epoch's history, which may no longer
+            // be true.
             copy.record.current = Epoch::ZERO;
         }
         plan
@@ -316,7 +321,8 @@ impl DiskContents {
             closed: Vec::new(),
             follows: LogPosition::NONE,
             base: self.floor(),
-            // Without a valid snapshot, start a new generation so that no old one is used later.
+            // Without a valid snapshot, start a new generation, so that a later recovery never
+            // combines this log with an old snapshot.
             generation: snapshot.map_or(self.next_generation, |c| c.generation),
             carried: Vec::new(),
             index: Vec::new(),
@@ -428,8 +434,9 @@ impl ChainWalk {
             let zxid = found.entry.zxid;
             let follows = found.start == self.end.offset && self.last.precedes(zxid);
             if !follows {
-                // The first record of a later epoch cannot show whether the hole held records of
-                // the previous epoch that are newer than the snapshot.
+                // A gap is harmless only if the snapshot provably covers it. If the next record
+                // begins a later epoch, its zxid does not reveal how many records of the previous
+                // epoch were lost.
                 let reached = zxid <= floor || (self.last <= floor && zxid == successor(floor));
                 if !reached || zxid <= self.last {
                     return false;

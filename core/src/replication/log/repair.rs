@@ -1,17 +1,18 @@
 //! The writes that recovery performs before the store runs.
 //!
 //! Every start creates a new active segment and copies into it the records that are not proven to
-//! be durable. Such records may exist only in the page cache, because the previous process stopped
-//! after a sync that failed (row D5: the pages look clean but the disk has the old bytes) or never
-//! happened (row D1). Syncing the old file again would prove nothing. The same applies to the small
-//! files. The steps are:
+//! be durable. Such records may exist only in the page cache, because the previous process crashed
+//! before it synced them, or because the sync failed (rows D1 and D5 of the fault model in
+//! `docs/SIMULATION.md`). Syncing the old file again would prove nothing, because after a failed
+//! sync the kernel marks the pages clean although the disk has the old bytes. The same applies to
+//! the small files. The steps are:
 //!
 //! 1. Delete the temporary files of earlier processes, and the zeroes at the end of the log. On a
 //!    full disk they may occupy the space that the other steps need.
 //! 2. Replace both epoch files. If data was lost, this gives the directory a new
 //!    [`Incarnation`](crate::base::Incarnation).
-//! 3. Replace the mark.
-//! 4. Create the new segment. After this step, every later start makes the same decision.
+//! 3. Replace the high-water mark.
+//! 4. Create the new segment. From this step on, every later recovery finds the same log.
 //! 5. Delete obsolete files.
 //!
 //! After a power loss between two steps, recovery reaches the same result. After a disk-full error,

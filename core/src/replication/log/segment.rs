@@ -12,8 +12,11 @@
 //!
 //! The segment with the greatest id is the active one. The log consists of that segment and its
 //! chain of predecessors. An obsolete segment that reappears after a power loss, because its
-//! deletion was not durable, is not in that chain. `sealed` is the length that was durable when the
-//! segment got its name (see `repair`); like a record's `synced_upto`, it is proof of durability.
+//! deletion was not durable, is not in that chain.
+//!
+//! The header's `sealed` field is the length that was durable when the segment got its name (see
+//! `repair`). A record that is missing before that offset was therefore corrupted, not torn by a
+//! power loss.
 
 use super::Entry;
 use super::names::NUMBER_END;
@@ -32,11 +35,11 @@ const CRC_AT: usize = 64;
 pub(super) struct SegmentHeader {
     /// Never reused in a directory.
     pub id: u64,
-    /// Number of snapshots installed so far. Snapshots of other generations do not belong to this
-    /// log.
+    /// Increases whenever the log is replaced, for example by a leader's snapshot. Only snapshots
+    /// of the same generation belong to this log.
     pub generation: u64,
-    /// The position it follows; [`LogPosition::NONE`] when `base` is the zxid of a snapshot, or
-    /// zero.
+    /// The position in an earlier segment at which this one continues the log;
+    /// [`LogPosition::NONE`] when `base` is the zxid of a snapshot, or zero.
     pub follows: LogPosition,
     /// The zxid before the first record.
     pub base: Zxid,

@@ -1,9 +1,10 @@
 //! Snapshot files: format, writing and retention.
 //!
 //! A snapshot is written under a temporary name, synced and renamed, and then the directory is
-//! synced. Only then is it used (row D4). Its trailer holds the length and checksum of the content,
-//! and a checksum that covers the zxid and generation. A local snapshot gets its name only when the
-//! log is durable up to its zxid, so the log never ends before a snapshot.
+//! synced. Only then is it used (row D4 of the fault model in `docs/SIMULATION.md`). Its trailer
+//! holds the length and checksum of the content, and a checksum that covers the zxid and
+//! generation. A local snapshot gets its name only when the log is durable up to its zxid, so the
+//! log never ends before a snapshot.
 //!
 //! The store retains the configured number of snapshots, and the log back to the oldest of them
 //! (row D11). When older snapshots are deleted, the two newest are known to be valid: this process
@@ -12,7 +13,6 @@
 
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
-use super::record::{u32_at, u64_at};
 use super::{LogEvent, StoreError, StoreEvent, StoreOut};
 use crate::base::disk::{DiskLane, DiskOp};
 use crate::base::ids::Zxid;
@@ -57,9 +57,7 @@ pub(super) fn read(file: &Bytes, generation: u64, zxid: Zxid) -> Option<Bytes> {
     let end = (HEADER_BYTES + body_len) as usize;
     let body = file.slice(HEADER_BYTES as usize..end);
     let good = file[..HEADER_BYTES as usize] == header(generation, zxid)
-        && u64_at(file, end + 8) == body_len
-        && u32_at(file, end + 16) == crc32fast::hash(&body)
-        && file[end..] == trailer(generation, zxid, body_len, u32_at(file, end + 16));
+        && file[end..] == trailer(generation, zxid, body_len, crc32fast::hash(&body));
     good.then_some(body)
 }
 
@@ -69,8 +67,9 @@ enum SnapshotStage {
     /// All chunks have been submitted. The writer waits for its writes and, for a local snapshot,
     /// for the log.
     Ended,
+    /// This job writes the trailer, syncs the file and renames it.
     Naming(JobId),
-    /// Durable under its final name.
+    /// The snapshot is durable under its final name.
     Named,
 }
 
@@ -146,6 +145,11 @@ impl SnapshotWriter {
             jobs.all(DiskLane::Snapshot, [write], out)
         };
         self.writes.insert(job, len);
+    }
+
+    fn end(&mut self) {
+        assert_eq!(self.stage, SnapshotStage::Filling, "already ended");
+        self.stage = SnapshotStage::Ended;
     }
 
     /// Writes the trailer and renames the file when everything it waits for is done.
@@ -264,12 +268,7 @@ impl Snapshots {
     /// Ends the local snapshot after its last chunk.
     pub fn end(&mut self) {
         if let Some(local) = &mut self.local {
-            assert_eq!(
-                local.stage,
-                SnapshotStage::Filling,
-                "the snapshot has already ended"
-            );
-            local.stage = SnapshotStage::Ended;
+            local.end();
         }
     }
 
@@ -301,15 +300,10 @@ impl Snapshots {
     pub fn install_end(&mut self, zxid: Zxid) {
         let install = self.install.as_mut().expect("an install has begun");
         assert_eq!(
-            install.stage,
-            SnapshotStage::Filling,
-            "the snapshot has already ended"
-        );
-        assert_eq!(
             install.zxid, zxid,
             "the zxid differs from that of the received snapshot"
         );
-        install.stage = SnapshotStage::Ended;
+        install.end();
     }
 
     /// Drops the leader's snapshot if it is not complete.
@@ -404,32 +398,22 @@ impl Snapshots {
             out.events.push(StoreEvent::SnapshotFailed { zxid });
             return SnapshotProgress::None;
         }
-        let ended = self
-            .install
-            .as_ref()
-            .is_some_and(|w| w.stage != SnapshotStage::Filling);
-        if !ended {
-            // The leader is still sending; the error is reported when the last chunk has arrived.
-            return SnapshotProgress::None;
-        }
-        self.fail_install(jobs, out)
+        // If the leader is still sending, the error is reported when the last chunk has arrived.
+        self.report_failed_install(jobs, out)
     }
 
-    /// Reports a leader's snapshot that failed before its last chunk had arrived.
+    /// Drops the leader's snapshot and reports the failure, if a write has failed and the last
+    /// chunk has arrived.
     pub fn report_failed_install(
         &mut self,
         jobs: &mut Jobs,
         out: &mut StoreOut,
     ) -> SnapshotProgress {
-        let failed = |w: &SnapshotWriter| w.failure.is_some() && w.stage != SnapshotStage::Filling;
-        if self.install.as_ref().is_some_and(failed) {
-            return self.fail_install(jobs, out);
-        }
-        SnapshotProgress::None
-    }
-
-    fn fail_install(&mut self, jobs: &mut Jobs, out: &mut StoreOut) -> SnapshotProgress {
-        let writer = self.install.take().expect("the snapshot that failed");
+        let failed =
+            |w: &mut SnapshotWriter| w.failure.is_some() && w.stage != SnapshotStage::Filling;
+        let Some(writer) = self.install.take_if(failed) else {
+            return SnapshotProgress::None;
+        };
         writer.remove_temp(jobs, out);
         let reason = "the leader's snapshot could not be written";
         out.events.push(LogEvent::InstallFailed { reason }.into());
@@ -449,12 +433,8 @@ mod tests {
     fn file(body: &'static [u8]) -> Bytes {
         let mut buf = BytesMut::from(&header(2, Zxid(9))[..]);
         buf.put_slice(body);
-        buf.put_slice(&trailer(
-            2,
-            Zxid(9),
-            body.len() as u64,
-            crc32fast::hash(body),
-        ));
+        let crc = crc32fast::hash(body);
+        buf.put_slice(&trailer(2, Zxid(9), body.len() as u64, crc));
         buf.freeze()
     }
 

@@ -2,13 +2,14 @@
 //! mark together.
 //!
 //! The store takes completions ([`Store::step`]) and timeouts ([`Store::timer`]) and returns disk
-//! operations and events. Its modules are independent, and this file coordinates them: a durable
-//! log allows a snapshot to get its final name, and a durable snapshot allows old log segments to
-//! be deleted. After [`StoreEvent::Failed`] the store ignores all input.
+//! operations and events. The log, snapshot and epoch writers are independent, and this file
+//! coordinates them: a snapshot gets its final name only once the log is durable up to its zxid,
+//! and old segments are deleted only once a snapshot is durable. After [`StoreEvent::Failed`] the
+//! store ignores all input.
 
 use super::epochs::EpochSaver;
 use super::high_water_mark::HighWaterMarkWriter;
-use super::jobs::{Jobs, delete_files};
+use super::jobs::{JobId, JobResult, Jobs, delete_files};
 use super::recovery::{RecoveredStore, Recovery};
 use super::snapshot_files::{SnapshotProgress, Snapshots};
 use super::writer::LogWriter;
@@ -207,11 +208,6 @@ impl Store {
             .map_or(Zxid::ZERO, |running| running.log.durable())
     }
 
-    /// Number of log commands that are not started yet.
-    pub fn backlog(&self) -> usize {
-        self.running().map_or(0, |running| running.log.backlog())
-    }
-
     fn running(&self) -> Option<&RunningStore> {
         match &self.phase {
             StorePhase::Running(running) => Some(running),
@@ -271,8 +267,8 @@ impl Store {
 impl RunningStore {
     fn finished(
         &mut self,
-        job: super::jobs::JobId,
-        result: &super::jobs::JobResult,
+        job: JobId,
+        result: &JobResult,
         now: Mono,
         jobs: &mut Jobs,
         out: &mut StoreOut,

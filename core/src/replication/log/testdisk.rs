@@ -1,11 +1,11 @@
 //! A disk for the store's tests, on which a chosen operation fails or is followed by a power loss.
 //!
 //! A failed sync keeps, drops or tears (by 512-byte sector) the writes that were not durable, and a
-//! later sync has nothing left to write (row D5). Time, and power loss within one operation, are
-//! not simulated.
+//! later sync has nothing left to write (row D5 of the fault model in `docs/SIMULATION.md`). Time,
+//! and power loss within one operation, are not simulated.
 
 use crate::base::disk::{DiskError, DiskOp, DiskValue};
-use gamekeeper_io::simulated::{Error, Key, SECTOR_BYTES, Store};
+use gamekeeper_io::simulated::{Error, Key, SECTOR_BYTES, Store, mix};
 use std::collections::BTreeMap;
 
 /// Random numbers (splitmix64).
@@ -15,10 +15,7 @@ pub struct Prng(pub u64);
 impl Prng {
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        mix(self.0)
     }
 
     pub fn below(&mut self, n: u64) -> u64 {
@@ -97,23 +94,23 @@ impl TestDisk {
 
     /// The visible content of a file.
     pub fn bytes(&self, file: &str) -> Vec<u8> {
-        self.store.visible(file).expect("it is there").to_vec()
+        self.store.visible(file).expect("the file exists").to_vec()
     }
 
     /// Writes a durable file without the store's knowledge.
     pub fn put_file(&mut self, file: &str, bytes: Vec<u8>) {
-        // It may exist.
+        // The file may already exist.
         let _ = self.store.create(file);
         (self.store.truncate(file, 0))
             .and_then(|()| self.store.write(file, 0, bytes.into()))
             .and_then(|()| self.store.sync(file))
-            .expect("it exists");
+            .expect("the file exists");
         self.store.sync_dir();
     }
 
     /// Durably deletes a file without the store's knowledge.
     pub fn remove_file(&mut self, file: &str) {
-        // It may be missing.
+        // The file may not exist.
         let _ = self.store.delete(file);
         self.store.sync_dir();
     }
@@ -127,8 +124,8 @@ impl TestDisk {
         match loss {
             PowerLoss::Keep => self.store.keep_unsynced(),
             PowerLoss::Drop => self.store.lose_unsynced(),
-            PowerLoss::Mix(mut chance) => {
-                let _lost = self.store.lose_power(Key::new(chance.next(), "cut"));
+            PowerLoss::Mix(mut rng) => {
+                let _lost = self.store.lose_power(Key::new(rng.next(), "cut"));
             }
         }
     }
@@ -137,7 +134,7 @@ impl TestDisk {
         match op {
             DiskOp::Create { file } => self.store.create(file)?,
             DiskOp::Write { file, offset, data } => {
-                let used: u64 = self.listing().iter().map(|(_, len)| len).sum();
+                let used = self.store.used();
                 let len = self.store.visible(file).map_or(0, |bytes| bytes.len()) as u64;
                 let end = len.saturating_add(self.bytes_max - used);
                 let part = end.saturating_sub(*offset).min(data.len() as u64) as usize;

@@ -9,7 +9,8 @@
 //!
 //! Invariants: everything before the active segment's `active_end` is durable; a failed sync is
 //! never retried; a batch that failed on a full disk is rewritten only into a new segment, so
-//! nothing relies on the pages of the failed attempt (rows D5 to D7).
+//! nothing relies on the pages of the failed attempt (rows D5 to D7 of the fault model in
+//! `docs/SIMULATION.md`).
 
 use super::jobs::{JobId, JobResult, JobStep, Jobs, delete_files, replace_file};
 use super::names;
@@ -52,7 +53,7 @@ pub(super) struct LogLayout {
     pub active_end: u64,
     /// All records after `floor`.
     pub index: Vec<Indexed>,
-    /// The zxid of the snapshot from which the log starts.
+    /// The floor: the zxid of the latest snapshot. The log is never truncated below it.
     pub floor: Zxid,
     /// The position at which the record `floor` ends.
     pub floor_end: LogPosition,
@@ -109,6 +110,7 @@ pub(super) struct LogWriter {
     last: Zxid,
     /// The offset up to which the active segment is written, with records and then zeroes.
     filled: u64,
+    /// The last zxid that was reported durable.
     reported: Zxid,
     /// While a truncation is queued, nothing after this zxid is reported durable, because it will
     /// be removed.
@@ -156,10 +158,6 @@ impl LogWriter {
     /// True while an append waits for disk space.
     pub fn full(&self) -> bool {
         self.full
-    }
-
-    pub fn backlog(&self) -> usize {
-        self.queue.len()
     }
 
     /// When [`LogWriter::timer`] is needed next.
@@ -410,8 +408,8 @@ impl LogWriter {
 
     /// Preallocates space with zeroes if this batch extends past the preallocated range. A sync
     /// takes half the time when it need not change the file's length or allocate blocks. The zeroes
-    /// begin at `start`, so that on an almost full disk the batch still gets the blocks that it
-    /// needs.
+    /// begin at `start`, where the batch goes. If the disk fills up while they are written, the
+    /// blocks that they did get are therefore the ones that the batch needs.
     fn fill(&mut self, file: &str, start: u64, len: u64) -> Option<JobStep> {
         let end = start + len;
         let until = (start + ZEROES.len() as u64).min(self.config.segment_bytes);

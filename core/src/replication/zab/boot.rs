@@ -98,9 +98,10 @@ impl Boot {
         self.tail.last().map_or(self.snapshot, |entry| entry.zxid)
     }
 
-    /// True if the directory has to be emptied, because it holds only a first configuration that no client or peer
-    /// has used: the server never became leader, or it ran alone and now has other voters or another id. The epoch
-    /// record is cleared first, so the result remains true if the process is killed halfway.
+    /// True if the log holds only a first configuration that no client or peer has used, and that
+    /// must be discarded. That is the case if this server never accepted an epoch, or if it only
+    /// ever ran alone and now has another id or lists other voters. The caller clears the epoch
+    /// record before the log, so the result is still true after a crash in between.
     pub fn is_unused(&self, config: &ZabConfig) -> bool {
         let ([first], [_], None) = (
             &self.configurations[..],

@@ -1,8 +1,8 @@
-//! Bootstrap: an empty server either joins an ensemble, or creates one together with all other
-//! listed voters.
+//! Bootstrap: an empty server, which belongs to no ensemble yet, either joins an ensemble or
+//! creates one together with all other voters that its `zoo.cfg` lists.
 //!
-//! Invariant: of the voters that see each other empty, only one writes the first configuration, so the ensemble
-//! id is never revised.
+//! Invariant: when all voters are empty, exactly one of them writes the first configuration, so the
+//! ensemble id never has to be revised.
 //!
 //! In etcd: `server/etcdserver/bootstrap.go`.
 
@@ -15,7 +15,7 @@ use crate::committed_log::Entry;
 use crate::members::{Configuration, Seat};
 use std::collections::BTreeSet;
 
-/// The peers that have data of an ensemble which none of them has retired.
+/// The peers that belong to an ensemble, except for ensembles that some peer reports as retired.
 fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     let is_retired = |id| local.links.peers().any(|peer| peer.retired.contains(&id));
     let peers = local.links.peers();
@@ -33,8 +33,9 @@ pub(super) fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
     ensembles.first().copied().filter(|_| ensembles.len() == 1)
 }
 
-/// The deadline until which an empty server that lists no other voter waits to be contacted by an
-/// existing ensemble that has grown from it.
+/// The time until which an empty server that lists no other voter delays its bootstrap. The server
+/// may have lost its disk after `reconfig` added other members, and in that case they will contact
+/// it.
 pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
     let file = &local.config.file;
     let until = local.after_ticks(local.started_at, local.config.sync_limit);
@@ -49,7 +50,7 @@ pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
 /// The listed voters and their positions, if this empty server and its peers may bootstrap.
 ///
 /// # Errors
-/// What prevents it.
+/// The problem that prevents bootstrap.
 pub(super) fn initial_voters(
     local: &LocalState,
     now: Mono,
@@ -97,7 +98,7 @@ pub(super) fn initial_voters(
 
 /// Logs the first configuration if bootstrap is possible and this server has the best position.
 pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
-    // A listed observer may have data.
+    // Wait until every listed server was dialled, because even an observer may have data.
     if local.ensemble().is_some() || !local.is_available() || !local.links.has_tried_all() {
         return;
     }

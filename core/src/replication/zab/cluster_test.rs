@@ -9,7 +9,7 @@
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Position, Status};
-use super::test_cluster::{Disk, TestCluster, last_of};
+use super::test_cluster::{Disk, TestCluster};
 use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
 use crate::base::limits::EPOCHS_AHEAD_MAX;
@@ -21,9 +21,7 @@ struct Rng(u64);
 impl Rng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        gamekeeper_io::simulated::mix(self.0)
     }
 
     fn below(&mut self, n: usize) -> usize {
@@ -93,8 +91,8 @@ impl RandomRun {
                 80..84 => self.local(),
                 84..94 => self.work(),
                 _ => {
-                    let most = if self.rng.one_in(80) { 600 } else { 10 };
-                    let ms = self.rng.below(most) as u64;
+                    let max = if self.rng.one_in(80) { 600 } else { 10 };
+                    let ms = self.rng.below(max) as u64;
                     self.cluster.now = self.cluster.now.plus_ms(ms);
                     self.timers();
                 }
@@ -124,14 +122,14 @@ impl RandomRun {
 
     fn disk(&mut self) {
         let id = self.random_server();
-        if self.cluster.servers[&id].zab.is_none() || self.cluster.held.contains(&id) {
+        if self.cluster.servers[&id].zab.is_none() || self.cluster.paused_disks.contains(&id) {
             return;
         }
         if self.rng.one_in(3) {
             self.cluster.finish_save(id);
         } else {
-            let most = 1 + self.rng.below(4);
-            self.cluster.finish_ops(id, most);
+            let max = 1 + self.rng.below(4);
+            self.cluster.finish_ops(id, max);
         }
     }
 
@@ -147,7 +145,7 @@ impl RandomRun {
         match self.rng.below(8) {
             0 => self.cluster.confirm(id),
             1 if self.rng.one_in(2) => self.cluster.snapshot(id),
-            1 => self.cluster.mark(id),
+            1 => self.cluster.store_commit_index(id),
             2 if self.cluster.reconfig_enabled => self.reconfigure(id),
             _ => {
                 for _ in 0..=self.rng.below(3) {
@@ -200,15 +198,15 @@ impl RandomRun {
             // Proposals that may never reach a follower.
             self.cluster.propose(id);
             self.cluster.propose(id);
-            let most = self.rng.below(4);
+            let max = self.rng.below(4);
             if self.cluster.servers[&id].zab.is_some() {
-                self.cluster.finish_ops(id, most);
+                self.cluster.finish_ops(id, max);
             }
         }
         let up = self.cluster.servers[&id].zab.is_some();
         match self.rng.below(11) {
             10 if up => {
-                let full = !self.cluster.held.contains(&id);
+                let full = !self.cluster.paused_disks.contains(&id);
                 self.cluster.fill_disk(id, full);
             }
             0..2 if up => self.crash(id),
@@ -326,15 +324,7 @@ impl RandomRun {
             self.cluster.start(id);
         }
         self.check_stable("all serve");
-        let leader = self.cluster.leader().expect("there is a leader");
-        let zxid = self
-            .cluster
-            .propose(leader)
-            .expect("the leader accepts proposals");
-        self.cluster
-            .run_until(1_000, "all deliver something new", |cluster| {
-                cluster.servers.values().all(|s| last_of(&s.state) == zxid)
-            });
+        self.cluster.commit_everywhere(1_000);
     }
 
     /// Picks servers whose absence leaves a quorum.
@@ -431,15 +421,7 @@ fn random_runs_are_safe_and_recover() {
 fn forge(cluster: &mut TestCluster, kind: LinkKind, message: Message) {
     let (to, peer) = (ServerId(3), ServerId(1));
     let link = LinkId(1 << 40 | u64::from(kind == LinkKind::Learner));
-    cluster.step(
-        to,
-        ZabInput::LinkUp {
-            link,
-            peer,
-            kind,
-            source: None,
-        },
-    );
+    cluster.link_up(to, link, peer, kind);
     cluster.step(to, ZabInput::Message { link, message });
 }
 
@@ -447,7 +429,7 @@ fn forge(cluster: &mut TestCluster, kind: LinkKind, message: Message) {
 fn no_server_can_exhaust_the_epochs() {
     for epoch in [EPOCHS_AHEAD_MAX + 2, 1 << 31, u32::MAX].map(Epoch) {
         let mut cluster = TestCluster::new(3, 0);
-        cluster.ids().into_iter().for_each(|id| cluster.start(id));
+        cluster.start_all();
         cluster.wait(500);
         cluster.crash(ServerId(1), 0, 0);
         cluster.crash(ServerId(2), 0, 0);

@@ -1,6 +1,6 @@
 //! Ensembles whose disks are full, or were wiped or restored by an operator.
 
-use super::test_cluster::{Disk, TestCluster, last_of};
+use super::test_cluster::{Disk, TestCluster};
 use crate::base::ServerId;
 
 const IDS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
@@ -9,25 +9,11 @@ const IDS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 fn ensemble() -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.logging = true;
-    IDS.iter().for_each(|id| cluster.start(*id));
+    cluster.start_all();
     cluster.run_until(1_000, "all serve", TestCluster::is_serving);
     assert_eq!(cluster.leader(), Some(IDS[2]));
-    write(&mut cluster);
+    cluster.commit_everywhere(100);
     cluster
-}
-
-fn write(cluster: &mut TestCluster) {
-    let leader = cluster.leader().expect("there is a leader");
-    let zxid = cluster
-        .propose(leader)
-        .expect("the leader accepts proposals");
-    cluster.run_until(100, "all deliver it", |cluster| {
-        cluster.servers.values().all(|s| last_of(&s.state) == zxid)
-    });
-}
-
-fn stop_all(cluster: &mut TestCluster) {
-    IDS.iter().for_each(|id| cluster.crash(*id, 0, 0));
 }
 
 fn replace_disk(cluster: &mut TestCluster, id: ServerId, disk: &Disk) {
@@ -37,12 +23,12 @@ fn replace_disk(cluster: &mut TestCluster, id: ServerId, disk: &Disk) {
 /// Restarts all servers, the first two with this disk. Checks that they cannot form a quorum with
 /// the third, and that both sides report the problem.
 fn start_with_a_majority_replaced(cluster: &mut TestCluster, disk: &Disk) {
-    stop_all(cluster);
+    IDS.iter().for_each(|id| cluster.crash(*id, 0, 0));
     cluster.transcript.clear();
     IDS[..2]
         .iter()
         .for_each(|id| replace_disk(cluster, *id, disk));
-    IDS.iter().for_each(|id| cluster.start(*id));
+    cluster.start_all();
     cluster.wait(5_000);
     assert_eq!(cluster.leader(), None);
     for line in [
@@ -69,7 +55,7 @@ fn a_restore_that_was_forgotten_on_one_server_can_be_finished() {
     replace_disk(&mut cluster, IDS[2], &backup);
     cluster.start(IDS[2]);
     cluster.run_until(5_000, "all serve", TestCluster::is_serving);
-    write(&mut cluster);
+    cluster.commit_everywhere(100);
 }
 
 #[test]
@@ -77,7 +63,7 @@ fn a_leader_whose_disk_is_full_steps_down_immediately() {
     let mut cluster = ensemble();
     let full = IDS[2];
     cluster.fill_disk(full, true);
-    cluster.propose(full).expect("the leader accepts proposals");
+    cluster.must_propose(full);
     // Failover takes no longer than the election's finalize wait.
     let ms = cluster.config.finalize_wait_ms + 5;
     cluster.run_until(ms, "another one leads", |cluster| {
@@ -85,7 +71,7 @@ fn a_leader_whose_disk_is_full_steps_down_immediately() {
     });
     cluster.fill_disk(full, false);
     cluster.run_until(1_000, "all serve", TestCluster::is_serving);
-    write(&mut cluster);
+    cluster.commit_everywhere(100);
     assert_eq!(cluster.invariants.established.len(), 2);
 }
 
@@ -93,9 +79,7 @@ fn a_leader_whose_disk_is_full_steps_down_immediately() {
 fn a_follower_whose_disk_is_full_stops_serving() {
     let mut cluster = ensemble();
     cluster.fill_disk(IDS[0], true);
-    cluster
-        .propose(IDS[2])
-        .expect("the leader accepts proposals");
+    cluster.must_propose(IDS[2]);
     cluster.run_until_idle();
     assert!(!cluster.servers[&IDS[0]].serving && cluster.servers[&IDS[1]].serving);
     cluster.fill_disk(IDS[0], false);
@@ -107,13 +91,11 @@ fn a_follower_whose_disk_is_full_stops_serving() {
 fn full_disks_everywhere_cause_no_elections() {
     let mut cluster = ensemble();
     IDS.iter().for_each(|id| cluster.fill_disk(*id, true));
-    cluster
-        .propose(IDS[2])
-        .expect("the leader accepts proposals");
+    cluster.must_propose(IDS[2]);
     cluster.wait(60_000);
     assert_eq!(cluster.invariants.established.len(), 1);
     IDS.iter().for_each(|id| cluster.fill_disk(*id, false));
     cluster.run_until(15_000, "all serve", TestCluster::is_serving);
-    write(&mut cluster);
+    cluster.commit_everywhere(100);
     assert_eq!(cluster.invariants.established.len(), 2);
 }

@@ -1,7 +1,8 @@
 //! Leader election: the state LOOKING.
 //!
-//! A vote is a function of the peers' current statuses, so it changes or disappears when they do. There are no
-//! rounds and no relayed votes. A wrong result is not unsafe, because discovery checks epochs and positions again.
+//! A vote is a function of the peers' current statuses, so it changes or disappears when they do.
+//! There are no rounds and no relayed votes. Electing the wrong server cannot violate safety,
+//! because discovery checks epochs and log positions again.
 //!
 //! Invariants: a server votes only while its log and its epoch record are durable (ZOOKEEPER-596), and only for a
 //! candidate whose position is not behind its own.
@@ -19,7 +20,8 @@ use crate::base::{Mono, Now, ReplicaId, earlier};
 #[derive(Clone, Debug, Default)]
 pub struct Election {
     vote: Option<ReplicaId>,
-    /// When the vote wins even if some connected voters disagree. Set while a quorum agrees.
+    /// Set while a quorum agrees with `vote`: the time at which the election ends even if other
+    /// connected voters still disagree.
     finalize_at: Option<Mono>,
     /// The deadline until which a newly started server waits for its peers, instead of
     /// bootstrapping or becoming a candidate.
@@ -48,7 +50,7 @@ impl Election {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        local.rests_until.take_if(|until| *until <= now.mono);
+        local.backoff_until.take_if(|until| *until <= now.mono);
         self.listens_until =
             bootstrap::listens_until(local, now.mono).or(dials_until(local, now.mono));
         bootstrap::try_bootstrap(local, now, out);
@@ -83,15 +85,16 @@ impl Election {
     }
 }
 
-/// The deadline until which a newly started server waits for its first dials. One of the peers may
-/// have retired its ensemble, and old servers that return together must not elect each other before
-/// they learn that.
+/// The deadline until which a newly started server waits for its first dials. A peer may report
+/// that `gamekeeper recover` has replaced this server's ensemble, and servers of the old ensemble
+/// that restart together must learn that before they elect a leader.
 fn dials_until(local: &LocalState, now: Mono) -> Option<Mono> {
     let until = (local.started_at).plus_ms(local.config.leader_timeout_ms());
     (now < until && !local.links.has_tried_all()).then_some(until)
 }
 
-/// True if a quorum of the voters takes part in an election with this server. Voters that follow a leader do not.
+/// True if a quorum of the voters takes part in an election with this server. Voters that follow a
+/// leader, or are established as one, do not count.
 pub(super) fn has_quorum(local: &LocalState) -> bool {
     let takes_part = |peer: &Status| match peer.state {
         PeerState::Unavailable | PeerState::Looking { .. } | PeerState::Elected { .. } => true,
@@ -105,7 +108,7 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
 }
 
 /// The best candidate by position, then by server id.
-fn choose_vote(local: &LocalState, may_stand: bool) -> Option<ReplicaId> {
+fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> {
     if !local.is_available() {
         return None;
     }
@@ -115,7 +118,8 @@ fn choose_vote(local: &LocalState, may_stand: bool) -> Option<ReplicaId> {
         }
         _ => None,
     });
-    let own = (may_stand && is_candidate(local)).then(|| (local.position(), local.replica()));
+    let own =
+        (may_be_candidate && is_candidate(local)).then(|| (local.position(), local.replica()));
     candidates.chain(own).max().map(|(_, replica)| replica)
 }
 

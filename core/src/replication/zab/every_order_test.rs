@@ -15,9 +15,9 @@
 //!   indistinguishable.
 //! * Time passes only when nothing else can happen, so no timeout overtakes a message.
 
+use super::LinkKind;
 use super::message::Message;
 use super::test_cluster::{Disk, End, Item, TestCluster};
-use super::{LinkKind, ZabInput};
 use crate::base::event::Role;
 use crate::base::{LinkId, ServerId};
 use crate::members::Roles;
@@ -165,7 +165,7 @@ impl State {
             Step::Receive(id, link) => cluster.receive_next(id, link),
             Step::ReadSnapshot(id) => {
                 let chunk = cluster.server(id).local.pop_front();
-                cluster.step(id, chunk.expect("a chunk was asked for"));
+                cluster.step(id, chunk.expect("a chunk was requested"));
             }
             Step::FinishSave(id) => cluster.finish_save(id),
             Step::FinishOp(id) => cluster.finish_ops(id, 1),
@@ -181,9 +181,7 @@ impl State {
             Step::Crash(id, ops, saves) => {
                 self.crashes -= 1;
                 if self.loses_messages {
-                    for link in cluster.servers[&id].ends.clone().into_keys() {
-                        cluster.break_link(id, link, (0, 0));
-                    }
+                    cluster.break_all_links(id);
                 }
                 cluster.crash(id, ops, saves);
                 if let Some(disk) = self.old_disk.take() {
@@ -205,14 +203,7 @@ impl State {
         // Without further crashes a quorum always finds a leader.
         let serves = TestCluster::is_serving;
         cluster.clone().run_until(5_000, "all serve", serves);
-        let ids = cluster.ids();
-        let next = ids.iter().filter_map(|id| cluster.deadline(*id)).min();
-        cluster.now = next.expect("there is always a deadline").max(cluster.now);
-        for id in ids {
-            if cluster.deadline(id).is_some_and(|at| at <= cluster.now) {
-                cluster.step(id, ZabInput::Timer);
-            }
-        }
+        cluster.advance_to(cluster.next_deadline().expect("there is always a deadline"));
     }
 
     fn check_end(&self) {
@@ -241,7 +232,8 @@ impl Write for HashedText {
     }
 }
 
-/// Connecting, pings, and statuses to a server that is not lagging.
+/// True if the link's next event is handled immediately, in a fixed order: connecting, a ping, or a
+/// status to a server that is not lagging.
 fn is_routine(end: &End, is_lagging: bool) -> bool {
     match end.inbox.front() {
         None | Some(Item::Up | Item::Message(Message::Ping { .. } | Message::Pong { .. })) => true,
@@ -277,20 +269,20 @@ impl Search {
 
     /// Replays the path to a violation and prints its transcript.
     fn print_path(&self, mut at: Option<usize>) -> ! {
-        let mut way = Vec::new();
+        let mut path = Vec::new();
         while let Some(number) = at {
             let (before, step) = self.steps[number];
-            way.push(step);
+            path.push(step);
             at = before;
         }
         println!(
             "found after {} states, {} steps away:",
             self.seen.len(),
-            way.len()
+            path.len()
         );
         let mut state = self.start.clone();
         (state.cluster.logging, state.cluster.printing) = (true, true);
-        way.into_iter().rev().for_each(|step| state.take(step));
+        path.into_iter().rev().for_each(|step| state.take(step));
         unreachable!("the same steps lead to the same violation");
     }
 }
@@ -329,7 +321,7 @@ fn started(history_entries_max: usize) -> TestCluster {
     let mut cluster = TestCluster::new(3, 0);
     cluster.config.history_entries_max = history_entries_max;
     cluster.reconfig_enabled = true;
-    IDS.iter().for_each(|id| cluster.start(*id));
+    cluster.start_all();
     cluster
 }
 
@@ -345,9 +337,7 @@ fn serving(history_entries_max: usize) -> TestCluster {
 fn one_missed_a_transaction(history_entries_max: usize) -> TestCluster {
     let mut cluster = serving(history_entries_max);
     cluster.crash(IDS[0], 0, 0);
-    cluster
-        .propose(IDS[2])
-        .expect("the leader accepts proposals");
+    cluster.must_propose(IDS[2]);
     cluster.run_until_idle();
     cluster
 }
@@ -411,18 +401,12 @@ fn all_restart_after_one_missed_a_transaction_and_one_crashes() {
 #[test]
 fn an_old_leader_returns_with_a_transaction_of_its_own_and_one_crashes() {
     let mut cluster = serving(8);
-    cluster
-        .propose(IDS[2])
-        .expect("the leader accepts proposals");
-    for link in cluster.servers[&IDS[2]].ends.clone().into_keys() {
-        cluster.break_link(IDS[2], link, (0, 0));
-    }
+    cluster.must_propose(IDS[2]);
+    cluster.break_all_links(IDS[2]);
     cluster.crash(IDS[2], 1, 0);
     cluster.run_until(1_000, "the others serve", TestCluster::is_serving);
     let leader = cluster.leader().expect("just seen");
-    cluster
-        .propose(leader)
-        .expect("the leader accepts proposals");
+    cluster.must_propose(leader);
     cluster.run_until_idle();
     cluster.start(IDS[2]);
     search(cluster, 0, 1);
@@ -465,7 +449,7 @@ fn the_leader_removes_itself_and_one_crashes() {
 fn the_leader_of_two_removes_itself_during_a_transaction_and_one_crashes() {
     let mut cluster = TestCluster::new(2, 0);
     cluster.reconfig_enabled = true;
-    IDS[..2].iter().for_each(|id| cluster.start(*id));
+    cluster.start_all();
     cluster.run_until(1_000, "both serve", TestCluster::is_serving);
     assert_eq!(cluster.leader(), Some(IDS[1]));
     search_reconfiguration(cluster, &[1], 1);
@@ -485,7 +469,7 @@ fn all_restart_after_one_missed_its_removal_and_one_crashes() {
     let mut cluster = one_missed_a_transaction(8);
     reconfigure(&mut cluster, &[2, 3]);
     IDS[1..].iter().for_each(|id| cluster.crash(*id, 0, 0));
-    IDS.iter().for_each(|id| cluster.start(*id));
+    cluster.start_all();
     search(cluster, 0, 1);
 }
 
@@ -502,27 +486,25 @@ fn a_server_that_missed_the_addition_of_the_leader_returns() {
     search(cluster, 0, 1);
 }
 
-/// The first server is paused with the third one's candidacy in its socket. The others commit a transaction
-/// and crash, and the third loses that transaction to corruption.
+/// Server 1 has an unread status in which server 3 is a candidate. Servers 2 and 3 then commit a
+/// transaction and crash, and server 3 loses that transaction to corruption.
 #[test]
 fn a_stale_vote_meets_a_corrupt_candidate() {
     let mut cluster = serving(8);
     IDS[1..].iter().for_each(|id| cluster.crash(*id, 0, 0));
     cluster.run_until_idle();
     cluster.start(IDS[2]);
-    cluster.held.insert(IDS[2]);
+    cluster.paused_disks.insert(IDS[2]);
     cluster.wait(100);
     cluster
         .partitions
         .extend([(IDS[0], IDS[1]), (IDS[0], IDS[2])]);
-    cluster.held.clear();
+    cluster.paused_disks.clear();
     cluster.start(IDS[1]);
     cluster.run_until(2_000, "the third leads", |cluster| {
         cluster.leader() == Some(IDS[2])
     });
-    let zxid = cluster
-        .propose(IDS[2])
-        .expect("the leader accepts proposals");
+    let zxid = cluster.must_propose(IDS[2]);
     cluster.run_until_idle();
     assert_eq!(
         cluster.invariants.order.last().map(|(last, _)| *last),

@@ -5,10 +5,11 @@
 //! * A new epoch is durable on the leader before any learner is synchronised (ZOOKEEPER-1291). The
 //!   leader counts itself only when its log and current epoch are durable.
 //! * A learner is registered for new proposals in the same step in which its DIFF, TRUNC or SNAP is
-//!   chosen, and NEWLEADER is sent on the same stream (ZOOKEEPER-962, 1136, 3104; TLA+ issue 1).
+//!   chosen, and NEWLEADER is sent on the same stream (ZOOKEEPER-962, 1136, 3104).
 //! * Nothing is committed before a quorum has acknowledged NEWLEADER, which covers the entries of
-//!   earlier epochs as well (LOGCABIN-44). Entries are committed in order, when a quorum of voters
-//!   has acknowledged them as durable to this leader (GEN-stale-ack).
+//!   earlier epochs as well (LogCabin issue 44). Entries are committed in order, when a quorum of
+//!   voters has acknowledged them as durable to this leader. Acknowledgements to an earlier leader
+//!   do not count.
 //!
 //! | module | content |
 //! |---|---|
@@ -75,8 +76,9 @@ pub struct Leader {
     committed: Zxid,
     next_counter: u32,
     ping_at: Mono,
+    /// The number of the last round of pings.
     round: u64,
-    /// The configuration that is repeated before a joint one.
+    /// The zxid of the configuration that is being proposed again as a trial; see `after_trial`.
     trial_after: Option<Zxid>,
     /// The pending confirmations: the ping round that each waits for, and the commit index at the
     /// time of the request.
@@ -84,7 +86,8 @@ pub struct Leader {
     /// Until the epoch is established: when this server's log, or a learner's, last made progress.
     progress_at: Mono,
     elected_at: Mono,
-    /// Since when the current phase has waited only for this server's disk.
+    /// The time since which a quorum of other servers has completed the current phase, so that only
+    /// this server's own disk is holding it up.
     overtaken_at: Option<Mono>,
 }
 
@@ -133,7 +136,8 @@ impl Leader {
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        // A directory that has sent its first configuration to a peer must never count as empty again.
+        // Learners are admitted only once `has_met_peers` is durable. Otherwise this server could
+        // send its first configuration to a peer, restart, and discard it as unused.
         let learners = local
             .epochs
             .has_met_peers
@@ -175,7 +179,8 @@ impl Leader {
                 let is_behind = peer.ensemble.is_none() || position <= local.position();
                 vote == Some(local.replica()) || is_behind && local.links.is_dialled_by(peer)
             }
-            // If two elected servers both withdrew, they could trade places forever.
+            // Of two elected servers only the lower-ranked one withdraws. If both did, they could
+            // repeat that forever.
             PeerState::Elected { position } => {
                 (position, peer.replica) < (local.position(), local.replica())
                     && local.links.is_dialled_by(peer)
@@ -344,7 +349,7 @@ impl Leader {
                 if stage == SyncStage::Resetting {
                     learner.stage = SyncStage::Syncing;
                 }
-                if learner.acknowledges(zxid) && self.phase != LeaderPhase::Broadcast {
+                if learner.record_ack(zxid) && self.phase != LeaderPhase::Broadcast {
                     self.progress_at = now.mono;
                 }
                 self.advance(local, out);

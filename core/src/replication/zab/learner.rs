@@ -60,7 +60,7 @@ enum LearnerStage {
 #[derive(Clone, Debug)]
 pub struct Learner {
     leader: ReplicaId,
-    /// The process and the ensemble that the leader reported in the election.
+    /// The process id and the ensemble id that the leader reported during the election.
     process: ProcessId,
     ensemble: Option<EnsembleId>,
     link: LinkId,
@@ -149,11 +149,11 @@ impl Learner {
         PeerState::Following { leader }
     }
 
-    /// Returns to the election if the leader has withdrawn before sending its epoch, or is
-    /// established without entries that are committed here.
+    /// Returns to the election if the leader has withdrawn before sending its epoch. Also rejects a
+    /// leader that became established although it lacks entries that are committed here.
     pub(super) fn review(&self, local: &mut LocalState) -> Transition {
-        let stands = |peer: &Status| peer.process == self.process && may_follow(local, peer);
-        if self.is_connecting() && !local.peer(self.leader).is_some_and(stands) {
+        let is_eligible = |peer: &Status| peer.process == self.process && may_follow(local, peer);
+        if self.is_connecting() && !local.peer(self.leader).is_some_and(is_eligible) {
             return Transition::Elect("the chosen leader has withdrawn");
         }
         let is_established = |peer: &Status| matches!(peer.state, PeerState::Leading { .. });
@@ -195,7 +195,7 @@ impl Learner {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         if self.stage == LearnerStage::Dialling {
-            local.links.hang_up(self.leader(), now.mono, out);
+            local.links.disconnect(self.leader(), now.mono, out);
         }
         Transition::Elect("lost the leader")
     }
@@ -345,7 +345,8 @@ impl Learner {
             return Transition::Elect("another ensemble responds at the leader's address");
         }
         if local.configuration().is_some() && !contains(&info.epoch_ends, local.committed()) {
-            // The leader may merely be stale. Then it finds no quorum and withdraws.
+            // The leader lacks a committed entry. If it is merely out of date, it will find no
+            // quorum and withdraw, so wait for that before rejecting it.
             self.is_ahead = true;
             if info.current < local.epochs.accepted {
                 return Transition::None;
@@ -375,7 +376,8 @@ impl Learner {
     fn ack_epoch(&mut self, local: &LocalState, promised: bool, out: &mut Vec<ZabOutput>) {
         let mut history = local.log.history_undelivered();
         if local.configuration().is_none() && local.log.last() > Zxid::ZERO {
-            // Equal zxids of two imports do not mean equal data.
+            // This server holds only imported data. Two imports can have equal zxids but different
+            // data, so an empty history makes the leader send a snapshot.
             history.clear();
         }
         let current = local.epochs.current;
@@ -413,7 +415,8 @@ impl Learner {
         zxid: Zxid,
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
-        // Without a configuration a server holds at most an import, which is not the ensemble's.
+        // A server without a configuration holds at most imported data, which the leader may
+        // replace.
         if zxid < local.committed() && local.configuration().is_some() {
             return self.reject_leader(local);
         }

@@ -1,13 +1,15 @@
-//! The links of one server, and the peers behind them.
+//! The links (connections) between this server and its peers, and the checks of each peer's
+//! identity.
 //!
 //! Every server dials an election link to every peer, and both ends send their [`Status`] on it.
-//! The process that responds at a peer's address is taken to be that peer. A process that only
-//! dials in is trusted after a dial to the peer's address has failed, and is a duplicate if a later
-//! dial reaches another process. An idle link is closed, because a half-open connection may look
-//! healthy forever.
+//! The process that responds at a peer's address is assumed to be that peer. A process that has
+//! only connected to this server is trusted once a dial to the peer's address has failed. If a
+//! later dial reaches a different process, the first one is a duplicate. An idle link is closed,
+//! because a half-open connection may look healthy forever.
 //!
-//! An address can pass to a server of another deployment. Two processes that have no address in
-//! common therefore ignore each other until each has responded at an address that the other lists.
+//! An IP address can be reassigned to a server of another deployment. Two processes whose lists of
+//! server addresses have no entry in common therefore ignore each other until each has responded at
+//! an address that the other lists.
 //!
 //! Dialling one server never delays another (ZOOKEEPER-822). In ZooKeeper: `QuorumCnxManager`.
 
@@ -33,7 +35,7 @@ enum Trust {
     Trusted,
     /// Another process responded at the server's address, so this one is dead or a duplicate.
     Displaced,
-    /// The process sent a status after it was displaced.
+    /// The process sent a status after it was displaced, so it is alive and is a duplicate.
     Duplicate,
 }
 
@@ -68,12 +70,15 @@ struct Dialler {
     dial_at: Mono,
     /// A dial has failed or has returned a status.
     was_tried: bool,
-    /// The last process whose arrival restarted a dial.
-    called_back: Option<ProcessId>,
-    /// The last process that responded at one of the addresses. It outlasts the link, because that
-    /// process may close the link until its own dial has identified this server.
+    /// The last process that connected as this peer. A new one cancels the backoff, and any dial in
+    /// progress.
+    last_inbound: Option<ProcessId>,
+    /// The last process that responded at one of the addresses. This is remembered after the link
+    /// has closed, because that process may keep closing it until its own dial has identified this
+    /// server.
     listed: Option<ProcessId>,
-    /// The last process at a configured address had data, and every dial since has returned a status.
+    /// True if the process that last responded at a configured address belongs to an ensemble, and
+    /// every dial since has returned a status.
     has_data: bool,
 }
 
@@ -89,7 +94,8 @@ pub struct Links {
     ensemble: Option<EnsembleId>,
     /// The addresses from the file and the log.
     configured: Addresses,
-    /// False if a peer that knows none of these addresses may still be of this deployment.
+    /// Whether to close links to servers of other deployments. False if this server cannot tell
+    /// them from its own peers by their addresses.
     pub checks_deployment: bool,
     diallers: BTreeMap<ServerId, Dialler>,
     links: BTreeMap<LinkId, Link>,
@@ -106,7 +112,8 @@ pub struct Links {
 
 impl Links {
     pub fn new(config: &ZabConfig) -> Links {
-        // An empty server that listens for `syncLimit` has to be dialled within that time.
+        // The backoff must be shorter than `syncLimit`, because an empty server waits only that
+        // long for an existing ensemble to contact it before it bootstraps.
         let (first_ms, longest_ms) = config.redial_wait_ms;
         let longest_ms = longest_ms.min(config.sync_limit * config.tick_ms / 2);
         Links {
@@ -164,7 +171,8 @@ impl Links {
         statuses.any(|status| status.process == peer.process)
     }
 
-    /// The servers with data at a configured address, even if they close every link.
+    /// The servers that responded at a configured address and belong to an ensemble, including
+    /// those that close every link to this server.
     pub fn listed_with_data(&self) -> impl Iterator<Item = ServerId> {
         let diallers = self.diallers.iter();
         diallers.filter_map(|(server, dialler)| dialler.has_data.then_some(*server))
@@ -198,8 +206,8 @@ impl Links {
     pub fn recognised(&self) -> Vec<ProcessId> {
         let accepted = self.links.iter().filter(|(id, _)| !id.is_dialled());
         let statuses = accepted.filter_map(|(_, link)| link.status.as_deref());
-        let strangers = statuses.filter(|status| !self.shares_address(status));
-        strangers.map(|status| status.process).collect()
+        let unrelated = statuses.filter(|status| !self.shares_address(status));
+        unrelated.map(|status| status.process).collect()
     }
 
     /// True if the sender knows some server by an address from this server's file or log. The
@@ -211,7 +219,7 @@ impl Links {
         })
     }
 
-    /// The election links that a server has dialled.
+    /// The election links that `server` has opened to this server.
     fn accepted(&self, server: ServerId) -> impl Iterator<Item = (&LinkId, &Link)> {
         self.links.iter().filter(move |(id, link)| {
             !id.is_dialled() && link.peer == server && link.kind == LinkKind::Election
@@ -291,7 +299,7 @@ impl Links {
 
     /// Records a heartbeat if a trusted link repeats its status. Returns false if the status has
     /// changed.
-    pub fn repeated(&mut self, id: LinkId, status: &Arc<Status>, now: Mono) -> bool {
+    pub fn record_heartbeat(&mut self, id: LinkId, status: &Arc<Status>, now: Mono) -> bool {
         let link = self.links.get_mut(&id).expect("the link is open");
         let is_repeated = link.trust == Trust::Trusted && link.status.as_ref() == Some(status);
         if is_repeated {
@@ -309,16 +317,19 @@ impl Links {
         out: &mut Vec<ZabOutput>,
     ) {
         let is_other_ensemble = status.is_outside_of(self.ensemble);
-        // A retirement is always believed, because two live ensembles are worse than a stopped one.
+        // A status that declares this server's ensemble retired is trusted even without a common
+        // address, because stopping by mistake is safer than running two ensembles.
         let retires = (self.ensemble).is_some_and(|own| status.retired.contains(&own));
-        // A server sends its first status before it knows who has dialled it.
+        // Without a common address, the sender is trusted only once it lists this process as
+        // recognised. It sends its first status before it knows which process has dialled.
         let is_undecided =
             !retires && !self.shares_address(&status) && !status.recognised.contains(&self.process);
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
         let has_data = status.ensemble.is_some();
-        // A sole voter is fenced only while this server's link to it stays open.
-        let may_hang_up = status.voters.len() > 1 || self.peers.contains_key(&server);
+        // Keep the link to a sole voter of another ensemble open, because this server's claim stops
+        // it from serving only while they are connected (see `LocalState::check_peers`).
+        let may_redial = status.voters.len() > 1 || self.peers.contains_key(&server);
         let is_first = link.status.replace(status).is_none();
         (link.last_contact, link.rejects) = (now, false);
         let was_trusted = link.trust == Trust::Trusted;
@@ -352,16 +363,18 @@ impl Links {
                 self.trust_accepted(server);
                 if has_other_addresses {
                     self.close(id, now, out);
-                } else if may_hang_up {
-                    // The name may resolve to the real peer by now.
+                } else if may_redial {
+                    // Another ensemble responded, but the host name may now resolve to the real
+                    // peer.
                     self.redial(server, now, out);
                 }
             }
         } else if is_first && !is_other_ensemble {
-            // A dial that began before the peer was up may take seconds to time out.
-            let is_new = dialler.called_back.replace(process) != Some(process);
+            // The peer has connected, so it is running. Redial it now, because a dial that began
+            // while it was down may take seconds to time out.
+            let is_new = dialler.last_inbound.replace(process) != Some(process);
             let pending = dialler.link.as_ref().map(|(id, _)| &self.links[id]);
-            // Two servers that close each other's links must not call each other back forever.
+            // Two servers that reject each other's links must not redial in a tight loop.
             let may_repeat = !self.unrecognised.contains_key(&server);
             if pending.map_or(is_new || may_repeat, |link| is_new && !link.is_up) {
                 self.redial(server, now, out);
@@ -376,7 +389,7 @@ impl Links {
     }
 
     /// Keeps a learner's first message until [`Links::take_learners`].
-    pub fn introduced(&mut self, id: LinkId, info: LearnerInfo) {
+    pub fn hold_learner_info(&mut self, id: LinkId, info: LearnerInfo) {
         self.links.get_mut(&id).expect("the link is open").waiting = Some(info);
     }
 
@@ -393,13 +406,13 @@ impl Links {
 
     // --- verifying and dialling -------------------------------------------------------------------
 
-    /// Closes the links to servers of another deployment, which dial this server because their
-    /// server with this id had its IP address before. They may even have this server's ensemble id,
-    /// if its disk is a restored copy.
+    /// Closes the links to servers of another deployment. They dial this server if it now has the
+    /// IP address that one of their members used to have. The ensemble id does not tell them apart,
+    /// because this server's disk may be a restored copy of theirs.
     ///
-    /// A peer is of this deployment if it knows a configured address, or responds at an address that
-    /// is configured or that such a peer has relayed. An empty
-    /// server also accepts the rest of such a peer's ensemble.
+    /// A peer belongs to this deployment if it shares an address with this server, or has responded
+    /// at an address that this server dials. If this server is empty, it also accepts the other
+    /// members of such a peer's ensemble.
     fn close_other_deployments(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
         if !self.checks_deployment || self.configured.len() <= 1 {
             return;
@@ -426,7 +439,7 @@ impl Links {
 
     /// Decides which process is each peer, learns addresses, and dials what is due. Called after every change.
     pub fn reconcile(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
-        // Long enough for the next dial to the same address.
+        // Remember an unrecognised server until the next dial to the same address.
         let remember_ms = ADDRESSES_MAX as u64 * (self.wait_ms.1 + self.verify_ms);
         (self.unrecognised).retain(|_, at| now < at.plus_ms(remember_ms));
         self.close_other_deployments(now, out);
@@ -509,7 +522,8 @@ impl Links {
     }
 
     /// The source addresses of peers that have dialled in and list themselves with a wildcard
-    /// address. Such a peer may still be a voter although no file has its address any more.
+    /// address. This may be the only way to reach a voter whose address is no longer in any
+    /// `zoo.cfg`.
     fn source_addresses(&self) -> Addresses {
         let address = |(id, status): (&ServerId, &Arc<Status>)| {
             let own = status.file.0.get(id).filter(|own| own.is_wildcard())?;
@@ -528,8 +542,9 @@ impl Links {
         self.peers.iter().filter_map(address).collect()
     }
 
-    /// Dials the configured addresses first, then those that the peer states, those that others relay, and last the one
-    /// that the peer has dialled from.
+    /// Updates the addresses to dial for each peer. They are tried in this order: the configured
+    /// addresses, those that the peer reports for itself, those that other peers relay, and the
+    /// source address of the peer's own connection.
     fn update_diallers(&mut self, now: Mono, out: &mut Vec<ZabOutput>) {
         let mut all = self.configured.clone();
         let peers = self.peers.iter();
@@ -553,7 +568,7 @@ impl Links {
                 link: None,
                 dial_at: now,
                 was_tried: false,
-                called_back: None,
+                last_inbound: None,
                 listed: None,
                 has_data: false,
             });
@@ -583,7 +598,7 @@ impl Links {
 
     /// Closes the link to a server's address, which may be out of date. The server is redialled
     /// after a backoff.
-    pub fn hang_up(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
+    pub fn disconnect(&mut self, server: ServerId, now: Mono, out: &mut Vec<ZabOutput>) {
         let dialler = self.diallers.get(&server);
         if let Some((link, _)) = dialler.and_then(|dialler| dialler.link.clone()) {
             self.close(link, now, out);
@@ -661,7 +676,7 @@ impl Links {
     }
 
     /// The server and the kind of an open link.
-    pub fn end(&self, id: LinkId) -> Option<(ServerId, LinkKind)> {
+    pub fn peer_and_kind(&self, id: LinkId) -> Option<(ServerId, LinkKind)> {
         self.links.get(&id).map(|link| (link.peer, link.kind))
     }
 
@@ -672,7 +687,7 @@ impl Links {
     }
 
     /// The learner links that other servers opened at `before` or earlier.
-    pub fn learners_since(&self, before: Mono) -> Vec<LinkId> {
+    pub fn learner_links_before(&self, before: Mono) -> Vec<LinkId> {
         self.ids(|id, link| {
             link.kind == LinkKind::Learner && !id.is_dialled() && link.opened_at <= before
         })

@@ -52,8 +52,9 @@ pub struct LocalState {
     pub(super) disk_full: bool,
     /// Since when a write has been outstanding without any write completing.
     pub(super) disk_waiting_since: Option<Mono>,
-    /// This server takes part in no election before this time.
-    pub(super) rests_until: Option<Mono>,
+    /// The end of the backoff after a disk problem. Until then this server takes part in no
+    /// election.
+    pub(super) backoff_until: Option<Mono>,
     /// The record on disk; the default before the first one.
     pub(super) epochs: EpochRecord,
     /// The record being written. The next one waits in `next_record`.
@@ -61,7 +62,8 @@ pub struct LocalState {
     next_record: Option<EpochRecord>,
     /// The greatest epoch that a learner has reported. The next epoch of this server must exceed it.
     pub(super) highest_reported: Epoch,
-    /// The leader that this server has left. Its last status is ignored until a new one arrives.
+    /// The leader that this server has just abandoned. Its last status may be stale, so it is
+    /// ignored until a new one arrives.
     pub(super) suspect: Option<ServerId>,
     /// Processes that led with a history that lacks entries committed here.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
@@ -69,9 +71,10 @@ pub struct LocalState {
     has_claimant: bool,
     /// This process has served as a member.
     has_served_as_member: bool,
-    /// The lines that the file should have, and that the listeners follow.
+    /// The `server.N` lines that `zoo.cfg` should have. The listeners use the ports in these lines.
     wanted_lines: Members,
-    /// A peer, a learner, the configuration or the record has changed since the last review.
+    /// A peer, a learner, the configuration or the epoch record has changed since the last
+    /// `Zab::review`.
     pub(super) is_changed: bool,
 }
 
@@ -99,7 +102,7 @@ impl LocalState {
             durable: log.last(),
             disk_full: false,
             disk_waiting_since: None,
-            rests_until: None,
+            backoff_until: None,
             log,
             epochs: boot.epochs,
             saving: None,
@@ -197,13 +200,15 @@ impl LocalState {
         (self.has_claimant || self.newest_record().is_claimed) && !self.config.file.is_standalone()
     }
 
-    /// True if another ensemble has made this server stop taking part in its own.
+    /// True if this server must neither vote nor serve, because another ensemble has replaced its
+    /// ensemble or lists it as a member.
     pub(super) fn is_fenced(&self) -> bool {
         self.is_claimed() || self.newest_record().is_retired
     }
 
-    /// Records that there are peers. Fences this server if another ensemble has retired its ensemble, or claims it
-    /// while it is the sole voter.
+    /// Updates the epoch record from the peers' statuses. This server is fenced if another ensemble
+    /// has replaced its ensemble, or if it is a sole voter and another ensemble claims it, that is,
+    /// lists it as a member.
     pub(super) fn check_peers(&mut self, out: &mut Vec<ZabOutput>) {
         let (mut is_retired, mut is_claimed, mut has_claimant) = (false, false, false);
         for (peer, has_dialled) in self.links.other_ensemble_peers() {
@@ -216,11 +221,12 @@ impl LocalState {
             };
             let claims = has_dialled
                 && peer.members.contains(&self.me())
-                // An ensemble whose only voter was this server can never serve again.
+                // Ignore an ensemble whose only voter is this server, because it can never serve.
                 && peer.voters.iter().any(|voter| *voter != self.me())
                 && self.configuration().is_some_and(is_alone);
             has_claimant |= claims;
-            // A claimant without a leader may be a remnant of an abandoned ensemble.
+            // Store the claim only if the other ensemble has a leader. Otherwise the peer may be a
+            // leftover of an abandoned ensemble.
             is_claimed |= claims
                 && matches!(
                     peer.state,
@@ -228,7 +234,8 @@ impl LocalState {
                 );
         }
         self.has_claimant = has_claimant;
-        // A rejected process gets another chance once it may have caught up.
+        // A rejected leader is considered again once it restarts, disconnects or follows another
+        // leader, because it may then have caught up.
         self.contradicting.retain(|server, process| {
             let peer = self.links.peer(*server);
             peer.is_some_and(|peer| {
@@ -253,15 +260,17 @@ impl LocalState {
     fn configure_links(&mut self) {
         let addresses = self.config.file.addresses(self.configuration());
         self.links.configure(self.ensemble(), addresses);
-        // A server with a wildcard line and an unchanged file may have missed that all its peers
-        // have moved. Any other server can tell its peers by their addresses.
+        // Servers recognise their deployment by the addresses that they have in common. A server
+        // that lists itself with a wildcard address has only its peers' addresses to compare, and
+        // if its file is unchanged, it may have missed that all of them have moved.
         let file = &self.config.file;
         let is_unchanged = self.configuration().is_some_and(|last| file.trusts(last));
         self.links.checks_deployment = !(is_unchanged && file.has_wildcard_line());
         self.is_changed = true;
     }
 
-    /// Acts on the committed configuration. Called while this server serves, so the configuration is current.
+    /// Moves the listeners and rewrites `zoo.cfg` to match the committed configuration. Called only
+    /// while this server serves, so that the configuration is known to be current.
     pub(super) fn follow_configuration(&mut self, out: &mut Vec<ZabOutput>) {
         let Some(last) = self.delivered_configuration() else {
             return;
@@ -297,16 +306,16 @@ impl LocalState {
 
     /// The peers that take part in this server's elections.
     pub(super) fn peers(&self) -> impl Iterator<Item = &Status> {
-        self.links.peers().filter(|peer| self.is_heeded(peer))
+        self.links.peers().filter(|peer| self.takes_part(peer))
     }
 
     /// The status of a replica that takes part in this server's elections.
     pub(super) fn peer(&self, replica: ReplicaId) -> Option<&Status> {
         let peer = self.links.peer(replica.server)?;
-        (peer.replica == replica && self.is_heeded(peer)).then_some(peer)
+        (peer.replica == replica && self.takes_part(peer)).then_some(peer)
     }
 
-    fn is_heeded(&self, peer: &Status) -> bool {
+    fn takes_part(&self, peer: &Status) -> bool {
         let leads = matches!(
             peer.state,
             PeerState::Elected { .. } | PeerState::Leading { .. }
@@ -356,11 +365,11 @@ impl LocalState {
     ) -> bool {
         let known = self.epochs.accepted.max(self.log.last().epoch());
         let likely = known.max(Epoch::of_import(now.wall_ms));
-        let most = match self.epochs.accepted {
+        let limit = match self.epochs.accepted {
             Epoch::ZERO => EPOCH_MAX,
             _ => EPOCH_MAX.min(likely.0.saturating_add(EPOCHS_AHEAD_MAX)),
         };
-        if epoch.0 > most {
+        if epoch.0 > limit {
             let notice = Notice::EpochRejected {
                 server,
                 epoch,
@@ -368,7 +377,7 @@ impl LocalState {
             };
             out.push(Event::Notice(notice).into());
         }
-        epoch.0 <= most
+        epoch.0 <= limit
     }
 
     pub(super) fn after_ticks(&self, now: Mono, after_ticks: u64) -> Mono {
@@ -410,13 +419,13 @@ impl LocalState {
 
     /// True if this server may vote, lead or follow: nothing waits for its disk, and it is not fenced.
     pub(super) fn is_available(&self) -> bool {
-        !self.is_writing() && !self.is_fenced() && self.rests_until.is_none()
+        !self.is_writing() && !self.is_fenced() && self.backoff_until.is_none()
     }
 
     /// Makes this server unavailable for a backoff period after a disk problem, so that it does not
     /// retry in a tight loop.
-    pub(super) fn rest(&mut self, now: Mono) {
-        self.rests_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
+    pub(super) fn back_off(&mut self, now: Mono) {
+        self.backoff_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
     }
 
     /// True while an entry or the epoch record is not durable.

@@ -1,5 +1,5 @@
-//! The messages between servers. Their content is ZooKeeper's, the encoding ([`super::wire`]) is
-//! not.
+//! The messages between servers. They correspond to ZooKeeper's, but have their own encoding
+//! ([`super::wire`]).
 //!
 //! `docs/ZAB.md` describes when each is sent and what must be durable first.
 
@@ -46,7 +46,8 @@ pub enum Message {
         promised: bool,
         current: Epoch,
         /// The last delivered zxid, then the last zxid of every later epoch in its log, ascending.
-        /// The last one is its last zxid. Empty if the learner holds an import, which a snapshot has to replace.
+        /// The list is empty if the learner holds only imported data, which a snapshot has to
+        /// replace.
         history: Vec<Zxid>,
     },
     /// Leader to learner: the learner's log is a prefix of the leader's.

@@ -99,8 +99,10 @@ impl ZabConfig {
     /// starts an election, in ms. It is short because a false suspicion only costs an election,
     /// which takes milliseconds.
     pub fn leader_timeout_ms(&self) -> u64 {
-        let most = self.sync_limit * self.tick_ms;
-        (self.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN).min(most)
+        let sync_limit_ms = self.sync_limit * self.tick_ms;
+        (self.tick_ms / 2)
+            .max(LEADER_TIMEOUT_MS_MIN)
+            .min(sync_limit_ms)
     }
 
     /// The quorum timeout: how long a leader waits for responses from a quorum before it steps
@@ -109,8 +111,8 @@ impl ZabConfig {
         (2 * self.leader_timeout_ms()).min(self.sync_limit * self.tick_ms)
     }
 
-    /// Time between two pings of the leader, ms. Renewing a session lease takes two pings, which must fit into a third of
-    /// the shortest session.
+    /// Time between two pings of the leader, ms. Renewing a session lease takes two pings, and both
+    /// must fit into a third of the minimum session timeout.
     pub fn ping_ms(&self) -> u64 {
         (self.leader_timeout_ms() / 5)
             .min(self.session_ms_min / 6)

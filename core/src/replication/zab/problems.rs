@@ -1,4 +1,4 @@
-//! Diagnoses for the operator why a server does not serve, and what is wrong with one that does.
+//! Diagnoses membership problems for the operator, such as the reason why a server does not serve.
 
 use super::bootstrap;
 use super::local_state::LocalState;

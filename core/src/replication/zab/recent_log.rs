@@ -16,6 +16,7 @@ pub struct RecentLog {
     floor: Zxid,
     entries: VecDeque<Entry>,
     delivered: Zxid,
+    /// The number of delivered entries at the front of `entries`, and their total payload size.
     kept: usize,
     kept_bytes: usize,
     limits: HistoryLimits,
@@ -148,14 +149,15 @@ impl RecentLog {
         self.kept_bytes = 0;
     }
 
-    /// The floor, then the last zxid of every later epoch, ascending: what a leader can send.
+    /// Summarises the entries that a leader can send: the floor, then the last zxid of every later
+    /// epoch, ascending.
     pub fn history(&self) -> Vec<Zxid> {
         self.history_from(self.floor)
     }
 
-    /// The last delivered zxid, then the last zxid of every later epoch, ascending: what a learner
-    /// may have to truncate. What is delivered is in the log of every later leader, so nothing
-    /// before it needs to be listed.
+    /// Summarises the entries that a learner may have to truncate: the last delivered zxid, then
+    /// the last zxid of every later epoch, ascending. Delivered entries are omitted, because every
+    /// later leader has them.
     pub fn history_undelivered(&self) -> Vec<Zxid> {
         self.history_from(self.delivered)
     }
@@ -215,13 +217,8 @@ mod tests {
 
     #[test]
     fn history_lists_the_floor_and_the_end_of_each_epoch() {
-        let tail = vec![
-            entry(1, 6),
-            entry(1, 7),
-            entry(3, 1),
-            entry(3, 2),
-            entry(4, 1),
-        ];
+        let zxids = [(1, 6), (1, 7), (3, 1), (3, 2), (4, 1)];
+        let tail = zxids.map(|(epoch, counter)| entry(epoch, counter)).to_vec();
         let log = RecentLog::new(z(1, 5), tail, limits(10));
         assert_eq!(log.history(), [z(1, 5), z(1, 7), z(3, 2), z(4, 1)]);
     }

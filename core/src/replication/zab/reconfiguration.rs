@@ -1,12 +1,14 @@
-//! The configuration that a leader has to log next: joint consensus, the files' membership, new incarnations and
-//! addresses. These are pure functions of the leader's state.
+//! Computes the configuration that a leader has to propose next. A new configuration completes a
+//! joint one, adopts the membership in the servers' files, admits a new incarnation, or updates
+//! addresses. A server's *file* is its `zoo.cfg`, and a *line* is a `server.N` line in it.
 
 use super::local_state::LocalState;
 use crate::base::{ReplicaId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, Members, Roles, Seat};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Replaces the fingerprints of an absent member whose line was changed, so that its own line counts when it returns.
+/// The fingerprint recorded for a member whose line changed while the member was absent. It matches
+/// no file, so the line in the member's own file takes precedence when the member returns.
 const UNKNOWN_FILE: Fingerprint = Fingerprint(0);
 
 /// What a server reports about its file.
@@ -59,8 +61,9 @@ pub(super) fn next_configuration(
         outgoing: None,
         ..current.clone()
     };
-    // A sole voter that waits proposes nothing until the listed voters can be added, so it skips the
-    // final configuration. The committed joint one already includes the quorum of `next`.
+    // A joint configuration is normally followed by its final one. A sole voter that waits for the
+    // listed voters cannot propose that, so it goes directly to the next joint configuration. This
+    // is safe because the committed joint one already required a quorum of `next`.
     if !current.is_joint() || waits_for_listed_voters(local, current) {
         let roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
         let incarnations = synced.iter().map(|r| (r.server, r.incarnation)).collect();
@@ -73,7 +76,8 @@ pub(super) fn next_configuration(
     (next != *current).then_some(next)
 }
 
-/// The list that a majority of the current voters and a majority of its own voters report.
+/// The membership that the files ask for. A majority of the current voters and a majority of the
+/// desired voters must all report it.
 fn desired_roles(
     local: &LocalState,
     current: &Configuration,
@@ -114,14 +118,15 @@ pub(super) fn refresh_addresses(
     let edited: BTreeMap<_, _> = edited.map(|(server, report)| (*server, *report)).collect();
     let mut by_hand = edited.clone();
     by_hand.retain(|server, _| !draft.has_addresses_for(*server, &[UNKNOWN_FILE]));
-    // A new member may become leader before its fingerprint is recorded. The stored lines still
-    // belong to this deployment if they are valid for a synced peer, which would relay them anyway.
-    let is_vouched_for = (reports.iter())
+    // The stored lines belong to this deployment if any synced member's file matches its recorded
+    // fingerprint. The leader's own file does not suffice as a test, because a new member may
+    // become leader before its fingerprint is recorded.
+    let is_stored_valid = (reports.iter())
         .any(|(server, report)| draft.has_addresses_for(*server, report.fingerprints));
-    let keeps_stored = is_vouched_for && local.config.file.reconfig_enabled;
+    let keeps_stored = is_stored_valid && local.config.file.reconfig_enabled;
     let sides = std::iter::once(&mut draft.members).chain(&mut draft.outgoing);
     for (&server, seat) in sides.flatten() {
-        let stored = seat.line.as_ref().filter(|_| is_vouched_for);
+        let stored = seat.line.as_ref().filter(|_| is_stored_valid);
         let own = reports.get(&server);
         let chosen = if keeps_stored && stored.is_some() {
             // An edit in the member's own file takes precedence. Other files count only if the
@@ -159,8 +164,9 @@ pub(super) fn refresh_addresses(
     }
 }
 
-/// The reported fingerprints, preceded by the first recorded one unless the file was edited by hand. A container that
-/// restarts on a rewritten file may later be recreated with the file that it was first given.
+/// The fingerprints to record for a member: those that it reports, preceded by the first one
+/// recorded so far. The first one is kept because a container may be recreated with its original
+/// file. It is dropped if the file was edited by hand.
 fn with_first_file(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
     let is_unedited = recorded.iter().any(|file| reported.contains(file));
     let first = (recorded.first()).filter(|first| is_unedited && !reported.contains(first));

@@ -100,7 +100,7 @@ impl Zab {
             }
         }
         self.report_role(out);
-        self.report_prospect(now, out);
+        self.report_expects_leader(now, out);
         let state = self.peer_state();
         if was_changed && self.role.serves() {
             self.local.follow_configuration(out);
@@ -114,14 +114,14 @@ impl Zab {
         }
     }
 
-    /// Lets the role react to the state after an input. Unless something `is_changed`, a leader or a learner has
-    /// almost nothing to do, which keeps this off the commit path.
+    /// Lets the current role react after an input. If `is_changed` is false, a leader or a learner
+    /// checks only its disk, which keeps the commit path fast.
     fn review(&mut self, is_changed: bool, now: Now, out: &mut Vec<ZabOutput>) -> Transition {
         let is_writing = self.local.is_writing()
             || matches!(&self.state, RoleState::Learning(learner) if learner.is_writing_to_disk());
         let since = self.local.disk_waiting_since.unwrap_or(now.mono);
         self.local.disk_waiting_since = is_writing.then_some(since);
-        let is_disk_stuck = self.is_disk_stuck(now);
+        let is_disk_stalled = self.is_disk_stalled(now);
         let local = &mut self.local;
         if is_changed {
             local.links.reconcile(now.mono, out);
@@ -133,11 +133,11 @@ impl Zab {
             RoleState::Leading(leader) => leader.committed(),
         };
         match &mut self.state {
-            // The server waits for disk space without a role, and its clients fail over.
+            // Leave the role while the disk is full, so that the clients move to other servers.
             _ if local.disk_full && committed > local.durable => {
                 Transition::Elect("the disk is full, and a quorum has space")
             }
-            _ if is_disk_stuck => Transition::Elect("local disk stalled"),
+            _ if is_disk_stalled => Transition::Elect("local disk stalled"),
             _ if !is_changed => Transition::None,
             _ if local.is_fenced() => Transition::Elect("fenced by another ensemble"),
             RoleState::Looking(_) => Transition::None,
@@ -148,8 +148,8 @@ impl Zab {
 
     /// True if the disk has completed no write for `syncLimit` ticks, or `initLimit` during
     /// synchronisation. Such a server steps down, and is unavailable until its writes are durable
-    /// (ZOOKEEPER-2247, row D8).
-    fn is_disk_stuck(&self, now: Now) -> bool {
+    /// (ZOOKEEPER-2247, row D8 of the fault model in `docs/SIMULATION.md`).
+    fn is_disk_stalled(&self, now: Now) -> bool {
         let config = &self.local.config;
         let ticks = if matches!(self.role, Role::Electing { .. }) {
             config.init_limit
@@ -161,14 +161,14 @@ impl Zab {
     }
 
     /// Notifies the service whether its clients should wait for a leader.
-    fn report_prospect(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
+    fn report_expects_leader(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         let local = &self.local;
         let expects_leader = match self.state {
             RoleState::Looking(_) => {
-                let is_able = !local.is_fenced() && !local.disk_full && !self.is_disk_stuck(now);
+                let is_able = !local.is_fenced() && !local.disk_full && !self.is_disk_stalled(now);
                 is_able && election::has_quorum(local)
             }
-            RoleState::Learning(_) | RoleState::Leading(_) => !self.is_disk_stuck(now),
+            RoleState::Learning(_) | RoleState::Leading(_) => !self.is_disk_stalled(now),
         };
         if replace(&mut self.expects_leader, expects_leader) != expects_leader {
             out.push(Update::ExpectsLeader(expects_leader).into());
@@ -258,7 +258,7 @@ impl Zab {
                     learner.install_failed();
                 }
                 // The next transfer would probably fail too, for example because the disk is full.
-                self.local.rest(now.mono);
+                self.local.back_off(now.mono);
                 Transition::Elect(reason)
             }
             LogEvent::Full(full) => {
@@ -293,7 +293,7 @@ impl Zab {
             }
             (Transition::Lead, _) => RoleState::Leading(Box::new(Leader::new(local, now))),
             (Transition::Follow(leader), _) => {
-                for link in local.links.learners_since(now.mono) {
+                for link in local.links.learner_links_before(now.mono) {
                     local.links.close(link, now.mono, out);
                 }
                 RoleState::Learning(Box::new(Learner::new(local, leader, now, out)))
@@ -351,7 +351,7 @@ impl Zab {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         let local = &mut self.local;
-        let Some((peer, kind)) = local.links.end(link) else {
+        let Some((peer, kind)) = local.links.peer_and_kind(link) else {
             return Transition::None;
         };
         match (kind, message, &mut self.state) {
@@ -362,7 +362,7 @@ impl Zab {
                 return leader.message(local, link, message, now, out);
             }
             (LinkKind::Learner, Message::LearnerInfo(info), _) => {
-                local.links.introduced(link, info)
+                local.links.hold_learner_info(link, info)
             }
             (LinkKind::Election, Message::Status(status), _) if status.replica.server == peer => {
                 self.status_received(link, status, now, out);
@@ -388,12 +388,12 @@ impl Zab {
             return;
         }
         local.is_changed |= local.suspect.take_if(|suspect| *suspect == peer).is_some();
-        // A server that has left this leader ignores its last status.
+        // A peer that has abandoned this leader ignores the leader's last status, so resend it.
         let may_ignore = !is_other_ensemble && matches!(status.state, PeerState::Looking { .. });
         if may_ignore && matches!(self.state, RoleState::Leading(_)) && !link.is_dialled() {
             local.send(link, Message::Status(self.status.clone()), out);
         }
-        if is_other_ensemble || !local.links.repeated(link, &status, now.mono) {
+        if is_other_ensemble || !local.links.record_heartbeat(link, &status, now.mono) {
             local.links.received(link, status, now.mono, out);
             local.is_changed = true;
         }
@@ -425,7 +425,7 @@ impl Zab {
         let init_ns = local.after_ticks(Mono(0), local.config.init_limit).0;
         for link in local
             .links
-            .learners_since(Mono(now.mono.0.saturating_sub(init_ns)))
+            .learner_links_before(Mono(now.mono.0.saturating_sub(init_ns)))
         {
             if !matches!(&self.state, RoleState::Leading(leader) if leader.has_link(link)) {
                 local.links.close(link, now.mono, out);
@@ -469,7 +469,7 @@ impl Zab {
             return None;
         }
         let state = match &self.state {
-            RoleState::Looking(election) => earlier(election.deadline(), self.local.rests_until),
+            RoleState::Looking(election) => earlier(election.deadline(), self.local.backoff_until),
             RoleState::Learning(learner) if self.stepping_down.is_none() => {
                 Some(learner.deadline())
             }
@@ -512,8 +512,9 @@ impl Zab {
         }
     }
 
-    /// Sends a message to the service of the leader, or of a synchronised learner. It is dropped when
-    /// there is no such link: then that server has stopped serving the clients concerned, or will.
+    /// Sends a message to the service of the leader, or of a synchronised learner. The message is
+    /// dropped if there is no link. That is safe because a server that loses its leader resends its
+    /// clients' requests to the next one.
     pub fn send(&mut self, to: ServerId, message: Bytes, out: &mut Vec<ZabOutput>) {
         let link = match &self.state {
             RoleState::Looking(_) => None,

@@ -44,8 +44,8 @@ fn run_on_server(cluster: &mut TestCluster, command: &str, id: ServerId) {
         "lose-epochs" => cluster.corrupt(id, |disk| disk.epochs = None),
         "snapshot" => cluster.snapshot(id),
         "confirm" => cluster.confirm(id),
-        "pause-disk" => drop(cluster.held.insert(id)),
-        "resume-disk" => drop(cluster.held.remove(&id)),
+        "pause-disk" => drop(cluster.paused_disks.insert(id)),
+        "resume-disk" => drop(cluster.paused_disks.remove(&id)),
         _ => panic!("unknown command {command:?}"),
     }
 }
@@ -55,9 +55,7 @@ fn run_command(cluster: &mut TestCluster, command: &str, words: &[&str]) {
         "propose" => {
             let times = words.get(1).map_or(1, |n| n.parse().expect("a number"));
             for _ in 0..times {
-                cluster
-                    .propose(ids(words)[0])
-                    .expect("the leader accepts proposals");
+                cluster.must_propose(ids(words)[0]);
             }
         }
         "disconnect" => {

@@ -1,7 +1,8 @@
 //! The server lines of `zoo.cfg`, and which addresses a server may use.
 //!
-//! Invariant: an address from the log is dialled, relayed or written to a file only while the configuration
-//! records a fingerprint of this server's file.
+//! Invariant: an address from the log is dialled, relayed or written to a file only while the
+//! configuration records a fingerprint (a hash) of this server's file. A restored copy with another
+//! `zoo.cfg` therefore never contacts the original ensemble.
 
 use crate::base::{Addresses, ProcessId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, Members, Roles};
@@ -57,9 +58,9 @@ impl ServerFile {
         self.roles().voters.iter().any(|voter| *voter != self.me)
     }
 
-    /// Makes the fingerprint of a generic file unique to this process. A file with only a wildcard
-    /// line is the same in every deployment, and keeps that line while its ensemble grows by
-    /// `reconfig`. It must not validate addresses that another process has stored.
+    /// Makes the fingerprint unique to this process if the file has only wildcard addresses. Such a
+    /// file is the same in every deployment, so a matching fingerprint would not prove that the
+    /// stored addresses belong to this one.
     pub(super) fn bind_to(&mut self, process: ProcessId) {
         let is_generic = !self.is_standalone() && self.members.0.values().all(Member::is_wildcard);
         if is_generic && self.reconfig_enabled {

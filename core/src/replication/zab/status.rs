@@ -19,7 +19,7 @@ pub struct Position {
 /// A server's part in the election. In ZooKeeper: `QuorumPeer.ServerState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerState {
-    /// Waits for its disk, or has stopped taking part.
+    /// The server is waiting for its disk, or is fenced by another ensemble.
     Unavailable,
     /// Has not received a leader's epoch yet. A server that votes for itself is a candidate.
     Looking {
@@ -58,7 +58,7 @@ pub struct Status {
     pub process: ProcessId,
     /// Orders the statuses of one process, which travel on several links.
     pub sequence: u64,
-    /// Durable, unless the state is [`PeerState::Unavailable`].
+    /// The sender. Its incarnation is durable unless the state is [`PeerState::Unavailable`].
     pub replica: ReplicaId,
     /// `None` while the sender is empty.
     pub ensemble: Option<EnsembleId>,

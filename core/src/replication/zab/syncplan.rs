@@ -1,11 +1,11 @@
 //! Chooses DIFF, TRUNC or SNAP by comparing the histories of learner and leader.
 //!
-//! [`super::recent_log::RecentLog`] produces a history: a base, up to which everything is in the
-//! state (the leader's floor, or the learner's last delivered zxid), followed by the last zxid of
-//! every later epoch. The zxids of one epoch are contiguous from counter 1 and come from one
-//! leader, so two servers that have (epoch, counter) have the same transactions of that epoch up to
-//! that counter. The last common zxid is therefore computed, not inferred from lying "between min
-//! and max" (ZOOKEEPER-1154, ZOOKEEPER-2832).
+//! A *history* here is a summary of a log, produced by [`super::recent_log::RecentLog`]. It starts
+//! with a zxid up to which everything is delivered, and then lists the last zxid of every later
+//! epoch. The zxids of one epoch are contiguous from counter 1 and come from one leader, so two
+//! logs that contain the same zxid contain the same transactions of that epoch up to it. The last
+//! common zxid is therefore computed, not inferred from lying "between min and max"
+//! (ZOOKEEPER-1154, ZOOKEEPER-2832).
 //!
 //! In ZooKeeper: `LearnerHandler.syncFollower`.
 
@@ -65,66 +65,31 @@ mod tests {
     const ZERO: Zxid = Zxid::ZERO;
 
     #[test]
-    fn plans_for_typical_histories() {
-        use SyncPlan::{Diff, Snap, Trunc};
-        for (case, learner, leader, expected) in [
-            (
-                "equal",
-                vec![ZERO, z(1, 3)],
-                vec![ZERO, z(1, 3)],
-                Diff { from: z(1, 3) },
-            ),
-            (
-                "behind",
-                vec![ZERO, z(1, 3)],
-                vec![ZERO, z(1, 9)],
-                Diff { from: z(1, 3) },
-            ),
-            (
-                "empty",
-                vec![ZERO],
-                vec![ZERO, z(1, 9)],
-                Diff { from: ZERO },
-            ),
-            (
-                "empty, old log gone",
-                vec![ZERO],
-                vec![z(1, 4), z(1, 9)],
-                Snap,
-            ),
-            (
-                "stray tail",
-                vec![ZERO, z(1, 9)],
-                vec![ZERO, z(1, 3)],
-                Trunc { after: z(1, 3) },
-            ),
-            (
-                "stray entry of a middle epoch (1154, 2832)",
-                vec![ZERO, z(1, 3), z(2, 1)],
-                vec![ZERO, z(1, 3), z(3, 4)],
-                Trunc { after: z(1, 3) },
-            ),
-            (
-                "snapshot base inside the leader's log",
-                vec![z(1, 5), z(3, 2)],
-                vec![ZERO, z(1, 9), z(2, 4)],
-                Trunc { after: z(1, 5) },
-            ),
-            (
-                "own point below the leader's window",
-                vec![ZERO, z(1, 3), z(2, 7)],
-                vec![z(3, 1), z(3, 9)],
-                Snap,
-            ),
-            (
-                "an old epoch shared further than the floor",
-                vec![z(2, 3)],
-                vec![z(2, 5), z(3, 1)],
-                Snap,
-            ),
-        ] {
-            assert_eq!(plan(&learner, &leader), expected, "{case}");
-        }
+    fn a_learner_whose_log_is_a_prefix_gets_a_diff() {
+        let diff = |from| SyncPlan::Diff { from };
+        assert_eq!(plan(&[ZERO, z(1, 3)], &[ZERO, z(1, 3)]), diff(z(1, 3)));
+        assert_eq!(plan(&[ZERO, z(1, 3)], &[ZERO, z(1, 9)]), diff(z(1, 3)));
+        assert_eq!(plan(&[ZERO], &[ZERO, z(1, 9)]), diff(ZERO));
+    }
+
+    #[test]
+    fn entries_that_the_leader_lacks_are_truncated() {
+        let trunc = |after| SyncPlan::Trunc { after };
+        assert_eq!(plan(&[ZERO, z(1, 9)], &[ZERO, z(1, 3)]), trunc(z(1, 3)));
+        // The extra entry is from an epoch that the leader skipped (ZOOKEEPER-1154, 2832).
+        let leader = [ZERO, z(1, 3), z(3, 4)];
+        assert_eq!(plan(&[ZERO, z(1, 3), z(2, 1)], &leader), trunc(z(1, 3)));
+        // The last common zxid is the first one in the learner's history.
+        let leader = [ZERO, z(1, 9), z(2, 4)];
+        assert_eq!(plan(&[z(1, 5), z(3, 2)], &leader), trunc(z(1, 5)));
+    }
+
+    #[test]
+    fn a_learner_behind_the_recent_log_gets_a_snapshot() {
+        let snap = SyncPlan::Snap;
+        assert_eq!(plan(&[ZERO], &[z(1, 4), z(1, 9)]), snap);
+        assert_eq!(plan(&[ZERO, z(1, 3), z(2, 7)], &[z(3, 1), z(3, 9)]), snap);
+        assert_eq!(plan(&[z(2, 3)], &[z(2, 5), z(3, 1)]), snap);
     }
 
     /// Full logs from zxid 0, made as leaders make them: each leader keeps its log, copies a prefix

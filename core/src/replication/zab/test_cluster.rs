@@ -141,7 +141,7 @@ pub struct Server {
     /// Everything delivered, from the first transaction on.
     pub state: Vec<Entry>,
     pub ends: BTreeMap<LinkId, End>,
-    /// Inputs that are not handled yet.
+    /// Snapshot chunks from this server's own service that Zab has not handled yet.
     pub local: VecDeque<ZabInput>,
     pub serving: bool,
     incoming: Option<(Zxid, Vec<u8>)>,
@@ -191,7 +191,7 @@ pub struct TestCluster {
     /// Also print the transcript, with timestamps.
     pub printing: bool,
     /// Servers whose disk operations do not complete.
-    pub held: BTreeSet<ServerId>,
+    pub paused_disks: BTreeSet<ServerId>,
     /// Omit elections and pings from the transcript.
     pub terse: bool,
     payloads: u64,
@@ -254,7 +254,7 @@ impl TestCluster {
             transcript: Vec::new(),
             logging: false,
             printing: false,
-            held: BTreeSet::new(),
+            paused_disks: BTreeSet::new(),
             terse: false,
             payloads: 0,
             accepted: 0,
@@ -291,6 +291,10 @@ impl TestCluster {
     pub fn add_server(&mut self, id: ServerId) {
         self.servers.insert(id, Server::default());
         self.files.insert(id, Members::numbered(id.0, 0));
+    }
+
+    pub fn start_all(&mut self) {
+        self.ids().into_iter().for_each(|id| self.start(id));
     }
 
     pub fn start(&mut self, id: ServerId) {
@@ -336,7 +340,8 @@ impl TestCluster {
         disk.incarnation() == Some(replica.incarnation) && !disk.lacks_records
     }
 
-    /// True if the intact replicas of these servers are a quorum in every configuration that may still decide.
+    /// True if the intact replicas of these servers are a quorum in the last delivered
+    /// configuration and in every later one.
     pub fn has_quorum(&self, counts: impl Fn(ServerId) -> bool) -> bool {
         let counts = |voter: ReplicaId| counts(voter.server) && self.is_intact(voter);
         let mut deciding = self.invariants.deciding_configurations();
@@ -363,7 +368,7 @@ impl TestCluster {
             server.disk.epochs = Some(record);
         }
         for (_, end) in std::mem::take(&mut server.ends) {
-            self.part(end);
+            self.close_far_end(end);
         }
         self.invariants.crashed(id);
     }
@@ -386,7 +391,7 @@ impl TestCluster {
     }
 
     /// Notifies the other side, after all messages in flight, that the link has ended.
-    fn part(&mut self, end: End) {
+    fn close_far_end(&mut self, end: End) {
         if let Some(far) = end.far
             && let Some(other) = self.server(end.peer).ends.get_mut(&far)
         {
@@ -410,6 +415,13 @@ impl TestCluster {
             other.inbox.truncate(kept.1);
             other.inbox.push_back(Item::Down);
             other.far = None;
+        }
+    }
+
+    /// Breaks all links of a server, and drops the messages in flight on them.
+    pub fn break_all_links(&mut self, id: ServerId) {
+        for link in self.servers[&id].ends.clone().into_keys() {
+            self.break_link(id, link, (0, 0));
         }
     }
 
@@ -449,18 +461,10 @@ impl TestCluster {
             return;
         };
         match item {
-            Item::Up => self.step(
-                id,
-                ZabInput::LinkUp {
-                    link,
-                    peer,
-                    kind,
-                    source: None,
-                },
-            ),
+            Item::Up => self.link_up(id, link, peer, kind),
             Item::Message(message) => {
                 if !(self.terse && is_routine(&message)) {
-                    self.log_line(|| format!("s{peer} -> s{id}  {}", words(&message)));
+                    self.log_line(|| format!("s{peer} -> s{id}  {}", describe(&message)));
                 }
                 self.step(id, ZabInput::Message { link, message });
             }
@@ -471,11 +475,21 @@ impl TestCluster {
         }
     }
 
+    pub fn link_up(&mut self, id: ServerId, link: LinkId, peer: ServerId, kind: LinkKind) {
+        let up = ZabInput::LinkUp {
+            link,
+            peer,
+            kind,
+            source: None,
+        };
+        self.step(id, up);
+    }
+
     /// Completes the next log operation, or a batch of appends.
-    pub fn finish_ops(&mut self, id: ServerId, most: usize) {
+    pub fn finish_ops(&mut self, id: ServerId, ops_max: usize) {
         let server = self.server(id);
         let mut upto = None;
-        for _ in 0..most {
+        for _ in 0..ops_max {
             if upto.is_some() && !matches!(server.disk.ops.front(), Some(LogOp::Append(_))) {
                 break;
             }
@@ -597,9 +611,9 @@ impl TestCluster {
     /// Marks a server's disk as full, which blocks its writes, or frees it again.
     pub fn fill_disk(&mut self, id: ServerId, full: bool) {
         if full {
-            self.held.insert(id);
+            self.paused_disks.insert(id);
         } else {
-            self.held.remove(&id);
+            self.paused_disks.remove(&id);
         }
         self.step(id, ZabInput::Log(LogEvent::Full(full)));
     }
@@ -616,7 +630,7 @@ impl TestCluster {
     }
 
     /// Stores the commit index.
-    pub fn mark(&mut self, id: ServerId) {
+    pub fn store_commit_index(&mut self, id: ServerId) {
         let server = self.server(id);
         if let Some(zab) = &server.zab {
             server.disk.committed = zab.committed();
@@ -670,7 +684,7 @@ impl TestCluster {
             }
             Output::LinkClose { link } => {
                 if let Some(end) = server.ends.remove(&link) {
-                    self.part(end);
+                    self.close_far_end(end);
                 }
             }
             Output::Event(_) | Output::PeerAddresses(_) | Output::Listen(_) => {}
@@ -826,7 +840,7 @@ fn is_routine(message: &Message) -> bool {
 }
 
 /// A message as text, without payloads.
-fn words(message: &Message) -> String {
+fn describe(message: &Message) -> String {
     match message {
         Message::Propose(entries) => {
             let zxids: Vec<String> = entries.iter().map(|e| format!("{:?}", e.zxid)).collect();

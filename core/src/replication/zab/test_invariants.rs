@@ -53,9 +53,9 @@ pub struct InvariantChecker {
 
 type Servers = BTreeMap<ServerId, Server>;
 
-fn facts(entries: &[Entry]) -> Vec<(Zxid, u32)> {
-    let fact = |entry: &Entry| (entry.zxid, crc32fast::hash(&entry.payload));
-    entries.iter().map(fact).collect()
+fn summaries(entries: &[Entry]) -> Vec<(Zxid, u32)> {
+    let summary = |entry: &Entry| (entry.zxid, crc32fast::hash(&entry.payload));
+    entries.iter().map(summary).collect()
 }
 
 impl InvariantChecker {
@@ -72,14 +72,15 @@ impl InvariantChecker {
     }
 
     pub fn installed(&mut self, id: ServerId, state: &[Entry]) {
-        let state = facts(state);
+        let state = summaries(state);
         assert!(
             self.order.starts_with(&state),
             "s{id} installed a state that is not a prefix of the order"
         );
     }
 
-    /// What later checks depend on, apart from disks that no longer exist.
+    /// The state on which later checks depend, for the exhaustive search to tell states apart. The
+    /// copies of former disks are omitted.
     pub fn history(&self) -> impl std::fmt::Debug {
         (
             &self.order,
@@ -131,10 +132,10 @@ impl InvariantChecker {
                 (self.configurations).extend(configuration.map(|parsed| (entry.zxid, parsed)));
             }
             ZabOutput::Log(LogCommand::Truncate { after }) => {
-                let mut truncated = facts(&server.disk.log)
+                let mut truncated = summaries(&server.disk.log)
                     .into_iter()
                     .filter(|(zxid, _)| zxid > after);
-                let lost = truncated.find(|fact| self.order.contains(fact));
+                let lost = truncated.find(|summary| self.order.contains(summary));
                 assert_eq!(lost, None, "s{id} truncates a delivered entry");
             }
             ZabOutput::Store(StoreCommand::SaveEpochs(record))
@@ -239,7 +240,7 @@ impl InvariantChecker {
             } => {
                 let logged = server.disk.logged();
                 let configuration = configuration_of(&logged).expect("a leader has one");
-                let history = facts(&logged);
+                let history = summaries(&logged);
                 let last = history.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
                 assert_eq!(
                     last, *history_last,
@@ -267,25 +268,25 @@ impl InvariantChecker {
 
     fn delivered(&mut self, id: ServerId, entry: &Entry, server: &Server) {
         let (zxid, at) = (entry.zxid, server.state.len());
-        let fact = (zxid, crc32fast::hash(&entry.payload));
+        let summary = (zxid, crc32fast::hash(&entry.payload));
         assert_eq!(
             self.proposed.get(&zxid),
-            Some(&fact.1),
+            Some(&summary.1),
             "s{id} delivers {zxid:?}, which was never broadcast like this"
         );
         if let Some(known) = self.order.get(at) {
-            assert_eq!(*known, fact, "s{id} delivers another entry at {at}");
+            assert_eq!(*known, summary, "s{id} delivers another entry at {at}");
             return;
         }
         assert_eq!(at, self.order.len(), "s{id} skips entries");
         assert!(last_of(&server.state) < zxid, "s{id} delivers out of order");
         for (epoch, (leader, history)) in &self.established {
             assert!(
-                *epoch <= zxid.epoch() || history.get(at) == Some(&fact),
+                *epoch <= zxid.epoch() || history.get(at) == Some(&summary),
                 "s{id} delivers {zxid:?}, which s{leader} did not have when it established {epoch:?}"
             );
         }
-        self.order.push(fact);
+        self.order.push(summary);
     }
 
     fn confirmed(&mut self, id: ServerId) {

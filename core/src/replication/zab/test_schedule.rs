@@ -1,9 +1,9 @@
 //! Scheduling for a [`TestCluster`]: finds the enabled events, runs them, and advances time.
 
 use super::ZabInput;
-use super::test_cluster::TestCluster;
+use super::test_cluster::{TestCluster, last_of};
 use crate::base::event::Role;
-use crate::base::{LinkId, Mono, ServerId};
+use crate::base::{LinkId, Mono, ServerId, Zxid};
 
 impl TestCluster {
     /// The links of a server that have a deliverable event.
@@ -27,30 +27,58 @@ impl TestCluster {
         self.servers[&id].zab.as_ref()?.deadline()
     }
 
+    pub fn next_deadline(&self) -> Option<Mono> {
+        let ids = self.servers.keys();
+        ids.filter_map(|id| self.deadline(*id)).min()
+    }
+
+    /// Advances the clock and fires the timers that are due.
+    pub fn advance_to(&mut self, at: Mono) {
+        self.now = self.now.max(at);
+        for id in self.ids() {
+            if self.deadline(id).is_some_and(|at| at <= self.now) {
+                self.step(id, ZabInput::Timer);
+            }
+        }
+    }
+
+    /// Proposes a transaction on a server that must be the leader.
+    pub fn must_propose(&mut self, leader: ServerId) -> Zxid {
+        self.propose(leader).expect("the leader accepts proposals")
+    }
+
+    /// Proposes a transaction, and checks that every server delivers it within `ms`.
+    pub fn commit_everywhere(&mut self, ms: u64) {
+        let zxid = self.must_propose(self.leader().expect("there is a leader"));
+        self.run_until(ms, "all deliver a new transaction", |cluster| {
+            cluster.servers.values().all(|s| last_of(&s.state) == zxid)
+        });
+    }
+
     /// Runs until only timeouts are pending.
     pub fn run_until_idle(&mut self) {
         for round in 0.. {
-            let mut quiet = true;
+            let mut is_idle = true;
             for id in self.ids() {
                 for link in self.ready(id) {
-                    quiet = false;
+                    is_idle = false;
                     if self.ready(id).contains(&link) {
                         self.receive_next(id, link);
                     }
                 }
                 if let Some(input) = self.server(id).local.pop_front() {
-                    quiet = false;
+                    is_idle = false;
                     self.step(id, input);
                 }
                 let disk = &self.servers[&id].disk;
-                if self.held.contains(&id) || self.servers[&id].zab.is_none() {
+                if self.paused_disks.contains(&id) || self.servers[&id].zab.is_none() {
                     continue;
                 }
-                quiet &= disk.ops.is_empty() && disk.saves.is_empty();
+                is_idle &= disk.ops.is_empty() && disk.saves.is_empty();
                 self.finish_save(id);
                 self.finish_ops(id, 3);
             }
-            if quiet {
+            if is_idle {
                 return;
             }
             assert!(round < 20_000, "messages never stop");
@@ -65,16 +93,13 @@ impl TestCluster {
             if done(self) {
                 return;
             }
-            let next = self.ids().into_iter();
-            let next = next.filter_map(|id| self.deadline(id)).min();
-            let next = next.expect("there is always a deadline");
-            assert!(next <= end, "not in {ms} ms: {what}: {}", self.roles());
-            self.now = self.now.max(next);
-            for id in self.ids() {
-                if self.deadline(id).is_some_and(|at| at <= self.now) {
-                    self.step(id, ZabInput::Timer);
-                }
-            }
+            let next = self.next_deadline().expect("there is always a deadline");
+            assert!(
+                next <= end,
+                "`{what}` did not hold within {ms} ms: {}",
+                self.roles()
+            );
+            self.advance_to(next);
         }
     }
 
@@ -126,19 +151,9 @@ impl TestCluster {
         let end = self.now.plus_ms(ms);
         loop {
             self.run_until_idle();
-            let due = self
-                .ids()
-                .into_iter()
-                .filter_map(|id| self.deadline(id))
-                .min();
-            match due.filter(|due| *due <= end) {
-                Some(due) => self.now = self.now.max(due),
+            match self.next_deadline().filter(|due| *due <= end) {
+                Some(due) => self.advance_to(due),
                 None => break,
-            }
-            for id in self.ids() {
-                if self.deadline(id).is_some_and(|at| at <= self.now) {
-                    self.step(id, ZabInput::Timer);
-                }
             }
         }
         self.now = end;

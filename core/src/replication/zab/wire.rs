@@ -115,7 +115,7 @@ fn bytes_of(message: &Message) -> usize {
     const ZXID: usize = 1 + 8;
     const EPOCH: usize = 1 + 4;
     match message {
-        // Not on the commit path, and encoded in a buffer of its own.
+        // A status is encoded in a separate buffer.
         Message::Status(_) => 0,
         Message::Duplicate => 1,
         Message::LearnerInfo(_) => EPOCH + 3 * 8,

@@ -43,7 +43,7 @@ pub struct Accounts {
 
 impl Accounts {
     /// True when a client with these identities may send requests.
-    pub fn admit(&self, identities: &Identities) -> bool {
+    pub fn admits(&self, identities: &Identities) -> bool {
         let is_required = |id: &Id| self.requires(&id.scheme);
         self.required_schemes.is_empty() || identities.iter().any(is_required)
     }
@@ -84,7 +84,7 @@ impl Identities {
     ///
     /// # Errors
     /// [`ErrorCode::AuthFailed`] when there are too many.
-    pub fn prove(&mut self, id: Id) -> Result<(), ErrorCode> {
+    pub fn add_verified(&mut self, id: Id) -> Result<(), ErrorCode> {
         self.add(id);
         if self.len() > IDENTITIES_MAX || self.bytes() > IDENTITIES_BYTES_MAX {
             Err(ErrorCode::AuthFailed)
@@ -209,7 +209,7 @@ fn is_digest_id(id: &str) -> bool {
 pub fn authenticate(identities: &mut Identities, packet: &AuthPacket) -> Result<(), ErrorCode> {
     match (packet.scheme.as_deref(), &packet.auth) {
         (Some("digest"), Some(credential)) => {
-            identities.prove(Id::new("digest", digest_id(credential)))
+            identities.add_verified(Id::new("digest", digest_id(credential)))
         }
         (Some("ip"), _) => Ok(()),
         // The certificate was checked when the client connected.
@@ -265,17 +265,17 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
+    fn add_digest(ids: &mut Identities, credential: &str) -> Result<(), ErrorCode> {
+        let packet = AuthPacket {
+            scheme: Some("digest".into()),
+            auth: Some(credential.to_owned().into()),
+        };
+        authenticate(ids, &packet)
+    }
+
     fn digest(credential: &str) -> Identities {
         let mut ids = Identities::of_address("10.0.0.1".parse().unwrap());
-        let auth = Some(Bytes::copy_from_slice(credential.as_bytes()));
-        authenticate(
-            &mut ids,
-            &AuthPacket {
-                scheme: Some("digest".into()),
-                auth,
-            },
-        )
-        .unwrap();
+        add_digest(&mut ids, credential).unwrap();
         ids
     }
 
@@ -311,13 +311,7 @@ mod tests {
     #[test]
     fn the_number_of_identities_is_limited() {
         let mut ids = Identities::default();
-        let mut add = |credential: String| {
-            let packet = AuthPacket {
-                scheme: Some("digest".into()),
-                auth: Some(credential.into()),
-            };
-            authenticate(&mut ids, &packet)
-        };
+        let mut add = |credential: String| add_digest(&mut ids, &credential);
         for i in 0..IDENTITIES_MAX {
             assert_eq!(add(format!("u{i}:p")), Ok(()));
         }

@@ -42,8 +42,8 @@ impl ClientConnections {
                 out.outbox,
             );
         }
-        // This server is behind what the client has seen, so the client must not attach
-        // (GEN-zxid-ahead).
+        // Reject a client that has seen a newer zxid than this server has applied, because its
+        // reads would go back in time.
         if Zxid::from_wire(request.last_zxid_seen.max(0)) > out.database.last_zxid() {
             let reason = "the client has seen a newer zxid than this server has applied";
             self.reject(conn, reason, out.outbox);
@@ -188,7 +188,7 @@ impl ClientConnections {
             c.timeout_ms,
             c.read_only_byte.then_some(false),
         );
-        let (end, reason) = self.end_of(&self.conns[&conn]);
+        let (end, reason) = self.deadline_of(&self.conns[&conn]);
         if end <= out.now.mono {
             return self.reject(conn, reason, out.outbox);
         }

@@ -8,8 +8,8 @@ use crate::service::conn::Conn;
 use crate::service::forwarding::{ForwardedRequest, TOUCH_MAX};
 
 impl ClientConnections {
-    /// The first moment at which a connection must not be served, and why.
-    pub(super) fn end_of(&self, c: &Conn) -> (Mono, &'static str) {
+    /// The time from which a connection must no longer be served, and the reason.
+    pub(super) fn deadline_of(&self, c: &Conn) -> (Mono, &'static str) {
         let (lease, freshness) = (c.lease.expires_at(), self.freshness.expires_at());
         if !c.has_session() {
             let end = c
@@ -30,7 +30,7 @@ impl ClientConnections {
             && at <= now
         {
             self.expiries.pop_first();
-            match self.conns.get(&conn).map(|c| self.end_of(c)) {
+            match self.conns.get(&conn).map(|c| self.deadline_of(c)) {
                 Some((end, _)) if end > now => drop(self.expiries.insert((end, conn))),
                 Some((_, reason)) => self.reject(conn, reason, outbox),
                 None => {}

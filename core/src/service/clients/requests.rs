@@ -27,7 +27,7 @@ impl ClientConnections {
             return;
         };
         let proves = [OpCode::Auth, OpCode::Sasl].map(OpCode::to_wire);
-        if !proves.contains(&header.op) && !self.accounts.admit(&c.identities) {
+        if !proves.contains(&header.op) && !self.accounts.admits(&c.identities) {
             let code = ErrorCode::SessionClosedRequireSaslAuth;
             return self.not_authenticated(conn, header.xid, code, out);
         }
@@ -207,7 +207,8 @@ impl ClientConnections {
         self.mark(out);
     }
 
-    /// Sends a mark if one is due. The leader's reply returns the credit of all earlier requests.
+    /// Sends a flow-control mark to the leader if one is due. The leader's reply returns the credit
+    /// of all earlier requests.
     pub(super) fn mark(&mut self, out: &mut StepContext<'_>) {
         if self.credit.try_mark() {
             out.requests.push(ForwardedRequest::Mark);
@@ -254,7 +255,7 @@ impl ClientConnections {
             Some(nonce) => sasl::verify(passwords, &nonce, token)
                 .filter(|(user, _)| {
                     let id = Id::new("sasl", &**user);
-                    c.identities.prove(id).is_ok()
+                    c.identities.add_verified(id).is_ok()
                 })
                 .map(|(_, response)| response),
             None => {

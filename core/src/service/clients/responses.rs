@@ -98,7 +98,8 @@ impl ClientConnections {
         for event in &applied.events {
             let mut frame = None;
             for conn in self.watches.trigger(event.kind, &event.path) {
-                // Without READ the watch is removed and no event is sent (CVE-2024-23944).
+                // If the client lacks READ permission, the watch is removed and no event is sent
+                // (CVE-2024-23944).
                 let allowed = self
                     .conns
                     .get(&conn)
@@ -114,7 +115,8 @@ impl ClientConnections {
         }
         match applied.owner {
             Some(owner) => self.session_opened(applied.header.session, owner, out),
-            // A createSession without an owner marks the session as closing.
+            // A createSession without an owner only marks the session as closing; see
+            // `Proposer::prepare`.
             None if applied.kind == OpCode::CreateSession => {}
             None => self.complete_write(zxid, applied, out),
         }
@@ -140,7 +142,7 @@ impl ClientConnections {
     /// in order.
     fn complete_write(&mut self, zxid: Zxid, applied: &AppliedTxn, out: &mut StepContext<'_>) {
         let header = &applied.header;
-        let is_its = |write: &ForwardedWrite| {
+        let is_match = |write: &ForwardedWrite| {
             let ends = write.request == WriteRequest::CloseSession;
             write.cxid == header.cxid && ends == applied.closed_session.is_some()
         };
@@ -152,7 +154,7 @@ impl ClientConnections {
                 Waiting::Write(write) => Some((write.clone(), request)),
                 _ => None,
             });
-            let (write, request) = undecided.filter(|(write, _)| is_its(write))?;
+            let (write, request) = undecided.filter(|(write, _)| is_match(write))?;
             request.waiting = match applied.kind {
                 OpCode::Reconfig => Waiting::Reconfigured,
                 _ => Waiting::Written(reply::write(request.xid, zxid, applied)),
@@ -241,10 +243,7 @@ impl ClientConnections {
                 Waiting::Read(_) => match self.read(conn, capacity, out) {
                     Some(frame) => {
                         read_bytes += frame.len();
-                        let c = self
-                            .conns
-                            .get_mut(&conn)
-                            .expect("the connection has a request");
+                        let c = self.conns.get_mut(&conn).expect("the connection exists");
                         c.queue.record_response(frame.len());
                         let capacity_max = unread_bytes(self.limits.client_backlog_bytes);
                         capacity = capacity.min(capacity_max).saturating_sub(frame.len());
@@ -287,7 +286,7 @@ impl ClientConnections {
         let mut context = ReadContext {
             database: out.database,
             watches: &mut self.watches,
-            children_numbers: &mut self.children_numbers,
+            descendant_counts: &mut self.descendant_counts,
             capacity,
             conn,
             session: c.session,
@@ -301,7 +300,7 @@ impl ClientConnections {
             }),
         };
         let frame = reads::respond(&mut context, next.xid, request, out.outbox);
-        let counted = self.children_numbers.take_visited() * COUNTED_NODE_BYTES;
+        let counted = self.descendant_counts.take_visited() * COUNTED_NODE_BYTES;
         self.read_bytes += frame.as_ref().map_or(0, Bytes::len) + counted;
         frame
     }
@@ -317,10 +316,7 @@ impl ClientConnections {
         outbox: &mut Outbox,
     ) -> usize {
         let limits = &self.limits;
-        let c = self
-            .conns
-            .get_mut(&conn)
-            .expect("the connection has a request");
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
         if capacity >= limits.response_bytes_max {
             let read = c.queue.front_mut().expect("the connection has a request");
             read.waiting = Waiting::Code(ErrorCode::MarshallingError);
@@ -342,10 +338,7 @@ impl ClientConnections {
 
     /// Registers the next batch of a reconnected client's watches. Returns true when none are left.
     fn set_watches(&mut self, conn: ConnId, out: &mut StepContext<'_>) -> bool {
-        let c = self
-            .conns
-            .get_mut(&conn)
-            .expect("the connection has a request");
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
         let Conn {
             queue, identities, ..
         } = c;
@@ -382,10 +375,7 @@ impl ClientConnections {
     /// Removes the completed request at the front of a connection's queue and updates the
     /// statistics.
     fn finish_first(&mut self, conn: ConnId, zxid: Zxid, now: Mono) {
-        let c = self
-            .conns
-            .get_mut(&conn)
-            .expect("the connection has a request");
+        let c = self.conns.get_mut(&conn).expect("the connection exists");
         let done = c.queue.pop().expect("the connection has a request");
         self.queued_bytes -= done.bytes;
         let last = LastResponse {

@@ -6,8 +6,8 @@
 //! | [`SessionTracker`] | the established leader | time, and requests of the sessions; new in each epoch |
 //! | [`SessionIds`] | every server process | each new session |
 //!
-//! Invariants: a session begins and ends with a committed transaction (only the leader's tracker
-//! knows it from its proposal on); only the leader expires sessions; a closing session gets no
+//! Invariants: a session begins and ends with a committed transaction (although the leader tracks
+//! it as soon as it is proposed); only the leader expires sessions; a closing session gets no
 //! further transaction; a new leader restarts every timeout.
 
 pub mod ids;

@@ -33,23 +33,15 @@ impl SessionTable {
         self.digest = self.digest.wrapping_add(hash(session, new));
     }
 
-    /// Removes a session. Returns false if it did not exist.
-    pub fn close(&mut self, session: SessionId) -> bool {
-        match self.sessions.remove(&session) {
-            Some(old) => {
-                self.digest = self.digest.wrapping_sub(hash(session, old));
-                true
-            }
-            None => false,
+    /// Removes a session, if it exists.
+    pub fn close(&mut self, session: SessionId) {
+        if let Some(old) = self.sessions.remove(&session) {
+            self.digest = self.digest.wrapping_sub(hash(session, old));
         }
     }
 
     pub fn contains(&self, session: SessionId) -> bool {
         self.sessions.contains_key(&session)
-    }
-
-    pub fn timeout_ms(&self, session: SessionId) -> Option<u32> {
-        Some(self.sessions.get(&session)?.timeout_ms)
     }
 
     /// The password of an open session.
@@ -113,8 +105,8 @@ mod tests {
         b.open(SessionId(3), 1, None);
         b.open(SessionId(2), 5000, None);
         assert_ne!(a.digest(), b.digest());
-        assert!(b.close(SessionId(3)));
-        assert!(!b.close(SessionId(3)));
+        b.close(SessionId(3));
+        b.close(SessionId(3));
         assert_eq!(a, b);
         assert_eq!(a.digest(), b.digest());
         b.open(SessionId(1), 6000, password(2));

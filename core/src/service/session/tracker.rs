@@ -37,7 +37,7 @@ struct Tracked {
 #[derive(Clone, Debug)]
 pub struct SessionTracker {
     tick_ns: u64,
-    awake_at: Mono,
+    last_step_at: Mono,
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<Mono, BTreeSet<SessionId>>,
 }
@@ -51,7 +51,7 @@ impl SessionTracker {
         assert!(tick_ms > 0, "the tick must be positive");
         SessionTracker {
             tick_ns: tick_ms * 1_000_000,
-            awake_at: now,
+            last_step_at: now,
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
         }
@@ -113,7 +113,7 @@ impl SessionTracker {
 
     /// Extends a session's timeout. Returns false if the session does not exist or is closing.
     pub fn touch(&mut self, session: SessionId, now: Mono) -> bool {
-        let Some(tracked) = self.sessions.get(&session).copied() else {
+        let Some(mut tracked) = self.sessions.get(&session).copied() else {
             return false;
         };
         if tracked.closing {
@@ -123,13 +123,8 @@ impl SessionTracker {
         if deadline > tracked.deadline {
             self.leave_bucket(session, tracked.deadline);
             self.buckets.entry(deadline).or_default().insert(session);
-            self.sessions.insert(
-                session,
-                Tracked {
-                    deadline,
-                    ..tracked
-                },
-            );
+            tracked.deadline = deadline;
+            self.sessions.insert(session, tracked);
         }
         true
     }
@@ -186,24 +181,24 @@ impl SessionTracker {
 
     /// Begins closing a session in several transactions. From the first one on, the session's
     /// timeout is 0 and no client can attach it. Returns the password on the first call.
-    pub fn begin_end(&mut self, session: SessionId) -> Option<Password> {
+    pub fn begin_batched_close(&mut self, session: SessionId) -> Option<Password> {
         let tracked = self.sessions.get_mut(&session)?;
         let is_first = std::mem::replace(&mut tracked.timeout_ms, 0) != 0;
         is_first.then_some(tracked.password)
     }
 
-    /// When [`SessionTracker::awake`] is needed next.
-    pub fn awake_by(&self) -> Mono {
-        Mono(self.awake_at.0 + self.tick_ns / 2)
+    /// When [`SessionTracker::detect_pause`] is needed next.
+    pub fn pause_check_at(&self) -> Mono {
+        Mono(self.last_step_at.0 + self.tick_ns / 2)
     }
 
-    /// Detects pauses of this server; must be called by the time [`SessionTracker::awake_by`]
+    /// Detects pauses of this server; must be called by the time [`SessionTracker::pause_check_at`]
     /// returns. A gap of more than a tick means that this server was paused and has not yet
     /// received the heartbeats sent in the meantime. All deadlines are postponed by the gap, so
     /// that no session expires because of the pause.
-    pub fn awake(&mut self, now: Mono) {
-        let gap = now.0.saturating_sub(self.awake_at.0);
-        self.awake_at = now;
+    pub fn detect_pause(&mut self, now: Mono) {
+        let gap = now.0.saturating_sub(self.last_step_at.0);
+        self.last_step_at = now;
         if gap > self.tick_ns {
             self.postpone(gap / self.tick_ns + 2);
         }
@@ -274,19 +269,22 @@ mod tests {
         Mono(0).plus_ms(ms)
     }
 
+    /// A tracker with a tick of 100 ms and the session `S`.
+    fn tracker_with_session(timeout_ms: u32, added_at: Mono) -> SessionTracker {
+        let mut tracker = SessionTracker::new(100, at(0));
+        tracker.add(S, timeout_ms, password(), added_at);
+        tracker
+    }
+
     #[test]
     fn a_session_expires_after_its_timeout_and_within_a_tick_of_it() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 250, password(), at(30));
+        let mut t = tracker_with_session(250, at(30));
         assert_eq!(t.deadline(), Some(at(300)));
         assert!(t.expire_due(at(299)).is_empty());
         assert!(t.touch(S, at(299)));
-        assert!(
-            t.expire_due(at(549)).is_empty(),
-            "touched at 299: not before 549"
-        );
+        assert!(t.expire_due(at(549)).is_empty(), "it was touched at 299 ms");
         assert_eq!(t.expire_due(at(600)), [S]);
-        assert!(t.expire_due(at(10_000)).is_empty(), "once");
+        assert!(t.expire_due(at(10_000)).is_empty(), "it expires once");
     }
 
     #[test]
@@ -305,15 +303,13 @@ mod tests {
 
     #[test]
     fn a_timeout_that_ends_on_a_tick_expires_at_the_next() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 100, password(), at(100));
+        let t = tracker_with_session(100, at(100));
         assert_eq!(t.deadline(), Some(at(300)));
     }
 
     #[test]
     fn a_closing_session_is_neither_touched_nor_attached_nor_served() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 100, password(), at(0));
+        let mut t = tracker_with_session(100, at(0));
         assert_eq!(t.check(S, ONE), SessionCheck::Ok);
         t.set_closing(S);
         assert!(!t.touch(S, at(1)));
@@ -329,8 +325,7 @@ mod tests {
 
     #[test]
     fn the_latest_attachment_owns_the_session() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 1000, password(), at(0));
+        let mut t = tracker_with_session(1000, at(0));
         assert_eq!(t.check(S, ONE), SessionCheck::Ok);
         assert_eq!(t.check(S, TWO), SessionCheck::Moved);
         assert!(t.attach(S, password(), 1000, TWO, at(1)));
@@ -340,8 +335,7 @@ mod tests {
 
     #[test]
     fn a_request_from_an_older_connection_to_the_same_server_is_rejected() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 1000, password(), at(0));
+        let mut t = tracker_with_session(1000, at(0));
         assert_eq!(t.check(S, ONE), SessionCheck::Ok);
         let conn = ConnId(2);
         assert!(t.attach(S, password(), 1000, SessionOwner { conn, ..ONE }, at(1)));
@@ -350,8 +344,7 @@ mod tests {
 
     #[test]
     fn a_wrong_password_changes_nothing() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 1000, password(), at(0));
+        let mut t = tracker_with_session(1000, at(0));
         assert_eq!(t.check(S, ONE), SessionCheck::Ok);
         let wrong = [Password::computed(S), Password::new(2, S)];
         for wrong in wrong {
@@ -363,8 +356,7 @@ mod tests {
 
     #[test]
     fn a_reconnect_can_only_extend_the_timeout() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 5000, password(), at(0));
+        let mut t = tracker_with_session(5000, at(0));
         for (timeout_ms, deadline_ms) in [(1000, 5100), (9000, 9100)] {
             assert!(t.attach(S, password(), timeout_ms, ONE, at(0)));
             assert_eq!(t.deadline(), Some(at(deadline_ms)));
@@ -373,23 +365,21 @@ mod tests {
 
     #[test]
     fn no_session_expires_because_the_leader_was_paused() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 250, password(), at(30));
-        t.awake(at(90));
-        t.awake(at(310));
+        let mut t = tracker_with_session(250, at(30));
+        t.detect_pause(at(90));
+        t.detect_pause(at(310));
         assert!(
             t.expire_due(at(310)).is_empty(),
             "due at 300, but a ping may be in flight"
         );
-        t.awake(at(400));
+        t.detect_pause(at(400));
         assert!(t.expire_due(at(400)).is_empty());
         assert_eq!(t.expire_due(at(700)), [S]);
     }
 
     #[test]
     fn a_late_touch_never_shortens_a_timeout() {
-        let mut t = SessionTracker::new(100, at(0));
-        t.add(S, 200, password(), at(0));
+        let mut t = tracker_with_session(200, at(0));
         assert!(t.touch(S, at(500)));
         assert!(t.touch(S, at(100)));
         assert_eq!(t.deadline(), Some(at(800)));

@@ -80,8 +80,8 @@ pub struct DataTree {
 }
 
 impl DataTree {
-    /// The tree before the first transaction, with the four nodes that always exist. (The stat of
-    /// `/zookeeper/config` is that of an ensemble, where -1 means that it never changed.)
+    /// The tree before the first transaction, with the four nodes that always exist. As in a
+    /// ZooKeeper ensemble, the data version and the ACL version of `/zookeeper/config` are -1.
     pub fn new() -> DataTree {
         DataTree::keyed(0)
     }
@@ -140,7 +140,7 @@ impl DataTree {
         self.nodes.len()
     }
 
-    /// `approximate_data_size`.
+    /// The total length of all paths and data, which `mntr` reports as `approximate_data_size`.
     pub fn data_bytes(&self) -> usize {
         self.data_bytes
     }
@@ -374,7 +374,7 @@ impl TxnApplier<'_> {
             CreateOp::Create | CreateOp::Create2 if create.ephemeral => {
                 Owner::Session(header.session)
             }
-            CreateOp::Create | CreateOp::Create2 => Owner::Nobody,
+            CreateOp::Create | CreateOp::Create2 => Owner::None,
         };
         if create.ephemeral && header.session == SessionId::NONE {
             return Err(self.error("an ephemeral node has no owner", path));
@@ -523,8 +523,8 @@ impl TxnApplier<'_> {
         Ok(results)
     }
 
-    /// Deletes the listed nodes, then any other ephemeral node of the session. (Older transactions
-    /// list none.)
+    /// Deletes the listed nodes, then any other ephemeral node of the session. Transactions from
+    /// older logs list no nodes.
     fn close_session(&mut self, paths: Option<&[Arc<str>]>) -> Result<(), ApplyError> {
         let session = self.header.session;
         for path in paths.unwrap_or_default() {

@@ -36,16 +36,17 @@ pub struct StoredStat {
     pub pzxid: Zxid,
 }
 
-/// What deletes a node, other than a client's request.
+/// The kind of a node, which determines whether and when it is deleted automatically.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Owner {
-    /// Nothing.
-    Nobody,
-    /// The end of this session.
+    /// A persistent node, which only a client deletes.
+    None,
+    /// An ephemeral node, which is deleted when this session ends.
     Session(SessionId),
-    /// The leader, once the last child is gone.
+    /// A container, which the leader deletes once its last child is gone.
     Container,
-    /// The leader, when the node has no children and its data has not been set for `ttl_ms`.
+    /// A TTL node, which the leader deletes when it has no children and its data has not been set
+    /// for `ttl_ms`.
     Ttl { ttl_ms: i64 },
 }
 
@@ -57,7 +58,7 @@ const TTL_BITS: u64 = 0xff_ffff_ffff;
 impl Owner {
     pub const fn to_stored(self) -> i64 {
         match self {
-            Owner::Nobody => 0,
+            Owner::None => 0,
             Owner::Session(session) => session.0,
             Owner::Container => CONTAINER,
             Owner::Ttl { ttl_ms } => (TTL | ttl_ms as u64 & TTL_BITS) as i64,
@@ -66,7 +67,7 @@ impl Owner {
 
     pub const fn of_stored(owner: i64) -> Owner {
         match owner {
-            0 => Owner::Nobody,
+            0 => Owner::None,
             CONTAINER => Owner::Container,
             _ if owner as u64 & !TTL_BITS == TTL => Owner::Ttl {
                 ttl_ms: (owner as u64 & TTL_BITS) as i64,
@@ -85,7 +86,7 @@ impl StoredStat {
     pub const fn session(&self) -> SessionId {
         match self.owner() {
             Owner::Session(session) => session,
-            Owner::Nobody | Owner::Container | Owner::Ttl { .. } => SessionId::NONE,
+            Owner::None | Owner::Container | Owner::Ttl { .. } => SessionId::NONE,
         }
     }
 }
@@ -230,7 +231,7 @@ impl Node {
             && match self.stat.owner() {
                 Owner::Container => self.stat.cversion > 0,
                 Owner::Ttl { ttl_ms } => unchanged_ms > ttl_ms as u64,
-                Owner::Nobody | Owner::Session(_) => false,
+                Owner::None | Owner::Session(_) => false,
             }
     }
 

@@ -20,7 +20,8 @@ const CHUNK_NODES: usize = 4096;
 /// spread that cost over time.
 const TABLES: usize = 256;
 
-/// Marks a missing child or sibling. This is the root's number, and the root is never either.
+/// Marks a missing child or sibling. This is the root's slot number, which is free for that purpose
+/// because the root is never a child or a sibling.
 const NONE: u32 = 0;
 
 /// Hashes paths with a secret key, so that clients cannot slow lookups down by choosing colliding
@@ -216,7 +217,7 @@ impl Nodes {
     }
 }
 
-/// Adds a hash and a number.
+/// Adds a pair of path hash and slot number to one shard of the index.
 fn insert_hashed(table: &mut HashTable<(u32, u32)>, entry: (u32, u32)) {
     table.insert_unique(in_table(entry.0), entry, |(hash, _)| in_table(*hash));
 }

@@ -9,8 +9,8 @@
 //!
 //! * The memory of all watches is limited. Once half of it is used, one client address may hold no
 //!   more than remains free, so there is always capacity for other addresses.
-//! * An event costs one pass over its path, however many paths above it are watched: paths are
-//!   hashed and not compared ([`PathId`]).
+//! * An event costs one pass over its path, however many of its ancestors are watched, because
+//!   paths are looked up by an incremental hash ([`PathId`]).
 //! * Long lists are registered in batches ([`SetWatchesProgress`]), and the watches of a closed
 //!   connection are removed in batches ([`WatchTable::clean_up`]), so that other clients are not
 //!   blocked.
@@ -434,7 +434,7 @@ impl WatchTable {
         conn: ConnId,
         lists: &SetWatches,
         progress: &mut SetWatchesProgress,
-        look: impl Fn(&str) -> Option<NodeZxids>,
+        lookup: impl Fn(&str) -> Option<NodeZxids>,
     ) -> Result<Option<Vec<WatcherEvent>>, TooManyWatches> {
         let since = lists.relative_zxid;
         let mut missed = Vec::new();
@@ -459,7 +459,7 @@ impl WatchTable {
         }
         for (list, path) in left {
             progress.0 += 1;
-            match (list, look(path)) {
+            match (list, lookup(path)) {
                 (List::Data | List::Child, None) => missed_at(EventType::NodeDeleted, path),
                 (List::Data | List::Exist, Some(node)) if !node.is_readable => {
                     self.add(conn, path, WatchKind::Data)
@@ -551,16 +551,6 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_notifies_a_connection_once() {
-        let mut w = table(WatchLimits::default());
-        w.add(A, "/n", WatchKind::Data).unwrap();
-        w.add(A, "/n", WatchKind::Child).unwrap();
-        w.add(B, "/n", WatchKind::Child).unwrap();
-        assert_eq!(w.trigger(EventType::NodeDeleted, "/n"), [A, B]);
-        assert!(w.is_empty());
-    }
-
-    #[test]
     fn a_watch_fires_once_and_only_for_its_kind() {
         let mut w = table(WatchLimits::default());
         w.add(A, "/n", WatchKind::Data).unwrap();
@@ -591,33 +581,26 @@ mod tests {
             child: vec!["/old".into(), "/new".into(), "/gone".into()],
             ..SetWatches::default()
         };
-        let look = |path: &str| match path {
-            "/old" => Some(NodeZxids {
-                is_readable: true,
-                mzxid: Zxid(5),
-                pzxid: Zxid(5),
-            }),
-            "/new" => Some(NodeZxids {
-                is_readable: true,
-                mzxid: Zxid(6),
-                pzxid: Zxid(6),
-            }),
+        let changed_at = |zxid| NodeZxids {
+            is_readable: true,
+            mzxid: Zxid(zxid),
+            pzxid: Zxid(zxid),
+        };
+        let lookup = |path: &str| match path {
+            "/old" => Some(changed_at(5)),
+            "/new" => Some(changed_at(6)),
             _ => None,
         };
-        let missed: Vec<(EventType, String)> = set_watches(&mut w, &lists, look)
-            .into_iter()
-            .map(|event| (event.kind, event.path.to_string()))
-            .collect();
-        assert_eq!(
-            missed,
-            [
-                (EventType::NodeDataChanged, "/new".to_owned()),
-                (EventType::NodeDeleted, "/gone".to_owned()),
-                (EventType::NodeCreated, "/old".to_owned()),
-                (EventType::NodeChildrenChanged, "/new".to_owned()),
-                (EventType::NodeDeleted, "/gone".to_owned()),
-            ]
-        );
+        let missed = set_watches(&mut w, &lists, lookup);
+        let missed: Vec<_> = missed.iter().map(|e| (e.kind, &*e.path)).collect();
+        let expected = [
+            (EventType::NodeDataChanged, "/new"),
+            (EventType::NodeDeleted, "/gone"),
+            (EventType::NodeCreated, "/old"),
+            (EventType::NodeChildrenChanged, "/new"),
+            (EventType::NodeDeleted, "/gone"),
+        ];
+        assert_eq!(missed, expected);
         assert_eq!(w.len(), 3, "data and child of /old, existence of /gone");
     }
 
@@ -625,10 +608,10 @@ mod tests {
     fn set_watches(
         w: &mut WatchTable,
         lists: &SetWatches,
-        look: impl Fn(&str) -> Option<NodeZxids>,
+        lookup: impl Fn(&str) -> Option<NodeZxids>,
     ) -> Vec<WatcherEvent> {
         let (mut progress, mut missed) = (SetWatchesProgress::default(), Vec::new());
-        while let Some(events) = w.set_watches(A, lists, &mut progress, &look).unwrap() {
+        while let Some(events) = w.set_watches(A, lists, &mut progress, &lookup).unwrap() {
             missed.extend(events);
         }
         missed

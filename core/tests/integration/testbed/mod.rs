@@ -5,6 +5,7 @@
 #![allow(dead_code)] // Tests and benchmarks use different parts of it.
 
 use bytes::Bytes;
+use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::{Limits, PEER_FRAME_BYTES_MAX};
 use gamekeeper_core::base::{
     ConnId, DiskDone, DiskError, DiskOp, DiskRequest, DiskValue, Event, LinkId, Mono, Now,
@@ -146,15 +147,13 @@ impl Cluster {
         for &id in members.0.keys() {
             let mut config = config(id, members.clone());
             configure(&mut config);
-            cluster.hosts.insert(
-                id,
-                Host {
-                    config,
-                    server: None,
-                    disk: MemDisk::default(),
-                    boots: 0,
-                },
-            );
+            let host = Host {
+                config,
+                server: None,
+                disk: MemDisk::default(),
+                boots: 0,
+            };
+            cluster.hosts.insert(id, host);
         }
         for &id in members.0.keys() {
             cluster.boot(id);
@@ -167,6 +166,10 @@ impl Cluster {
     pub fn forget_events(&mut self) {
         self.keep_events = false;
         self.events.clear();
+    }
+
+    fn host(&mut self, id: ServerId) -> &mut Host {
+        self.hosts.get_mut(&id).expect("a member")
     }
 
     pub fn boot(&mut self, id: ServerId) {
@@ -183,7 +186,7 @@ impl Cluster {
 
     /// Crashes a server's process. Its disk survives.
     pub fn crash(&mut self, id: ServerId) {
-        self.hosts.get_mut(&id).expect("a member").server = None;
+        self.host(id).server = None;
         self.queue.retain(|(to, _)| *to != id);
         let ends: Vec<_> = self.links.iter().filter(|((at, _), _)| *at == id).collect();
         let ends: Vec<_> = ends.into_iter().map(|(a, b)| (*a, *b)).collect();
@@ -243,15 +246,15 @@ impl Cluster {
 
     /// The established leader.
     pub fn leader(&self) -> Option<ServerId> {
-        use gamekeeper_core::base::event::Role;
-        self.hosts
-            .iter()
-            .find(|(_, h)| {
-                h.server
-                    .as_ref()
-                    .is_some_and(|p| matches!(p.role(), Role::Leading { .. }))
-            })
-            .map(|(id, _)| *id)
+        let leads = |server: &Server| matches!(server.role(), Role::Leading { .. });
+        let mut hosts = self.hosts.iter();
+        hosts.find_map(|(id, host)| host.server.as_ref().is_some_and(leads).then_some(*id))
+    }
+
+    /// All servers except this one.
+    pub fn others(&self, id: ServerId) -> Vec<ServerId> {
+        let ids = self.hosts.keys().copied();
+        ids.filter(|other| *other != id).collect()
     }
 
     /// Handles all queued inputs and their consequences without advancing the clock.
@@ -347,12 +350,7 @@ impl Cluster {
                     }
                 }
                 Output::Disk(DiskRequest { token, op, .. }) => {
-                    let result = self
-                        .hosts
-                        .get_mut(&id)
-                        .expect("a member")
-                        .disk
-                        .execute_op(op);
+                    let result = self.host(id).disk.execute_op(op);
                     self.queue
                         .push_back((id, Input::Disk(DiskDone { token, result })));
                 }
@@ -375,24 +373,15 @@ impl Cluster {
         let other = LinkId(self.accepted);
         self.links.insert((from, link), (to, other));
         self.links.insert((to, other), (from, link));
-        self.queue.push_back((
-            from,
-            Input::LinkUp {
+        for (at, link, peer) in [(from, link, to), (to, other, from)] {
+            let up = Input::LinkUp {
                 source: None,
                 link,
-                peer: to,
+                peer,
                 kind,
-            },
-        ));
-        self.queue.push_back((
-            to,
-            Input::LinkUp {
-                source: None,
-                link: other,
-                peer: from,
-                kind,
-            },
-        ));
+            };
+            self.queue.push_back((at, up));
+        }
     }
 
     // --- clients ---
@@ -435,15 +424,12 @@ impl Cluster {
     }
 
     fn send_frame(&mut self, to: ServerId, conn: ConnId, frame: Bytes) {
-        let received = Mono::default();
-        self.queue.push_back((
-            to,
-            Input::ClientFrame {
-                conn,
-                frame,
-                received,
-            },
-        ));
+        let input = Input::ClientFrame {
+            conn,
+            frame,
+            received: Mono::default(),
+        };
+        self.queue.push_back((to, input));
     }
 
     /// Sends a request of any type with any body, without waiting.
@@ -470,6 +456,12 @@ impl Cluster {
     /// Sends a request and returns the error code of its reply.
     pub fn error_of(&mut self, to: ServerId, conn: ConnId, xid: i32, request: &Request) -> i32 {
         self.ask(to, conn, xid, request).0.err
+    }
+
+    /// Sends a request and checks that it succeeds.
+    #[track_caller]
+    pub fn expect_ok(&mut self, to: ServerId, conn: ConnId, xid: i32, request: &Request) {
+        assert_eq!(self.error_of(to, conn, xid, request), 0);
     }
 
     /// Takes the next frame sent to a client. Returns `None` if there is none, or for the empty

@@ -20,8 +20,10 @@ use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, path};
 use gamekeeper_tokio::disk::TokioDisk;
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::iter;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -44,18 +46,29 @@ pub fn own_dir(dir: &Path) -> PathBuf {
     dir.join("gamekeeper")
 }
 
+/// This server's directories: the one in `dataDir`, and the one in a separate `dataLogDir`.
+fn own_dirs(cfg: &ZooCfg) -> impl Iterator<Item = PathBuf> {
+    iter::once(&cfg.data_dir)
+        .chain(&cfg.log_dir)
+        .map(|dir| own_dir(dir))
+}
+
 /// True if a server has stored something in `dataDir` or `dataLogDir`.
 pub fn has_data(cfg: &ZooCfg) -> bool {
-    let dirs = [Some(&cfg.data_dir), cfg.log_dir.as_ref()];
-    let files = dirs
-        .into_iter()
-        .flatten()
-        .flat_map(|dir| own_dir(dir).read_dir());
+    let files = own_dirs(cfg).flat_map(|dir| dir.read_dir());
     let names = files.flatten().flatten().map(|file| file.file_name());
     names
         .map(|name| name.to_string_lossy().into_owned())
         .filter(|name| !name.ends_with(".tmp"))
         .any(|name| name.starts_with("log.") || name.starts_with("snap."))
+}
+
+fn require_data(cfg: &ZooCfg) -> Result<(), String> {
+    if has_data(cfg) {
+        return Ok(());
+    }
+    let dir = own_dir(&cfg.data_dir);
+    Err(format!("{} contains no data", dir.display()))
 }
 
 /// Switches to the owner of the data directory if the process runs as root. Otherwise the service,
@@ -74,12 +87,8 @@ pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
         setgid(group)?;
         setuid(user)
     };
-    become_user().map_err(|error| {
-        at(
-            &cfg.data_dir,
-            format!("cannot switch to its owner: {error}"),
-        )
-    })
+    let failed = |error| format!("cannot switch to its owner: {error}");
+    become_user().map_err(|error| at(&cfg.data_dir, failed(error)))
 }
 
 /// Converts the files of a stopped Apache ZooKeeper server into this server's data.
@@ -135,9 +144,7 @@ pub async fn read_stopped(
     config: StoreConfig,
 ) -> Result<(TokioDisk, ServerData), String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
-    if !has_data(cfg) {
-        return Err(format!("{} contains no data", dir.display()));
-    }
+    require_data(cfg)?;
     become_owner(cfg)?;
     let lock = TokioDisk::open(&dir, log_dir.as_deref());
     let lock = lock.map_err(|error| at(&dir, format!("{error}; stop the server first")))?;
@@ -145,12 +152,8 @@ pub async fn read_stopped(
     Ok((lock, data))
 }
 
-fn at(path: &Path, error: String) -> String {
+fn at(path: &Path, error: impl Display) -> String {
     format!("{}: {error}", path.display())
-}
-
-fn io_at(path: &Path, error: io::Error) -> String {
-    at(path, error.to_string())
 }
 
 fn read_single(snapshot: &Path) -> Result<Database, String> {
@@ -167,9 +170,7 @@ fn newest_change(state: &Snapshot) -> Zxid {
 }
 
 fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
-    let files = |dir: &Path, prefix| {
-        zookeeper::files(dir, prefix).map_err(|error| at(dir, error.to_string()))
-    };
+    let files = |dir: &Path, prefix| zookeeper::files(dir, prefix).map_err(|error| at(dir, error));
     let mut corrupt = Vec::new();
     let newest = files(dir, "snapshot")?.into_iter().rev();
     let found = newest.into_iter().find_map(|(zxid, path)| {
@@ -180,7 +181,7 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
     });
     let (mut last, mut state) = found.ok_or_else(|| {
         if corrupt.is_empty() {
-            at(dir, "no snapshot found".into())
+            at(dir, "no snapshot found")
         } else {
             corrupt.join("\n")
         }
@@ -225,7 +226,8 @@ fn imported(mut state: Snapshot, last: Zxid, from: &Path) -> Result<Database, St
     let known = epoch("acceptedEpoch")
         .max(epoch("currentEpoch"))
         .max(last.epoch());
-    // The same data imported in the same minute has the same zxid, and needs no snapshot transfer.
+    // Servers that import the same data within the same minute get the same zxid, so they need no
+    // snapshot transfer when they form an ensemble.
     database_of(state, Zxid::new(epoch_of_import(known), last.counter()))
 }
 
@@ -267,15 +269,12 @@ pub async fn export(
     to: &Path,
     accept_loss: bool,
 ) -> Result<String, String> {
-    if !has_data(cfg) {
-        let dir = own_dir(&cfg.data_dir);
-        return Err(format!("{} contains no data", dir.display()));
-    }
+    require_data(cfg)?;
     if to == cfg.data_dir {
         become_owner(cfg)?;
     }
     let dir = to.join(APACHE_DIR);
-    fs::create_dir_all(to).map_err(|error| io_at(to, error))?;
+    fs::create_dir_all(to).map_err(|error| at(to, error))?;
     if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
         let hint = "move it away, or choose another directory with --to";
         return Err(format!("{} is not empty: {hint}", dir.display()));
@@ -297,11 +296,9 @@ pub async fn export(
             zookeeper::snapshot_of(&data.database),
         ),
     ];
-    write_dir(&dir, &files).map_err(|error| io_at(&dir, error))?;
-    let (nodes, sessions) = (
-        data.database.tree().node_count(),
-        data.database.sessions().len(),
-    );
+    write_dir(&dir, &files).map_err(|error| at(&dir, error))?;
+    let nodes = data.database.tree().node_count();
+    let sessions = data.database.sessions().len();
     let dir = dir.display();
     Ok(format!(
         "exported {nodes} nodes and {sessions} sessions up to zxid {zxid} to {dir}"
@@ -312,7 +309,7 @@ pub async fn export(
 fn check_exclusive(dir: &Path) -> Result<(), String> {
     let hint = "choose a directory that you own with --to";
     for found in [dir.symlink_metadata(), dir.metadata()] {
-        let found = found.map_err(|error| io_at(dir, error))?;
+        let found = found.map_err(|error| at(dir, error))?;
         let shown = dir.display();
         if ![0, Uid::effective().as_raw()].contains(&found.uid()) {
             return Err(format!("{shown} belongs to another user: {hint}"));
@@ -344,11 +341,8 @@ fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
 pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<(Zxid, Bytes), String> {
     // Remove copies left behind by a killed process.
     for left in cfg.data_dir.read_dir().into_iter().flatten().flatten() {
-        if left
-            .file_name()
-            .to_string_lossy()
-            .starts_with(SNAPSHOT_COPY)
-        {
+        let name = left.file_name();
+        if name.to_string_lossy().starts_with(SNAPSHOT_COPY) {
             let _removed = fs::remove_dir_all(left.path());
         }
     }
@@ -359,10 +353,8 @@ pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<(Zxid, Bytes)
         // miss the one before it. That looks like corruption, so retry once.
         Err(_) => read().await?,
     };
-    Ok((
-        data.database.last_zxid(),
-        zookeeper::snapshot_of(&data.database),
-    ))
+    let snapshot = zookeeper::snapshot_of(&data.database);
+    Ok((data.database.last_zxid(), snapshot))
 }
 
 /// Reads a temporary copy of a server's files, created in `within`.
@@ -373,7 +365,7 @@ async fn read_copy(
     prefix: &str,
     accept_loss: bool,
 ) -> Result<ServerData, String> {
-    let copy = copy_files(cfg, within, prefix).map_err(|error| io_at(within, error))?;
+    let copy = copy_files(cfg, within, prefix).map_err(|error| at(within, error))?;
     store::read(copy.path(), config, accept_loss).await
 }
 
@@ -394,20 +386,12 @@ fn copy_once(cfg: &ZooCfg, to: &Path) -> io::Result<()> {
         TokioDisk::check_pair(&own_dir(&cfg.data_dir), &own_dir(log_dir))?;
     }
     let mut files: Vec<PathBuf> = Vec::new();
-    for dir in [Some(&cfg.data_dir), cfg.log_dir.as_ref()]
-        .into_iter()
-        .flatten()
-    {
-        for file in own_dir(dir).read_dir()? {
+    for dir in own_dirs(cfg) {
+        for file in dir.read_dir()? {
             files.push(file?.path());
         }
     }
-    let name = |path: &PathBuf| {
-        path.file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned()
-    };
+    let name = |path: &PathBuf| path.file_name().unwrap_or_default().display().to_string();
     files.retain(|path| !name(path).starts_with('.') && !name(path).ends_with(".tmp"));
     // Copy the high-water mark first: it states how long the log must be, and the log only grows.
     files.sort_by_key(|path| (name(path) != "mark", name(path)));

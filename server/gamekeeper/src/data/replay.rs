@@ -54,10 +54,10 @@ impl Snapshot {
     }
 
     fn create(&mut self, header: &TxnHeader, create: &CreateTxn) {
-        let above = path::parent(&create.path).and_then(|parent| self.nodes.get_mut(parent));
-        let Some(parent) = above else {
-            // The parent was deleted while the snapshot was taken. A later transaction in the log
-            // deletes it.
+        let parent = path::parent(&create.path).and_then(|parent| self.nodes.get_mut(parent));
+        let Some(parent) = parent else {
+            // The parent was deleted while the snapshot was being written. This node was deleted
+            // before its parent, so the create can be skipped.
             return;
         };
         let counter = match create.parent_cversion {
@@ -73,7 +73,7 @@ impl Snapshot {
             CreateOp::CreateContainer => Owner::Container,
             CreateOp::CreateTtl { ttl_ms } => Owner::Ttl { ttl_ms },
             _ if create.ephemeral => Owner::Session(header.session),
-            _ => Owner::Nobody,
+            _ => Owner::None,
         };
         if let Some(node) = self.nodes.get_mut(&create.path) {
             node.acl = Arc::new(create.acl.clone());

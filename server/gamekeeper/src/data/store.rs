@@ -17,7 +17,8 @@ use tracing::warn;
 /// Bytes of a snapshot given to the store at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The state of a server: everything applied, and its two epochs.
+/// The state of a stopped server: its database, its accepted and current epochs, and its
+/// incarnation.
 pub struct ServerData {
     pub database: Database,
     pub accepted: Epoch,
@@ -94,16 +95,16 @@ pub async fn write(
         if last {
             break;
         }
-        open.settle().await?;
+        open.run_until_idle().await?;
     }
     open.store.log(LogCommand::Install { zxid }, &mut open.out);
-    let installed = open.settle().await?;
+    let installed = open.run_until_idle().await?;
     if !installed.contains(&LogEvent::Installed { zxid }.into()) {
         return Err(format!("{}: the snapshot was not written", dir.display()));
     }
     // Save the epochs last, so that an incomplete import is recognised as corrupt.
     open.command(StoreCommand::SaveEpochs(record));
-    open.settle().await?;
+    open.run_until_idle().await?;
     Ok(())
 }
 
@@ -129,7 +130,7 @@ impl OpenStore {
             store: Store::open(config, &mut out),
             out,
         };
-        let events = open.settle().await?;
+        let events = open.run_until_idle().await?;
         let recovered = events.into_iter().find_map(|event| match event {
             StoreEvent::Recovered(recovered) => Some(recovered),
             _ => None,
@@ -145,7 +146,7 @@ impl OpenStore {
     }
 
     /// Runs until the store has nothing more to do, and returns what it reported.
-    async fn settle(&mut self) -> Result<Vec<StoreEvent>, String> {
+    async fn run_until_idle(&mut self) -> Result<Vec<StoreEvent>, String> {
         let mut events = Vec::new();
         let mut in_flight = 0_usize;
         loop {

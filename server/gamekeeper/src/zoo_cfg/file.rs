@@ -1,9 +1,9 @@
 //! Parses the values in `zoo.cfg`. Errors name the line.
 
-use super::keys::{Effect, USED, effect};
+use super::keys::{Effect, SUPPORTED, effect};
 use super::{
-    AuditTarget, ClientTls, ConfigError, FOUR_LETTER_COMMANDS, HttpPort, Notes, PeerTls, Result,
-    jaas, properties, wrong,
+    AuditTarget, ClientTls, ConfigError, Diagnostics, FOUR_LETTER_COMMANDS, HttpPort, PeerTls,
+    Result, invalid, jaas, properties,
 };
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::{FRAME_BYTES_CEILING, FRAME_BYTES_MAX};
@@ -21,14 +21,14 @@ use std::path::PathBuf;
 pub(super) struct File<'a> {
     /// The lines by key, without those already used.
     lines: BTreeMap<String, (usize, String)>,
-    notes: &'a mut Notes,
+    diagnostics: &'a mut Diagnostics,
 }
 
 impl File<'_> {
-    pub(super) fn parse<'a>(bytes: &[u8], notes: &'a mut Notes) -> Result<File<'a>> {
+    pub(super) fn parse<'a>(bytes: &[u8], diagnostics: &'a mut Diagnostics) -> Result<File<'a>> {
         let mut file = File {
             lines: BTreeMap::new(),
-            notes,
+            diagnostics,
         };
         for (line, key, value) in properties::read(bytes)? {
             let key = key.trim();
@@ -39,43 +39,50 @@ impl File<'_> {
                 continue;
             };
             if key.starts_with("server.") && other != value {
-                return wrong(format!(
+                return invalid(format!(
                     "line {line}: {key} is already defined in line {earlier}"
                 ));
             }
             file.warn(format!("line {earlier}: {key} is set again in line {line}"));
         }
-        file.sort_out()?;
+        file.classify_settings()?;
         Ok(file)
     }
 
     fn warn(&mut self, what: String) {
-        self.notes.warnings.push(what);
+        self.diagnostics.warnings.push(what);
     }
 
-    /// Classifies the settings that have no effect. Fails if the operator relies on any of them.
-    fn sort_out(&mut self) -> Result<()> {
+    /// Classifies the settings that have no effect. Fails if one of them requests a security
+    /// feature.
+    fn classify_settings(&mut self) -> Result<()> {
         let admin = self.lines.get("admin.enableServer");
         let no_admin = admin.is_some_and(|(_, value)| value == "false");
-        let mut relied = Vec::new();
+        let mut errors = Vec::new();
         for (key, (line, value)) in &self.lines {
             match effect(key, value) {
                 _ if no_admin && key.starts_with("admin.") => {}
-                Effect::Full => {}
-                Effect::Irrelevant => self.notes.irrelevant.push(key.clone()),
-                Effect::Missing(why) => self.notes.warnings.push(format!("line {line}: {why}")),
-                Effect::Relied(why) => relied.push(format!("line {line}: {why}")),
+                Effect::Supported => {}
+                Effect::Irrelevant => self.diagnostics.irrelevant.push(key.clone()),
+                Effect::Warning(why) => self
+                    .diagnostics
+                    .warnings
+                    .push(format!("line {line}: {why}")),
+                Effect::Error(why) => errors.push(format!("line {line}: {why}")),
             }
         }
-        if relied.is_empty() {
+        if errors.is_empty() {
             Ok(())
         } else {
-            wrong(relied.join("\n"))
+            invalid(errors.join("\n"))
         }
     }
 
     pub(super) fn take(&mut self, key: &str) -> Option<(usize, String)> {
-        assert!(USED.contains(&key), "{key} is not listed as used");
+        assert!(
+            SUPPORTED.contains(&key),
+            "{key} is missing from the supported keys"
+        );
         self.lines
             .remove(key)
             .filter(|(_, value)| !value.is_empty())
@@ -101,7 +108,7 @@ impl File<'_> {
         let number = number.ok().and_then(|number| T::try_from(number).ok());
         match number.filter(|number| range.contains(number)) {
             Some(number) => Ok(number),
-            None => wrong(format!(
+            None => invalid(format!(
                 "line {line}: {key}={value}: it must be a number from {} to {}",
                 range.start(),
                 range.end()
@@ -171,12 +178,15 @@ impl File<'_> {
                 return Ok(secure);
             }
             None if port == 0 && host.is_none() => {
-                // ZooKeeper opens no port at all.
+                // ZooKeeper opens no client port in this case. The closest equivalent is a random
+                // port on the loopback interface.
                 let addr = SocketAddr::from(([127, 0, 0, 1], 0));
                 self.warn("clientPort is missing: no client can find this server".to_string());
                 return Ok(addr);
             }
-            None if port == 0 => return wrong("clientPortAddress needs clientPort, usually 2181"),
+            None if port == 0 => {
+                return invalid("clientPortAddress needs clientPort, usually 2181");
+            }
             None => (host, port),
         };
         let Some(host) = host else {
@@ -252,7 +262,7 @@ impl File<'_> {
                 "want" => PeerCertificate::Wanted,
                 "none" => PeerCertificate::Ignored,
                 _ => {
-                    return wrong(format!(
+                    return invalid(format!(
                         "line {line}: {prefix}clientAuth={value}: it must be need, want or none"
                     ));
                 }
@@ -262,7 +272,7 @@ impl File<'_> {
             return Ok(None);
         }
         if keys.is_none() {
-            return wrong(format!(
+            return invalid(format!(
                 "{prefix}keyStore.location is missing: specify a PEM file with the private key and \
                  its certificates"
             ));
@@ -275,7 +285,7 @@ impl File<'_> {
             } else {
                 ", or set ssl.clientAuth=none"
             };
-            return wrong(format!(
+            return invalid(format!(
                 "{prefix}trustStore.location is missing: specify a PEM file with the trusted CA \
                  certificates{none}"
             ));
@@ -329,7 +339,7 @@ impl File<'_> {
         match self.take(key) {
             None => Ok(false),
             Some((_, value)) if value == "computed" => Ok(true),
-            Some((line, value)) => wrong(format!(
+            Some((line, value)) => invalid(format!(
                 "line {line}: {key}={value}: it must be computed; remove the line to use random \
                  passwords"
             )),
@@ -356,7 +366,7 @@ impl File<'_> {
             text.map_err(|error| ConfigError(format!("line {line}: cannot read {path}: {error}")))?;
         let users = jaas::users(&String::from_utf8_lossy(&text), section);
         match users.map_err(|error| ConfigError(format!("{path}: {error}")))? {
-            users if users.is_empty() && !text.trim_ascii().is_empty() => wrong(format!(
+            users if users.is_empty() && !text.trim_ascii().is_empty() => invalid(format!(
                 "line {line}: {path} has no user (Kerberos is not supported): expected {section} {{ \
                  org.apache.zookeeper.server.auth.DigestLoginModule required user_NAME=\"PASSWORD\"; }};"
             )),
@@ -372,11 +382,11 @@ impl File<'_> {
     ) -> Result<Vec<String>> {
         let schemes = self.text("enforce.auth.schemes").unwrap_or_default();
         let enforced = self.flag("enforce.auth.enabled")?;
-        let schemes = match self.flag("sessionRequireClientSASLAuth")? {
-            true => "sasl",
-            false if !enforced => return Ok(Vec::new()),
-            false => &schemes,
-        };
+        let sasl_only = self.flag("sessionRequireClientSASLAuth")?;
+        if !sasl_only && !enforced {
+            return Ok(Vec::new());
+        }
+        let schemes = if sasl_only { "sasl" } else { &schemes };
         let schemes: Vec<String> = schemes.split(',').map(|s| s.trim().to_string()).collect();
         for scheme in &schemes {
             let needed = match scheme.as_str() {
@@ -393,13 +403,13 @@ impl File<'_> {
                 }
                 "sasl" | "x509" => continue,
                 _ => {
-                    return wrong(format!(
+                    return invalid(format!(
                         "client authentication is required, but enforce.auth.schemes is \
                          {scheme:?}: it must be sasl, x509, digest or ip"
                     ));
                 }
             };
-            return wrong(format!(
+            return invalid(format!(
                 "required client authentication by {scheme} needs {needed}"
             ));
         }
@@ -471,10 +481,11 @@ impl File<'_> {
             let hint = "put its server.N lines into this file instead";
             ConfigError(format!("line {line}: cannot read {path}: {error}; {hint}"))
         })?;
-        let mut notes = Notes::default();
-        let servers = File::parse(&bytes, &mut notes).and_then(|mut file| file.server_lines());
-        let warnings = notes.warnings.iter();
-        self.notes
+        let mut diagnostics = Diagnostics::default();
+        let servers =
+            File::parse(&bytes, &mut diagnostics).and_then(|mut file| file.server_lines());
+        let warnings = diagnostics.warnings.iter();
+        self.diagnostics
             .warnings
             .extend(warnings.map(|warning| format!("{path}: {warning}")));
         servers.map_err(|error| ConfigError(format!("{path}: {error}")))
@@ -487,16 +498,16 @@ impl File<'_> {
             let id = key["server.".len()..].parse().map(ServerId).ok();
             let Some(id) = id.filter(|id| *id <= ServerId::MAX) else {
                 let most = ServerId::MAX;
-                return wrong(format!(
+                return invalid(format!(
                     "line {line}: {key}: the server id must be a number from 0 to {most}"
                 ));
             };
             if value.contains('|') {
                 let why = format!("line {line}: {key}: only the first address is used");
-                self.notes.warnings.push(why);
+                self.diagnostics.warnings.push(why);
             }
             let Some(server) = Member::parse(&value) else {
-                return wrong(format!(
+                return invalid(format!(
                     "line {line}: {key}={value} is not of the form \
                      host:port:electionPort[:participant|:observer][;[address:]clientPort]"
                 ));
@@ -504,7 +515,7 @@ impl File<'_> {
             servers.insert(id, server);
         }
         if !servers.is_empty() && servers.values().all(|line| line.observes) {
-            return wrong("every server is an observer: at least one must be a participant");
+            return invalid("every server is an observer: at least one must be a participant");
         }
         Ok(servers)
     }
@@ -517,11 +528,9 @@ impl File<'_> {
                 .iter()
                 .any(|word| key.contains(word))
         };
-        let lines = self.lines.iter().map(|(key, (_, value))| (key, value));
-        let shown = lines.filter(|(key, _)| !is_secret(key));
-        shown
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
+        let shown = self.lines.iter().filter(|(key, _)| !is_secret(key));
+        let shown = shown.map(|(key, (_, value))| (key.clone(), value.clone()));
+        shown.collect()
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! In Java: `ConfigFile`, `StreamTokenizer`, `PropertyExpander`.
 
-use super::{Result, wrong};
+use super::{Result, invalid};
 use gamekeeper_core::service::auth::sasl::Passwords;
 use std::collections::BTreeMap;
 use std::env;
@@ -39,15 +39,15 @@ fn read(text: &str) -> Result<BTreeMap<String, Options>> {
         let name = match tokens.next()? {
             Token::Text(name) => name,
             Token::End => return Ok(sections),
-            Token::Sign(_) => return tokens.expected("the name of a section"),
+            Token::Symbol(_) => return tokens.expected("the name of a section"),
         };
         let line = tokens.line();
-        tokens.sign('{')?;
+        tokens.symbol('{')?;
         let mut options = Options::new();
         while tokens.module(&mut options)? {}
-        tokens.sign(';')?;
+        tokens.symbol(';')?;
         if sections.insert(name.clone(), options).is_some() {
-            return wrong(format!(
+            return invalid(format!(
                 "line {line}: duplicate section {name}: put all users into one section"
             ));
         }
@@ -56,7 +56,7 @@ fn read(text: &str) -> Result<BTreeMap<String, Options>> {
 
 enum Token {
     Text(String),
-    Sign(char),
+    Symbol(char),
     End,
 }
 
@@ -78,7 +78,7 @@ impl Tokens<'_> {
             None => "the end of the file".to_string(),
             Some(first) => format!("{first:?}"),
         };
-        wrong(format!(
+        invalid(format!(
             "line {}: expected {what}, not {found}",
             self.line()
         ))
@@ -98,7 +98,7 @@ impl Tokens<'_> {
             |c: char| c.is_ascii_alphabetic() || matches!(c, '$' | '_' | '*') || c >= '\u{a0}';
         if !is_letter(first) {
             self.rest = chars.as_str();
-            return Ok(Token::Sign(first));
+            return Ok(Token::Symbol(first));
         }
         let is_end = |c: char| !is_letter(c) && !matches!(c, '0'..='9' | '.' | '-');
         let (word, rest) = self
@@ -130,7 +130,7 @@ impl Tokens<'_> {
                 Some('"') => break,
                 None | Some('\n' | '\r') => {
                     let line = self.line();
-                    return wrong(format!("line {line}: a string has no closing \""));
+                    return invalid(format!("line {line}: a string has no closing \""));
                 }
                 Some('\\') => {
                     let (escaped, rest) = escaped(chars.as_str());
@@ -144,17 +144,17 @@ impl Tokens<'_> {
         Ok(Token::Text(string))
     }
 
-    fn sign(&mut self, wanted: char) -> Result<()> {
+    fn symbol(&mut self, wanted: char) -> Result<()> {
         match self.next()? {
-            Token::Sign(sign) if sign == wanted => Ok(()),
-            Token::Sign(_) | Token::Text(_) | Token::End => self.expected(&format!("{wanted:?}")),
+            Token::Symbol(symbol) if symbol == wanted => Ok(()),
+            Token::Symbol(_) | Token::Text(_) | Token::End => self.expected(&format!("{wanted:?}")),
         }
     }
 
     fn text(&mut self, what: &str) -> Result<String> {
         match self.next()? {
             Token::Text(text) => Ok(text),
-            Token::Sign(_) | Token::End => self.expected(what),
+            Token::Symbol(_) | Token::End => self.expected(what),
         }
     }
 
@@ -162,8 +162,8 @@ impl Tokens<'_> {
     fn module(&mut self, options: &mut Options) -> Result<bool> {
         match self.next()? {
             Token::Text(_class) => {}
-            Token::Sign('}') => return Ok(false),
-            Token::Sign(_) | Token::End => return self.expected("a login module or '}'"),
+            Token::Symbol('}') => return Ok(false),
+            Token::Symbol(_) | Token::End => return self.expected("a login module or '}'"),
         }
         let flag = self.text("required")?;
         if !FLAGS.contains(&&*flag.to_lowercase()) {
@@ -172,10 +172,10 @@ impl Tokens<'_> {
         loop {
             let key = match self.next()? {
                 Token::Text(key) => key,
-                Token::Sign(';') => return Ok(true),
-                Token::Sign(_) | Token::End => return self.expected("KEY=\"VALUE\" or ';'"),
+                Token::Symbol(';') => return Ok(true),
+                Token::Symbol(_) | Token::End => return self.expected("KEY=\"VALUE\" or ';'"),
             };
-            self.sign('=')?;
+            self.symbol('=')?;
             let value = self.text("a value in quotes")?;
             options.insert(key, (self.line(), value));
         }
@@ -227,7 +227,7 @@ fn expand(line: usize, value: &str) -> Result<String> {
             // An empty password would let any client authenticate.
             Ok(value) if !value.is_empty() => expanded += &value,
             Ok(_) | Err(_) => {
-                return wrong(format!(
+                return invalid(format!(
                     "line {line}: environment variable {name} for ${{{name}}} is unset or empty: set it, \
                      or write the password itself"
                 ));
@@ -283,7 +283,7 @@ mod tests {
     fn commented_out_section_is_ignored() {
         let text =
             "/* Server { m required user_old=\"1\"; }; */ Server { m required user_new=\"2\"; };";
-        let users = users(text, "Server").expect("good");
+        let users = users(text, "Server").unwrap();
         assert_eq!(users.keys().collect::<Vec<_>>(), ["new"]);
     }
 
@@ -314,7 +314,6 @@ mod tests {
                 "Server { m required user_a=\"1\"; }",
                 "expected ';', not the end of the file",
             ),
-            ("Server { m required; }; /* \n", ""),
             ("Server { m required; /* };\n", "not the end of the file"),
             (
                 "Server { };\nServer { };",
@@ -329,13 +328,10 @@ mod tests {
                 "environment variable NO_SUCH",
             ),
         ] {
-            match users(text, "Server") {
-                Ok(users) => assert!(users.is_empty() && expected.is_empty(), "{text}"),
-                Err(error) => assert!(
-                    error.0.contains(expected) && !expected.is_empty(),
-                    "{text}: {error}"
-                ),
-            }
+            let error = users(text, "Server").expect_err(text);
+            assert!(error.0.contains(expected), "{text}: {error}");
         }
+        let open_comment = users("Server { m required; }; /* \n", "Server");
+        assert!(open_comment.unwrap().is_empty());
     }
 }

@@ -1,7 +1,7 @@
 //! The keys of `zoo.cfg`.
 
 /// The supported keys.
-pub(super) const USED: &[&str] = &[
+pub(super) const SUPPORTED: &[&str] = &[
     "4lw.commands.whitelist",
     "DigestAuthenticationProvider.superDigest",
     "X509AuthenticationProvider.superUser",
@@ -63,12 +63,12 @@ pub(super) const USED: &[&str] = &[
     "znode.container.checkIntervalMs",
 ];
 
-/// An unsupported security setting. Requesting it fails the start, because the operator relies on
-/// it.
-struct Protection {
+/// An unsupported security setting. A file that requests it prevents the start, because the
+/// operator would otherwise rely on a protection that does not exist.
+struct SecuritySetting {
     key: &'static str,
-    /// Returns true for a value that requests the protection.
-    asks: fn(&str) -> bool,
+    /// Returns true for a value that enables the feature.
+    is_requested: fn(&str) -> bool,
     /// What the server does instead.
     reason: &'static str,
 }
@@ -86,8 +86,16 @@ fn excludes_tls_1_2(value: &str) -> bool {
     is_given(value) && value != "TLS" && !value.contains("TLSv1.2")
 }
 
-const fn protects(key: &'static str, asks: fn(&str) -> bool, reason: &'static str) -> Protection {
-    Protection { key, asks, reason }
+const fn unsupported(
+    key: &'static str,
+    is_requested: fn(&str) -> bool,
+    reason: &'static str,
+) -> SecuritySetting {
+    SecuritySetting {
+        key,
+        is_requested,
+        reason,
+    }
 }
 
 const NO_ADMIN_TLS: &str = "the admin server has no TLS (admin.enableServer=false disables it)";
@@ -97,53 +105,54 @@ const OWN_CHECKS: &str = "certificates are checked against the trust store only"
 const OWN_SUITES: &str = "the cipher suites are fixed, all with forward secrecy";
 const OWN_VERSIONS: &str = "TLSv1.2 and TLSv1.3 are always accepted";
 
-const PROTECTIONS: &[Protection] = &[
-    protects(
+const UNSUPPORTED_SECURITY: &[SecuritySetting] = &[
+    unsupported(
         "DigestAuthenticationProvider.digestAlg",
         |value| is_given(value) && value != "SHA1",
         "digests always use SHA1",
     ),
-    protects(
+    unsupported(
         "DigestAuthenticationProvider.enabled",
         |value| !is_true(value),
         "clients can always authenticate by digest",
     ),
-    protects("admin.forceHttps", is_true, NO_ADMIN_TLS),
-    protects("admin.needClientAuth", is_true, NO_ADMIN_TLS),
-    protects(
+    unsupported("admin.forceHttps", is_true, NO_ADMIN_TLS),
+    unsupported("admin.needClientAuth", is_true, NO_ADMIN_TLS),
+    unsupported(
         "metricsProvider.httpsPort",
         is_given,
         "metrics have no TLS (metricsProvider.httpHost=127.0.0.1 restricts them to this host)",
     ),
-    protects("quorum.auth.enableSasl", is_true, NO_SASL),
-    protects("quorum.auth.learnerRequireSasl", is_true, NO_SASL),
-    protects("quorum.auth.serverRequireSasl", is_true, NO_SASL),
-    protects("ssl.authProvider", |value| value != "x509", OWN_CHECKS),
-    protects("ssl.ciphersuites", is_given, OWN_SUITES),
-    protects(
+    unsupported("quorum.auth.enableSasl", is_true, NO_SASL),
+    unsupported("quorum.auth.learnerRequireSasl", is_true, NO_SASL),
+    unsupported("quorum.auth.serverRequireSasl", is_true, NO_SASL),
+    unsupported("ssl.authProvider", |value| value != "x509", OWN_CHECKS),
+    unsupported("ssl.ciphersuites", is_given, OWN_SUITES),
+    unsupported(
         "ssl.clientHostnameVerification",
         is_true,
         "host names in client certificates are not verified against client addresses",
     ),
-    protects("ssl.context.supplier.class", is_given, OWN_CHECKS),
-    protects("ssl.crl", is_true, NO_REVOCATION),
-    protects("ssl.enabledProtocols", excludes_tls_1_2, OWN_VERSIONS),
-    protects("ssl.ocsp", is_true, NO_REVOCATION),
-    protects("ssl.quorum.ciphersuites", is_given, OWN_SUITES),
-    protects("ssl.quorum.context.supplier.class", is_given, OWN_CHECKS),
-    protects("ssl.quorum.crl", is_true, NO_REVOCATION),
-    protects(
+    unsupported("ssl.context.supplier.class", is_given, OWN_CHECKS),
+    unsupported("ssl.crl", is_true, NO_REVOCATION),
+    unsupported("ssl.enabledProtocols", excludes_tls_1_2, OWN_VERSIONS),
+    unsupported("ssl.ocsp", is_true, NO_REVOCATION),
+    unsupported("ssl.quorum.ciphersuites", is_given, OWN_SUITES),
+    unsupported("ssl.quorum.context.supplier.class", is_given, OWN_CHECKS),
+    unsupported("ssl.quorum.crl", is_true, NO_REVOCATION),
+    unsupported(
         "ssl.quorum.enabledProtocols",
         excludes_tls_1_2,
         OWN_VERSIONS,
     ),
-    protects("ssl.protocol", excludes_tls_1_2, OWN_VERSIONS),
-    protects("ssl.quorum.ocsp", is_true, NO_REVOCATION),
-    protects("ssl.quorum.protocol", excludes_tls_1_2, OWN_VERSIONS),
+    unsupported("ssl.protocol", excludes_tls_1_2, OWN_VERSIONS),
+    unsupported("ssl.quorum.ocsp", is_true, NO_REVOCATION),
+    unsupported("ssl.quorum.protocol", excludes_tls_1_2, OWN_VERSIONS),
 ];
 
-/// Keys that are not supported yet, and the value that switches the feature off.
-const NOT_YET: &[(&str, &str)] = &[
+/// Unsupported keys, each with the value that matches what Gamekeeper does. Any other value
+/// produces a warning.
+const UNSUPPORTED: &[(&str, &str)] = &[
     ("IPAuthenticationProvider.usexforwardedfor", "false"),
     ("SASLAuthenticationProvider.superPassword", ""),
     ("admin.commandURL", "/commands"),
@@ -165,8 +174,8 @@ const NOT_YET: &[(&str, &str)] = &[
     ("superUser", ""),
 ];
 
-/// Prefixes of such keys.
-const NOT_YET_PREFIXES: &[&str] = &["authProvider.", "group.", "ssl.", "superUser.", "weight."];
+/// Prefixes of unsupported keys.
+const UNSUPPORTED_PREFIXES: &[&str] = &["authProvider.", "group.", "ssl.", "superUser.", "weight."];
 
 /// The `authProvider.` classes whose schemes are built in.
 const PROVIDERS: [&str; 4] = [
@@ -204,7 +213,7 @@ const IRRELEVANT: &str = "
     watchManagerName watcherCleanIntervalInSeconds watcherCleanThreadsNum watcherCleanThreshold
 ";
 
-/// Prefixes of such keys.
+/// Prefixes of irrelevant keys.
 const IRRELEVANT_PREFIXES: &[&str] = &[
     "DigestAuthenticationProvider.",
     "admin.",
@@ -229,8 +238,8 @@ const IRRELEVANT_PREFIXES: &[&str] = &[
     "znode.container.",
 ];
 
-/// Supported keys that affect security. A misspelling of one of these also fails the start.
-const RELIED_ON: &[&str] = &[
+/// Supported keys that affect security. A misspelling of one of them prevents the start.
+const SECURITY_KEYS: &[&str] = &[
     "audit.enable",
     "clientPortAddress",
     "enforce.auth.enabled",
@@ -245,35 +254,38 @@ const RELIED_ON: &[&str] = &[
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Effect {
     /// The setting has its intended effect.
-    Full,
+    Supported,
     /// The setting has no effect, and needs none.
     Irrelevant,
     /// The setting has no effect. The text is the warning.
-    Missing(String),
-    /// The setting has no effect, but the operator relies on it. The text is the error.
-    Relied(String),
+    Warning(String),
+    /// The setting has no effect, and ignoring it would be unsafe. The text is the error.
+    Error(String),
 }
 
 pub(super) fn effect(key: &str, value: &str) -> Effect {
-    if let Some(protection) = PROTECTIONS.iter().find(|protection| protection.key == key) {
-        let reason = protection.reason;
-        return if !(protection.asks)(value) {
-            Effect::Full
+    if let Some(setting) = UNSUPPORTED_SECURITY
+        .iter()
+        .find(|setting| setting.key == key)
+    {
+        let reason = setting.reason;
+        return if !(setting.is_requested)(value) {
+            Effect::Supported
         } else {
-            Effect::Relied(format!(
+            Effect::Error(format!(
                 "{key}={value} is not supported: {reason}; to start without this protection, remove \
              the line"
             ))
         };
     }
-    if USED.contains(&key) || key.starts_with("server.") {
-        return Effect::Full;
+    if SUPPORTED.contains(&key) || key.starts_with("server.") {
+        return Effect::Supported;
     }
-    if let Some((_, nothing)) = NOT_YET.iter().find(|(known, _)| *known == key) {
-        return if value.eq_ignore_ascii_case(nothing) {
-            Effect::Full
+    if let Some((_, off)) = UNSUPPORTED.iter().find(|(known, _)| *known == key) {
+        return if value.eq_ignore_ascii_case(off) {
+            Effect::Supported
         } else {
-            Effect::Missing(format!("{key} is not supported"))
+            Effect::Warning(format!("{key} is not supported"))
         };
     }
     if IRRELEVANT.split_whitespace().any(|known| known == key) {
@@ -285,47 +297,45 @@ pub(super) fn effect(key: &str, value: &str) -> Effect {
 /// The effect of a key that is in no list.
 fn unlisted(key: &str, value: &str) -> Effect {
     let begins = |families: &[&str]| families.iter().any(|family| key.starts_with(family));
-    let meant = meant(key);
-    let question = match &meant {
-        Some(meant) => format!("unknown key {key}; did you mean {meant}?"),
+    let intended = intended(key);
+    let message = match &intended {
+        Some(intended) => format!("unknown key {key}; did you mean {intended}?"),
         None => format!("unknown key {key}"),
     };
-    let is_relied_on = |meant: &String| {
-        let protections = PROTECTIONS.iter().map(|protection| protection.key);
-        let mut relied_on = protections.chain(RELIED_ON.iter().copied());
-        meant.starts_with("server.") || relied_on.any(|key| key == meant)
+    let affects_security = |intended: &String| {
+        let protections = UNSUPPORTED_SECURITY.iter().map(|setting| setting.key);
+        let mut security_keys = protections.chain(SECURITY_KEYS.iter().copied());
+        intended.starts_with("server.") || security_keys.any(|key| key == intended)
     };
-    if meant.as_ref().is_some_and(is_relied_on) && !value.eq_ignore_ascii_case("false") {
-        Effect::Relied(question)
+    if intended.as_ref().is_some_and(affects_security) && !value.eq_ignore_ascii_case("false") {
+        Effect::Error(message)
     } else if key.starts_with("authProvider.") && PROVIDERS.iter().any(|own| value.ends_with(own)) {
-        Effect::Full
-    } else if begins(NOT_YET_PREFIXES) {
-        Effect::Missing(format!("{key} is not supported"))
-    } else if meant.is_none() && begins(IRRELEVANT_PREFIXES) {
+        Effect::Supported
+    } else if begins(UNSUPPORTED_PREFIXES) {
+        Effect::Warning(format!("{key} is not supported"))
+    } else if intended.is_none() && begins(IRRELEVANT_PREFIXES) {
         Effect::Irrelevant
     } else {
-        Effect::Missing(question)
+        Effect::Warning(message)
     }
 }
 
 /// The intended key, if this one looks like a typo.
-fn meant(key: &str) -> Option<String> {
+fn intended(key: &str) -> Option<String> {
     let key = key.to_lowercase();
     let name = key.trim_end_matches(|char: char| char.is_ascii_digit());
     let number = &key[name.len()..];
     if !number.is_empty() && strsim::damerau_levenshtein(name, "server.") <= 2 {
         return Some(format!("server.{number}"));
     }
-    let known = USED.iter().copied().chain(IRRELEVANT.split_whitespace());
-    let known = known.chain(PROTECTIONS.iter().map(|protection| protection.key));
-    let known = known.chain(NOT_YET.iter().map(|(known, _)| *known));
-    let distances = known.map(|known| {
-        (
-            strsim::damerau_levenshtein(&known.to_lowercase(), &key),
-            known,
-        )
-    });
-    let (distance, nearest) = distances.min()?;
+    let known = SUPPORTED
+        .iter()
+        .copied()
+        .chain(IRRELEVANT.split_whitespace());
+    let known = known.chain(UNSUPPORTED_SECURITY.iter().map(|setting| setting.key));
+    let known = known.chain(UNSUPPORTED.iter().map(|(known, _)| *known));
+    let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &key);
+    let (distance, nearest) = known.map(|known| (distance(known), known)).min()?;
     (distance <= 2 && distance * 3 < key.len()).then(|| nearest.to_string())
 }
 
@@ -335,58 +345,44 @@ mod tests {
 
     #[test]
     fn typo_fails_the_start_only_for_critical_keys() {
-        let missing = |text: &str| Effect::Missing(text.to_string());
-        let relied = |text: &str| Effect::Relied(text.to_string());
+        let warning: fn(String) -> Effect = Effect::Warning;
+        for (line, severity, intended) in [
+            ("tickTim=2000", warning, "tickTime"),
+            ("datalogdir=/a", warning, "dataLogDir"),
+            ("sslQuorom=false", warning, "sslQuorum"),
+            ("sslQuorom=true", Effect::Error, "sslQuorum"),
+            ("audit.enabled=true", Effect::Error, "audit.enable"),
+            ("ssl.clr=true", Effect::Error, "ssl.crl"),
+            ("sever.2=b:1:2", Effect::Error, "server.2"),
+            ("server2=b:1:2", Effect::Error, "server.2"),
+        ] {
+            let (key, value) = line.split_once('=').expect("a pair");
+            let message = format!("unknown key {key}; did you mean {intended}?");
+            assert_eq!(effect(key, value), severity(message));
+        }
+    }
+
+    #[test]
+    fn other_keys_are_not_mistaken_for_typos() {
+        let warning = |text: &str| Effect::Warning(text.to_string());
         for (line, expected) in [
-            (
-                "audit.enabled=true",
-                relied("unknown key audit.enabled; did you mean audit.enable?"),
-            ),
-            (
-                "tickTim=2000",
-                missing("unknown key tickTim; did you mean tickTime?"),
-            ),
-            (
-                "datalogdir=/a",
-                missing("unknown key datalogdir; did you mean dataLogDir?"),
-            ),
-            ("foo=bar", missing("unknown key foo")),
+            ("foo=bar", warning("unknown key foo")),
             (
                 "requireClientAuthScheme=sasl",
-                missing("unknown key requireClientAuthScheme"),
-            ),
-            (
-                "sslQuorom=true",
-                relied("unknown key sslQuorom; did you mean sslQuorum?"),
-            ),
-            (
-                "sslQuorom=false",
-                missing("unknown key sslQuorom; did you mean sslQuorum?"),
-            ),
-            (
-                "ssl.clr=true",
-                relied("unknown key ssl.clr; did you mean ssl.crl?"),
-            ),
-            (
-                "sever.2=b:1:2",
-                relied("unknown key sever.2; did you mean server.2?"),
-            ),
-            (
-                "server2=b:1:2",
-                relied("unknown key server2; did you mean server.2?"),
+                warning("unknown key requireClientAuthScheme"),
             ),
             (
                 "ssl.x509.clientCertIdType=SAN",
-                missing("ssl.x509.clientCertIdType is not supported"),
+                warning("ssl.x509.clientCertIdType is not supported"),
             ),
-            ("skipACL=no", Effect::Full),
+            ("skipACL=no", Effect::Supported),
             (
                 "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
-                Effect::Full,
+                Effect::Supported,
             ),
             (
                 "authProvider.own=com.example.Own",
-                missing("authProvider.own is not supported"),
+                warning("authProvider.own is not supported"),
             ),
             ("nio.numSelectorThreads=1", Effect::Irrelevant),
             ("preAllocSize=1", Effect::Irrelevant),

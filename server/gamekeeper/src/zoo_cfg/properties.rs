@@ -1,7 +1,7 @@
 //! The format of Java's properties files, in which `zoo.cfg` is written. In Java:
 //! `Properties.load`.
 
-use super::{Result, wrong};
+use super::{Result, invalid};
 
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
@@ -26,7 +26,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Property>> {
         }
         let (key, value) = split(&line);
         let (Some(key), Some(value)) = (unescape(key), unescape(value)) else {
-            return wrong(format!(
+            return invalid(format!(
                 "line {number}: \\u must be followed by four hexadecimal digits; a backslash itself \
                  is written \\\\"
             ));
@@ -122,7 +122,7 @@ mod tests {
     fn properties_are_parsed_as_in_java() {
         let text = b"\xef\xbb\xbf# Gr\xf6\xdfe \\u\n  ! no \\\na=1\r\nb : 2 \rc 3\n\nd\\:e\\ f\\==4=\n\
             g=5,\\\n   #6\nh\nserver.1=a\\:1\\:2\ni = \\u00e4\xe4\\ud83d\\ude00\\q\\t.\\\\\nj==\nk=\\";
-        let read = read(text).expect("good");
+        let read = read(text).unwrap();
         let read: Vec<String> = read
             .iter()
             .map(|(line, key, value)| format!("{line} {key:?} {value:?}"))

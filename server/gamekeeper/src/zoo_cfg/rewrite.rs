@@ -4,7 +4,7 @@
 //! by a copy that names this file and has no server lines. In ZooKeeper:
 //! `QuorumPeerConfig.writeDynamicConfig` and `editStaticConfig`.
 
-use super::{Notes, ZooCfg, properties};
+use super::{Diagnostics, ZooCfg, properties};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::members::Members;
 use std::fs::{self, File, Metadata};
@@ -13,18 +13,18 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
-/// Makes the files at `path` list `members`.
+/// Writes `members` to the configuration file at `path` and its dynamic configuration file.
 ///
 /// # Errors
-/// If they cannot be written, or no longer list `expected`: the operator has edited them for the
-/// next start.
+/// The files cannot be written, or they no longer list `expected`. In the second case the operator
+/// has edited them for the next start, and that edit must not be overwritten.
 pub fn rewrite(
     path: &Path,
     expected: &Members,
     members: &Members,
     version: Zxid,
 ) -> io::Result<()> {
-    let found = ZooCfg::read(path, &mut Notes::default()).map_err(io::Error::other)?;
+    let found = ZooCfg::read(path, &mut Diagnostics::default()).map_err(io::Error::other)?;
     if found.members() != *expected {
         return Err(io::Error::other(
             "its server lines were edited after this server started",
@@ -32,8 +32,8 @@ pub fn rewrite(
     }
     let path = std::path::absolute(path)?;
     let (old, like) = (fs::read(&path)?, fs::metadata(&path)?);
-    // A rename needs only write permission on the directory, and would also replace a symlink into
-    // a read-only volume.
+    // Respect a read-only file. The rename below would not, because it needs write permission only
+    // on the directory.
     if like.permissions().readonly() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
@@ -94,7 +94,7 @@ mod tests {
         fs::write(&path, &old).unwrap();
         fs::write(dir.path().join("myid"), "1").unwrap();
         let read = || {
-            ZooCfg::read(&path, &mut Notes::default())
+            ZooCfg::read(&path, &mut Diagnostics::default())
                 .unwrap()
                 .members()
         };

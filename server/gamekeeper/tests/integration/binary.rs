@@ -18,6 +18,14 @@ pub fn gamekeeper(arguments: &[&str]) -> Command {
     command
 }
 
+/// Runs the binary until it exits. Returns its exit code, and its standard output followed by its
+/// standard error.
+pub fn run(arguments: &[&str]) -> (Option<i32>, String) {
+    let output = gamekeeper(arguments).output().expect("runs");
+    let text = String::from_utf8([output.stdout, output.stderr].concat());
+    (output.status.code(), text.expect("text"))
+}
+
 /// Creates a directory that other users can enter, because the server may switch to another user.
 pub fn temp_dir() -> TempDir {
     let mode = Permissions::from_mode(0o755);
@@ -35,7 +43,7 @@ pub fn four_letter_command(server: SocketAddr, word: &str) -> String {
     response
 }
 
-/// A directory with a `zoo.cfg`, and free addresses.
+/// The installation of one server: a temporary directory with a `zoo.cfg`, and a free client port.
 pub struct Site {
     dir: TempDir,
     pub clients: SocketAddr,
@@ -51,6 +59,15 @@ impl Site {
         );
         fs::write(format!("{path}/zoo.cfg"), cfg).expect("writes");
         Site { dir, clients }
+    }
+
+    /// Creates a site for the member of an ensemble with this server id.
+    pub fn member(id: u16, lines: &str) -> Site {
+        let site = Site::new(lines);
+        let data = format!("{}/data", site.dir());
+        fs::create_dir_all(&data).expect("makes a directory");
+        fs::write(format!("{data}/myid"), id.to_string()).expect("writes");
+        site
     }
 
     pub fn dir(&self) -> String {

@@ -1,6 +1,6 @@
 //! Data must survive operator mistakes and file corruption.
 
-use crate::binary::{Server, Site, gamekeeper, temp_dir};
+use crate::binary::{Server, Site, run, temp_dir};
 use crate::operator::{MEMBERS, connect, ensemble, get};
 use gamekeeper_client::Client;
 use gamekeeper_core::proto::{Acl, CreateMode};
@@ -11,17 +11,9 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::process::Command;
 use std::time::Duration;
 
-async fn create(client: &Client, path: &str) {
+pub async fn create(client: &Client, path: &str) {
     let created = client.create(path, "data", CreateMode::default(), Acl::open());
     created.await.expect("creates");
-}
-
-/// Runs a server or a command that ends by itself. Returns its exit code and what it printed.
-fn run(arguments: &[&str]) -> (Option<i32>, String) {
-    let output = gamekeeper(arguments).output().expect("runs");
-    let text = [output.stdout, output.stderr].concat();
-    let text = String::from_utf8(text).expect("text");
-    (output.status.code(), text)
 }
 
 /// The output of `find`.
@@ -103,7 +95,8 @@ async fn disk_usage_is_bounded_across_writes_and_restarts() {
         server.signal("-KILL");
         let files = files(&site);
         counts.push(files.len());
-        // Three snapshots, three times the log between two, and a segment that begins before them.
+        // The bound allows for three snapshots, the log written after each of them, and one log
+        // segment that begins before the oldest.
         let bytes: usize = files.values().map(Vec::len).sum();
         assert!(bytes < 30 << 20, "{bytes} bytes");
     }
@@ -177,9 +170,7 @@ async fn commands_run_as_root_preserve_data_ownership() {
 #[tokio::test]
 async fn a_member_of_an_ensemble_does_not_start_alone() {
     let sites = ensemble();
-    let mut servers: Vec<Server<'_>> = sites.iter().map(|(site, _)| site.spawn()).collect();
-    servers.iter().for_each(Server::wait);
-    for server in &mut servers {
+    for server in &mut start_all(&sites) {
         server.signal("-TERM");
     }
     let cfg = sites[0].0.cfg();
@@ -243,7 +234,7 @@ fn import(site: &Site, backup: &str) {
     assert_eq!(code, Some(0), "{text}");
 }
 
-async fn holds(server: &Server<'_>, path: &str) -> bool {
+async fn has_node(server: &Server<'_>, path: &str) -> bool {
     let client = connect(server).await;
     client.sync("/").await.expect("syncs");
     client.get(path, false).await.is_ok()
@@ -257,8 +248,8 @@ async fn an_import_replaces_the_data_of_all_servers() {
     let mut servers = start_all(&sites);
     create(&connect(&servers[0]).await, "/new").await;
     for server in &servers {
-        assert!(holds(server, "/before").await && holds(server, "/new").await);
-        assert!(!holds(server, "/after").await);
+        assert!(has_node(server, "/before").await && has_node(server, "/new").await);
+        assert!(!has_node(server, "/after").await);
     }
     // One server returns with its old disk, which holds a different history.
     servers[2].signal("-TERM");
@@ -272,17 +263,17 @@ async fn an_import_replaces_the_data_of_all_servers() {
     back.signal("-TERM");
     fs::remove_dir_all(format!("{dir}/data/gamekeeper")).expect("deletes");
     let back = sites[2].0.start();
-    assert!(holds(&back, "/new").await && !holds(&back, "/after").await);
+    assert!(has_node(&back, "/new").await && !has_node(&back, "/after").await);
 }
 
 #[tokio::test]
-async fn an_import_on_one_server_undoes_nothing() {
+async fn an_import_on_one_server_does_not_roll_back_the_ensemble() {
     let sites = ensemble();
     let backup = run_with_backup(&sites).await;
     import(&sites[2].0, &backup);
     let servers = start_all(&sites);
     for server in &servers {
-        assert!(holds(server, "/after").await);
+        assert!(has_node(server, "/after").await);
     }
     while get(sites[2].1, "/readyz").0 != 200 {}
 }
@@ -306,7 +297,7 @@ fn a_server_with_a_new_disk_votes_again() {
 }
 
 #[tokio::test]
-async fn an_import_may_be_finished_after_the_start() {
+async fn the_last_server_may_import_after_the_others_have_started() {
     let sites = ensemble();
     let backup = run_with_backup(&sites).await;
     sites[..2]
@@ -318,10 +309,10 @@ async fn an_import_may_be_finished_after_the_start() {
     std::thread::sleep(Duration::from_millis(500));
     assert!(
         sites.iter().all(|(_, http)| get(*http, "/readyz").0 != 200),
-        "the old data won"
+        "the ensemble serves the old data"
     );
     forgotten.signal("-TERM");
     import(&sites[2].0, &backup);
     let server = sites[2].0.start();
-    assert!(holds(&server, "/before").await && !holds(&server, "/after").await);
+    assert!(has_node(&server, "/before").await && !has_node(&server, "/after").await);
 }

@@ -1,6 +1,7 @@
-//! Servers with files and ports of their own, and the actions of an operator on them.
+//! Test fixtures: servers that run as real processes with their own files and ports, and the
+//! actions that an operator performs on them.
 
-use crate::binary::{four_letter_command, gamekeeper, temp_dir};
+use crate::binary::{four_letter_command, gamekeeper, run, temp_dir};
 use crate::free_addr::free_addr;
 use crate::operator::get;
 use gamekeeper_client::{Client, ClientConfig, ClientError};
@@ -21,7 +22,7 @@ use tempfile::TempDir;
 pub const RECONFIG: &str = "reconfigEnabled=true\nstandaloneEnabled=false\nskipACL=yes";
 
 /// Ends a test that hangs, so that its logs are printed. No test depends on the value.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Polls until the condition holds.
 #[track_caller]
@@ -37,7 +38,7 @@ pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         if let Some(value) = poll() {
             return value;
         }
-        assert!(start.elapsed() < PATIENCE, "still waiting for: {what}");
+        assert!(start.elapsed() < TEST_TIMEOUT, "still waiting for: {what}");
         thread::sleep(Duration::from_millis(20));
     }
 }
@@ -177,14 +178,11 @@ impl Host {
 
     /// Runs `gamekeeper COMMAND ZOO.CFG OPTIONS`, and returns the exit code and the output.
     pub fn run(&self, command: &str, options: &[&str]) -> (Option<i32>, String) {
-        let mut command = gamekeeper(&[command]);
-        let output = command.arg(self.path("conf/zoo.cfg")).args(options);
-        let output = output.output().expect("runs");
-        let text = String::from_utf8([output.stdout, output.stderr].concat());
-        (output.status.code(), text.expect("text"))
+        let cfg = self.path("conf/zoo.cfg").display().to_string();
+        run(&[&[command, &cfg], options].concat())
     }
 
-    /// Starts the server with an empty log.
+    /// Starts the server. Its log messages go to a new, empty file.
     pub fn start(&self) {
         let log = File::create(self.path("log")).expect("creates");
         let mut command = gamekeeper(&["--log-format", "plain"]);
@@ -276,10 +274,8 @@ impl Host {
     ) -> Result<T, ErrorCode> {
         let session = async || {
             let config = ClientConfig {
-                servers: vec![self.clients],
-                timeout_ms: 8000,
-                rest_ms: 20,
-                read_only: false,
+                backoff_ms: 20,
+                ..ClientConfig::new(vec![self.clients], 8000)
             };
             let (client, _events) = Client::open(&TokioRuntime::new(), config, ());
             let result = requests(&client).await;

@@ -69,8 +69,9 @@ fn the_first_server_of_a_grown_ensemble_rejoins_after_losing_its_disk() {
     start_all(&all[..1]);
     assert_nodes(&all, &["data"]);
 
-    // A container generates its original file again. It listens for `syncLimit` ticks, however slow
-    // the others are.
+    // In a container, the original `zoo.cfg` with a single line is generated again. The server then
+    // waits `syncLimit` ticks for its old ensemble before it bootstraps, so a large limit makes the
+    // test independent of timing.
     all[0].kill();
     all[0].wipe();
     all[0].configure(&all[0].line(), &format!("{RECONFIG}\nsyncLimit=1000"));
@@ -99,7 +100,7 @@ fn a_server_that_bootstrapped_alone_stops_serving_when_its_ensemble_claims_it() 
 }
 
 #[test]
-fn a_claimant_without_a_leader_stops_a_sole_voter_only_while_it_runs() {
+fn a_claim_by_an_ensemble_without_a_leader_ends_when_its_server_stops() {
     let all = grown_ensemble_without_its_first_disk();
     kill_all(&all);
     configure_all(&all[..1], RECONFIG);
@@ -199,7 +200,7 @@ fn restored_copies_never_contact_the_original_ensemble() {
             copy.copy_disk_of(original);
         }
         let listen = |host: &Host| TcpListener::bind(host.quorum).expect("is free");
-        let traps = production.each_ref().map(listen);
+        let decoys = production.each_ref().map(listen);
         configure_all(&staging, settings);
         start_all(&staging);
         staging[0].create("/staging");
@@ -208,9 +209,9 @@ fn restored_copies_never_contact_the_original_ensemble() {
         }
         kill_all(&staging);
         start_all(&staging);
-        for trap in traps {
-            trap.set_nonblocking(true).expect("is a socket");
-            let dialled = trap.accept().map(drop).map_err(|error| error.kind());
+        for decoy in decoys {
+            decoy.set_nonblocking(true).expect("is a socket");
+            let dialled = decoy.accept().map(drop).map_err(|error| error.kind());
             assert_eq!(dialled, Err(ErrorKind::WouldBlock), "{settings}");
         }
 

@@ -1,5 +1,5 @@
-//! Addresses and membership as the files state them: moved servers, and a StatefulSet that is
-//! scaled.
+//! Changes of addresses and membership that are made by editing `zoo.cfg`: servers that move, and a
+//! Kubernetes StatefulSet that is scaled.
 
 use crate::deployment::{
     Host, RECONFIG, assert_nodes, bootstrap, configure_all, hosts, kill_all, leader, lines,

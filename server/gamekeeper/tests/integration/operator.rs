@@ -1,7 +1,8 @@
 //! The operator interfaces of the `gamekeeper` binary: metrics and commands, under ZooKeeper's
 //! names.
 
-use crate::binary::{BINARY, Server, Site, gamekeeper, temp_dir};
+use crate::binary::{BINARY, Server, Site, run};
+use crate::data::create;
 use crate::free_addr::free_addr;
 use gamekeeper_client::{Client, ClientConfig, ClientError};
 use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode, Id, perms};
@@ -79,15 +80,26 @@ fn series(addr: SocketAddr) -> BTreeMap<String, f64> {
 }
 
 pub async fn connect(server: &Server<'_>) -> Client {
-    let config = ClientConfig {
-        servers: vec![server.site.clients],
-        timeout_ms: 4000,
-        rest_ms: 50,
-        read_only: false,
-    };
+    let config = ClientConfig::new(vec![server.site.clients], 4000);
     let (client, _events) = Client::open(&TokioRuntime::new(), config, ());
     client.ready().await;
     client
+}
+
+/// Creates a site with an admin server, and returns it with that server's address.
+fn admin_site(lines: &str) -> (Site, SocketAddr) {
+    let http = free_addr();
+    let lines = format!("admin.serverPort={}\n{lines}", http.port());
+    (Site::new(&lines), http)
+}
+
+/// Creates a site with an audit log, and returns it with the path of that file.
+fn audit_site() -> (Site, String) {
+    let site = Site::new("audit.enable=true");
+    let file = format!("{}/audit.log", site.dir());
+    let cfg = fs::read_to_string(site.cfg()).expect("reads");
+    fs::write(site.cfg(), format!("{cfg}gamekeeper.auditFile={file}\n")).expect("writes");
+    (site, file)
 }
 
 /// The server ids in [`ensemble`].
@@ -104,13 +116,8 @@ pub fn ensemble() -> Vec<(Site, SocketAddr)> {
         let port = http.port();
         let servers = servers.join("\n");
         let ports = format!("admin.serverPort={port}\nmetricsProvider.httpPort={port}");
-        let site = Site::new(&format!(
-            "{PROMETHEUS}\n{ports}\nsnapCount=20\nsyncLimit=20\n{servers}"
-        ));
-        let data = format!("{}/data", site.dir());
-        fs::create_dir_all(&data).expect("makes a directory");
-        fs::write(format!("{data}/myid"), id.to_string()).expect("writes");
-        (site, http)
+        let lines = format!("{PROMETHEUS}\n{ports}\nsnapCount=20\nsyncLimit=20\n{servers}");
+        (Site::member(id, &lines), http)
     };
     MEMBERS.map(site).into()
 }
@@ -126,7 +133,11 @@ async fn every_dashboard_series_changes_under_load() {
         .1
         .contains("waits for servers [2,1001]")
     {}
-    assert_eq!(get(sites[0].1, "/readyz").0, 503, "alone it has no quorum");
+    assert_eq!(
+        get(sites[0].1, "/readyz").0,
+        503,
+        "a single server has no quorum"
+    );
     assert!(command(sites[0].1, "stat")["error"].is_string());
     let others = [sites[1].0.spawn(), sites[2].0.spawn()];
     let servers = [&first, &others[0], &others[1]];
@@ -308,9 +319,7 @@ async fn every_dashboard_series_changes_under_load() {
 
 #[tokio::test]
 async fn admin_server_supports_zookeepers_commands() {
-    let http = free_addr();
-    let lines = format!("admin.enableServer=true\nadmin.serverPort={}", http.port());
-    let site = Site::new(&lines);
+    let (site, http) = admin_site("admin.enableServer=true");
     let server = site.start();
     let client = connect(&server).await;
     let created = client.create("/e", "", EPHEMERAL, Acl::open()).await;
@@ -318,29 +327,20 @@ async fn admin_server_supports_zookeepers_commands() {
     client.get("/e", true).await.expect("reads");
 
     assert_eq!(command(http, "conf")["client_port"], site.clients.port());
-    assert_eq!(
-        command(http, "srvr")["server_stats"]["server_state"],
-        "standalone"
-    );
     assert_eq!(command(http, "mntr")["ephemerals_count"], 1);
-    assert_eq!(
-        command(http, "cons")["connections"][0]["last_operation"],
-        "GETD"
-    );
-    let session = command(http, "cons")["connections"][0]["session_id"].to_string();
-    assert_eq!(
-        command(http, "wchc")["session_id_to_watched_paths"][&session][0],
-        "/e"
-    );
-    assert_eq!(
-        command(http, "dump")["session_id_to_ephemeral_paths"][&session][0],
-        "/e"
-    );
     assert_eq!(command(http, "lead")["is_leader"], true);
-    assert_eq!(
-        command(http, "nothing")["error"],
-        "Unknown command: nothing"
-    );
+    let session = command(http, "cons")["connections"][0]["session_id"].to_string();
+    let watched = format!("/session_id_to_watched_paths/{session}/0");
+    let ephemeral = format!("/session_id_to_ephemeral_paths/{session}/0");
+    for (name, pointer, expected) in [
+        ("srvr", "/server_stats/server_state", "standalone"),
+        ("cons", "/connections/0/last_operation", "GETD"),
+        ("wchc", &watched, "/e"),
+        ("dump", &ephemeral, "/e"),
+        ("nothing", "/error", "Unknown command: nothing"),
+    ] {
+        assert_eq!(command(http, name).pointer(pointer), Some(&expected.into()));
+    }
     assert_eq!(get(http, "/nothing").0, 404);
 
     let (status, list) = get(http, "/commands");
@@ -359,20 +359,14 @@ async fn admin_server_supports_zookeepers_commands() {
 
 #[tokio::test]
 async fn a_snapshot_is_for_the_super_user_and_can_be_imported() {
-    let http = free_addr();
-    let lines = format!(
-        "admin.enableServer=true\nadmin.serverPort={}\n{SUPER_DIGEST}",
-        http.port()
-    );
-    let site = Site::new(&lines);
+    let (site, http) = admin_site(SUPER_DIGEST);
     let server = site.start();
     let client = connect(&server).await;
-    let created = client.create("/kept", "data", CreateMode::default(), Acl::open());
-    created.await.expect("creates");
+    create(&client, "/kept").await;
     let snapshot = |credential| get_as(credential, http, "/commands/snapshot");
     assert_eq!(snapshot("").0, 401);
-    for stranger in ["ip", "digest super:guess", "nothing"] {
-        assert_eq!(snapshot(stranger).0, 403, "{stranger}");
+    for intruder in ["ip", "digest super:guess", "nothing"] {
+        assert_eq!(snapshot(intruder).0, 403, "{intruder}");
     }
     let (status, _, bytes) = snapshot("digest super:admin");
     assert_eq!(status, 200, "{}", String::from_utf8_lossy(&bytes));
@@ -384,16 +378,9 @@ async fn a_snapshot_is_for_the_super_user_and_can_be_imported() {
     fs::write(&snapshot, bytes).expect("writes");
     fs::write(format!("{apache}/log.1"), "").expect("writes");
     let cfg = copy.cfg();
-    let import = |more: &[&str]| {
-        let arguments = [&["import", &cfg], more].concat();
-        gamekeeper(&arguments).output().expect("runs")
-    };
-    let rejection = String::from_utf8(import(&[]).stderr).expect("text");
-    assert!(
-        rejection.contains("the log ends at zxid 0x1"),
-        "{rejection}"
-    );
-    assert!(import(&["--from", &snapshot]).status.success());
+    let (_, text) = run(&["import", &cfg]);
+    assert!(text.contains("the log ends at zxid 0x1"), "{text}");
+    assert_eq!(run(&["import", &cfg, "--from", &snapshot]).0, Some(0));
     let server = copy.start();
     let client = connect(&server).await;
     let (data, _) = client.get("/kept", false).await.expect("reads");
@@ -402,9 +389,7 @@ async fn a_snapshot_is_for_the_super_user_and_can_be_imported() {
 
 #[tokio::test]
 async fn client_cannot_grant_itself_snapshot_access() {
-    let http = free_addr();
-    let lines = format!("admin.serverPort={}\n{SUPER_DIGEST}", http.port());
-    let site = Site::new(&lines);
+    let (site, http) = admin_site(SUPER_DIGEST);
     let server = site.start();
     let client = connect(&server).await;
     client.add_auth("digest", "eve:x").await.expect("is added");
@@ -419,8 +404,7 @@ async fn client_cannot_grant_itself_snapshot_access() {
 
 #[test]
 fn idle_connections_do_not_block_health_checks() {
-    let http = free_addr();
-    let site = Site::new(&format!("admin.serverPort={}", http.port()));
+    let (site, http) = admin_site("");
     let _server = site.start();
     let idle: Vec<TcpStream> = (0..300)
         .map(|_| TcpStream::connect(http).expect("connects"))
@@ -435,9 +419,7 @@ fn idle_connections_do_not_block_health_checks() {
 
 #[test]
 fn clients_leave_file_descriptors_for_the_log_and_for_health_checks() {
-    let http = free_addr();
-    let lines = format!("admin.serverPort={}\nmaxClientCnxns=0", http.port());
-    let site = Site::new(&lines);
+    let (site, http) = admin_site("maxClientCnxns=0");
     let cfg = site.cfg();
     let few = "ulimit -n 200; exec \"$0\" \"$1\"";
     let server = site.run(Command::new("sh").args(["-c", few, BINARY, &cfg]));
@@ -449,9 +431,7 @@ fn clients_leave_file_descriptors_for_the_log_and_for_health_checks() {
 
 #[tokio::test]
 async fn the_audit_log_has_a_line_for_each_write() {
-    let dir = temp_dir();
-    let file = format!("{}/audit.log", dir.path().display());
-    let site = Site::new(&format!("audit.enable=true\ngamekeeper.auditFile={file}"));
+    let (site, file) = audit_site();
     let mut server = site.start();
     let client = connect(&server).await;
     client
@@ -488,9 +468,7 @@ async fn the_audit_log_has_a_line_for_each_write() {
 
 #[tokio::test]
 async fn audit_log_marks_users_with_unverified_passwords() {
-    let dir = temp_dir();
-    let file = format!("{}/audit.log", dir.path().display());
-    let site = Site::new(&format!("audit.enable=true\ngamekeeper.auditFile={file}"));
+    let (site, file) = audit_site();
     let server = site.start();
     let mode = CreateMode::default();
     for (auth, path) in [
@@ -521,10 +499,8 @@ async fn server_logs_lost_audit_records() {
 
 #[tokio::test]
 async fn audit_log_is_reopened_on_sighup() {
-    let dir = temp_dir();
-    let [file, old] =
-        ["audit.log", "audit.log.1"].map(|name| format!("{}/{name}", dir.path().display()));
-    let site = Site::new(&format!("audit.enable=true\ngamekeeper.auditFile={file}"));
+    let (site, file) = audit_site();
+    let old = format!("{file}.1");
     let server = site.start();
     fs::rename(&file, &old).expect("is there");
     server.send("-HUP");
@@ -576,9 +552,9 @@ async fn unauthenticated_client_cannot_write_if_authentication_is_required() {
         let mode = CreateMode::default();
         client.create("/a", "", mode, Acl::open()).await.map(drop)
     };
-    let stranger = connect(&server).await;
+    let intruder = connect(&server).await;
     let rejected = ClientError::Server(ErrorCode::SessionClosedRequireSaslAuth);
-    assert_eq!(create(stranger).await, Err(rejected));
+    assert_eq!(create(intruder).await, Err(rejected));
     let client = connect(&server).await;
     client.add_auth("digest", "u:p").await.expect("is added");
     assert_eq!(create(client).await, Ok(()));

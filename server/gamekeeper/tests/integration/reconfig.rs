@@ -359,8 +359,8 @@ fn a_server_does_not_write_an_address_that_it_cannot_bind_into_its_file() {
 fn a_server_does_not_write_a_port_that_is_in_use_into_its_file() {
     let all = hosts::<3>();
     bootstrap(&all, RECONFIG);
-    let other_binary = TcpListener::bind(free_addr()).expect("binds");
-    let busy = other_binary.local_addr().expect("is bound").to_string();
+    let other_process = TcpListener::bind(free_addr()).expect("binds");
+    let busy = other_process.local_addr().expect("is bound").to_string();
     let line = all[0].line().replace(&all[0].clients.to_string(), &busy);
     all[2].reconfig(&line, "");
     all[0].wait_log("cannot listen at the reconfigured address");

@@ -17,26 +17,17 @@ fn recover(host: &Host, options: &[&str], expected_code: i32, expected_text: &st
 
 #[test]
 fn recovery_is_rejected_while_a_quorum_is_reachable() {
+    const REACHABLE: &str = "a quorum of the ensemble is reachable";
     let all = hosts::<3>();
     bootstrap(&all, "");
     recover(&all[0], &["--accept-loss"], 2, "stop the server first");
     all[0].kill();
     let before = all[0].files();
-    recover(
-        &all[0],
-        &["--accept-loss"],
-        2,
-        "a quorum of the ensemble is reachable",
-    );
+    recover(&all[0], &["--accept-loss"], 2, REACHABLE);
     // There is no leader now, but servers 1 and 2 would be a quorum.
     all[2].kill();
     all[1].wait_unready("no leader");
-    recover(
-        &all[0],
-        &["--accept-loss"],
-        2,
-        "a quorum of the ensemble is reachable",
-    );
+    recover(&all[0], &["--accept-loss"], 2, REACHABLE);
     assert!(all[0].files() == before, "the files have changed");
 }
 

@@ -15,7 +15,7 @@ fn members(lines: [&str; 2]) -> (TempDir, [Site; 2]) {
     let members = [1, 2].map(|id| format!("server.{id}={}:1\n", free_addr()));
     let members = members.concat();
     let mut trusted = String::new();
-    let sites = [1, 2].map(|id: usize| {
+    let sites = [1, 2].map(|id: u16| {
         let mut certificate = CertificateParams::default();
         certificate.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("makes a key");
@@ -26,15 +26,14 @@ fn members(lines: [&str; 2]) -> (TempDir, [Site; 2]) {
         )
         .expect("writes");
         trusted += &signed;
-        let site = Site::new(&format!(
-            "{members}ssl.quorum.keyStore.location={path}/{id}.pem\n\
+        Site::member(
+            id,
+            &format!(
+                "{members}ssl.quorum.keyStore.location={path}/{id}.pem\n\
              ssl.quorum.trustStore.location={path}/trust.pem\n{}",
-            lines[id - 1]
-        ));
-        let data = format!("{}/data", site.dir());
-        fs::create_dir_all(&data).expect("makes a directory");
-        fs::write(format!("{data}/myid"), id.to_string()).expect("writes");
-        site
+                lines[usize::from(id) - 1]
+            ),
+        )
     });
     fs::write(dir.path().join("trust.pem"), trusted).expect("writes");
     (dir, sites)

@@ -20,9 +20,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-/// Runs commands sent by clients and reports everything else to the test.
+/// Runs the commands that clients send, and reports every other input to the test as a line of text
+/// (a note).
+#[derive(Default)]
 pub struct ScriptedMachine {
-    notes: mpsc::UnboundedSender<String>,
+    notes: Option<mpsc::UnboundedSender<String>>,
     clients: BTreeSet<ConnId>,
     paused: BTreeSet<ConnId>,
     links: BTreeMap<LinkId, Option<ServerId>>,
@@ -37,28 +39,10 @@ pub struct ScriptedMachine {
 }
 
 impl ScriptedMachine {
-    fn new(notes: mpsc::UnboundedSender<String>, peers: Addresses) -> ScriptedMachine {
-        ScriptedMachine {
-            notes,
-            clients: BTreeSet::new(),
-            paused: BTreeSet::new(),
-            links: BTreeMap::new(),
-            peers,
-            dialled: 0,
-            alarm: None,
-            reader: None,
-            ignored: 0,
-            worked: 0,
-            long: BTreeMap::new(),
-        }
-    }
-
-    pub fn alone() -> ScriptedMachine {
-        ScriptedMachine::new(mpsc::unbounded_channel().0, Addresses::new())
-    }
-
     fn note(&self, note: String) {
-        let _ = self.notes.send(note);
+        if let Some(notes) = &self.notes {
+            let _ = notes.send(note);
+        }
     }
 
     fn run_command(&mut self, now: Now, conn: ConnId, frame: Bytes, out: &mut Outbox) {
@@ -126,7 +110,7 @@ impl ScriptedMachine {
                     out.push(Output::LinkClose { link });
                 }
             }
-            "shout-and-hangup" => {
+            "flood-and-hangup" => {
                 let message = Bytes::from(vec![b'!'; 500_000]);
                 for (link, _) in std::mem::take(&mut self.links) {
                     let message = message.clone();
@@ -203,7 +187,7 @@ impl Machine for ScriptedMachine {
                 self.note(format!("opened {} {}", conn.0, addr.ip()));
             }
             Input::ClientFrame { conn, frame, .. } => {
-                assert!(self.clients.contains(&conn), "a frame after the end");
+                assert!(self.clients.contains(&conn), "a frame from a closed client");
                 assert!(!self.paused.contains(&conn), "a frame while paused");
                 self.run_command(now, conn, frame, out);
             }
@@ -215,11 +199,18 @@ impl Machine for ScriptedMachine {
                 link, peer, kind, ..
             } => {
                 let before = self.links.insert(link, Some(peer));
-                assert_eq!(before, link.is_dialled().then_some(None), "up twice");
+                assert_eq!(
+                    before,
+                    link.is_dialled().then_some(None),
+                    "LinkUp was sent twice"
+                );
                 self.note(format!("up {peer:?} {kind:?}"));
             }
             Input::LinkMessage { link, message } => {
-                assert!(matches!(self.links.get(&link), Some(Some(_))), "not up");
+                assert!(
+                    matches!(self.links.get(&link), Some(Some(_))),
+                    "a message before LinkUp"
+                );
                 let text = String::from_utf8_lossy(&message);
                 match text.len() {
                     0..40 => self.note(format!("received {text}")),
@@ -230,7 +221,7 @@ impl Machine for ScriptedMachine {
                 let peer = self
                     .links
                     .remove(&link)
-                    .expect("down twice, or closed before");
+                    .expect("LinkDown for a link that is not open");
                 self.note(peer.map_or("down".to_string(), |peer| format!("down {peer:?}")));
             }
             Input::Disk(DiskDone { token, result }) => {
@@ -262,13 +253,13 @@ impl Machine for ScriptedMachine {
 }
 
 /// Reports the addresses to the test, and stops the server before a chosen output.
-struct Watch {
+struct TestMonitor {
     listening: Option<oneshot::Sender<(SocketAddr, Option<SocketAddr>)>>,
     notes: mpsc::UnboundedSender<String>,
-    die_at: Option<fn(&Output) -> bool>,
+    crash_at: Option<fn(&Output) -> bool>,
 }
 
-impl Monitor for Watch {
+impl Monitor for TestMonitor {
     fn listening(&mut self, client: SocketAddr, peer: Option<SocketAddr>) {
         if let Some(listening) = self.listening.take() {
             let _ = listening.send((client, peer));
@@ -280,8 +271,8 @@ impl Monitor for Watch {
     }
 
     fn before(&mut self, _now: Now, output: &Output) -> Flow {
-        match self.die_at {
-            Some(here) if here(output) => Flow::Die,
+        match self.crash_at {
+            Some(here) if here(output) => Flow::Crash,
             _ => Flow::Continue,
         }
     }
@@ -301,6 +292,11 @@ impl TempDir {
     }
 }
 
+pub async fn sleep_ms(ms: u64) {
+    let runtime = TokioRuntime::new();
+    runtime.sleep_until(runtime.now().mono.plus_ms(ms)).await;
+}
+
 pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], port))
 }
@@ -315,53 +311,70 @@ pub struct Server {
     pub peer_addr: Option<SocketAddr>,
     pub end: JoinHandle<Result<Halted, ServeError>>,
     notes: mpsc::UnboundedReceiver<String>,
+    /// The data directory, unless the test owns it.
+    _dir: Option<TempDir>,
 }
 
 impl Server {
     pub async fn start(config: HostConfig) -> Server {
-        Server::start_with_peers(config, &[]).await
+        Server::start_on(TokioRuntime::new(), config, &[], None).await
     }
 
-    pub async fn start_with_peers(config: HostConfig, peers: &[(u16, SocketAddr)]) -> Server {
-        Server::start_on(TokioRuntime::new(), config, peers, None).await
+    /// Starts server 1 in a new directory, with the changes that `adjust` makes to its configuration.
+    pub async fn with(adjust: impl FnOnce(&mut HostConfig)) -> Server {
+        Server::with_peers(&[], adjust).await
     }
 
-    /// Starts a server that crashes before the first output for which `die_at` is true.
-    pub async fn start_to_die(config: HostConfig, die_at: Option<fn(&Output) -> bool>) -> Server {
-        Server::start_on(TokioRuntime::new(), config, &[], die_at).await
+    /// Like [`Server::with`], for a server that knows the addresses of other servers.
+    pub async fn with_peers(
+        peers: &[(u16, SocketAddr)],
+        adjust: impl FnOnce(&mut HostConfig),
+    ) -> Server {
+        let dir = TempDir::new();
+        let mut config = config(1, &dir);
+        adjust(&mut config);
+        let mut server = Server::start_on(TokioRuntime::new(), config, peers, None).await;
+        server._dir = Some(dir);
+        server
     }
 
+    /// Starts a server. It crashes before the first output for which `crash_at` is true.
     pub async fn start_on(
         runtime: TokioRuntime,
         config: HostConfig,
         peers: &[(u16, SocketAddr)],
-        die_at: Option<fn(&Output) -> bool>,
+        crash_at: Option<fn(&Output) -> bool>,
     ) -> Server {
         let (notes_in, notes) = mpsc::unbounded_channel();
         let (listening, addrs) = oneshot::channel();
-        let watch = Watch {
+        let monitor = TestMonitor {
             listening: Some(listening),
             notes: notes_in.clone(),
-            die_at,
+            crash_at,
         };
         let peers = peers
             .iter()
             .map(|(id, addr)| (ServerId(*id), vec![addr.to_string().into()]));
-        let machine = ScriptedMachine::new(notes_in, peers.collect());
-        let end = tokio::spawn(serve(runtime, config, machine, watch, pending()));
+        let machine = ScriptedMachine {
+            notes: Some(notes_in),
+            peers: peers.collect(),
+            ..ScriptedMachine::default()
+        };
+        let end = tokio::spawn(serve(runtime, config, machine, monitor, pending()));
         let (client_addr, peer_addr) = addrs.await.expect("it starts");
         let mut server = Server {
             client_addr,
             peer_addr,
             end,
             notes,
+            _dir: None,
         };
-        server.notes(r#"Probe("started")"#).await;
+        server.expect_note(r#"Probe("started")"#).await;
         server
     }
 
     /// Asserts that the state machine's next note is `expected`.
-    pub async fn notes(&mut self, expected: &str) {
+    pub async fn expect_note(&mut self, expected: &str) {
         let note = self.notes.recv().await.expect("the server runs");
         assert_eq!(note, expected);
     }
@@ -377,7 +390,7 @@ impl Server {
 
     pub async fn client(&mut self, n: u64) -> TestConnection {
         let wire = TestConnection::connect(self.client_addr).await;
-        self.notes(&format!("opened {n} 127.0.0.1")).await;
+        self.expect_note(&format!("opened {n} 127.0.0.1")).await;
         wire
     }
 }
@@ -414,7 +427,17 @@ impl TestConnection {
         assert_eq!(self.receive().await.as_deref(), Some(expected));
     }
 
-    pub async fn is_over(&mut self) {
+    /// Asserts that the server still responds on this connection.
+    pub async fn expect_echo(&mut self) {
+        self.send_text("echo test").await;
+        self.expect_text("echo test").await;
+    }
+
+    pub async fn expect_length(&mut self, bytes: usize) {
+        assert_eq!(self.receive().await.map(|text| text.len()), Some(bytes));
+    }
+
+    pub async fn expect_closed(&mut self) {
         assert_eq!(self.receive().await, None);
     }
 }

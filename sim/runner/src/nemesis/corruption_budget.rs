@@ -1,12 +1,14 @@
 //! Limits which servers may have corrupt disks at the same time, so that a plan stays within the
 //! fault model.
 //!
-//! As long as the nemesis consults the budget first, at most f voters are corrupt at any time. That
-//! bounds the corrupt replicas of every zxid by f (rows D10, D11 and D13) and leaves a quorum with
-//! intact disks. A server has at most one corruption in each of its log, its snapshots and its
-//! epoch copies. Thus one of the two epoch copies stays intact (row D12), and a second corruption
-//! never destroys the record that reveals the first, which would make the loss undetectable (row
-//! D14).
+//! At most f voters are corrupt at any time, where f is the number of failures that the ensemble
+//! tolerates. A quorum therefore always has intact disks, and no zxid is corrupt on more than f
+//! voters (rows D10, D11 and D13 of the fault model in `docs/SIMULATION.md`).
+//!
+//! A server has at most one corruption in its log, one in its snapshots and one in its epoch
+//! records. One of the two epoch records therefore stays intact (row D12). The limit also keeps a
+//! second corruption from destroying the record that reveals the first, which would make the loss
+//! undetectable (row D14).
 //!
 //! A server stops counting as corrupt when its disk holds no corrupt byte *and* it has since
 //! recovered and served clients, with its vote if it is a voter. A corrupt record that has not been
@@ -18,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Why a fault is not injected.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SkipReason {
-    /// f voters are already corrupt (D10, D11).
+    /// Another corrupt voter would leave no intact quorum.
     TooManyCorrupt,
     /// This part of the server's disk is already corrupt (D12, D13).
     AlreadyCorrupt,
@@ -83,13 +85,13 @@ impl CorruptionBudget {
         }
     }
 
-    /// Checks whether the fault may be injected. `is_spared` is true if the other voters currently
-    /// do not need this server's data.
+    /// Checks whether the fault may be injected. `keeps_quorum` is true if the ensemble would still
+    /// have a quorum without this server's data.
     pub fn may_corrupt(
         &self,
         server: u16,
         fault: &Fault,
-        is_spared: bool,
+        keeps_quorum: bool,
     ) -> Result<(), SkipReason> {
         if !fault.corrupts_disk() || self.negative {
             return Ok(());
@@ -104,7 +106,7 @@ impl CorruptionBudget {
         }
         // An observer is in no quorum, so its corruption does not count.
         let is_one_too_many = server <= self.voters && self.corrupt_voters() >= self.tolerated;
-        if !self.corrupted.contains_key(&server) && (is_one_too_many || !is_spared) {
+        if !self.corrupted.contains_key(&server) && (is_one_too_many || !keeps_quorum) {
             return Err(SkipReason::TooManyCorrupt);
         }
         Ok(())
@@ -143,7 +145,7 @@ impl CorruptionBudget {
     }
 
     /// How many more voters may stay down after the cluster is healed.
-    pub fn spare_voters(&self) -> usize {
+    pub fn remaining_failures(&self) -> usize {
         self.tolerated.saturating_sub(self.corrupt_voters())
     }
 }
@@ -162,23 +164,20 @@ mod tests {
         let mut budget = CorruptionBudget::new(3, 1, false);
         assert_eq!(budget.may_corrupt(1, &CORRUPT_LOG, true), Ok(()));
         budget.record_corruption(1, &CORRUPT_LOG);
-        assert_eq!(
-            budget.may_corrupt(2, &CORRUPT_LOG, true),
-            Err(SkipReason::TooManyCorrupt)
-        );
-        assert_eq!(
-            budget.may_corrupt(1, &CORRUPT_LOG, true),
-            Err(SkipReason::AlreadyCorrupt)
-        );
-        let misdirect = Fault::Misdirect {
-            target: Target::Leader,
-        };
-        assert_eq!(
-            budget.may_corrupt(1, &misdirect, true),
-            Err(SkipReason::AlreadyCorrupt)
-        );
-        assert_eq!(budget.may_corrupt(4, &CORRUPT_LOG, true), Ok(()));
-        assert_eq!(budget.spare_voters(), 0);
+        let target = Target::Leader;
+        for (server, fault, expected) in [
+            (2, CORRUPT_LOG, Err(SkipReason::TooManyCorrupt)),
+            (1, CORRUPT_LOG, Err(SkipReason::AlreadyCorrupt)),
+            (
+                1,
+                Fault::Misdirect { target },
+                Err(SkipReason::AlreadyCorrupt),
+            ),
+            (4, CORRUPT_LOG, Ok(())),
+        ] {
+            assert_eq!(budget.may_corrupt(server, &fault, true), expected);
+        }
+        assert_eq!(budget.remaining_failures(), 0);
     }
 
     #[test]

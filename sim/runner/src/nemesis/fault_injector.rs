@@ -1,6 +1,8 @@
 //! The interface between the nemesis and its target: the simulated world, or a recorder in tests.
+//!
+//! D5, D10 and so on are rows of the fault model in `docs/SIMULATION.md`.
 
-use crate::plan::{CrashPoint, Death};
+use crate::plan::{CrashPoint, KillMode};
 
 /// One end of a link. Servers are numbered from 1, as in the plan.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -30,7 +32,8 @@ pub enum Condition {
     DiskStuck(u16),
     /// No host name resolves. If true, each attempt fails only after a timeout.
     NameOutage(bool),
-    /// The server stops when it reaches this point; the nemesis then kills it.
+    /// A crash point is *armed*: the server stops when it reaches the point, and the nemesis then
+    /// kills it.
     Armed(u16, CrashPoint),
 }
 
@@ -66,8 +69,8 @@ pub enum Corruption {
     /// A log record is replaced by old data and overwrites another (D13).
     Misdirect,
     /// Saves a disk image for a later [`Corruption::Rollback`], without changing the disk.
-    Remember,
-    /// Restores the image saved by [`Corruption::Remember`] (D16).
+    SaveImage,
+    /// Restores the image saved by [`Corruption::SaveImage`] (D16).
     Rollback,
     /// Replaces the disk with an empty one (D15).
     Replace,
@@ -78,13 +81,14 @@ pub trait FaultInjector {
     fn log_fault(&mut self, _server: u16, _what: &str) {}
     /// Begins or ends a condition.
     fn set(&mut self, condition: Condition, on: bool);
+    /// Sets the total amount of an adjustment.
     fn adjust(&mut self, adjustment: Adjustment, to: i64);
     /// Breaks every connection of a server, some in the middle of a frame. Both ends notice.
     fn break_connections(&mut self, server: u16);
     /// Drops the connections from `end` to `other`, which is not notified.
     fn half_open(&mut self, end: Endpoint, other: Endpoint);
     /// Kills a server's process. A power loss may also drop unsynced writes.
-    fn kill(&mut self, server: u16, death: Death, random: u64);
+    fn kill(&mut self, server: u16, mode: KillMode, random: u64);
     /// Sends a server a termination signal. Returns false if the system has no such signal. The
     /// exit is reported like a halt.
     fn terminate(&mut self, _server: u16) -> bool {
@@ -97,9 +101,9 @@ pub trait FaultInjector {
     fn fail_next_write(&mut self, server: u16, random: u64);
     /// Corrupts durable bytes. Returns false if there was nothing to corrupt.
     fn corrupt(&mut self, server: u16, corruption: Corruption, random: u64) -> bool;
-    /// True if the other voters do not need this server's data, given the servers that are already
-    /// corrupt.
-    fn is_spared(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool;
+    /// True if the ensemble keeps a quorum without this server and those for which `is_corrupt` is
+    /// true.
+    fn can_lose(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool;
     /// True while the disk of a server holds corrupt bytes.
     fn has_corruption(&self, server: u16) -> bool;
     fn jump_wall(&mut self, server: u16, by_ms: i64);

@@ -3,7 +3,8 @@
 use super::{
     Action, Adjustment, Armed, Condition, Corruption, Endpoint, FaultInjector, NS_PER_MS, Nemesis,
 };
-use crate::plan::{Death, Direction, Fault, PlannedFault, Target};
+use crate::plan::{Direction, Fault, KillMode, PlannedFault, Target};
+use gamekeeper_reports::rundir::seconds;
 
 /// Why a fault was not injected.
 type Skipped = &'static str;
@@ -20,13 +21,13 @@ impl Nemesis {
         injector: &mut dyn FaultInjector,
     ) {
         let fault = &planned.fault;
-        let words = self.words(planned);
+        let description = self.describe(planned);
         match self.try_inject(now_ns, planned, injector) {
             // Counted when the server reaches the point and is killed.
             Ok(()) if matches!(fault, Fault::KillAt { .. }) => {}
             Ok(()) => {
                 self.counts.inject(fault.kind());
-                if let Some((server, what)) = words {
+                if let Some((server, what)) = description {
                     injector.log_fault(server, &what);
                 }
             }
@@ -59,24 +60,16 @@ impl Nemesis {
             Fault::Depose { target, keeps } => {
                 let server = self.running_server(*target)?;
                 let (kept, rest) = self.split(server, *keeps);
-                let pairs = || rest.iter().flat_map(|a| kept.iter().map(move |b| (*a, *b)));
-                let mut blocked = Vec::new();
-                for (a, b) in pairs() {
-                    block_link(
-                        &mut blocked,
-                        Endpoint::Server(a),
-                        Endpoint::Server(b),
-                        Direction::Both,
-                    );
-                }
+                let pairs = pairs_of(servers(&rest), servers(&kept));
+                let blocked = block(&pairs, Direction::Both);
                 if blocked.is_empty() {
                     return Err(ALONE);
                 }
-                // Partition before dropping the connections, so that the other side does not detect
-                // the loss.
+                // Partition before dropping the connections, so that the old leader's side does not
+                // detect the loss.
                 self.begin_until(end_ns, &blocked, injector);
-                for (a, b) in pairs() {
-                    injector.half_open(Endpoint::Server(a), Endpoint::Server(b));
+                for (a, b) in pairs {
+                    injector.half_open(a, b);
                 }
                 self.disconnect_clients(now_ns, &kept, injector);
             }
@@ -107,9 +100,9 @@ impl Nemesis {
                 let (from, to) = self.pair(*from, *to)?;
                 self.begin_until(end_ns, &[Condition::Corrupting(from, to)], injector);
             }
-            Fault::Kill { target, death } => {
+            Fault::Kill { target, mode } => {
                 let server = self.running_server(*target)?;
-                self.kill(server, *death, random, end_ns, injector);
+                self.kill(server, *mode, random, end_ns, injector);
             }
             Fault::Terminate { target } => {
                 let server = self.running_server(*target)?;
@@ -121,22 +114,22 @@ impl Nemesis {
             Fault::NameOutage { hangs } => {
                 self.begin_until(end_ns, &[Condition::NameOutage(*hangs)], injector);
             }
-            Fault::KillAll { death } => {
+            Fault::KillAll { mode } => {
                 for server in self.up() {
                     let random = random ^ u64::from(server);
-                    self.kill(server, *death, random, end_ns, injector);
+                    self.kill(server, *mode, random, end_ns, injector);
                 }
             }
             Fault::CrashLoop {
                 target,
-                death,
+                mode,
                 times,
                 up_ms,
             } => {
                 let rounds = (*times).max(1);
-                let again = Action::Again {
+                let again = Action::CrashLoop {
                     server: self.running_server(*target)?,
-                    death: *death,
+                    mode: *mode,
                     left: rounds - 1,
                     up_ns: up_ms * NS_PER_MS,
                     down_ns: planned.for_ms * NS_PER_MS / rounds,
@@ -146,7 +139,7 @@ impl Nemesis {
             Fault::KillAt {
                 target,
                 point,
-                death,
+                mode,
                 times,
             } => {
                 let server = self.running_server(*target)?;
@@ -155,7 +148,7 @@ impl Nemesis {
                 }
                 let armed = Armed {
                     point: *point,
-                    death: *death,
+                    mode: *mode,
                     times: *times,
                     until_ns: end_ns,
                 };
@@ -196,7 +189,7 @@ impl Nemesis {
             Fault::Rollback { target } => {
                 let server = self.resolve(*target);
                 self.may_corrupt(server, fault, injector)?;
-                if !injector.corrupt(server, Corruption::Remember, random) {
+                if !injector.corrupt(server, Corruption::SaveImage, random) {
                     return Err("nothing to corrupt");
                 }
                 self.corruption_budget.record_corruption(server, fault);
@@ -216,7 +209,7 @@ impl Nemesis {
 
     /// Describes a fault in one sentence, and returns the affected server. Returns `None` for
     /// faults that the world already logs as a single event.
-    fn words(&self, planned: &PlannedFault) -> Option<(u16, String)> {
+    fn describe(&self, planned: &PlannedFault) -> Option<(u16, String)> {
         let apart = |others: &str, way: &Direction| match way {
             Direction::Both => format!("partitioned from {others}"),
             Direction::Out => format!("outbound traffic to {others} is blocked"),
@@ -248,15 +241,13 @@ impl Nemesis {
                 (self.resolve(*target), apart("all clients", way))
             }
             Fault::Depose { target, .. } => {
-                let what =
-                    "partitioned from a majority, which detects it, and initially from all clients";
+                let what = "partitioned from a majority, which notices immediately, and at first \
+                            from all clients";
                 (self.resolve(*target), what.into())
             }
             Fault::LatencySpike { target, extra_us } => {
-                let what = format!(
-                    "network latency increases by up to {} ms",
-                    extra_us.div_ceil(1000)
-                );
+                let extra = seconds(extra_us.next_multiple_of(1000) * 1000);
+                let what = format!("network latency increases by up to {extra}");
                 (self.resolve(*target), what)
             }
             Fault::Clog { a, b } => {
@@ -285,7 +276,8 @@ impl Nemesis {
             Fault::NameOutage { .. } => (1, "no host name resolves on any server".into()),
             _ => return None,
         };
-        Some((server, format!("{what}, for {} ms", planned.for_ms)))
+        let duration = seconds(planned.for_ms * NS_PER_MS);
+        Some((server, format!("{what}, for {duration}")))
     }
 
     fn begin_until(
@@ -305,20 +297,23 @@ impl Nemesis {
         amount: i64,
         injector: &mut dyn FaultInjector,
     ) {
-        self.adjust(adjustment, amount, injector);
+        let amounts = self.adjustments.entry(adjustment).or_default();
+        amounts.push(amount);
+        injector.adjust(adjustment, amounts.iter().sum());
         self.schedule_action(end_ns, Action::UndoAdjustment(adjustment, amount));
     }
 
-    fn kill(
+    /// Kills a running server, and restarts it at `end_ns`.
+    pub(super) fn kill(
         &mut self,
         server: u16,
-        death: Death,
+        mode: KillMode,
         random: u64,
         end_ns: u64,
         injector: &mut dyn FaultInjector,
     ) {
         self.mark_down(server, injector);
-        injector.kill(server, death, random);
+        injector.kill(server, mode, random);
         self.schedule_action(end_ns, Action::Start(server));
     }
 
@@ -341,7 +336,7 @@ impl Nemesis {
             || corruption == Corruption::Replace
             || fault.is_outside_fault_model();
         if dies && !self.server_mut(server).down {
-            self.kill(server, Death::Crash, random, end_ns, injector);
+            self.kill(server, KillMode::Crash, random, end_ns, injector);
         }
         if !injector.corrupt(server, corruption, random) {
             return Err("nothing to corrupt");
@@ -359,8 +354,9 @@ impl Nemesis {
         fault: &Fault,
         injector: &dyn FaultInjector,
     ) -> Result<(), Skipped> {
-        let is_spared = injector.is_spared(server, &|id| self.corruption_budget.is_corrupt(id));
-        let may = self.corruption_budget.may_corrupt(server, fault, is_spared);
+        let budget = &self.corruption_budget;
+        let keeps_quorum = injector.can_lose(server, &|id| budget.is_corrupt(id));
+        let may = budget.may_corrupt(server, fault, keeps_quorum);
         may.map_err(|skip_reason| skip_reason.reason())
     }
 
@@ -384,20 +380,17 @@ impl Nemesis {
         Ok((a, other))
     }
 
-    /// Disconnects clients from these servers for half of the timeout after which a leader without
-    /// a quorum steps down. Meanwhile the clients see newer data on the new leader. When they
-    /// return, the old leader still considers itself the leader, and no outstanding write delays
-    /// their reads.
+    /// Partitions all clients from these servers for half of the time after which a leader without
+    /// a quorum steps down. This provokes stale reads: the clients see newer data on the new
+    /// leader, and then return to the old one while it still considers itself the leader.
     fn disconnect_clients(&mut self, now_ns: u64, from: &[u16], injector: &mut dyn FaultInjector) {
-        let mut blocked = Vec::new();
-        for server in from.iter().map(|server| Endpoint::Server(*server)) {
-            for client in (0..self.clients).map(Endpoint::Client) {
-                block_link(&mut blocked, server, client, Direction::Both);
-                injector.half_open(client, server);
-            }
+        let pairs = pairs_of(servers(from), self.client_endpoints());
+        for (server, client) in &pairs {
+            injector.half_open(*client, *server);
         }
+        let blocked = block(&pairs, Direction::Both);
         if !blocked.is_empty() {
-            self.begin_until(now_ns + self.leader_timeout_ns / 2, &blocked, injector);
+            self.begin_until(now_ns + self.step_down_ns / 2, &blocked, injector);
         }
     }
 
@@ -430,18 +423,11 @@ impl Nemesis {
                     Endpoint::Server(id) => side.contains(&id),
                     Endpoint::Client(number) => number % 2 == 0,
                 };
-                let clients = (0..self.clients).map(Endpoint::Client);
-                let nodes: Vec<Endpoint> = self.nodes().chain(clients).collect();
-                let mut blocked = Vec::new();
-                for a in nodes.iter().filter(|n| inside(**n)) {
-                    for b in nodes.iter().filter(|n| !inside(**n)) {
-                        if matches!((a, b), (Endpoint::Client(_), Endpoint::Client(_))) {
-                            continue;
-                        }
-                        block_link(&mut blocked, *a, *b, *way);
-                    }
-                }
-                blocked
+                let nodes = servers(&all).into_iter().chain(self.client_endpoints());
+                let (near, far) = nodes.partition(|node| inside(*node));
+                let mut pairs = pairs_of(near, far);
+                pairs.retain(|pair| !matches!(pair, (Endpoint::Client(_), Endpoint::Client(_))));
+                block(&pairs, *way)
             }
             Fault::PartitionRing {} => self.partition_servers_unless(|a, b| {
                 let apart = place(&a).abs_diff(place(&b));
@@ -457,61 +443,52 @@ impl Nemesis {
                 })
             }
             Fault::Isolate { target, way } => {
-                let lonely = Endpoint::Server(self.resolve(*target));
-                let mut blocked = Vec::new();
-                for other in self.nodes().filter(|n| *n != lonely) {
-                    block_link(&mut blocked, lonely, other, *way);
-                }
-                blocked
+                let isolated = self.resolve(*target);
+                let others: Vec<u16> = all.into_iter().filter(|s| *s != isolated).collect();
+                block(&pairs_of(servers(&[isolated]), servers(&others)), *way)
             }
             Fault::PartitionLink { a, b, way } => match self.pair(*a, *b) {
-                Ok((a, b)) => {
-                    let mut blocked = Vec::new();
-                    block_link(&mut blocked, Endpoint::Server(a), Endpoint::Server(b), *way);
-                    blocked
-                }
+                Ok((a, b)) => block(&[(Endpoint::Server(a), Endpoint::Server(b))], *way),
                 Err(_) => Vec::new(),
             },
             Fault::PartitionClients { target, way } => {
-                let server = Endpoint::Server(self.resolve(*target));
-                let mut blocked = Vec::new();
-                for client in 0..self.clients {
-                    block_link(&mut blocked, server, Endpoint::Client(client), *way);
-                }
-                blocked
+                let server = servers(&[self.resolve(*target)]);
+                block(&pairs_of(server, self.client_endpoints()), *way)
             }
             other => unreachable!("{} is not a partition", other.kind()),
         }
     }
 
     fn partition_servers_unless(&self, joined: impl Fn(u16, u16) -> bool) -> Vec<Condition> {
-        let all = self.all();
-        let mut blocked = Vec::new();
-        for (index, a) in all.iter().enumerate() {
-            for b in &all[index + 1..] {
-                if !joined(*a, *b) {
-                    block_link(
-                        &mut blocked,
-                        Endpoint::Server(*a),
-                        Endpoint::Server(*b),
-                        Direction::Both,
-                    );
-                }
-            }
+        let mut pairs = Vec::new();
+        for a in 1..=self.servers {
+            let apart = (a + 1..=self.servers).filter(|b| !joined(a, *b));
+            pairs.extend(apart.map(|b| (Endpoint::Server(a), Endpoint::Server(b))));
         }
-        blocked
+        block(&pairs, Direction::Both)
     }
 
-    fn nodes(&self) -> impl Iterator<Item = Endpoint> {
-        (1..=self.servers).map(Endpoint::Server)
+    fn client_endpoints(&self) -> Vec<Endpoint> {
+        (0..self.clients).map(Endpoint::Client).collect()
     }
 }
 
-fn block_link(blocked: &mut Vec<Condition>, a: Endpoint, b: Endpoint, way: Direction) {
-    if matches!(way, Direction::Both | Direction::Out) {
-        blocked.push(Condition::Partitioned(a, b));
+fn servers(ids: &[u16]) -> Vec<Endpoint> {
+    ids.iter().copied().map(Endpoint::Server).collect()
+}
+
+/// Pairs every endpoint of `from` with every endpoint of `to`.
+fn pairs_of(from: Vec<Endpoint>, to: Vec<Endpoint>) -> Vec<(Endpoint, Endpoint)> {
+    let with_all = |a| to.iter().map(move |b| (a, *b));
+    from.into_iter().flat_map(with_all).collect()
+}
+
+/// The one-way partitions that block these pairs in the given direction.
+fn block(pairs: &[(Endpoint, Endpoint)], way: Direction) -> Vec<Condition> {
+    let mut blocked = Vec::new();
+    for &(a, b) in pairs {
+        blocked.extend((way != Direction::In).then_some(Condition::Partitioned(a, b)));
+        blocked.extend((way != Direction::Out).then_some(Condition::Partitioned(b, a)));
     }
-    if matches!(way, Direction::Both | Direction::In) {
-        blocked.push(Condition::Partitioned(b, a));
-    }
+    blocked
 }

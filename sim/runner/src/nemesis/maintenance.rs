@@ -1,9 +1,9 @@
-//! Maintenance: the system under test stops, starts and wipes servers on its own schedule. It does
-//! so through the nemesis, so that faults and the corruption budget take these actions into
-//! account.
+//! Operator actions: stopping, starting and wiping servers outside of the fault plan. They go
+//! through the nemesis, so that faults and the corruption budget take them into account.
 
 use super::{Action, Condition, Corruption, Endpoint, FaultInjector, Nemesis};
-use crate::plan::{Death, Fault, PlannedFault, Target};
+use crate::plan::{Fault, KillMode, PlannedFault, Target};
+use gamekeeper_world::lock;
 
 impl Nemesis {
     /// Sets the servers that targets such as `follower 1` choose from.
@@ -21,9 +21,10 @@ impl Nemesis {
     pub fn stop_server(&mut self, server: u16, injector: &mut dyn FaultInjector) {
         self.server_mut(server).stopped = true;
         if !self.server_mut(server).down {
+            lock(&self.counts.0).stopped += 1;
             self.mark_down(server, injector);
-            // An odd value closes the connections, as a process exit does.
-            injector.kill(server, Death::Crash, 1);
+            // With an odd `random`, the injector closes the connections, as a process exit does.
+            injector.kill(server, KillMode::Crash, 1);
         }
     }
 

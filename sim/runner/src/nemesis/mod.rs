@@ -22,8 +22,8 @@ mod world;
 pub use fault_injector::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
 pub use world::{ServerFaults, WorldFaultInjector};
 
-use crate::Subject;
-use crate::plan::{CrashPoint, Death, PlannedFault, Target};
+use crate::SystemParams;
+use crate::plan::{CrashPoint, KillMode, PlannedFault, Target};
 use crate::scenario::Scenario;
 use corruption_budget::CorruptionBudget;
 use gamekeeper_reports::rundir::Outcome;
@@ -69,7 +69,7 @@ pub struct Nemesis {
     clients: u32,
     restart_ns: u64,
     /// The time without a response from its followers after which a leader steps down.
-    leader_timeout_ns: u64,
+    step_down_ns: u64,
     heal_core_only: bool,
     schedule: BTreeMap<(u64, u64), Action>,
     scheduled: u64,
@@ -91,7 +91,10 @@ struct Counts {
     injected: BTreeMap<String, u64>,
     /// Skipped faults by kind and reason.
     skipped: BTreeMap<String, u64>,
+    /// Processes that ended, for any reason.
     killed: u64,
+    /// The part of `killed` that the operator or SIGTERM stopped.
+    stopped: u64,
 }
 
 impl FaultCounts {
@@ -99,7 +102,7 @@ impl FaultCounts {
         let counts = lock(&self.0);
         outcome.faults = counts.injected.clone();
         outcome.skipped = counts.skipped.clone();
-        outcome.crashes = counts.killed;
+        (outcome.crashes, outcome.stops) = (counts.killed, counts.stopped);
     }
 
     fn inject(&self, kind: &str) {
@@ -125,7 +128,7 @@ struct TrackedServer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Armed {
     point: CrashPoint,
-    death: Death,
+    mode: KillMode,
     /// The number of remaining kills, including this one.
     times: u64,
     /// The expiry time, which also distinguishes this kill from a later one at the same point.
@@ -138,10 +141,10 @@ enum Action {
     End(Vec<Condition>),
     UndoAdjustment(Adjustment, i64),
     Start(u16),
-    /// Kill the server of a crash loop again.
-    Again {
+    /// Kill the server of a crash loop, and schedule `left` more kills.
+    CrashLoop {
         server: u16,
-        death: Death,
+        mode: KillMode,
         left: u64,
         up_ns: u64,
         down_ns: u64,
@@ -157,28 +160,26 @@ impl Nemesis {
     /// which fault injection begins.
     pub fn new<S>(
         scenario: &Scenario<S>,
-        subject: &Subject,
+        params: &SystemParams,
         clients: u32,
         chaos_ns: u64,
     ) -> Nemesis {
         let servers = scenario.cluster.servers();
-        let negative = scenario
-            .plan
-            .iter()
-            .any(|p| p.fault.is_outside_fault_model());
+        let mut faults = scenario.plan.iter().map(|planned| &planned.fault);
+        let negative = faults.any(|fault| fault.is_outside_fault_model());
         let mut nemesis = Nemesis {
             seed: scenario.seed,
             servers,
             voters: (1..=scenario.cluster.voters).collect(),
             clients,
-            restart_ns: subject.restart_ms * NS_PER_MS,
-            leader_timeout_ns: subject.leader_timeout_ms * NS_PER_MS,
+            restart_ns: params.restart_ms * NS_PER_MS,
+            step_down_ns: params.step_down_ms * NS_PER_MS,
             heal_core_only: scenario.phases.heal_core_only,
             schedule: BTreeMap::new(),
             scheduled: 0,
             corruption_budget: CorruptionBudget::new(
                 scenario.cluster.voters,
-                subject.tolerated,
+                params.tolerated,
                 negative,
             ),
             tracked: (1..=servers)
@@ -283,17 +284,17 @@ impl Nemesis {
     }
 
     /// Records the role of a running server. `leading` is the epoch in which it leads, if any.
-    /// `is_whole` is true if the server has recovered from any corruption: it has its data again
+    /// `is_repaired` is true if the server has recovered from any corruption: it has its data again
     /// and, if it is a voter, it can vote again.
     pub fn observe_role(
         &mut self,
         server: u16,
         leading: Option<u64>,
-        is_whole: bool,
+        is_repaired: bool,
         injector: &dyn FaultInjector,
     ) {
         self.server_mut(server).leading = leading;
-        if is_whole && self.corruption_budget.is_corrupt(server) {
+        if is_repaired && self.corruption_budget.is_corrupt(server) {
             self.corruption_budget
                 .record_serving(server, !injector.has_corruption(server));
         }
@@ -308,10 +309,10 @@ impl Nemesis {
         if self.server_mut(server).down {
             return;
         }
-        self.mark_down(server, injector);
+        lock(&self.counts.0).stopped += u64::from(self.tracked[&server].is_terminating);
         // The process has exited, but its connections stay open until the injector kills it.
-        injector.kill(server, Death::Crash, 0);
-        self.schedule_action(now_ns + self.restart_ns, Action::Start(server));
+        let start_ns = now_ns + self.restart_ns;
+        self.kill(server, KillMode::Crash, 0, start_ns, injector);
     }
 
     /// Kills a server that has stopped at its armed crash point.
@@ -330,10 +331,8 @@ impl Nemesis {
         }
         self.counts.inject("kill-at");
         let random = self.sample(now_ns / NS_PER_MS, "kill-at");
-        self.mark_down(server, injector);
-        injector.kill(server, armed.death, random);
         let start_ns = now_ns + self.restart_ns;
-        self.schedule_action(start_ns, Action::Start(server));
+        self.kill(server, armed.mode, random, start_ns, injector);
         if armed.times > 1 {
             let again = Armed {
                 times: armed.times - 1,
@@ -370,38 +369,35 @@ impl Nemesis {
         } else {
             Vec::new()
         };
-        // After a power loss the survivors have only their durable state, and none is already the
-        // leader.
+        // In half of the runs with dead voters, all servers also lose power. The survivors must
+        // then elect a leader with only their durable state.
         let power_fails = !dead.is_empty() && rng.chance(500);
         for server in self.all() {
             if self.server_mut(server).armed.take().is_some() {
                 self.skip("kill-at", NOT_REACHED);
             }
-            let death = if power_fails {
-                Death::PowerLoss
+            let mode = if power_fails {
+                KillMode::PowerLoss
             } else {
-                Death::Crash
+                KillMode::Crash
             };
             let dies =
                 power_fails || dead.contains(&server) || self.server_mut(server).is_terminating;
             if !self.server_mut(server).down && dies {
                 self.mark_down(server, injector);
-                injector.kill(server, death, rng.word());
+                injector.kill(server, mode, rng.word());
             }
             if self.server_mut(server).down && !dead.contains(&server) {
                 self.start(server, injector);
             }
         }
-        self.all()
-            .into_iter()
-            .filter(|s| !dead.contains(s))
-            .collect()
+        (1..=self.servers).filter(|s| !dead.contains(s)).collect()
     }
 
     /// Chooses the voters that stay down. Half of the time it prefers servers that are already
     /// down. Otherwise it prefers running servers, so that the survivors, which may be far behind,
     /// must recover from their own data. It never chooses a corrupt server, because dead and
-    /// corrupt voters together must not exceed [`Subject::tolerated`].
+    /// corrupt voters together must not exceed [`SystemParams::tolerated`].
     fn choose_dead(&self, rng: &mut RandomStream, injector: &dyn FaultInjector) -> Vec<u16> {
         let mut voters = self.voters.clone();
         rng.shuffle(&mut voters);
@@ -411,8 +407,8 @@ impl Nemesis {
         let mut dead = Vec::new();
         for server in voters {
             let is_lost = |id| self.corruption_budget.is_corrupt(id) || dead.contains(&id);
-            if dead.len() < self.corruption_budget.spare_voters()
-                && injector.is_spared(server, &is_lost)
+            if dead.len() < self.corruption_budget.remaining_failures()
+                && injector.can_lose(server, &is_lost)
             {
                 dead.push(server);
             }
@@ -425,26 +421,28 @@ impl Nemesis {
             Action::Inject(planned) => self.inject(now_ns, &planned, injector),
             Action::End(conditions) => self.end(&conditions, injector),
             Action::UndoAdjustment(adjustment, amount) => {
-                self.undo_adjustment(adjustment, amount, injector)
+                let amounts = self.adjustments.entry(adjustment).or_default();
+                if let Some(at) = amounts.iter().position(|a| *a == amount) {
+                    amounts.remove(at);
+                }
+                injector.adjust(adjustment, amounts.iter().sum());
             }
             Action::Start(server) => self.start(server, injector),
-            Action::Again {
+            Action::CrashLoop {
                 server,
-                death,
+                mode,
                 left,
                 up_ns,
                 down_ns,
             } => {
                 if !self.server_mut(server).down {
                     let random = self.sample(now_ns / NS_PER_MS, "crash-loop");
-                    self.mark_down(server, injector);
-                    injector.kill(server, death, random);
-                    self.schedule_action(now_ns + down_ns, Action::Start(server));
+                    self.kill(server, mode, random, now_ns + down_ns, injector);
                 }
                 if left > 0 {
-                    let again = Action::Again {
+                    let again = Action::CrashLoop {
                         server,
-                        death,
+                        mode,
                         left: left - 1,
                         up_ns,
                         down_ns,
@@ -455,9 +453,8 @@ impl Nemesis {
             Action::Rollback(server) => {
                 if !self.server_mut(server).down {
                     let random = self.sample(now_ns / NS_PER_MS, "rollback");
-                    self.mark_down(server, injector);
-                    injector.kill(server, Death::PowerLoss, random);
-                    self.schedule_action(now_ns + self.restart_ns, Action::Start(server));
+                    let start_ns = now_ns + self.restart_ns;
+                    self.kill(server, KillMode::PowerLoss, random, start_ns, injector);
                 }
                 injector.corrupt(server, Corruption::Rollback, 0);
                 injector.suspend_invariants();
@@ -502,25 +499,6 @@ impl Nemesis {
                 injector.set(*condition, false);
             }
         }
-    }
-
-    fn adjust(&mut self, adjustment: Adjustment, amount: i64, injector: &mut dyn FaultInjector) {
-        let amounts = self.adjustments.entry(adjustment).or_default();
-        amounts.push(amount);
-        injector.adjust(adjustment, amounts.iter().sum());
-    }
-
-    fn undo_adjustment(
-        &mut self,
-        adjustment: Adjustment,
-        amount: i64,
-        injector: &mut dyn FaultInjector,
-    ) {
-        let amounts = self.adjustments.entry(adjustment).or_default();
-        if let Some(at) = amounts.iter().position(|a| *a == amount) {
-            amounts.remove(at);
-        }
-        injector.adjust(adjustment, amounts.iter().sum());
     }
 
     /// Marks a server as down. A pause or an armed crash point ends with the process.
@@ -589,12 +567,8 @@ impl Nemesis {
             Target::Leader => self.leader(),
             Target::Follower(nth) => {
                 let leader = self.leader();
-                let others: Vec<u16> = self
-                    .voters
-                    .iter()
-                    .copied()
-                    .filter(|s| *s != leader)
-                    .collect();
+                let mut others = self.voters.clone();
+                others.retain(|server| *server != leader);
                 match others.len() {
                     0 => leader,
                     len => others[(usize::from(nth) - 1) % len],

@@ -3,7 +3,7 @@
 use super::*;
 use crate::System;
 use crate::plan::{Direction, Fault};
-use crate::testing::Plain;
+use crate::testing::TestSystem;
 use std::collections::BTreeSet;
 
 #[derive(Default)]
@@ -32,7 +32,7 @@ impl FaultInjector for RecordingInjector {
     fn half_open(&mut self, end: Endpoint, other: Endpoint) {
         self.lines.push(format!("half-open {end:?} {other:?}"));
     }
-    fn kill(&mut self, server: u16, _death: Death, _random: u64) {
+    fn kill(&mut self, server: u16, _death: KillMode, _random: u64) {
         assert!(self.down.insert(server), "{server} was down already");
         self.lines.push(format!("kill {server}"));
     }
@@ -51,7 +51,7 @@ impl FaultInjector for RecordingInjector {
         self.lines.push(format!("{corruption:?} {server}"));
         true
     }
-    fn is_spared(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+    fn can_lose(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
         true
     }
 
@@ -66,21 +66,13 @@ impl FaultInjector for RecordingInjector {
     }
 }
 
-fn planned(at_ms: u64, for_ms: u64, fault: Fault) -> PlannedFault {
-    PlannedFault {
-        at_ms,
-        for_ms,
-        fault,
-    }
-}
-
 fn nemesis(plan: Vec<PlannedFault>) -> Nemesis {
-    let mut scenario = Plain.generate(1, 0);
+    let mut scenario = TestSystem.generate(1, 0);
     scenario.cluster.voters = 3;
     scenario.cluster.observers = 0;
     scenario.phases.heal_core_only = false;
     scenario.plan = plan;
-    Nemesis::new(&scenario, &Plain.subject(&scenario), 2, 0)
+    Nemesis::new(&scenario, &TestSystem.params(&scenario), 2, 0)
 }
 
 fn outcome(nemesis: &Nemesis) -> Outcome {
@@ -98,8 +90,8 @@ fn link_is_healed_when_the_last_overlapping_partition_ends() {
         way: Direction::Both,
     };
     let mut n = nemesis(vec![
-        planned(0, 100, isolate(Target::Server(1))),
-        planned(50, 100, isolate(Target::Server(2))),
+        PlannedFault::new(0, 100, isolate(Target::Server(1))),
+        PlannedFault::new(50, 100, isolate(Target::Server(2))),
     ]);
     let mut injector = RecordingInjector::default();
     n.step(60 * MS, &mut injector);
@@ -117,11 +109,11 @@ fn link_is_healed_when_the_last_overlapping_partition_ends() {
 #[test]
 fn a_pause_that_a_kill_has_ended_does_not_end_the_next_one() {
     let target = Target::Server(1);
-    let death = Death::Crash;
+    let mode = KillMode::Crash;
     let mut n = nemesis(vec![
-        planned(0, 50, Fault::Pause { target }),
-        planned(10, 10, Fault::Kill { target, death }),
-        planned(30, 100, Fault::Pause { target }),
+        PlannedFault::new(0, 50, Fault::Pause { target }),
+        PlannedFault::new(10, 10, Fault::Kill { target, mode }),
+        PlannedFault::new(30, 100, Fault::Pause { target }),
     ]);
     let mut injector = RecordingInjector::default();
     for (at_ms, is_paused) in [(5, true), (15, false), (60, true), (130, false)] {
@@ -136,12 +128,12 @@ fn deposed_leader_keeps_some_servers_and_the_others_lose_their_connections() {
         target: Target::Leader,
         keeps,
     };
-    let mut scenario = Plain.generate(1, 0);
+    let mut scenario = TestSystem.generate(1, 0);
     scenario.cluster.voters = 5;
     scenario.cluster.observers = 1;
-    scenario.plan = vec![planned(10, 20, depose(3))];
-    let subject = Plain.subject(&scenario);
-    let mut n = Nemesis::new(&scenario, &subject, 2, 0);
+    scenario.plan = vec![PlannedFault::new(10, 20, depose(3))];
+    let params = TestSystem.params(&scenario);
+    let mut n = Nemesis::new(&scenario, &params, 2, 0);
     let mut injector = RecordingInjector::default();
     n.observe_role(2, Some(1), true, &injector);
     n.step(15 * MS, &mut injector);
@@ -157,7 +149,7 @@ fn deposed_leader_keeps_some_servers_and_the_others_lose_their_connections() {
     }
     assert_eq!(injector.lines, forgets);
     assert_eq!(injector.on.len(), 2 * (9 + 6));
-    n.step((10 + subject.leader_timeout_ms) * MS, &mut injector);
+    n.step((10 + params.step_down_ms) * MS, &mut injector);
     assert!(injector.on.is_empty());
 }
 
@@ -165,9 +157,12 @@ fn deposed_leader_keeps_some_servers_and_the_others_lose_their_connections() {
 fn leader_is_resolved_when_the_fault_is_injected() {
     let kill = Fault::Kill {
         target: Target::Leader,
-        death: Death::PowerLoss,
+        mode: KillMode::PowerLoss,
     };
-    let mut n = nemesis(vec![planned(10, 5, kill.clone()), planned(30, 5, kill)]);
+    let mut n = nemesis(vec![
+        PlannedFault::new(10, 5, kill.clone()),
+        PlannedFault::new(30, 5, kill),
+    ]);
     let mut injector = RecordingInjector::default();
     n.observe_role(2, Some(1), true, &injector);
     n.step(20 * MS, &mut injector);
@@ -178,16 +173,8 @@ fn leader_is_resolved_when_the_fault_is_injected() {
 
 #[test]
 fn skipped_fault_is_counted_with_its_reason() {
-    let kill = |at_ms| {
-        planned(
-            at_ms,
-            50,
-            Fault::Kill {
-                target: Target::Server(1),
-                death: Death::Crash,
-            },
-        )
-    };
+    let (target, mode) = (Target::Server(1), KillMode::Crash);
+    let kill = |at_ms| PlannedFault::new(at_ms, 50, Fault::Kill { target, mode });
     let mut n = nemesis(vec![kill(0), kill(10)]);
     n.step(20 * MS, &mut RecordingInjector::default());
     assert_eq!(outcome(&n).faults["kill"], 1);
@@ -196,21 +183,11 @@ fn skipped_fault_is_counted_with_its_reason() {
 
 #[test]
 fn second_of_three_voters_is_not_corrupted_until_the_first_is_repaired() {
-    let corrupt = |at_ms, id| {
-        planned(
-            at_ms,
-            5,
-            Fault::CorruptLog {
-                target: Target::Server(id),
-            },
-        )
+    let corrupt = |(at_ms, id)| {
+        let target = Target::Server(id);
+        PlannedFault::new(at_ms, 5, Fault::CorruptLog { target })
     };
-    let mut n = nemesis(vec![
-        corrupt(0, 1),
-        corrupt(10, 2),
-        corrupt(30, 2),
-        corrupt(50, 2),
-    ]);
+    let mut n = nemesis([(0, 1), (10, 2), (30, 2), (50, 2)].map(corrupt).into());
     let mut injector = RecordingInjector::default();
     n.step(20 * MS, &mut injector);
     let rejected = "rot-log (no more voters may be corrupted)";
@@ -223,6 +200,14 @@ fn second_of_three_voters_is_not_corrupted_until_the_first_is_repaired() {
     n.observe_role(1, None, true, &injector);
     n.step(60 * MS, &mut injector);
     assert_eq!(outcome(&n).faults["rot-log"], 2);
+}
+
+#[test]
+fn operator_stop_is_counted_apart_from_crashes() {
+    let (mut n, mut injector) = (nemesis(Vec::new()), RecordingInjector::default());
+    n.stop_server(1, &mut injector);
+    n.observe_halt(0, 2, &mut injector);
+    assert_eq!((outcome(&n).crashes, outcome(&n).stops), (2, 1));
 }
 
 #[test]
@@ -240,10 +225,13 @@ fn armed_crash_point_kills_once() {
     let at = Fault::KillAt {
         target: Target::Server(1),
         point: CrashPoint::AfterLogWrite,
-        death: Death::PowerLoss,
+        mode: KillMode::PowerLoss,
         times: 1,
     };
-    let mut n = nemesis(vec![planned(0, 100, at.clone()), planned(200, 100, at)]);
+    let mut n = nemesis(vec![
+        PlannedFault::new(0, 100, at.clone()),
+        PlannedFault::new(200, 100, at),
+    ]);
     let mut injector = RecordingInjector::default();
     n.step(0, &mut injector);
     assert_eq!(injector.on.len(), 1);
@@ -261,9 +249,9 @@ fn armed_crash_point_kills_once() {
 #[test]
 fn no_fault_is_active_after_heal() {
     for seed in 0..100 {
-        let mut scenario = Plain.generate(seed, 3000);
+        let mut scenario = TestSystem.generate(seed, 3000);
         scenario.phases.heal_core_only = seed % 2 == 0;
-        let mut n = Nemesis::new(&scenario, &Plain.subject(&scenario), 4, 0);
+        let mut n = Nemesis::new(&scenario, &TestSystem.params(&scenario), 4, 0);
         let mut injector = RecordingInjector::default();
         // In the middle of the plan, while many faults are active.
         n.step(scenario.phases.chaos_ms * MS / 2, &mut injector);

@@ -1,7 +1,7 @@
 //! Injects faults into the simulated world.
 
 use super::{Adjustment, Condition, Corruption, Endpoint, FaultInjector};
-use crate::plan::{CrashPoint, Death};
+use crate::plan::{CrashPoint, KillMode};
 use crate::scenario::DRIFT_PPM_MAX;
 use gamekeeper_world::{DiskControl, DiskFault, DiskImage, HostId, World};
 use std::collections::BTreeMap;
@@ -18,10 +18,11 @@ pub trait ServerFaults {
     /// The name prefix of log files. Sync and write errors are injected into these files.
     const LOG_PREFIX: &'static str;
 
-    /// Arms a crash point, or disarms it if `point` is `None`. The caller that runs the server
-    /// notifies the nemesis when the server has stopped there.
+    /// Arms a crash point, or disarms it if `point` is `None`. When the server has stopped there,
+    /// the system under test must call [`super::Nemesis::observe_crash_point`].
     fn arm(&mut self, server: u16, point: Option<CrashPoint>);
 
+    /// Called after a server's process was killed.
     fn killed(&mut self, _server: u16) {}
 
     /// See [`FaultInjector::terminate`].
@@ -48,8 +49,8 @@ pub trait ServerFaults {
         false
     }
 
-    /// See [`FaultInjector::is_spared`].
-    fn is_spared(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+    /// See [`FaultInjector::can_lose`].
+    fn can_lose(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
         true
     }
 
@@ -65,7 +66,7 @@ pub struct WorldFaultInjector<F> {
     drifts: Vec<i64>,
     latencies: BTreeMap<u16, u64>,
     /// Disk images for a later rollback.
-    remembered: BTreeMap<u16, DiskImage>,
+    images: BTreeMap<u16, DiskImage>,
 }
 
 impl<F: ServerFaults> WorldFaultInjector<F> {
@@ -84,7 +85,7 @@ impl<F: ServerFaults> WorldFaultInjector<F> {
             clients,
             drifts,
             latencies: BTreeMap::new(),
-            remembered: BTreeMap::new(),
+            images: BTreeMap::new(),
         }
     }
 
@@ -203,12 +204,12 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
             .forget_connections(self.node(end), self.node(other));
     }
 
-    fn kill(&mut self, server: u16, death: Death, random: u64) {
+    fn kill(&mut self, server: u16, mode: KillMode, random: u64) {
         let host = self.host(server);
-        match death {
-            Death::Crash if random.is_multiple_of(2) => self.world.crash(host),
-            Death::Crash => self.world.crash_closing(host),
-            Death::PowerLoss => self.world.lose_power(host),
+        match mode {
+            KillMode::Crash if random.is_multiple_of(2) => self.world.crash(host),
+            KillMode::Crash => self.world.crash_closing(host),
+            KillMode::PowerLoss => self.world.lose_power(host),
         }
         self.server_faults.killed(server);
     }
@@ -237,17 +238,14 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
     fn corrupt(&mut self, server: u16, corruption: Corruption, random: u64) -> bool {
         let disk = self.disk(server);
         let done = match corruption {
-            Corruption::Remember => {
-                self.remembered.insert(server, disk.image());
+            Corruption::SaveImage => {
+                self.images.insert(server, disk.image());
                 true
             }
-            Corruption::Rollback => match self.remembered.remove(&server) {
-                Some(image) => {
-                    disk.restore(&image);
-                    true
-                }
-                None => false,
-            },
+            Corruption::Rollback => {
+                let image = self.images.remove(&server);
+                image.inspect(|image| disk.restore(image)).is_some()
+            }
             Corruption::Replace => {
                 disk.wipe();
                 true
@@ -263,8 +261,8 @@ impl<F: ServerFaults> FaultInjector for WorldFaultInjector<F> {
         done
     }
 
-    fn is_spared(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {
-        self.server_faults.is_spared(server, is_corrupt)
+    fn can_lose(&self, server: u16, is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+        self.server_faults.can_lose(server, is_corrupt)
     }
 
     fn has_corruption(&self, server: u16) -> bool {

@@ -6,13 +6,13 @@
 //! Network faults and machine faults are generated as two independent sequences with pauses, so
 //! that two faults often overlap and the cluster still has time to commit.
 
-use super::{CrashPoint, Death, Direction, Fault, PlannedFault, Target};
-use crate::Subject;
+use super::{CrashPoint, Direction, Fault, KillMode, PlannedFault, Target};
+use crate::SystemParams;
 use crate::scenario::{INTENSITY_NORMAL, Scenario};
 use gamekeeper_world::random::{RandomStream, fork};
 
-/// The kinds that can be generated, with their base weights.
-const KINDS: [(FaultKind, u64); 30] = [
+/// The network faults that can be generated, with their base weights.
+const NETWORK_KINDS: [(FaultKind, u64); 13] = [
     (FaultKind::Halves, 6),
     (FaultKind::Ring, 2),
     (FaultKind::Bridge, 3),
@@ -26,6 +26,10 @@ const KINDS: [(FaultKind, u64); 30] = [
     (FaultKind::HalfOpen, 4),
     (FaultKind::Refuse, 2),
     (FaultKind::Corrupt, 3),
+];
+
+/// The faults of processes, disks and clocks that can be generated, with their base weights.
+const MACHINE_KINDS: [(FaultKind, u64); 17] = [
     (FaultKind::Kill, 10),
     (FaultKind::KillAll, 2),
     (FaultKind::CrashLoop, 2),
@@ -54,8 +58,7 @@ const PAUSE_MS_MIN: u64 = 200;
 const DURATION_MS: (u64, u64) = (300, 5_000);
 /// Limit for the factor by which intensity lengthens faults.
 const DURATION_PERMILLE_MAX: u64 = 1_500;
-/// For runs that end with voters down: the probability, in thousandths, that a voter is also down
-/// until the end of the fault phase, and the minimum duration of that absence.
+/// The probability that a run with `heal_core_only` has an [`absence`], in thousandths.
 const ABSENCE_PERMILLE: u64 = 600;
 const ABSENCE_MS_MIN: u64 = 10_000;
 /// The probability that a run has a [`coincidence`], in thousandths.
@@ -63,8 +66,8 @@ const COINCIDENCE_PERMILLE: u64 = 300;
 /// The extra weight of crash points for a system that loses power often, and the maximum number of
 /// consecutive kills. The weight makes crash points as frequent as all other machine faults
 /// together.
-const AIMED_WEIGHT: u64 = 60;
-const AIMED_TIMES_MAX: u64 = 3;
+const CRASH_POINT_WEIGHT: u64 = 60;
+const CRASH_POINT_KILLS_MAX: u64 = 3;
 /// No fault is generated within this margin of the start and the end of the phase.
 const MARGIN_MS: u64 = 500;
 
@@ -103,7 +106,7 @@ enum FaultKind {
 }
 
 /// Generates the plan for a scenario whose other parts are complete.
-pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFault> {
+pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedFault> {
     let intensity = u64::from(scenario.intensity_permille);
     if intensity == 0 {
         return Vec::new();
@@ -113,58 +116,42 @@ pub fn generate<S>(scenario: &Scenario<S>, subject: &Subject) -> Vec<PlannedFaul
         rng: fork(scenario.seed, "plan"),
         servers: scenario.cluster.servers(),
         voters: scenario.cluster.voters,
-        subject: *subject,
+        params: *params,
         duration_permille: intensity.clamp(200, DURATION_PERMILLE_MAX),
     };
-    let mut weights = swarm_weights(&mut swarm);
-    if subject.loses_power_often {
-        let place = KINDS
-            .iter()
-            .position(|(kind, _)| *kind == FaultKind::KillAt);
-        weights[place.expect("`KINDS` contains `KillAt`")] += AIMED_WEIGHT;
-    }
+    let sequences = [&NETWORK_KINDS[..], &MACHINE_KINDS]
+        .map(|kinds| (kinds, swarm_weights(&mut swarm, kinds, params)));
     let chaos_ms = scenario.phases.chaos_ms;
     let mut plan = generator.basic_faults(&mut swarm, chaos_ms);
-    plan.extend(absence(&mut fork(scenario.seed, "absence"), scenario));
-    plan.extend(coincidence(
-        &mut fork(scenario.seed, "coincidence"),
-        scenario,
-        subject,
-    ));
+    plan.extend(absence(scenario));
+    plan.extend(coincidence(scenario, params));
     let pause_ms = (PAUSE_MS_MEAN * u64::from(INTENSITY_NORMAL) / intensity).max(PAUSE_MS_MIN);
-    for sequence in [Sequence::Network, Sequence::Machine] {
-        let weights: Vec<u64> = KINDS
-            .iter()
-            .zip(&weights)
-            .map(|((kind, _), weight)| if sequence.holds(*kind) { *weight } else { 0 })
-            .collect();
+    for (kinds, weights) in sequences {
         if weights.iter().sum::<u64>() == 0 {
             continue;
         }
         let mut at_ms = MARGIN_MS + generator.pause(pause_ms);
         while at_ms + MARGIN_MS < chaos_ms {
-            let kind = KINDS[generator.rng.weighted(&weights)].0;
+            let kind = kinds[generator.rng.weighted(&weights)].0;
             let planned = generator.planned(kind, at_ms);
             at_ms += planned.for_ms + generator.pause(pause_ms);
             plan.push(planned);
         }
     }
-    plan.retain(|planned| (subject.may_generate)(&planned.fault));
-    if subject.loses_power_often && fork(scenario.seed, "last").chance(500) {
-        let death = Death::PowerLoss;
-        plan.push(PlannedFault {
-            at_ms: chaos_ms.saturating_sub(1),
-            for_ms: 1,
-            fault: Fault::KillAll { death },
-        });
+    plan.retain(|planned| (params.may_generate)(&planned.fault));
+    if params.loses_power_often && fork(scenario.seed, "last").chance(500) {
+        let mode = KillMode::PowerLoss;
+        let at_ms = chaos_ms.saturating_sub(1);
+        plan.push(PlannedFault::new(at_ms, 1, Fault::KillAll { mode }));
     }
     plan.sort_by_key(|planned| planned.at_ms);
     plan
 }
 
-/// Generates a long outage of one voter, which must then take part in the next election if other
-/// voters stay down.
-fn absence<S>(rng: &mut RandomStream, scenario: &Scenario<S>) -> Option<PlannedFault> {
+/// Generates a long outage of one voter that lasts until the faults end. If other voters stay down
+/// afterwards, the next election needs this voter, whose log is far behind.
+fn absence<S>(scenario: &Scenario<S>) -> Option<PlannedFault> {
+    let mut rng = fork(scenario.seed, "absence");
     let chaos_ms = scenario.phases.chaos_ms;
     let wanted =
         scenario.phases.heal_core_only && chaos_ms > ABSENCE_MS_MIN && rng.chance(ABSENCE_PERMILLE);
@@ -174,7 +161,7 @@ fn absence<S>(rng: &mut RandomStream, scenario: &Scenario<S>) -> Option<PlannedF
         for_ms,
         fault: Fault::Kill {
             target: Target::Server(rng.range(1, scenario.cluster.voters.into()) as u16),
-            death: Death::Crash,
+            mode: KillMode::Crash,
         },
     })
 }
@@ -182,93 +169,56 @@ fn absence<S>(rng: &mut RandomStream, scenario: &Scenario<S>) -> Option<PlannedF
 /// Generates three overlapping faults: while one voter is down, a second loses power in the middle
 /// of its disk operations, and soon afterwards the leader fails. The survivors must still have
 /// everything that was committed.
-fn coincidence<S>(
-    rng: &mut RandomStream,
-    scenario: &Scenario<S>,
-    subject: &Subject,
-) -> Vec<PlannedFault> {
+fn coincidence<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<PlannedFault> {
+    let mut rng = fork(scenario.seed, "coincidence");
     let chaos_ms = scenario.phases.chaos_ms;
-    let timeout_ms = subject.leader_timeout_ms;
+    let timeout_ms = params.step_down_ms;
     let all_ms = 4 * timeout_ms + 4_000;
     let is_possible = scenario.cluster.voters > 1 && chaos_ms > all_ms;
     if !is_possible || !rng.chance(COINCIDENCE_PERMILLE) {
         return Vec::new();
     }
     let at_ms = rng.below(chaos_ms - all_ms);
-    let power_loss = Death::PowerLoss;
+    let power_loss = KillMode::PowerLoss;
     let soon_ms = rng.log_range(10, 1_000);
-    let point = rng.pick(subject.crash_points);
+    let point = rng.pick(params.crash_points);
     let target = rng.pick(&[Target::Leader, Target::Follower(1)]);
-    let kill = |target, death| Fault::Kill { target, death };
-    let planned = |after_ms, for_ms, fault| PlannedFault {
-        at_ms: at_ms + after_ms,
-        for_ms,
-        fault,
+    let kill = |target, mode| Fault::Kill { target, mode };
+    let planned = |after_ms, for_ms, fault| PlannedFault::new(at_ms + after_ms, for_ms, fault);
+    let kill_at = Fault::KillAt {
+        target,
+        point,
+        mode: power_loss,
+        times: 1,
     };
     vec![
-        planned(0, all_ms, kill(Target::Follower(1), Death::Crash)),
-        planned(
-            timeout_ms,
-            1_000,
-            Fault::KillAt {
-                target,
-                point,
-                death: power_loss,
-                times: 1,
-            },
-        ),
+        planned(0, all_ms, kill(Target::Follower(1), KillMode::Crash)),
+        planned(timeout_ms, 1_000, kill_at),
         planned(timeout_ms + soon_ms, 500, kill(Target::Leader, power_loss)),
     ]
 }
 
-#[derive(Clone, Copy)]
-enum Sequence {
-    Network,
-    Machine,
-}
-
-impl Sequence {
-    fn holds(self, kind: FaultKind) -> bool {
-        let network = matches!(
-            kind,
-            FaultKind::Halves
-                | FaultKind::Ring
-                | FaultKind::Bridge
-                | FaultKind::Isolate
-                | FaultKind::Depose
-                | FaultKind::PartitionLink
-                | FaultKind::PartitionClients
-                | FaultKind::LatencySpike
-                | FaultKind::Clog
-                | FaultKind::Break
-                | FaultKind::HalfOpen
-                | FaultKind::Refuse
-                | FaultKind::Corrupt
-        );
-        match self {
-            Sequence::Network => network,
-            Sequence::Machine => !network,
-        }
-    }
-}
-
 /// Enables half of the kinds, each with one to three times its base weight.
-fn swarm_weights(swarm: &mut RandomStream) -> Vec<u64> {
-    KINDS
-        .iter()
-        .map(|(_, weight)| {
-            let allowed = swarm.chance(500);
-            let factor = swarm.range(1, 3);
-            if allowed { weight * factor } else { 0 }
-        })
-        .collect()
+fn swarm_weights(
+    swarm: &mut RandomStream,
+    kinds: &[(FaultKind, u64)],
+    params: &SystemParams,
+) -> Vec<u64> {
+    let weight = |&(kind, base): &(FaultKind, u64)| {
+        let is_enabled = swarm.chance(500);
+        let factor = swarm.range(1, 3);
+        let weight = if is_enabled { base * factor } else { 0 };
+        let is_boosted = params.loses_power_often && kind == FaultKind::KillAt;
+        weight + if is_boosted { CRASH_POINT_WEIGHT } else { 0 }
+    };
+    kinds.iter().map(weight).collect()
 }
 
 struct PlanGenerator {
     rng: RandomStream,
     servers: u16,
     voters: u16,
-    subject: Subject,
+    params: SystemParams,
     duration_permille: u64,
 }
 
@@ -315,7 +265,7 @@ impl PlanGenerator {
             1 => Fault::Pause { target },
             2 | 3 => Fault::Kill {
                 target,
-                death: self.death(),
+                mode: self.kill_mode(),
             },
             4 | 5 => Fault::Depose {
                 target,
@@ -323,11 +273,8 @@ impl PlanGenerator {
             },
             other => unreachable!("{other} is not below 6"),
         };
-        PlannedFault {
-            at_ms,
-            for_ms: self.subject.leader_timeout_ms * 2 + self.rng.range(500, 2_000),
-            fault,
-        }
+        let for_ms = self.params.step_down_ms * 2 + self.rng.range(500, 2_000);
+        PlannedFault::new(at_ms, for_ms, fault)
     }
 
     fn planned(&mut self, kind: FaultKind, at_ms: u64) -> PlannedFault {
@@ -337,7 +284,7 @@ impl PlanGenerator {
         let for_ms = match &fault {
             // Slightly shorter or slightly longer than the failure detection timeout.
             Fault::Pause { .. } if self.rng.chance(500) => {
-                self.subject.election_timeout_ms * self.rng.range(70, 120) / 100
+                self.params.election_timeout_ms * self.rng.range(70, 120) / 100
             }
             Fault::BreakConnections { .. }
             | Fault::HalfOpen { .. }
@@ -359,34 +306,9 @@ impl PlanGenerator {
             }
             // Short, because nothing can commit while all servers are down.
             Fault::KillAll { .. } => usual / 4 + 50,
-            Fault::PartitionHalves { .. }
-            | Fault::PartitionRing {}
-            | Fault::PartitionBridge { .. }
-            | Fault::Isolate { .. }
-            | Fault::Depose { .. }
-            | Fault::PartitionLink { .. }
-            | Fault::PartitionClients { .. }
-            | Fault::LatencySpike { .. }
-            | Fault::Clog { .. }
-            | Fault::RefuseConnects { .. }
-            | Fault::CorruptBytes { .. }
-            | Fault::Kill { .. }
-            | Fault::CrashLoop { .. }
-            | Fault::KillAt { .. }
-            | Fault::Pause { .. }
-            | Fault::DiskFull { .. }
-            | Fault::SlowDisk { .. }
-            | Fault::StuckDisk { .. }
-            | Fault::ReplaceDisk { .. }
-            | Fault::Drift { .. }
-            | Fault::NameOutage { .. }
-            | Fault::Rollback { .. } => usual,
+            _ => usual,
         };
-        PlannedFault {
-            at_ms,
-            for_ms,
-            fault,
-        }
+        PlannedFault::new(at_ms, for_ms, fault)
     }
 
     fn fault(&mut self, kind: FaultKind) -> Fault {
@@ -435,33 +357,33 @@ impl PlanGenerator {
             },
             FaultKind::Kill => Fault::Kill {
                 target,
-                death: self.death(),
+                mode: self.kill_mode(),
             },
             FaultKind::KillAll => Fault::KillAll {
-                death: self.death(),
+                mode: self.kill_mode(),
             },
             FaultKind::CrashLoop => Fault::CrashLoop {
                 target,
-                death: self.death(),
+                mode: self.kill_mode(),
                 times: self.rng.range(2, 5),
                 up_ms: self.rng.log_range(20, 1_500),
             },
             FaultKind::KillAt => {
-                let point = self.rng.pick(self.subject.crash_points);
-                let death = match (point, self.death()) {
+                let point = self.rng.pick(self.params.crash_points);
+                let mode = match (point, self.kill_mode()) {
                     // Only a power loss drops unsynced data.
-                    (CrashPoint::AfterUnsyncedMessage, _) => Death::PowerLoss,
-                    (_, death) => death,
+                    (CrashPoint::AfterUnsyncedMessage, _) => KillMode::PowerLoss,
+                    (_, mode) => mode,
                 };
-                let times = if self.subject.loses_power_often {
-                    self.rng.range(1, AIMED_TIMES_MAX)
+                let times = if self.params.loses_power_often {
+                    self.rng.range(1, CRASH_POINT_KILLS_MAX)
                 } else {
                     1
                 };
                 Fault::KillAt {
                     target,
                     point,
-                    death,
+                    mode,
                     times,
                 }
             }
@@ -529,8 +451,8 @@ impl PlanGenerator {
         [Direction::Both, Direction::Out, Direction::In][self.rng.weighted(&[6, 2, 2])]
     }
 
-    fn death(&mut self) -> Death {
-        self.rng.pick(&[Death::Crash, Death::PowerLoss])
+    fn kill_mode(&mut self) -> KillMode {
+        self.rng.pick(&[KillMode::Crash, KillMode::PowerLoss])
     }
 
     fn signed(&mut self, low: u64, high: u64) -> i64 {
@@ -539,26 +461,16 @@ impl PlanGenerator {
     }
 }
 
-/// The share of plans that contain a fault of this family, in thousandths.
-#[cfg(test)]
-fn share_with(family: super::Family, plans: &[Vec<PlannedFault>]) -> usize {
-    let with = plans
-        .iter()
-        .filter(|plan| plan.iter().any(|p| p.fault.family() == family))
-        .count();
-    with * 1000 / plans.len()
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::Family;
     use super::*;
     use crate::System;
-    use crate::testing::Plain;
+    use crate::testing::TestSystem;
 
     fn plans(intensity: u32) -> Vec<Vec<PlannedFault>> {
         (0..300)
-            .map(|seed| Plain.generate(seed, intensity).plan)
+            .map(|seed| TestSystem.generate(seed, intensity).plan)
             .collect()
     }
 
@@ -566,23 +478,19 @@ mod tests {
     fn nearly_every_plan_has_a_crash_a_partition_and_a_disk_fault() {
         let plans = plans(INTENSITY_NORMAL);
         for family in [Family::Partition, Family::Process, Family::Disk] {
-            assert!(share_with(family, &plans) >= 970, "{family:?}");
+            let has = |plan: &&Vec<PlannedFault>| plan.iter().any(|p| p.fault.family() == family);
+            let percent = plans.iter().filter(has).count() * 100 / plans.len();
+            assert!(percent >= 97, "{family:?}");
         }
     }
 
     #[test]
     fn all_enabled_kinds_are_generated_and_none_outside_the_fault_model() {
         let plans = plans(INTENSITY_NORMAL);
-        let mut kinds: Vec<&str> = plans.iter().flatten().map(|p| p.fault.kind()).collect();
-        kinds.sort_unstable();
-        kinds.dedup();
-        assert_eq!(kinds.len(), KINDS.len(), "{kinds:?}");
-        assert!(
-            !plans
-                .iter()
-                .flatten()
-                .any(|p| p.fault.is_outside_fault_model())
-        );
+        let mut faults = plans.iter().flatten().map(|p| &p.fault);
+        let kinds: std::collections::BTreeSet<&str> = faults.clone().map(Fault::kind).collect();
+        assert_eq!(kinds.len(), NETWORK_KINDS.len() + MACHINE_KINDS.len());
+        assert!(!faults.any(Fault::is_outside_fault_model));
     }
 
     #[test]
@@ -595,9 +503,8 @@ mod tests {
 
     #[test]
     fn generated_plan_is_sorted() {
-        for seed in 0..300 {
-            let generated = Plain.generate(seed, 3000);
-            assert!(generated.plan.is_sorted_by_key(|p| p.at_ms));
+        for plan in plans(3000) {
+            assert!(plan.is_sorted_by_key(|p| p.at_ms));
         }
     }
 }

@@ -26,6 +26,16 @@ pub struct PlannedFault {
     pub fault: Fault,
 }
 
+impl PlannedFault {
+    pub fn new(at_ms: u64, for_ms: u64, fault: Fault) -> PlannedFault {
+        PlannedFault {
+            at_ms,
+            for_ms,
+            fault,
+        }
+    }
+}
+
 /// The server that a fault affects.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -93,7 +103,7 @@ pub enum Direction {
 /// How a server is killed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Death {
+pub enum KillMode {
     /// The process crashes (row D1). Everything it wrote is still visible.
     #[default]
     Crash,
@@ -143,11 +153,11 @@ pub enum Fault {
         #[serde(default)]
         way: Direction,
     },
-    /// Deposes a leader without its knowledge: it and `keeps` other servers are partitioned from
-    /// the rest. The rest immediately lose their connections to them and elect a new leader, while
-    /// the old leader sees only unresponsive followers and keeps its role until its timeout.
-    /// Clients are disconnected from the old leader, and can reach both sides again after half of
-    /// that timeout.
+    /// Creates a stale leader. The leader and `keeps` other servers are partitioned from the rest.
+    /// The rest see their connections break and immediately elect a new leader, whereas the old
+    /// leader is not notified and keeps its role until it times out. Clients are partitioned from
+    /// the old leader for the first half of that timeout, so that they see newer data before they
+    /// return to it.
     Depose {
         target: Target,
         /// How many servers stay with the old leader, observers first. Fewer, if the other side
@@ -191,8 +201,8 @@ pub enum Fault {
     /// Kills a server and restarts it.
     Kill {
         target: Target,
-        #[serde(default)]
-        death: Death,
+        #[serde(default, rename = "death")]
+        mode: KillMode,
     },
     /// Sends SIGTERM to a server, and restarts it after it has exited.
     Terminate { target: Target },
@@ -204,14 +214,14 @@ pub enum Fault {
     },
     /// Kills all servers at the same time and restarts them.
     KillAll {
-        #[serde(default)]
-        death: Death,
+        #[serde(default, rename = "death")]
+        mode: KillMode,
     },
     /// Kills a server repeatedly, each time soon after its start.
     CrashLoop {
         target: Target,
-        #[serde(default)]
-        death: Death,
+        #[serde(default, rename = "death")]
+        mode: KillMode,
         times: u64,
         /// How long the server runs between two kills.
         up_ms: u64,
@@ -221,8 +231,8 @@ pub enum Fault {
     KillAt {
         target: Target,
         point: CrashPoint,
-        #[serde(default)]
-        death: Death,
+        #[serde(default, rename = "death")]
+        mode: KillMode,
         /// The number of kills. The crash point is armed again after each restart.
         #[serde(default = "once", skip_serializing_if = "is_once")]
         times: u64,

@@ -55,7 +55,7 @@ impl Problems {
 
     /// Adds an error for each value that is out of range. Each tuple is name, value, minimum,
     /// maximum.
-    pub fn add_beyond(&mut self, section: &str, values: &[(&str, u64, u64, u64)]) {
+    pub fn check_ranges(&mut self, section: &str, values: &[(&str, u64, u64, u64)]) {
         for (name, value, low, high) in values {
             if !(low..=high).contains(&value) {
                 let what = format!("must be {low} to {high}, not {value}");
@@ -66,7 +66,7 @@ impl Problems {
     }
 
     /// Adds an error for each server id that is not in the cluster.
-    pub fn add_unknown(&mut self, key: &str, servers: &[u16], cluster: Cluster) {
+    pub fn check_server_ids(&mut self, key: &str, servers: &[u16], cluster: Cluster) {
         for id in servers {
             if !(1..=cluster.servers()).contains(id) {
                 let what = format!("there is no server {id}; {}", size_of(cluster));
@@ -80,7 +80,7 @@ impl Problems {
 pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
     let cluster = scenario.cluster;
     let (voters, observers) = (cluster.voters.into(), cluster.observers.into());
-    problems.add_beyond(
+    problems.check_ranges(
         "cluster",
         &[
             ("voters", voters, 1, SERVERS_MAX),
@@ -89,7 +89,7 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
         ],
     );
     let network = &scenario.network;
-    problems.add_beyond(
+    problems.check_ranges(
         "network",
         &[
             ("window_bytes", network.window_bytes, 64, SIZE_MAX),
@@ -102,7 +102,7 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
         ("disk.write", scenario.disk.write),
         ("disk.sync", scenario.disk.sync),
     ] {
-        problems.add_beyond(
+        problems.check_ranges(
             name,
             &[
                 ("base_us", latency.base_us, 0, MS_MAX),
@@ -113,7 +113,7 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
         );
     }
     let clock = scenario.clock;
-    problems.add_beyond(
+    problems.check_ranges(
         "clock",
         &[
             ("wall_offset_ms_max", clock.wall_offset_ms_max, 0, MS_MAX),
@@ -121,7 +121,7 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
         ],
     );
     let phases = scenario.phases;
-    problems.add_beyond(
+    problems.check_ranges(
         "phases",
         &[
             ("warmup_ms", phases.warmup_ms, 1, MS_MAX),
@@ -131,11 +131,11 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
     );
     for (index, link) in network.links.iter().enumerate() {
         let round_trip = ("round_trip_ms", link.round_trip_ms, 0, ROUND_TRIP_MS_MAX);
-        problems.add_beyond(&format!("network.links[{index}]"), &[round_trip]);
+        problems.check_ranges(&format!("network.links[{index}]"), &[round_trip]);
     }
     let faults = scenario.plan.len() as u64;
     let intensity = scenario.intensity_permille.into();
-    problems.add_beyond(
+    problems.check_ranges(
         "",
         &[
             ("plan", faults, 0, FAULTS_MAX),
@@ -153,8 +153,8 @@ pub(super) fn check<S>(scenario: &Scenario<S>, problems: &mut Problems) {
 pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problems: &mut Problems) {
     for (index, link) in scenario.network.links.iter().enumerate() {
         let key = format!("network.links[{index}]");
-        problems.add_unknown(&format!("{key}.servers"), &link.servers, cluster);
-        problems.add_unknown(&format!("{key}.to"), &link.to, cluster);
+        problems.check_server_ids(&format!("{key}.servers"), &link.servers, cluster);
+        problems.check_server_ids(&format!("{key}.to"), &link.to, cluster);
     }
     let ids = 1..=cluster.servers();
     let pairs = ids
@@ -180,9 +180,9 @@ pub(super) fn check_servers<S>(scenario: &Scenario<S>, cluster: Cluster, problem
         });
         let key = format!("plan[{index}]");
         let named: Vec<u16> = named.collect();
-        problems.add_unknown(&format!("{key}.fault"), &named, cluster);
+        problems.check_server_ids(&format!("{key}.fault"), &named, cluster);
         let mut within = |name: &str, value: u64, most: u64| {
-            problems.add_beyond(&key, &[(name, value, 0, most)])
+            problems.check_ranges(&key, &[(name, value, 0, most)])
         };
         within("at_ms", planned.at_ms, scenario.phases.chaos_ms);
         within("for_ms", planned.for_ms, MS_MAX);

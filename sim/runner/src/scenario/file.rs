@@ -68,15 +68,16 @@ impl ScenarioFile {
         self.table.is_empty()
     }
 
-    pub fn seed(&self, system: &impl System) -> Result<Option<u64>, ScenarioError> {
-        self.number(system, "seed", |scenario| scenario.seed)
+    fn seed(&self, system: &impl System) -> Result<u64, ScenarioError> {
+        Ok(self.number(system, "seed", |s| s.seed)?.unwrap_or(0))
     }
 
-    pub fn intensity_permille(&self, system: &impl System) -> Result<Option<u32>, ScenarioError> {
-        let key = "intensity_permille";
-        self.number(system, key, |scenario| scenario.intensity_permille)
+    fn intensity_permille(&self, system: &impl System) -> Result<u32, ScenarioError> {
+        let number = self.number(system, "intensity_permille", |s| s.intensity_permille)?;
+        Ok(number.unwrap_or(INTENSITY_NORMAL))
     }
 
+    /// Reads one top-level number, if the file sets it.
     fn number<S: System, T>(
         &self,
         system: &S,
@@ -92,6 +93,19 @@ impl ScenarioFile {
         let read = overlay(&generated, &only);
         let read = read.or_else(|_| self.complete(system, 0, INTENSITY_NORMAL))?;
         Ok(Some(get(&read)))
+    }
+
+    /// Calls [`ScenarioFile::complete`]. A seed or an intensity that is not given is taken from the
+    /// file, or else has its default.
+    pub fn resolve<S: System>(
+        &self,
+        system: &S,
+        seed: Option<u64>,
+        intensity_permille: Option<u32>,
+    ) -> Result<Scenario<S::Settings>, ScenarioError> {
+        let seed = seed.map_or_else(|| self.seed(system), Ok)?;
+        let intensity = intensity_permille.map_or_else(|| self.intensity_permille(system), Ok)?;
+        self.complete(system, seed, intensity)
     }
 
     /// Builds the scenario from the values of the file, and generates everything else from `seed`.
@@ -112,6 +126,8 @@ impl ScenarioFile {
             let ends = (scenario.plan.iter()).map(|p| p.at_ms.saturating_add(p.for_ms.max(1)));
             phases.chaos_ms = phases.chaos_ms.max(ends.max().unwrap_or(0));
         }
+        // Validate against the smallest cluster that any seed could give this file, so that the
+        // file is valid either for all seeds or for none.
         let mut cluster = system.smallest_cluster();
         if is_set("cluster.voters") {
             cluster.voters = scenario.cluster.voters;
@@ -127,9 +143,9 @@ impl ScenarioFile {
             cluster = scenario.cluster;
         }
         check_all(system, &scenario, cluster, &mut problems);
-        let crash_points = system.subject(&scenario).crash_points;
+        let crash_points = system.params(&scenario).crash_points;
         check_effects(&scenario, cluster, crash_points, &mut problems);
-        system.check_sense(&scenario, cluster, &mut problems);
+        system.check_constraints(&scenario, cluster, &mut problems);
         if !problems.0.is_empty() {
             return Err(self.error(&problems.0));
         }
@@ -192,15 +208,14 @@ impl<T: Serialize + DeserializeOwned> Scenario<T> {
         toml::to_string(self).expect("a scenario can be serialized as TOML")
     }
 
-    /// Reads a file that sets every value. [`System::check_sense`] is skipped, because the file may
-    /// predate its rules.
+    /// Reads a file that sets every value. [`System::check_constraints`] is skipped, because the
+    /// file may predate its rules.
     pub fn from_toml(
         system: &impl System<Settings = T>,
         text: &str,
     ) -> Result<Scenario<T>, ScenarioError> {
         let file = ScenarioFile::parse(text)?;
-        let seed = file.seed(system)?.unwrap_or(0);
-        let intensity = file.intensity_permille(system)?.unwrap_or(INTENSITY_NORMAL);
+        let (seed, intensity) = (file.seed(system)?, file.intensity_permille(system)?);
         let (scenario, mut problems) = file.read(system, seed, intensity)?;
         add_missing("", &table_of(&scenario), &file.table, &mut problems);
         check_all(system, &scenario, scenario.cluster, &mut problems);
@@ -299,9 +314,11 @@ fn find_errors<T: DeserializeOwned>(generated: &Table, file: &Table) -> Vec<Prob
     problems
 }
 
-/// Splits a table into one part per value. The values of a list element are followed by the element
-/// as a whole. The `kind` of a table comes first, and is included in the part of each sibling
-/// value.
+/// Splits a table into tables with one value each, paired with the path of that value, so that each
+/// value can be validated alone.
+///
+/// A list element yields its values and then itself as a whole, which reveals missing keys. If a
+/// table has a `kind`, every part includes it, because the kind determines which keys are valid.
 fn parts(table: &Table) -> Vec<(String, Table)> {
     let kind = table.get_key_value("kind");
     let others = table.iter().filter(|(key, _)| *key != "kind");
@@ -337,8 +354,9 @@ fn parts(table: &Table) -> Vec<(String, Table)> {
     all
 }
 
-/// Removes a value, so that the rest can be checked. In the plan and the links, where most values
-/// are required, the whole element is replaced by one that is valid in every scenario.
+/// Removes an invalid value, so that the rest of the file can be checked. A fault or a link would
+/// be incomplete without the value, so the whole element is replaced by a placeholder that is valid
+/// in every scenario.
 fn take_out(table: &mut Table, key: &str) {
     const FAULT: &str = "at_ms = 0\nfor_ms = 1\nfault = { kind = 'partition-ring' }";
     const LINK: &str = "servers = []\nround_trip_ms = 0";
@@ -349,13 +367,10 @@ fn take_out(table: &mut Table, key: &str) {
         (Some(Value::Array(elements)), Ok(index)) => elements.get_mut(index),
         (value, _) => value,
     };
+    let parse = |text| Value::Table(toml::from_str(text).expect("the constant is valid TOML"));
     match (value, name) {
-        (Some(fault), "plan") => {
-            *fault = Value::Table(toml::from_str(FAULT).expect("the constant is valid TOML"))
-        }
-        (Some(link), "links") => {
-            *link = Value::Table(toml::from_str(LINK).expect("the constant is valid TOML"))
-        }
+        (Some(fault), "plan") => *fault = parse(FAULT),
+        (Some(link), "links") => *link = parse(LINK),
         (Some(Value::Table(inner)), _) if !rest.is_empty() => take_out(inner, rest),
         _ => _ = table.remove(name),
     }

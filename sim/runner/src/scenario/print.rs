@@ -1,7 +1,7 @@
 //! The text form of a scenario that is printed before a run.
 
 use super::types::{INTENSITY_NORMAL, Latency, Scenario};
-use gamekeeper_reports::rundir::counted;
+use gamekeeper_reports::rundir::{counted, counts};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -18,9 +18,6 @@ impl<S> Scenario<S> {
 impl<S: fmt::Display> fmt::Display for Scenario<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.headline())?;
-        if self.cluster.spares > 0 {
-            writeln!(f, "spares     {}", counted(self.cluster.spares, "machine"))?;
-        }
         write!(f, "{}", self.settings)?;
         writeln!(
             f,
@@ -61,17 +58,12 @@ impl<S: fmt::Display> fmt::Display for Scenario<S> {
             },
             self.phases.converge_ms_max
         )?;
-        let mut kinds: BTreeMap<&str, u32> = BTreeMap::new();
+        let mut kinds = BTreeMap::new();
         for planned in &self.plan {
-            *kinds.entry(planned.fault.kind()).or_default() += 1;
+            *kinds.entry(planned.fault.kind().to_string()).or_default() += 1;
         }
-        let kinds: Vec<String> = kinds.iter().map(|(k, n)| format!("{k} {n}")).collect();
-        write!(
-            f,
-            "plan       {}: {}",
-            counted(self.plan.len() as u64, "fault"),
-            kinds.join(", ")
-        )
+        let faults = counted(self.plan.len() as u64, "fault");
+        write!(f, "plan       {faults}: {}", counts(&kinds))
     }
 }
 
@@ -82,11 +74,7 @@ pub fn permille(value: u32) -> String {
 }
 
 fn latency(latency: Latency) -> String {
-    format!(
-        "{}..{} us",
-        latency.base_us,
-        latency.base_us + latency.spread_us
-    )
+    format!("{}..{} us", latency.base_us, latency.usual_us())
 }
 
 /// Quotes a path as one word of a shell command.
@@ -130,21 +118,14 @@ pub fn replay_line<S>(scenario: &Scenario<S>, file: Option<&str>) -> String {
 mod tests {
     use super::*;
     use crate::System;
-    use crate::testing::Plain;
+    use crate::testing::TestSystem;
 
     #[test]
     fn replay_line_can_be_pasted_whatever_the_path() {
-        let scenario = Plain.generate(7, 1500);
+        let scenario = TestSystem.generate(7, 1500);
         let line = replay_line(&scenario, Some("my runs/it's.toml"));
         let words = shlex::split(&line).expect("the line is valid shell syntax");
-        let end = [
-            "--seed",
-            "7",
-            "--scenario",
-            "my runs/it's.toml",
-            "--intensity",
-            "1.5",
-        ];
-        assert!(words.ends_with(&end.map(String::from)), "{line}");
+        let end = "--seed|7|--scenario|my runs/it's.toml|--intensity|1.5";
+        assert!(words.join("|").ends_with(end), "{line}");
     }
 }

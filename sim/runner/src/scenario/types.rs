@@ -70,8 +70,9 @@ pub struct Link {
 }
 
 impl Network {
-    /// The round-trip time that links add between two servers. `None` is the location of clients
-    /// that are not near any particular server, at the far end of every link whose `to` is empty.
+    /// The round-trip time that links add between two locations. A location is a server id, or
+    /// `None` for a client that is not near any server. Such a client counts among "all other
+    /// servers" of a link whose `to` is empty.
     pub fn round_trip_ms(&self, a: Option<u16>, b: Option<u16>) -> u64 {
         let link = self.narrowest_links(a, b).next();
         link.map_or(0, |link| link.round_trip_ms)
@@ -106,6 +107,13 @@ pub struct Latency {
     /// The probability that the tail is added, in thousandths.
     pub tail_permille: u64,
     pub tail_us: u64,
+}
+
+impl Latency {
+    /// The longest latency without the tail.
+    pub fn usual_us(self) -> u64 {
+        self.base_us.saturating_add(self.spread_us)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

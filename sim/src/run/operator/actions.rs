@@ -8,7 +8,7 @@ use crate::run::voter_sets::VoterSet;
 use crate::scenario::{Action, PlannedAction, Scenario, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_runner::nemesis::Nemesis;
-use gamekeeper_runner::plan::{Death, Fault, Target};
+use gamekeeper_runner::plan::{Fault, KillMode, Target};
 use gamekeeper_world::random::{RandomStream, fork};
 use std::collections::BTreeSet;
 
@@ -24,6 +24,10 @@ pub enum Obstacle {
 
 const NO_QUORUM: Obstacle = Obstacle::Temporary("no quorum would remain");
 const WRONG_SIZE: Obstacle = Obstacle::Lasting("not possible with this number of voters");
+
+const CRASH_ALL: Fault = Fault::KillAll {
+    mode: KillMode::Crash,
+};
 
 type Steps = Result<Vec<Step>, Obstacle>;
 
@@ -104,6 +108,11 @@ impl Situation<'_> {
         servers
     }
 
+    fn shuffled_members(&mut self) -> Vec<ServerId> {
+        self.shuffled(Vec::from_iter(self.current.members()))
+    }
+
+    /// The machines that are not members, in random order.
     fn outsiders(&mut self) -> Vec<ServerId> {
         let machines = (1..=self.scenario.cluster.servers()).map(ServerId);
         let outsiders: Vec<ServerId> = machines.filter(|id| !self.current.contains(*id)).collect();
@@ -201,7 +210,8 @@ impl Situation<'_> {
         }
         let sets =
             [&self.current, &next].map(|roster| VoterSet::majority_of(roster.voters.clone()));
-        // A server that is removed keeps its old file, so it never reports the new list.
+        // The servers whose files are updated. They must form a quorum of both the old and the new
+        // voters. A removed server keeps its old file, so it does not count.
         let mut updated: BTreeSet<ServerId> =
             next.members().filter(|id| !absent.contains(id)).collect();
         let suffice = |updated: &BTreeSet<ServerId>| {
@@ -221,7 +231,7 @@ impl Situation<'_> {
         if by_request {
             steps.extend(self.by_request(&next, absent));
         } else {
-            for stale in self.shuffled(self.current.members().collect::<Vec<_>>()) {
+            for stale in self.shuffled_members() {
                 if self.rng.chance(300) && updated.remove(&stale) && !suffice(&updated) {
                     updated.insert(stale);
                 }
@@ -242,7 +252,7 @@ impl Situation<'_> {
             .collect();
         for server in joining {
             let mut file = self.state.deployment.current_file(server);
-            // The manual allows lines for the new server and for only some of the others.
+            // The file of a new server need not list every member, so sometimes list only one.
             if self.rng.chance(400) {
                 let mut running = self.shuffled(self.current.voters.clone()).into_iter();
                 let known = running
@@ -260,17 +270,11 @@ impl Situation<'_> {
 
     fn start_removed(&mut self) -> Steps {
         let mut removed = self.outsiders();
-        removed
-            .retain(|id| self.state.statuses[id].incarnation > 0 && self.nemesis.is_stopped(id.0));
+        removed.retain(|id| self.state.statuses[id].process > 0 && self.nemesis.is_stopped(id.0));
         let server = *removed
             .first()
             .ok_or(Obstacle::Lasting("no removed server is stopped"))?;
-        let restart_all = Step::Inject(
-            Fault::KillAll {
-                death: Death::Crash,
-            },
-            self.rng.log_range(5, 300),
-        );
+        let restart_all = Step::Inject(CRASH_ALL, self.rng.log_range(5, 300));
         Ok(vec![restart_all, Step::Start(server)])
     }
 
@@ -280,7 +284,7 @@ impl Situation<'_> {
             Step::Stop(server),
             Step::Rename(server),
         ];
-        for member in self.shuffled(self.current.members().collect::<Vec<_>>()) {
+        for member in self.shuffled_members() {
             steps.extend(self.restart(member, Step::UpdateFile(member)));
         }
         steps.push(Step::SetMoving(None));
@@ -312,7 +316,7 @@ impl Situation<'_> {
     }
 
     fn move_all(&mut self) -> Vec<Step> {
-        let members = self.shuffled(self.current.members().collect::<Vec<_>>());
+        let members = self.shuffled_members();
         let each = |step: fn(ServerId) -> Step| members.iter().copied().map(step);
         let mut steps: Vec<Step> = each(Step::Stop)
             .chain(each(Step::Rename))
@@ -341,7 +345,8 @@ impl Situation<'_> {
         if !self.can_lose(&[server]) {
             return Err(NO_QUORUM);
         }
-        // Such a server is protected by the ensemble dialling it, unless it is standalone.
+        // An empty server whose file lists only itself could bootstrap its own ensemble. Unless it
+        // is standalone, the members prevent that by dialling it, which the steps below test.
         if lone.is_none() || file.standalone_enabled {
             return Ok(self.restart(server, Step::Wipe(server)).into());
         }
@@ -365,8 +370,8 @@ impl Situation<'_> {
         if self.current.voters.len() < 2 {
             return Err(WRONG_SIZE);
         }
-        // A voter that is still empty would join this server's ensemble if it reached no other
-        // server with data, which is a documented limit.
+        // Wipe only if every voter has data. An empty voter that reached no other server with data
+        // would join this server's new ensemble, which is a documented limitation.
         let has_data = |id: &ServerId| self.state.statuses[id].has_served;
         let wipe = wipe && self.can_lose(&[server]) && self.current.voters.iter().all(has_data);
         let mistake = ServerFile {
@@ -421,33 +426,17 @@ impl Situation<'_> {
             return Err(WRONG_SIZE);
         }
         // The highest id wins an election among equal logs, so it is not paused.
-        let mut paused = self.shuffled(
-            self.current
-                .voters
-                .iter()
-                .copied()
-                .take(voters - 1)
-                .collect::<Vec<_>>(),
-        );
+        let mut paused = self.shuffled(self.current.voters.clone().into_iter().take(voters - 1));
         paused.truncate((voters - 1) / 2);
         let timing = self.scenario.settings.timing;
         let lead_ms = timing.recovery_ms_max + self.rng.range(1_000, 2_500);
         let pause_ms = lead_ms + self.rng.log_range(20, 500);
         let pause = |id: &ServerId| {
-            Step::Inject(
-                Fault::Pause {
-                    target: Target::Server(id.0),
-                },
-                pause_ms,
-            )
+            let target = Target::Server(id.0);
+            Step::Inject(Fault::Pause { target }, pause_ms)
         };
         let mut steps = vec![
-            Step::Inject(
-                Fault::KillAll {
-                    death: Death::Crash,
-                },
-                1,
-            ),
+            Step::Inject(CRASH_ALL, 1),
             Step::Sleep(self.rng.log_range(10, 400)),
         ];
         steps.extend(paused.iter().map(pause));

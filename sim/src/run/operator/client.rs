@@ -19,6 +19,8 @@ use std::net::{IpAddr, SocketAddr};
 
 const CONFIG: &str = "/zookeeper/config";
 const RETRY_MS: u64 = 200;
+/// The pause of a client after it has tried every server.
+const BACKOFF_MS: u32 = 20;
 /// The operator's session timeout, in ticks.
 const TIMEOUT_TICKS: u64 = 10;
 
@@ -106,8 +108,8 @@ struct Reconfig {
     /// The outcome of an earlier request is unknown, so it may take effect at any time.
     is_in_doubt: bool,
     rejection: Option<ErrorCode>,
-    /// A server's file has only a wildcard line, so a restart invalidates its stored addresses, and
-    /// a reply may omit members.
+    /// A reply may omit members. This happens if a server's file has only a wildcard line, because
+    /// a restart then invalidates the addresses that the server has stored.
     may_omit_members: bool,
 }
 
@@ -116,14 +118,8 @@ impl Reconfig {
         loop {
             // Use a different server each time, because the last one may have been removed.
             self.servers.rotate_left(1);
-            let config = client_config(
-                self.servers.iter().map(|server| server.addr).collect(),
-                self.timeout_ms,
-            );
-            let tap = self
-                .recorder
-                .session_recorder(self.servers.iter().map(|server| server.id).collect());
-            let (client, _) = Client::open(&runtime, config, tap);
+            let (servers, timeout_ms) = (&self.servers, self.timeout_ms);
+            let client = (self.recorder).open_client(&runtime, servers, timeout_ms, BACKOFF_MS);
             if let State::Connected { .. } = client.ready().await {
                 let is_done = self.attempt(&client).await == Ok(true);
                 let _closed = client.close().await;
@@ -131,9 +127,7 @@ impl Reconfig {
                     return;
                 }
             }
-            runtime
-                .sleep_until(runtime.now().mono.plus_ms(RETRY_MS))
-                .await;
+            pause(&runtime).await;
         }
     }
 
@@ -200,11 +194,17 @@ impl Reconfig {
     }
 }
 
+/// Waits before a retry.
+async fn pause(runtime: &SimRuntime) {
+    let until = runtime.now().mono.plus_ms(RETRY_MS);
+    runtime.sleep_until(until).await;
+}
+
 fn client_config(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
     ClientConfig {
         servers,
         timeout_ms,
-        rest_ms: 20,
+        backoff_ms: BACKOFF_MS,
         read_only: false,
     }
 }
@@ -233,14 +233,8 @@ impl Operator {
         let timeout_ms = self.timeout_ms();
         self.start_client(move |runtime| async move {
             let (client, _) = Client::open(&runtime, client_config(vec![addr], timeout_ms), ());
-            let _created = client
-                .create(
-                    "/standalone",
-                    Bytes::new(),
-                    CreateMode::default(),
-                    Acl::open(),
-                )
-                .await;
+            let (path, mode) = ("/standalone", CreateMode::default());
+            let _created = client.create(path, Bytes::new(), mode, Acl::open()).await;
         });
     }
 
@@ -259,7 +253,8 @@ impl Operator {
                 loop {
                     let (client, _) = Client::open(&runtime, config.clone(), ());
                     match client.delete(&path, i32::MAX).await {
-                        // The rejection is a committed transaction.
+                        // The node exists. The leader also logs rejected writes, so the ensemble
+                        // has committed a transaction.
                         Err(ClientError::Server(ErrorCode::BadVersion)) => return,
                         Err(ClientError::Server(ErrorCode::NoNode)) => {
                             let what = format!(
@@ -267,11 +262,7 @@ impl Operator {
                             );
                             return state.violated("CommittedIsKept", vec![what]);
                         }
-                        _ => {
-                            runtime
-                                .sleep_until(runtime.now().mono.plus_ms(RETRY_MS))
-                                .await
-                        }
+                        _ => pause(&runtime).await,
                     }
                 }
             }
@@ -280,10 +271,7 @@ impl Operator {
 
     fn timeout_ms(&self) -> u32 {
         let timing = self.builder.scenario.settings.timing;
-        let timeout_ms = timing
-            .session_timeout_ms
-            .max(TIMEOUT_TICKS * timing.tick_ms);
-        u32::try_from(timeout_ms).expect("validated with the scenario")
+        config::narrow((TIMEOUT_TICKS * timing.tick_ms).max(timing.session_timeout_ms))
     }
 
     fn start_client<P>(&mut self, main: impl Fn(SimRuntime) -> P + Send + Sync + 'static)
@@ -293,11 +281,8 @@ impl Operator {
         self.stop_client();
         self.serial += 1;
         let (world, [high, low]) = (&self.builder.world, self.serial.to_be_bytes());
-        let host = world.host(
-            &format!("operator{}", self.serial),
-            IpAddr::from([10, 3, high, low]),
-            main,
-        );
+        let name = format!("operator{}", self.serial);
+        let host = world.host(&name, IpAddr::from([10, 3, high, low]), main);
         world.start(host);
         self.client = Some(host);
     }

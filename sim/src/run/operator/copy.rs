@@ -1,11 +1,12 @@
 //! A second ensemble on the same network, restored from copies of the members' disks.
 //!
-//! The copy has the original's server ids, incarnations and ensemble id, and its own files.
-//! `CopyIsolation` requires that neither dials the other, and the copy has to elect a leader of its
-//! own. No fault hits it.
+//! The copy has the original's server ids, incarnations and ensemble id, but its own `zoo.cfg`
+//! files. `CopyIsolation` requires that the copy and the original never dial each other. The copy
+//! must also elect a leader of its own. No faults are injected into it.
 //!
-//! A successor is a single server of such a deployment that has taken over an address of the
-//! original. The original dials it, and `CopyIsolation` requires that it never chooses a leader.
+//! A *successor* is a single server of such a second deployment that has taken over an old address
+//! of the original. The original's servers therefore dial it, and `CopyIsolation` requires that the
+//! successor never chooses a leader.
 
 use crate::run::deployment::Deployment;
 use crate::run::hosts::{Machine, WorldBuilder};
@@ -55,15 +56,11 @@ impl RestoredCopy {
         let Deployment {
             desired, settings, ..
         } = original.state.lock().deployment.clone();
-        let (prefix, machines) = (
-            format!("copy{serial}-"),
-            original.scenario.cluster.servers(),
-        );
-        let state = RunStateHandle::of(
-            Deployment::named(&prefix, machines, desired, settings),
-            false,
-        );
-        // The invariants of one ensemble need its history from the start.
+        let machines = original.scenario.cluster.servers();
+        let deployment = Deployment::named(&format!("copy{serial}-"), machines, desired, settings);
+        let state = RunStateHandle::of(deployment, false);
+        // The invariants cannot be checked for the copy, because they need to have seen an
+        // ensemble's history from its start.
         state.lock().invariants.suspend();
         let builder = WorldBuilder {
             keep: Keep::Outcome,
@@ -161,12 +158,8 @@ mod tests {
                 }
                 world.sleep_ms(5_000).await;
                 copy.stop();
-                builder
-                    .state
-                    .lock()
-                    .violation
-                    .clone()
-                    .map(|violation| violation.invariant)
+                let violation = builder.state.lock().violation.clone();
+                violation.map(|violation| violation.invariant)
             });
             assert_eq!(
                 found.expect("runs"),

@@ -16,8 +16,9 @@ use super::run_state::RunState;
 use crate::scenario::{Aim, PlannedAction, election_ms_max};
 use copy::RestoredCopy;
 use gamekeeper_core::base::ServerId;
+use gamekeeper_reports::rundir::OPERATOR_STOP;
 use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
-use gamekeeper_runner::plan::{Death, Direction, Fault, PlannedFault, Target};
+use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
 use gamekeeper_workload::Recorder;
 use gamekeeper_world::HostId;
 use std::collections::VecDeque;
@@ -42,6 +43,7 @@ enum Step {
     Wipe(ServerId),
     /// Wipes a stopped server if its directory belongs to another ensemble.
     WipeIfInOtherEnsemble(ServerId),
+    /// Replaces a server's `zoo.cfg`.
     Write(ServerId, ServerFile),
     /// Writes the desired members and their current host names to a server's file.
     UpdateFile(ServerId),
@@ -111,14 +113,7 @@ pub struct Operator {
 impl Operator {
     pub fn new(builder: WorldBuilder, servers: Vec<HostId>, recorder: Recorder) -> Operator {
         Operator {
-            plan: builder
-                .scenario
-                .settings
-                .operator
-                .plan
-                .iter()
-                .copied()
-                .collect(),
+            plan: builder.scenario.settings.operator.plan.clone().into(),
             builder,
             servers,
             recorder,
@@ -139,10 +134,8 @@ impl Operator {
     /// What the operator is doing, for a report.
     pub fn describe(&self) -> String {
         let desired = self.state().deployment.desired.clone();
-        let ids = |ids: &std::collections::BTreeSet<ServerId>| {
-            ids.iter().map(|id| id.0).collect::<Vec<_>>()
-        };
-        let (voters, observers) = (ids(&desired.voters), ids(&desired.observers));
+        let voters = desired.voter_ids();
+        let observers = Vec::from_iter(desired.observers.iter().map(|id| id.0));
         match self.steps.front() {
             Some(Step::AwaitMembership) => {
                 format!("waits for voters {voters:?} and observers {observers:?}")
@@ -197,8 +190,8 @@ impl Operator {
         }
     }
 
-    /// Injects the pending aimed fault, if it matches, when a server has created a configuration
-    /// entry.
+    /// Handles a configuration entry that `server` has created: injects the pending [`Aim`] if it
+    /// is meant for this kind of entry.
     pub fn observe_configuration(
         &mut self,
         server: ServerId,
@@ -216,17 +209,10 @@ impl Operator {
         self.inject(isolate, aim.for_ms, controls);
         if aim.crash {
             // Delay the kill, so that the entry can reach the disk.
-            let kill = PlannedFault {
-                at_ms: self.now_ns() / NS_PER_MS,
-                for_ms: aim.for_ms,
-                fault: Fault::Kill {
-                    target,
-                    death: Death::Crash,
-                },
-            };
-            controls
-                .nemesis
-                .schedule_fault(self.now_ns() + 20 * NS_PER_MS, kill);
+            let (now_ns, mode) = (self.now_ns(), KillMode::Crash);
+            let kill = Fault::Kill { target, mode };
+            let kill = PlannedFault::new(now_ns / NS_PER_MS, aim.for_ms, kill);
+            (controls.nemesis).schedule_fault(now_ns + 20 * NS_PER_MS, kill);
         }
     }
 
@@ -250,12 +236,8 @@ impl Operator {
     /// Begins or skips the next action. Returns false if there is nothing to do yet.
     fn begin_action(&mut self, controls: &mut Controls<'_>) -> bool {
         let now_ns = self.now_ns();
-        let Some(planned) = self
-            .plan
-            .front()
-            .copied()
-            .filter(|planned| self.due_ns(planned) <= now_ns)
-        else {
+        let next = self.plan.front().copied();
+        let Some(planned) = next.filter(|planned| self.due_ns(planned) <= now_ns) else {
             return false;
         };
         let kind = planned.action.kind();
@@ -323,7 +305,13 @@ impl Operator {
         let is_over = self.wait_ms(step).is_some_and(|ms| waited_ms >= ms);
         let Controls { nemesis, injector } = controls;
         match step {
-            Step::Stop(server) => nemesis.stop_server(server.0, *injector),
+            Step::Stop(server) => {
+                let (world, host) = (&self.builder.world, self.host(*server));
+                if world.is_up(host) {
+                    world.log_line(host, format_args!("{OPERATOR_STOP}"));
+                }
+                nemesis.stop_server(server.0, *injector);
+            }
             Step::Start(server) => nemesis.start_server(server.0, *injector),
             Step::Wipe(server) => nemesis.wipe(server.0, *injector),
             Step::WipeIfInOtherEnsemble(server) => {
@@ -370,36 +358,25 @@ impl Operator {
                     return false;
                 }
                 state.deployment.absent.clear();
-                nemesis.set_voters(
-                    state
-                        .deployment
-                        .desired
-                        .voters
-                        .iter()
-                        .map(|id| id.0)
-                        .collect(),
-                );
+                nemesis.set_voters(state.deployment.desired.voter_ids());
             }
             Step::Failover => {
                 let leader = self.state().leader();
-                let steps = leader.map(|id| [Step::Start(id), Step::Sleep(100), Step::Stop(id)]);
-                steps
-                    .into_iter()
-                    .flatten()
-                    .for_each(|step| self.steps.push_front(step));
+                if let Some(id) = leader {
+                    for step in [Step::Start(id), Step::Sleep(100), Step::Stop(id)] {
+                        self.steps.push_front(step);
+                    }
+                }
             }
             Step::Inject(fault, for_ms) => self.inject(fault.clone(), *for_ms, controls),
-            Step::CorruptLeader(spared) => self.corrupt_leader(spared, controls),
+            Step::CorruptLeader(untouched) => self.corrupt_leader(untouched, controls),
             Step::SetRecovering(server) => self.state().deployment.recovering = *server,
             Step::AwaitExit(server) => return !self.builder.world.is_up(self.host(*server)),
             Step::Verify(path) => self.start_verification(path.clone()),
             Step::StartCopy => {
                 self.serial += 1;
-                self.copy = Some(RestoredCopy::start(
-                    &self.builder,
-                    &self.servers,
-                    self.serial,
-                ));
+                let copy = RestoredCopy::start(&self.builder, &self.servers, self.serial);
+                self.copy = Some(copy);
             }
             Step::StartSuccessor {
                 server,
@@ -424,11 +401,8 @@ impl Operator {
 
     fn write(&self, server: ServerId, file: ServerFile) {
         let describe = |(id, line): (&ServerId, &super::deployment::Line)| {
-            format!(
-                "{id}={}{}",
-                line.host,
-                if line.observes { ":observer" } else { "" }
-            )
+            let role = if line.observes { ":observer" } else { "" };
+            format!("{id}={}{role}", line.host)
         };
         let lines: Vec<String> = file.lines.iter().map(describe).collect();
         self.log(
@@ -450,28 +424,21 @@ impl Operator {
         let now_ns = self.now_ns();
         let at_ms = now_ns / NS_PER_MS;
         if !self.are_faults_over {
-            let planned = PlannedFault {
-                at_ms,
-                for_ms,
-                fault,
-            };
+            let planned = PlannedFault::new(at_ms, for_ms, fault);
             controls.nemesis.inject(now_ns, &planned, controls.injector);
         }
     }
 
-    fn corrupt_leader(&self, spared: &[ServerId], controls: &mut Controls<'_>) {
+    fn corrupt_leader(&self, untouched: &[ServerId], controls: &mut Controls<'_>) {
         let leader = self.state().leader();
         let voters = self.state().deployment.desired.voters.clone();
-        for voter in voters.into_iter().filter(|id| !spared.contains(id)) {
-            let (target, death) = (Target::Server(voter.0), Death::Crash);
+        for voter in voters.into_iter().filter(|id| !untouched.contains(id)) {
+            let (target, mode) = (Target::Server(voter.0), KillMode::Crash);
             if Some(voter) == leader {
                 self.inject(Fault::CorruptLog { target }, 1, controls);
             } else {
-                self.inject(
-                    Fault::Kill { target, death },
-                    self.election_ms() / 2,
-                    controls,
-                );
+                let for_ms = self.election_ms() / 2;
+                self.inject(Fault::Kill { target, mode }, for_ms, controls);
             }
         }
     }

@@ -25,14 +25,16 @@ const ALL: i32 = 31;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     actor.ensure_exist(&[ROOT.into()]).await;
-    let mut known_to = 0;
+    let mut authenticated_session = 0;
     while actor.should_continue() {
         actor.think().await;
-        // A new session has no identity, sometimes for long; one client in four never gets one.
-        if known_to != actor.stats.sessions && actor.index % 4 != 3 && actor.chance(60) {
+        // A new session usually authenticates after a few steps, so that requests without an
+        // identity are tested too. One client in four authenticates only rarely.
+        if authenticated_session != actor.stats.sessions && actor.index % 4 != 3 && actor.chance(60)
+        {
             let (user, password) = USERS[actor.index as usize % USERS.len()];
             actor.add_digest_auth(user, password).await;
-            known_to = actor.stats.sessions;
+            authenticated_session = actor.stats.sessions;
         } else if actor.chance(2) {
             let (user, password) = USERS[actor.rng.random_range(0..USERS.len())];
             actor.add_digest_auth(user, password).await;

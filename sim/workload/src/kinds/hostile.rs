@@ -41,7 +41,7 @@ const UNREAD: usize = 300;
 
 /// A request that was sent.
 #[derive(Debug)]
-struct Asked {
+struct SentRequest {
     xid: i32,
     op: i32,
     body: Vec<u8>,
@@ -50,15 +50,15 @@ struct Asked {
 }
 
 /// Longest description of a request.
-const WORDS_CHARS_MAX: usize = 160;
+const TEXT_CHARS_MAX: usize = 160;
 
-impl fmt::Display for Asked {
+impl fmt::Display for SentRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let words = match Request::decode(self.op, &self.body) {
+        let text = match Request::decode(self.op, &self.body) {
             Ok(request) => format!("{request:?}"),
             Err(error) => format!("an undecodable request ({error})"),
         };
-        f.write_str(&words.chars().take(WORDS_CHARS_MAX).collect::<String>())
+        f.write_str(&text.chars().take(TEXT_CHARS_MAX).collect::<String>())
     }
 }
 
@@ -76,7 +76,7 @@ struct Connection<R: Runtime> {
     write: R::Write,
     session: ConnectResponse,
     /// Pending requests.
-    asked: VecDeque<Asked>,
+    in_flight: VecDeque<SentRequest>,
     last_zxid: i64,
 }
 
@@ -128,7 +128,7 @@ async fn visit<R: Runtime>(
     let mut bytes = Vec::new();
     for _ in 0..actor.rng.random_range(0..=actor.spec.pipeline) {
         let (request, codes) = generate(actor);
-        connection.ask(actor, &request, codes, &mut bytes);
+        connection.append_request(actor, &request, codes, &mut bytes);
     }
     if actor.chance(10) {
         // The session may expire in the meantime.
@@ -142,20 +142,20 @@ async fn visit<R: Runtime>(
             connection.exchange(actor, limit, &bytes).await?;
         }
         30..50 => {
-            connection.ask(
-                actor,
-                &Request::Write(WriteRequest::CloseSession),
-                &[ErrorCode::Ok],
-                &mut bytes,
-            );
+            let close = Request::Write(WriteRequest::CloseSession);
+            connection.append_request(actor, &close, &[ErrorCode::Ok], &mut bytes);
             for _ in 0..3 {
                 let (request, _) = generate(actor);
-                connection.ask(actor, &request, &[], &mut bytes);
+                connection.append_request(actor, &request, &[], &mut bytes);
             }
             connection.exchange(actor, limit, &bytes).await?;
             let close = OpCode::CloseSession.to_wire();
-            if !connection.asked.iter().any(|asked| asked.op == close) {
-                *closed = Some(connection.again());
+            if !connection
+                .in_flight
+                .iter()
+                .any(|in_flight| in_flight.op == close)
+            {
+                *closed = Some(connection.reattach_request());
             }
         }
         50..80 => {
@@ -164,14 +164,10 @@ async fn visit<R: Runtime>(
             }
         }
         80..83 => {
-            let large = Request::Read(ReadRequest::MultiRead(vec![
-                ReadOp::GetChildren {
-                    path: "/".into()
-                };
-                100
-            ]));
+            let reads = vec![ReadOp::GetChildren { path: "/".into() }; 100];
+            let large = Request::Read(ReadRequest::MultiRead(reads));
             for _ in 0..UNREAD {
-                connection.ask(actor, &large, &[], &mut bytes);
+                connection.append_request(actor, &large, &[], &mut bytes);
             }
             let write = connection.write.write_all(&bytes);
             // It does not matter whether the server accepts all the bytes.
@@ -179,7 +175,7 @@ async fn visit<R: Runtime>(
         }
         83..92 => {
             let (request, copies) = expensive(actor);
-            connection.ask_often(&request, copies, &mut bytes);
+            connection.append_copies(&request, copies, &mut bytes);
             connection.exchange(actor, limit, &bytes).await?;
         }
         _ => drop(connection.exchange(actor, limit, &bytes).await?),
@@ -194,7 +190,7 @@ async fn move_session<R: Runtime>(
     limit: &mut TimeLimit<R>,
     mut old: Connection<R>,
 ) -> Checked<()> {
-    let mut wrong = old.again();
+    let mut wrong = old.reattach_request();
     match actor.rng.random_range(0..4) {
         0 => wrong.password = None,
         1 => wrong.password = Some(Bytes::from_static(&[0; 16])),
@@ -208,7 +204,7 @@ async fn move_session<R: Runtime>(
             wrong.server
         ));
     }
-    let mut right = old.again();
+    let mut right = old.reattach_request();
     right.timeout_ms = *pick(actor, &[0, 5000, i32::MAX]);
     let Some(mut new) = connect(actor, limit, &right.to_bytes()).await? else {
         return Ok(());
@@ -222,10 +218,10 @@ async fn move_session<R: Runtime>(
         ));
     }
     let mut bytes = Vec::new();
-    old.ask(actor, &failing_write(), &[], &mut bytes);
+    old.append_request(actor, &failing_write(), &[], &mut bytes);
     old.exchange(actor, limit, &bytes).await?;
     bytes.clear();
-    new.ask(actor, &failing_write(), &[ErrorCode::NoNode], &mut bytes);
+    new.append_request(actor, &failing_write(), &[ErrorCode::NoNode], &mut bytes);
     new.exchange(actor, limit, &bytes).await?;
     Ok(())
 }
@@ -264,7 +260,8 @@ async fn connect<R: Runtime>(
         return Err(format!("server {server} granted a timeout of {ms} ms"));
     }
     if session.read_only == Some(true) {
-        // Such a server has stale sessions and rejects all writes. The `read-only` workload checks it.
+        // Such a server has stale sessions and rejects all writes. The `read-only` workload checks
+        // it.
         return Ok(None);
     }
     actor.stats.sessions += 1;
@@ -273,7 +270,7 @@ async fn connect<R: Runtime>(
         read,
         write,
         session,
-        asked: VecDeque::new(),
+        in_flight: VecDeque::new(),
         last_zxid: 0,
     }))
 }
@@ -281,7 +278,7 @@ async fn connect<R: Runtime>(
 impl<R: Runtime> Connection<R> {
     /// The connect request that reattaches this session. A server that is behind this client's last
     /// zxid rejects it.
-    fn again(&self) -> ConnectRequest {
+    fn reattach_request(&self) -> ConnectRequest {
         ConnectRequest {
             last_zxid_seen: self.last_zxid,
             session: self.session.session,
@@ -291,7 +288,7 @@ impl<R: Runtime> Connection<R> {
     }
 
     /// Appends a request to `bytes`, or in some cases one that the server cannot decode.
-    fn ask(
+    fn append_request(
         &mut self,
         actor: &mut Actor<R>,
         request: &Request,
@@ -335,7 +332,7 @@ impl<R: Runtime> Connection<R> {
     }
 
     /// Appends `copies` copies of a request that must succeed.
-    fn ask_often(&mut self, request: &Request, copies: i32, bytes: &mut Vec<u8>) {
+    fn append_copies(&mut self, request: &Request, copies: i32, bytes: &mut Vec<u8>) {
         let mut body = Writer::new();
         request.encode(&mut body);
         let (op, body) = (request.op().to_wire(), body.finish());
@@ -355,7 +352,7 @@ impl<R: Runtime> Connection<R> {
         let header = RequestHeader { xid, op }.to_bytes();
         bytes.extend(framed(&[&header, body].concat()));
         let body = body.to_vec();
-        self.asked.push_back(Asked {
+        self.in_flight.push_back(SentRequest {
             xid,
             op,
             body,
@@ -372,18 +369,19 @@ impl<R: Runtime> Connection<R> {
         bytes: &[u8],
     ) -> Checked<bool> {
         let (read, write) = (&mut self.read, &mut self.write);
-        let (asked, last_zxid, stats) = (&mut self.asked, &mut self.last_zxid, &mut actor.stats);
+        let (in_flight, last_zxid, stats) =
+            (&mut self.in_flight, &mut self.last_zxid, &mut actor.stats);
         let send = async {
             // If it fails, reading fails as well.
             let _ = write.write_all(bytes).await;
             pending::<()>().await;
         };
         let receive = async {
-            while !asked.is_empty() {
+            while !in_flight.is_empty() {
                 let Some(frame) = next_frame(read).await? else {
                     return Ok(false);
                 };
-                match completed(asked, &frame)? {
+                match completed(in_flight, &frame)? {
                     Some((zxid, true)) => (*last_zxid, stats.ok) = (zxid, stats.ok + 1),
                     Some((zxid, false)) => (*last_zxid, stats.failed) = (zxid, stats.failed + 1),
                     None => {}
@@ -407,7 +405,7 @@ impl<R: Runtime> Connection<R> {
 }
 
 /// Checks a response. Returns its zxid and whether it is a success; `None` for a notification.
-fn completed(asked: &mut VecDeque<Asked>, frame: &[u8]) -> Checked<Option<(i64, bool)>> {
+fn completed(in_flight: &mut VecDeque<SentRequest>, frame: &[u8]) -> Checked<Option<(i64, bool)>> {
     let (header, body) =
         ReplyHeader::split(frame).map_err(|e| format!("sent a malformed reply: {e}"))?;
     if header.xid == xid::NOTIFICATION && header.err == 0 {
@@ -418,10 +416,12 @@ fn completed(asked: &mut VecDeque<Asked>, frame: &[u8]) -> Checked<Option<(i64, 
     }
     // Auth packets and pings get an immediate response; all other responses are in request order.
     let at = match header.xid {
-        xid::AUTH | xid::PING => asked.iter().position(|request| request.xid == header.xid),
+        xid::AUTH | xid::PING => in_flight
+            .iter()
+            .position(|request| request.xid == header.xid),
         _ => Some(0),
     };
-    let request = at.and_then(|at| asked.remove(at));
+    let request = at.and_then(|at| in_flight.remove(at));
     let Some(request) = request.filter(|request| request.xid == header.xid) else {
         return Err(format!(
             "sent {header:?}, which is not the response to the oldest request"
@@ -533,15 +533,9 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> (Request, &'static [ErrorCode])
         0..10 => {
             let ttl_ms = actor.rng.random_range(-5..5);
             let acl = |i| requests::acl(i, "digest", &format!("u{i}:x"));
+            let ttl = CreateOp::CreateTtl { ttl_ms };
             let create = CreateRequest {
-                op: *pick(
-                    actor,
-                    &[
-                        CreateOp::Create2,
-                        CreateOp::CreateContainer,
-                        CreateOp::CreateTtl { ttl_ms },
-                    ],
-                ),
+                op: *pick(actor, &[CreateOp::Create2, CreateOp::CreateContainer, ttl]),
                 path: path.as_str().into(),
                 data: None,
                 acl: Some((0..many(actor, 300) as i32).map(acl).collect()),

@@ -1,5 +1,5 @@
-//! A lock of ephemeral sequential nodes, ZooKeeper's recipe: create `/lock/<client>-`, list the
-//! queue, hold the lock if first, otherwise watch the predecessor.
+//! ZooKeeper's lock recipe. A client creates the ephemeral sequential node `/lock/<client>-` and
+//! lists the queue. It holds the lock if its node is first, and otherwise watches its predecessor.
 //!
 //! Tests sequential names (P15), ephemerals when sessions expire or reconnect (P13, P14), and
 //! missing watch events (P10). A client that missed an event would block all clients behind it, so
@@ -110,7 +110,8 @@ async fn wait_until_first<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool
             None => return false,
             Some(0) => return true,
             Some(n) => {
-                // getData and not exists: exists would leave a watch if the node is gone already.
+                // Use getData, because exists would leave a watch behind if the node is already
+                // gone.
                 let before = format!("{LOCK}/{}", names[n - 1]);
                 if let Some(Ok(_)) = actor.submit(Request::get_data(&before, true)).await {
                     actor.event(WAIT_MS).await;

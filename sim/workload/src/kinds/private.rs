@@ -71,7 +71,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     while actor.should_continue() {
         actor.think().await;
         let Some(mut nodes) = known.take() else {
-            known = look(actor, &root).await;
+            known = read_nodes(actor, &root).await;
             continue;
         };
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
@@ -83,11 +83,11 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         if nodes.sessions != actor.stats.sessions {
             continue;
         }
-        for ((asked, expected), reply) in pipeline.iter().zip(&expected).zip(&replies) {
-            if !is_as(expected, reply) {
+        for ((request, expected), reply) in pipeline.iter().zip(&expected).zip(&replies) {
+            if !is_expected(expected, reply) {
                 let client = actor.index;
                 let error = format!(
-                    "client {client} is the only user of {root}, but got {reply:?} for {asked:?} instead of {expected:?}"
+                    "client {client} is the only user of {root}, but got {reply:?} for {request:?} instead of {expected:?}"
                 );
                 actor.recorder.report_protocol_error(error);
             }
@@ -104,7 +104,7 @@ fn reply_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
     }
 }
 
-fn is_as(expected: &Expected, reply: &Result<Response, ErrorCode>) -> bool {
+fn is_expected(expected: &Expected, reply: &Result<Response, ErrorCode>) -> bool {
     match (expected, reply) {
         (Expected::Error(code), reply) => *reply == Err(*code),
         (Expected::Anything, reply) => reply.is_ok(),
@@ -124,7 +124,7 @@ fn is_as(expected: &Expected, reply: &Result<Response, ErrorCode>) -> bool {
 }
 
 /// Reads the nodes. Returns `None` if that failed, or an earlier session still owns some of them.
-async fn look<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
+async fn read_nodes<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Nodes> {
     actor.submit(requests::sync(root)).await?.ok()?;
     let sessions = actor.stats.sessions;
     let names = match actor.submit(Request::get_children(root, false)).await? {

@@ -17,7 +17,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         let config = ClientConfig {
             servers: actor.servers.iter().map(|server| server.addr).collect(),
             timeout_ms: actor.spec.timeout_ms,
-            rest_ms: 100,
+            backoff_ms: 100,
             read_only: true,
         };
         let (client, _events) = Client::open(&actor.rt, config, ());

@@ -1,21 +1,17 @@
+//! A process's handle to its simulated disk.
+
 use crate::state::Process;
 use gamekeeper_io::{DiskDone, DiskError, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
-use std::fmt;
 use std::task::{Context, Poll};
 
 /// A host's directory, opened by a process. Dropping it closes the directory; submitted operations
 /// are still performed.
+#[derive(Debug)]
 pub struct SimDisk {
     pub(crate) process: Process,
     pub(crate) index: usize,
     pub(crate) session: u64,
-}
-
-impl fmt::Debug for SimDisk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SimDisk {} of {:?}", self.index, self.process)
-    }
 }
 
 impl SimDisk {

@@ -3,10 +3,12 @@
 //! A disk has no task of its own. Each operation has a completion time, and any access to the disk
 //! first applies, in order, all operations whose time has passed. Completion times refer to the
 //! disk's own clock, which stops while the disk is stuck. A directory outlives the processes of its
-//! host; rows D1 and D2 of the fault model define which unsynced data survives.
+//! host; rows D1 and D2 of the fault model in `docs/SIMULATION.md` define which unsynced data
+//! survives.
 //!
-//! The operations of a lane take effect in order. The operations of a dead process have no effect.
-//! Random choices depend only on the host, the directory and the sequence number of the operation.
+//! A *lane* is a queue of operations that take effect in order; different lanes are independent.
+//! The operations of a dead process have no effect. Random choices depend only on the host, the
+//! directory and the sequence number of the operation.
 
 pub(super) mod control;
 pub(super) mod handle;
@@ -89,7 +91,7 @@ pub(super) struct Directory {
     lanes: [Lane; DiskLane::ALL.len()],
     done: VecDeque<DiskDone>,
     waiter: Waiter,
-    /// The number of the handle that has the directory open.
+    /// The session that has the directory open. Each opening begins a session with a new number.
     open: Option<u64>,
     sessions: u64,
     operations: u64,
@@ -169,13 +171,7 @@ impl Directory {
         let key = self.key.and(number);
         let latency = match &request.op {
             DiskOp::Sync { .. } | DiskOp::SyncDir => &self.config.sync,
-            DiskOp::Create { .. }
-            | DiskOp::Write { .. }
-            | DiskOp::Truncate { .. }
-            | DiskOp::Rename { .. }
-            | DiskOp::Delete { .. }
-            | DiskOp::Read { .. }
-            | DiskOp::List => &self.config.write,
+            _ => &self.config.write,
         };
         let extra_ns = key.and(3).upto(self.extra_ns);
         let takes_ns = latency.sample(key) + extra_ns;
@@ -409,8 +405,8 @@ impl Directory {
             let Some(first) = queue.into_iter().next() else {
                 continue;
             };
-            // An unfinished sync guarantees nothing, and a power loss may keep the pending data
-            // anyway.
+            // An unfinished sync is dropped. Completing it would add no new outcome, because a
+            // later power loss may keep the unsynced data anyway.
             let syncs = matches!(first.request.op, DiskOp::Sync { .. } | DiskOp::SyncDir);
             let key = self.key.and(first.number).and(8);
             if !syncs && self.stuck_since_ns.is_none() && key.chance(500) {

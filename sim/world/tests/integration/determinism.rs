@@ -25,7 +25,7 @@ async fn talk_to_all(runtime: SimRuntime, me: u8) {
     let listener = runtime.listen(SocketAddr::new(ip(me), PORT)).await;
     runtime.spawn(
         "respond",
-        response(runtime.clone(), listener.expect("listens")),
+        serve(runtime.clone(), listener.expect("listens")),
     );
     for other in (1..=HOSTS).filter(|other| *other != me) {
         runtime.spawn("call", call(runtime.clone(), other));
@@ -53,7 +53,7 @@ async fn talk_to_all(runtime: SimRuntime, me: u8) {
     }
 }
 
-async fn response(runtime: SimRuntime, mut listener: <SimRuntime as Runtime>::Listener) {
+async fn serve(runtime: SimRuntime, mut listener: <SimRuntime as Runtime>::Listener) {
     while let Ok((mut read, mut write, _)) = listener.accept().await {
         runtime.spawn("echo", async move {
             let mut buffer = [0; 300];
@@ -186,8 +186,8 @@ fn arrivals(with_third: bool) -> Vec<u64> {
                 }
             }
         });
-        let second = world.host("second", ip(2), |runtime| say(runtime, 5));
-        let third = world.host("third", ip(3), |runtime| say(runtime, 3));
+        let second = world.host("second", ip(2), |runtime| send_periodically(runtime, 5));
+        let third = world.host("third", ip(3), |runtime| send_periodically(runtime, 3));
         world.start(first);
         world.start(second);
         if with_third {
@@ -199,7 +199,7 @@ fn arrivals(with_third: bool) -> Vec<u64> {
     ran.unwrap()
 }
 
-async fn say(runtime: SimRuntime, every_ms: u64) {
+async fn send_periodically(runtime: SimRuntime, every_ms: u64) {
     let start = runtime.now().mono;
     let addr = SocketAddr::new(ip(1), PORT);
     let (_read, mut write) = runtime.connect(addr).await.unwrap();

@@ -96,7 +96,7 @@ impl Bench {
         }
     }
 
-    fn look(&mut self) -> bool {
+    fn has_completion(&mut self) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
         self.disk.as_mut().unwrap().poll_done(&mut cx) != Poll::Pending
     }
@@ -309,7 +309,10 @@ fn d8_stuck_disk_resumes_and_slow_disk_adds_latency() {
         bench.submit(write("log", 1, vec![2]));
         bench.control().set_stuck(true);
         bench.world.sleep_ms(60_000).await;
-        assert!(!bench.look(), "a stuck disk completed an operation");
+        assert!(
+            !bench.has_completion(),
+            "a stuck disk completed an operation"
+        );
         assert_eq!(bench.control().visible_bytes("log"), Some(vec![1]));
         let before_ns = bench.world.now_ns();
         bench.control().set_stuck(false);

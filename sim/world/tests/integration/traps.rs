@@ -327,7 +327,7 @@ fn restarted_host_can_bind_its_port_again() {
         for run in 2..5 {
             world.crash(echo);
             world.start(echo);
-            assert_eq!(world.incarnation(echo), run);
+            assert_eq!(world.pid(echo), run);
             world.sleep_ms(10).await;
             world.crash(caller);
             world.start(caller);

@@ -1,6 +1,7 @@
 //! Commands, events and file retention.
 
-use super::fixture::{Action, CONFIG, RunEnd, SCRIPT, StoreFixture};
+use super::fixture::Action::*;
+use super::fixture::{CONFIG, RunEnd, SCRIPT, StoreFixture};
 use crate::base::disk::{DiskDone, DiskOp, DiskValue};
 use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
@@ -34,7 +35,7 @@ fn a_disk_is_empty_until_an_epoch_record_is_saved() {
         fixture.restart(loss);
         assert_eq!(fixture.recover(), DiskCondition::Empty);
     }
-    fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
+    fixture.complete(&[Epochs]);
     fixture.restart(Some(PowerLoss::Drop));
     assert_eq!(fixture.recover(), DiskCondition::Intact);
 }
@@ -42,7 +43,7 @@ fn a_disk_is_empty_until_an_epoch_record_is_saved() {
 #[test]
 fn a_log_without_an_epoch_record_means_lost_promises() {
     let mut fixture = StoreFixture::new(1);
-    fixture.run_script(&[Action::Append(2), Action::RunUntilIdle]);
+    fixture.complete(&[Append(2)]);
     fixture.restart(None);
     assert_eq!(fixture.recover(), DiskCondition::PromisesLost);
 }
@@ -50,21 +51,16 @@ fn a_log_without_an_epoch_record_means_lost_promises() {
 #[test]
 fn old_snapshots_and_the_log_before_the_retained_ones_are_deleted() {
     let mut fixture = StoreFixture::new(1);
-    fixture.run_script(&[Action::Epochs]);
-    let mut most = 0;
+    fixture.run_script(&[Epochs]);
+    let mut segments_max = 0;
     for _ in 0..12 {
-        fixture.run_script(&[
-            Action::Append(20),
-            Action::RunUntilIdle,
-            Action::Snapshot,
-            Action::RunUntilIdle,
-        ]);
-        most = most.max(segments(&fixture));
+        fixture.complete(&[Append(20), Snapshot]);
+        segments_max = segments_max.max(segments(&fixture));
     }
     assert_eq!(snapshots(&fixture), CONFIG.snapshots_kept);
     assert!(
-        segments(&fixture) <= most && most < 12 * 3,
-        "{most} segments"
+        segments(&fixture) <= segments_max && segments_max < 12 * 3,
+        "{segments_max} segments"
     );
     fixture.check_still_works();
 }
@@ -72,9 +68,9 @@ fn old_snapshots_and_the_log_before_the_retained_ones_are_deleted() {
 #[test]
 fn the_log_is_kept_while_there_is_one_snapshot() {
     let mut fixture = StoreFixture::new(1);
-    fixture.run_script(&[Action::Append(30), Action::RunUntilIdle]);
+    fixture.complete(&[Append(30)]);
     let before = segments(&fixture);
-    fixture.run_script(&[Action::Snapshot, Action::RunUntilIdle]);
+    fixture.complete(&[Snapshot]);
     assert_eq!((snapshots(&fixture), segments(&fixture)), (1, before));
 }
 
@@ -82,61 +78,48 @@ fn the_log_is_kept_while_there_is_one_snapshot() {
 fn restarts_add_no_files() {
     for writes in [0, 1] {
         let mut fixture = StoreFixture::new(1);
-        fixture.run_script(&[Action::Epochs, Action::Append(1), Action::RunUntilIdle]);
+        fixture.run_script(&[Epochs, Append(1), RunUntilIdle]);
         let mut counts = Vec::new();
         for _ in 0..12 {
             let snapshot = match writes {
-                0 => Action::Tick,
-                _ => Action::Snapshot,
+                0 => Tick,
+                _ => Snapshot,
             };
-            fixture.run_script(&[
-                Action::Append(writes),
-                Action::RunUntilIdle,
-                snapshot,
-                Action::RunUntilIdle,
-                // Now the high-water mark proves that this segment was in use.
-                Action::Tick,
-                Action::RunUntilIdle,
-            ]);
+            fixture.complete(&[Append(writes), snapshot]);
+            // After a tick, the high-water mark proves that this segment was in use.
+            fixture.complete(&[Tick]);
             fixture.restart(Some(PowerLoss::Drop));
             fixture.recover_intact();
             counts.push(fixture.disk.listing().len());
         }
         // A segment that is long enough is retained when the next one begins.
-        let most = counts[2] + writes as usize;
-        assert!(counts.iter().all(|n| *n <= most), "{counts:?}");
+        let files_max = counts[2] + writes as usize;
+        assert!(counts.iter().all(|n| *n <= files_max), "{counts:?}");
     }
 }
 
 #[test]
 fn a_snapshot_waits_until_the_log_it_covers_is_durable() {
     let mut fixture = StoreFixture::new(1);
-    fixture.run_script(&[Action::Append(40), Action::Snapshot, Action::RunUntilIdle]);
-    let events = fixture.events.iter();
-    let order: Vec<&StoreEvent> = events
-        .filter(|e| {
-            matches!(
-                e,
-                StoreEvent::Log(LogEvent::Durable { .. }) | StoreEvent::SnapshotDurable { .. }
-            )
-        })
-        .collect();
-    assert!(
-        matches!(order.last(), Some(StoreEvent::SnapshotDurable { zxid }) if *zxid == fixture.store.last())
+    fixture.run_script(&[Append(40), Snapshot, RunUntilIdle]);
+    let mut durable = fixture.events.iter().filter(|event| {
+        matches!(
+            event,
+            StoreEvent::Log(LogEvent::Durable { .. }) | StoreEvent::SnapshotDurable { .. }
+        )
+    });
+    let zxid = fixture.store.last();
+    assert_eq!(
+        durable.next_back(),
+        Some(&StoreEvent::SnapshotDurable { zxid })
     );
 }
 
 #[test]
 fn an_install_leaves_nothing_of_the_old_log() {
     let mut fixture = StoreFixture::new(1);
-    fixture.run_script(&[
-        Action::Epochs,
-        Action::Append(20),
-        Action::RunUntilIdle,
-        Action::Snapshot,
-        Action::RunUntilIdle,
-    ]);
-    fixture.run_script(&[Action::Append(5), Action::Install, Action::RunUntilIdle]);
+    fixture.run_script(&[Epochs, Append(20), RunUntilIdle, Snapshot, RunUntilIdle]);
+    fixture.run_script(&[Append(5), Install, RunUntilIdle]);
     assert_eq!((snapshots(&fixture), segments(&fixture)), (1, 1));
     fixture.check_still_works();
 }
@@ -145,8 +128,8 @@ fn an_install_leaves_nothing_of_the_old_log() {
 fn truncated_records_are_removed_from_the_disk() {
     for append in 1..30 {
         let mut fixture = StoreFixture::new(1);
-        fixture.run_script(&[Action::Epochs, Action::Append(30), Action::RunUntilIdle]);
-        fixture.run_script(&[Action::Truncate(append), Action::RunUntilIdle]);
+        fixture.run_script(&[Epochs, Append(30), RunUntilIdle]);
+        fixture.complete(&[Truncate(append)]);
         let (end, last) = (fixture.disk.listing(), fixture.state().last());
         fixture.disk.lose_power(PowerLoss::Drop);
         assert_eq!(fixture.disk.listing(), end, "a deletion was not durable");
@@ -165,12 +148,7 @@ fn truncated_records_are_removed_from_the_disk() {
 fn an_aborted_install_leaves_no_file() {
     let mut fixture = StoreFixture::new(1);
     let before = fixture.disk.listing().len();
-    fixture.run_script(&[
-        Action::Abort,
-        Action::RunUntilIdle,
-        Action::Abort,
-        Action::RunUntilIdle,
-    ]);
+    fixture.complete(&[Abort, Abort]);
     assert_eq!(fixture.disk.listing().len(), before);
 }
 
@@ -178,8 +156,8 @@ fn an_aborted_install_leaves_no_file() {
 fn records_truncated_before_they_were_written_are_never_reported() {
     let mut fixture = StoreFixture::new(1);
     // The first batch is durable and the next one is being written when the truncation comes.
-    fixture.run_script(&[Action::Append(1), Action::Append(9), Action::Run(2)]);
-    fixture.run_script(&[Action::Truncate(9), Action::Epochs, Action::RunUntilIdle]);
+    fixture.run_script(&[Append(1), Append(9), Run(2)]);
+    fixture.run_script(&[Truncate(9), Epochs, RunUntilIdle]);
     let kept = fixture.state().last();
     assert_eq!(fixture.store.durable(), kept);
     for event in &fixture.events {
@@ -220,7 +198,7 @@ fn records_that_arrive_together_share_one_sync() {
 fn a_full_disk_is_reported_and_not_retried_before_the_deadline() {
     let mut fixture = StoreFixture::new(1);
     fixture.full_between = Some((0, u64::MAX));
-    fixture.run_script(&[Action::Append(3), Action::Run(3)]);
+    fixture.run_script(&[Append(3), Run(3)]);
     assert!(fixture.events.contains(&LogEvent::Full(true).into()));
     assert!(fixture.store.deadline().is_some_and(|at| at > fixture.now));
     assert_eq!(fixture.store.durable(), Zxid::ZERO);
@@ -228,15 +206,9 @@ fn a_full_disk_is_reported_and_not_retried_before_the_deadline() {
     fixture.store.timer(fixture.now, &mut out);
     assert!(out.disk.is_empty());
     fixture.full_between = None;
-    fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
-    assert_eq!(
-        fixture
-            .events
-            .iter()
-            .filter(|e| **e == LogEvent::Full(false).into())
-            .count(),
-        1
-    );
+    fixture.complete(&[Epochs]);
+    let freed = StoreEvent::from(LogEvent::Full(false));
+    assert_eq!(fixture.events.iter().filter(|e| **e == freed).count(), 1);
     fixture.check_still_works();
 }
 
@@ -261,7 +233,7 @@ fn unknown_files_are_kept_and_temporary_ones_deleted() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let play = || {
+    let run = || {
         let mut fixture = StoreFixture::new(9);
         fixture.run_script(SCRIPT);
         (
@@ -270,41 +242,41 @@ fn the_same_seed_gives_the_same_run() {
             fixture.disk.listing(),
         )
     };
-    assert_eq!(play(), play());
+    assert_eq!(run(), run());
 }
 
 /// Random scripts with random power losses, checked against the model.
 #[test]
 fn random_scripts_with_random_power_losses_lose_nothing() {
     for seed in 0..250 {
-        let mut chance = Prng(seed);
+        let mut rng = Prng(seed);
         let mut fixture = StoreFixture::new(seed);
-        fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
-        for _ in 0..chance.below(40) + 10 {
-            let act = match chance.below(12) {
-                0 => Action::Epochs,
-                1 => Action::Truncate(chance.below(9) as usize),
-                2 => Action::Snapshot,
-                3 if chance.below(3) == 0 => Action::Install,
-                4 => Action::Abort,
-                5 => Action::Tick,
-                6 => Action::RunUntilIdle,
-                7 | 8 => Action::Run(chance.below(12) as u32),
-                _ => Action::Append(chance.below(7) as u32),
+        fixture.complete(&[Epochs]);
+        for _ in 0..rng.below(40) + 10 {
+            let action = match rng.below(12) {
+                0 => Epochs,
+                1 => Truncate(rng.below(9) as usize),
+                2 => Snapshot,
+                3 if rng.below(3) == 0 => Install,
+                4 => Abort,
+                5 => Tick,
+                6 => RunUntilIdle,
+                7 | 8 => Run(rng.below(12) as u32),
+                _ => Append(rng.below(7) as u32),
             };
             // Only one installation may run at a time.
-            let end = match act {
-                Action::Install | Action::Abort => fixture.run_script(&[Action::RunUntilIdle, act]),
-                _ => fixture.run_script(&[act]),
+            let end = match action {
+                Install | Abort => fixture.run_script(&[RunUntilIdle, action]),
+                _ => fixture.run_script(&[action]),
             };
-            assert_eq!(end, RunEnd::Quiet);
-            if chance.below(25) == 0 {
-                let loss = (chance.below(3) > 0).then(|| PowerLoss::Mix(Prng(chance.next())));
+            assert_eq!(end, RunEnd::Idle);
+            if rng.below(25) == 0 {
+                let loss = (rng.below(3) > 0).then(|| PowerLoss::Mix(Prng(rng.next())));
                 fixture.restart(loss);
                 assert_eq!(fixture.recover(), DiskCondition::Intact);
             }
         }
-        fixture.run_script(&[Action::RunUntilIdle]);
+        fixture.run_script(&[RunUntilIdle]);
         assert!(fixture.all_durable(), "some commands never became durable");
         fixture.check_still_works();
     }

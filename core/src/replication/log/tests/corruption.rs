@@ -1,6 +1,8 @@
-//! Corruption of durable data, byte by byte (rows D10 to D16).
+//! Corruption of durable data, byte by byte (rows D10 to D16 of the fault model in
+//! `docs/SIMULATION.md`).
 
-use super::fixture::{Action, SCRIPT, StoreFixture};
+use super::fixture::Action::*;
+use super::fixture::{SCRIPT, StoreFixture};
 use crate::base::event::DiskCondition;
 use crate::base::ids::Zxid;
 use crate::replication::log::names::{self, EPOCH_A, EPOCH_B, FileKind, MARK};
@@ -11,12 +13,7 @@ use crate::replication::log::{Recovered, StoreEvent};
 fn fixture_with_mark() -> StoreFixture {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(SCRIPT);
-    fixture.run_script(&[
-        Action::Append(3),
-        Action::RunUntilIdle,
-        Action::Tick,
-        Action::RunUntilIdle,
-    ]);
+    fixture.complete(&[Append(3), Tick]);
     assert!(fixture.all_durable());
     fixture.disk.lose_power(PowerLoss::Drop);
     fixture
@@ -27,14 +24,9 @@ fn fixture_with_unmarked_record() -> (StoreFixture, Zxid) {
     let mut fixture = fixture_with_mark();
     fixture.restart(None);
     fixture.recover();
-    fixture.run_script(&[
-        Action::Append(2),
-        Action::RunUntilIdle,
-        Action::Tick,
-        Action::RunUntilIdle,
-    ]);
+    fixture.complete(&[Append(2), Tick]);
     let before = fixture.store.last();
-    fixture.run_script(&[Action::Append(1), Action::RunUntilIdle]);
+    fixture.complete(&[Append(1)]);
     fixture.disk.lose_power(PowerLoss::Drop);
     (fixture, before)
 }
@@ -66,7 +58,7 @@ fn last(recovered: &Recovered) -> Zxid {
 }
 
 /// Recovers a corrupt disk, and checks that either nothing is lost or the corruption is reported.
-fn plan_recovery(mut fixture: StoreFixture, what: &str) -> DiskCondition {
+fn check_recovery(mut fixture: StoreFixture, what: &str) -> DiskCondition {
     let before = fixture.state().last();
     fixture.restart(None);
     let recovered = fixture.recover_corrupt();
@@ -84,19 +76,22 @@ fn plan_recovery(mut fixture: StoreFixture, what: &str) -> DiskCondition {
 #[test]
 fn any_flipped_byte_is_harmless_or_detected() {
     let fixture = fixture_with_mark();
-    let (mut harmless, mut noticed) = (0, 0);
+    let (mut harmless, mut detected) = (0, 0);
     for (file, len) in files(&fixture) {
         for at in (0..len).step_by(3) {
             let mut corrupt = fixture.clone();
             flip(&mut corrupt, &file, at, 0x10);
-            match plan_recovery(corrupt, &format!("{file} at {at}")) {
+            match check_recovery(corrupt, &format!("{file} at {at}")) {
                 DiskCondition::Intact => harmless += 1,
-                DiskCondition::Corrupt { .. } => noticed += 1,
+                DiskCondition::Corrupt { .. } => detected += 1,
                 other @ (DiskCondition::Empty | DiskCondition::PromisesLost) => panic!("{other:?}"),
             }
         }
     }
-    assert!(harmless > 100 && noticed > 100, "{harmless} and {noticed}");
+    assert!(
+        harmless > 100 && detected > 100,
+        "{harmless} and {detected}"
+    );
 }
 
 #[test]
@@ -104,15 +99,15 @@ fn any_unreadable_or_zeroed_sector_is_harmless_or_detected() {
     let fixture = fixture_with_mark();
     for (file, len) in files(&fixture) {
         for sector in 0..len.div_ceil(512) {
-            let mut spoiled = fixture.clone();
-            spoiled.disk.make_unreadable(&file, sector);
-            plan_recovery(spoiled, &format!("{file}: unreadable sector {sector}"));
+            let mut unreadable = fixture.clone();
+            unreadable.disk.make_unreadable(&file, sector);
+            check_recovery(unreadable, &format!("{file}: unreadable sector {sector}"));
             let mut zeroed = fixture.clone();
             let mut bytes = fixture.disk.bytes(&file);
             let end = len.min((sector + 1) * 512);
             bytes[sector * 512..end].fill(0);
             zeroed.disk.put_file(&file, bytes);
-            plan_recovery(zeroed, &format!("{file}: zeroed sector {sector}"));
+            check_recovery(zeroed, &format!("{file}: zeroed sector {sector}"));
         }
     }
 }
@@ -169,9 +164,9 @@ fn an_unreadable_end_is_corruption_and_not_a_torn_tail() {
     fixture.recover();
     // A last record that ends in a sector of its own.
     let (file, sector) = loop {
-        fixture.run_script(&[Action::Tick, Action::RunUntilIdle]);
+        fixture.complete(&[Tick]);
         let (_, before) = newest_segment(&fixture);
-        fixture.run_script(&[Action::Append(1), Action::RunUntilIdle]);
+        fixture.complete(&[Append(1)]);
         let (file, after) = newest_segment(&fixture);
         if (before - 1) / 512 < (after - 1) / 512 && before % 512 != 0 {
             break (file, (after - 1) / 512);
@@ -183,10 +178,8 @@ fn an_unreadable_end_is_corruption_and_not_a_torn_tail() {
     torn.restart(None);
     assert_eq!(torn.recover_corrupt().condition, DiskCondition::Intact);
     fixture.disk.make_unreadable(&file, sector);
-    assert!(matches!(
-        plan_recovery(fixture, "unreadable"),
-        DiskCondition::Corrupt { .. }
-    ));
+    let condition = check_recovery(fixture, "unreadable");
+    assert!(matches!(condition, DiskCondition::Corrupt { .. }));
 }
 
 #[test]
@@ -222,10 +215,10 @@ fn recovery_of_a_corrupt_log_survives_power_losses() {
     flip(&mut fixture, &file, len / 2, 1);
     fixture.restart(None);
     let first = fixture.disk.executed;
-    let mut whole = fixture.clone();
-    let report = whole.recover_corrupt();
+    let mut uninterrupted = fixture.clone();
+    let report = uninterrupted.recover_corrupt();
     assert!(matches!(report.condition, DiskCondition::Corrupt { .. }));
-    for n in first..whole.disk.executed {
+    for n in first..uninterrupted.disk.executed {
         for loss in [
             PowerLoss::Keep,
             PowerLoss::Drop,
@@ -233,9 +226,7 @@ fn recovery_of_a_corrupt_log_survives_power_losses() {
             PowerLoss::Mix(Prng(n + 1000)),
         ] {
             let mut fixture = fixture.clone();
-            fixture.limit = Some(n);
-            fixture.run();
-            fixture.limit = None;
+            fixture.run_to(n);
             fixture.restart(Some(loss));
             let again = fixture.recover_corrupt();
             assert_eq!(again.epochs, report.epochs, "power loss at {n}");
@@ -253,28 +244,17 @@ fn a_corrupt_newest_snapshot_loses_nothing() {
     for at in (0..len).step_by(11) {
         let mut corrupt = fixture.clone();
         flip(&mut corrupt, &file, at, 4);
-        assert_eq!(plan_recovery(corrupt, &file), DiskCondition::Intact);
+        assert_eq!(check_recovery(corrupt, &file), DiskCondition::Intact);
     }
 }
 
 #[test]
 fn the_newer_of_two_snapshots_is_never_needed() {
     let mut fixture = StoreFixture::new(3);
-    fixture.run_script(&[
-        Action::Epochs,
-        Action::Append(5),
-        Action::RunUntilIdle,
-        Action::Snapshot,
-        Action::RunUntilIdle,
-    ]);
+    fixture.run_script(&[Epochs, Append(5), RunUntilIdle, Snapshot, RunUntilIdle]);
     for round in 1..20 {
-        fixture.run_script(&[
-            Action::Append(round),
-            Action::RunUntilIdle,
-            Action::Snapshot,
-            Action::RunUntilIdle,
-        ]);
-        fixture.run_script(&[Action::Append(round % 4), Action::RunUntilIdle]);
+        fixture.complete(&[Append(round), Snapshot]);
+        fixture.complete(&[Append(round % 4)]);
         let mut corrupt = fixture.clone();
         corrupt
             .disk
@@ -284,7 +264,7 @@ fn the_newer_of_two_snapshots_is_never_needed() {
             .rfind(|f| f.0.starts_with("snap."));
         let (file, len) = newest.expect("a snapshot");
         flip(&mut corrupt, &file, len / 2, 4);
-        assert_eq!(plan_recovery(corrupt, &file), DiskCondition::Intact);
+        assert_eq!(check_recovery(corrupt, &file), DiskCondition::Intact);
     }
 }
 
@@ -292,21 +272,13 @@ fn the_newer_of_two_snapshots_is_never_needed() {
 #[test]
 fn a_hole_after_the_snapshot_is_corruption_even_at_the_end_of_an_epoch() {
     let mut fixture = StoreFixture::new(1);
-    fixture.run_script(&[
-        Action::Epochs,
-        Action::Install,
-        Action::RunUntilIdle,
-        Action::Append(1),
-        Action::RunUntilIdle,
-        // Only begins a new epoch.
-        Action::Truncate(0),
-        Action::Append(2),
-        Action::RunUntilIdle,
-    ]);
+    fixture.run_script(&[Epochs, Install, RunUntilIdle, Append(1), RunUntilIdle]);
+    // Truncating no records only begins a new epoch.
+    fixture.run_script(&[Truncate(0), Append(2), RunUntilIdle]);
     fixture.disk.lose_power(PowerLoss::Drop);
     let (segment, _) = newest_segment(&fixture);
     flip(&mut fixture, &segment, 100, 1);
-    let condition = plan_recovery(fixture, &segment);
+    let condition = check_recovery(fixture, &segment);
     assert!(matches!(condition, DiskCondition::Corrupt { .. }));
 }
 
@@ -326,7 +298,7 @@ fn no_covering_snapshot_is_corruption_and_never_an_empty_start() {
     fixture.restart(Some(PowerLoss::Drop));
     let again = fixture.recover_corrupt();
     assert_eq!(again.condition, DiskCondition::Intact);
-    fixture.run_script(&[Action::Install, Action::RunUntilIdle]);
+    fixture.complete(&[Install]);
     fixture.check_still_works();
 }
 
@@ -336,7 +308,7 @@ fn any_lost_file_is_harmless_or_detected() {
     for (file, _) in files(&fixture) {
         let mut lacking = fixture.clone();
         lacking.disk.remove_file(&file);
-        plan_recovery(lacking, &format!("{file} lost"));
+        check_recovery(lacking, &format!("{file} lost"));
     }
 }
 
@@ -351,7 +323,7 @@ fn the_mark_reveals_a_lost_tail() {
             let mut lacking = fixture.clone();
             let bytes = fixture.disk.bytes(&file)[..keep].to_vec();
             lacking.disk.put_file(&file, bytes);
-            plan_recovery(lacking, &format!("{file} ends at {keep}"));
+            check_recovery(lacking, &format!("{file} ends at {keep}"));
         }
     }
 }
@@ -363,19 +335,19 @@ fn a_misdirected_write_is_detected_at_both_positions() {
         .into_iter()
         .filter(|f| f.0.starts_with("log."));
     let segments: Vec<(String, usize)> = segments.collect();
-    let mut chance = Prng(5);
+    let mut rng = Prng(5);
     for (target, target_len) in &segments {
         for (source, source_len) in &segments {
             for _ in 0..20 {
-                let from = chance.below(*source_len as u64) as usize & !7;
-                let to = chance.below(*target_len as u64) as usize & !7;
+                let from = rng.below(*source_len as u64) as usize & !7;
+                let to = rng.below(*target_len as u64) as usize & !7;
                 let len = (source_len - from).min(target_len - to).min(160);
                 let stray = fixture.disk.bytes(source)[from..from + len].to_vec();
-                let mut run_with_fault = fixture.clone();
+                let mut corrupt = fixture.clone();
                 let mut bytes = fixture.disk.bytes(target);
                 bytes[to..to + len].copy_from_slice(&stray);
-                run_with_fault.disk.put_file(target, bytes);
-                plan_recovery(run_with_fault, &format!("{source} {from} at {target} {to}"));
+                corrupt.disk.put_file(target, bytes);
+                check_recovery(corrupt, &format!("{source} {from} at {target} {to}"));
             }
         }
     }
@@ -398,46 +370,37 @@ fn one_corrupt_epoch_file_loses_no_promise() {
 }
 
 #[test]
-fn two_corrupt_epoch_files_mean_lost_promises() {
-    let mut fixture = fixture_with_mark();
-    flip(&mut fixture, EPOCH_A, 20, 2);
-    flip(&mut fixture, EPOCH_B, 20, 2);
-    let mut without_promises = fixture.clone();
-    without_promises.restart(None);
-    let recovered = without_promises.recover_corrupt();
-    assert_eq!(recovered.condition, DiskCondition::PromisesLost);
-}
-
-#[test]
-fn a_disk_with_only_corrupt_epoch_files_is_not_empty() {
-    let mut fixture = StoreFixture::new(1);
-    fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
-    flip(&mut fixture, EPOCH_A, 20, 2);
-    flip(&mut fixture, EPOCH_B, 20, 2);
-    fixture.restart(None);
-    let recovered = fixture.recover_corrupt();
-    assert_eq!(recovered.condition, DiskCondition::PromisesLost);
+fn two_corrupt_epoch_files_mean_lost_promises_even_without_a_log() {
+    let mut without_log = StoreFixture::new(1);
+    without_log.complete(&[Epochs]);
+    for mut fixture in [fixture_with_mark(), without_log] {
+        flip(&mut fixture, EPOCH_A, 20, 2);
+        flip(&mut fixture, EPOCH_B, 20, 2);
+        fixture.restart(None);
+        let recovered = fixture.recover_corrupt();
+        assert_eq!(recovered.condition, DiskCondition::PromisesLost);
+    }
 }
 
 #[test]
 fn recovery_accepts_any_bytes_in_its_files() {
     let fixture = fixture_with_mark();
-    let mut chance = Prng(77);
+    let mut rng = Prng(77);
     for _ in 0..300 {
-        let mut hostile = fixture.clone();
+        let mut garbled = fixture.clone();
         for (file, len) in files(&fixture) {
             let mut bytes = fixture.disk.bytes(&file);
-            match chance.below(5) {
-                0 => bytes.iter_mut().for_each(|b| *b = chance.next() as u8),
-                1 => bytes.truncate(chance.below(len as u64 + 1) as usize),
-                2 => bytes.extend((0..chance.below(900)).map(|n| n as u8)),
-                3 => hostile.disk.remove_file(&file),
+            match rng.below(5) {
+                0 => bytes.iter_mut().for_each(|b| *b = rng.next() as u8),
+                1 => bytes.truncate(rng.below(len as u64 + 1) as usize),
+                2 => bytes.extend((0..rng.below(900)).map(|n| n as u8)),
+                3 => garbled.disk.remove_file(&file),
                 _ => continue,
             }
-            hostile.disk.put_file(&file, bytes);
+            garbled.disk.put_file(&file, bytes);
         }
-        hostile.restart(None);
-        hostile.recover_hostile();
+        garbled.restart(None);
+        garbled.run_recovery();
     }
 }
 
@@ -448,19 +411,15 @@ fn a_wiped_disk_is_reported_as_empty() {
         fixture.disk.remove_file(&file);
     }
     fixture.restart(None);
-    fixture.run();
-    let recovered = fixture.recovered.clone().expect("recovery ended");
-    assert_eq!(recovered.condition, DiskCondition::Empty);
+    assert_eq!(fixture.run_recovery().condition, DiskCondition::Empty);
 }
 
 #[test]
 fn a_lost_mark_counts_as_corruption() {
     let mut fixture = fixture_with_mark();
     fixture.disk.remove_file(MARK);
-    assert!(matches!(
-        plan_recovery(fixture, "mark"),
-        DiskCondition::Corrupt { .. }
-    ));
+    let condition = check_recovery(fixture, "mark");
+    assert!(matches!(condition, DiskCondition::Corrupt { .. }));
 }
 
 #[test]
@@ -481,24 +440,13 @@ fn corruption_before_the_snapshot_is_harmless() {
     fixture.config.segment_bytes = u64::MAX;
     fixture.restart(None);
     fixture.recover();
-    fixture.run_script(&[
-        Action::Epochs,
-        Action::Append(9),
-        Action::RunUntilIdle,
-        Action::Snapshot,
-        Action::RunUntilIdle,
-    ]);
-    fixture.run_script(&[
-        Action::Append(3),
-        Action::RunUntilIdle,
-        Action::Tick,
-        Action::RunUntilIdle,
-    ]);
+    fixture.run_script(&[Epochs, Append(9), RunUntilIdle, Snapshot, RunUntilIdle]);
+    fixture.complete(&[Append(3), Tick]);
     let (file, _) = newest_segment(&fixture);
     flip(&mut fixture, &file, 200, 1);
     fixture.events.clear();
     assert_eq!(
-        plan_recovery(fixture.clone(), "covered"),
+        check_recovery(fixture.clone(), "covered"),
         DiskCondition::Intact
     );
     fixture.restart(None);

@@ -1,41 +1,17 @@
-//! Errors and full disks at every operation (rows D5 to D7).
+//! Errors and full disks at every operation (rows D5 to D7 of the fault model in
+//! `docs/SIMULATION.md`).
 
-use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture};
+use super::fixture::{Action, RunEnd, SCRIPT, StoreFixture, operations_of_the_script};
 use crate::base::event::DiskCondition;
 use crate::replication::log::testdisk::{Fault, PowerLoss, Prng};
 use crate::replication::log::{LogEvent, StoreEvent};
-
-fn operations_of_the_script() -> u64 {
-    let mut fixture = StoreFixture::new(1);
-    fixture.run_script(SCRIPT);
-    fixture.disk.executed
-}
 
 /// Runs the script with one fault.
 fn run_with_fault(n: u64, fault: Fault) -> (StoreFixture, RunEnd) {
     let mut fixture = StoreFixture::unopened(1);
     fixture.disk.faults.insert(n, fault);
-    let end = match fixture.run() {
-        RunEnd::Quiet => fixture.run_script(SCRIPT),
-        end => end,
-    };
+    let end = fixture.open_and_run_script();
     (fixture, end)
-}
-
-/// Restarts without a power loss and then with one, to check that recovery made durable
-/// everything it reported.
-fn recover_and_hold(fixture: &mut StoreFixture) {
-    fixture.restart(None);
-    fixture.recover_intact();
-    let reported = fixture.state();
-    fixture.restart(Some(PowerLoss::Drop));
-    fixture.recover();
-    assert_eq!(
-        fixture.state(),
-        reported,
-        "recovery relied on pages that were not durable"
-    );
-    fixture.check_still_works();
 }
 
 fn check_all_durable(fixture: &mut StoreFixture, n: u64) {
@@ -54,9 +30,10 @@ fn a_failed_operation_stops_the_store_or_is_harmless() {
         match end {
             RunEnd::Failed => {
                 stopped += 1;
-                recover_and_hold(&mut fixture);
+                fixture.check_recovery_is_durable();
+                fixture.check_still_works();
             }
-            RunEnd::Quiet => {
+            RunEnd::Idle => {
                 continued += 1;
                 check_all_durable(&mut fixture, n);
             }
@@ -72,9 +49,9 @@ fn a_failed_operation_stops_the_store_or_is_harmless() {
 #[test]
 fn a_failed_operation_and_a_power_loss_lose_nothing_reported() {
     for n in 0..operations_of_the_script() {
-        let (run_with_fault, _) = run_with_fault(n, Fault::Io);
+        let (failed, _) = run_with_fault(n, Fault::Io);
         for loss in [PowerLoss::Keep, PowerLoss::Drop, PowerLoss::Mix(Prng(n))] {
-            let mut fixture = run_with_fault.clone();
+            let mut fixture = failed.clone();
             fixture.restart(Some(loss));
             fixture.recover_intact();
             fixture.check_still_works();
@@ -85,23 +62,19 @@ fn a_failed_operation_and_a_power_loss_lose_nothing_reported() {
 #[test]
 fn a_failed_operation_of_a_recovery_is_survived_by_the_next_one() {
     for n in (0..operations_of_the_script()).step_by(5) {
-        let mut before = StoreFixture::unopened(1);
-        before.limit = Some(n);
-        if before.run() == RunEnd::Quiet {
-            before.run_script(SCRIPT);
-        }
-        before.limit = None;
+        let mut before = StoreFixture::after_operations(n);
         before.restart(None);
         let first = before.disk.executed;
-        let mut whole = before.clone();
-        whole.recover();
+        let mut uninterrupted = before.clone();
+        uninterrupted.recover();
         // The reads come first. Failed reads count as corruption and are tested in `corruption`.
-        let reads = whole.disk.executed - first;
-        for m in (first..whole.disk.executed).skip(reads as usize / 2) {
+        let reads = uninterrupted.disk.executed - first;
+        for m in (first..uninterrupted.disk.executed).skip(reads as usize / 2) {
             let mut fixture = before.clone();
             fixture.disk.faults.insert(m, Fault::Io);
             if fixture.run() == RunEnd::Failed {
-                recover_and_hold(&mut fixture);
+                fixture.check_recovery_is_durable();
+                fixture.check_still_works();
             }
         }
     }
@@ -135,8 +108,7 @@ fn the_store_waits_when_the_disk_is_full_at_any_operation() {
         for long in [1, 4, 1000] {
             let mut fixture = StoreFixture::unopened(1);
             fixture.full_between = Some((n, n + long));
-            assert_eq!(fixture.run(), RunEnd::Quiet);
-            assert_eq!(fixture.run_script(SCRIPT), RunEnd::Quiet, "operation {n}");
+            assert_eq!(fixture.open_and_run_script(), RunEnd::Idle, "operation {n}");
             let full = |e: &&StoreEvent| matches!(e, StoreEvent::Log(LogEvent::Full(_)));
             let last = fixture.events.iter().rfind(full);
             assert!(matches!(
@@ -156,10 +128,11 @@ fn a_sync_that_failed_on_a_full_disk_is_not_trusted_later() {
     for n in 0..operations_of_the_script() {
         let (mut fixture, end) = run_with_fault(n, Fault::NoSpace);
         match end {
-            RunEnd::Failed => recover_and_hold(&mut fixture),
-            RunEnd::Quiet => {
-                check_all_durable(&mut fixture, n);
+            RunEnd::Failed => {
+                fixture.check_recovery_is_durable();
+                fixture.check_still_works();
             }
+            RunEnd::Idle => check_all_durable(&mut fixture, n),
             RunEnd::Limit => unreachable!("there is no limit"),
         }
     }
@@ -171,9 +144,7 @@ fn a_power_loss_on_a_full_disk_loses_nothing_reported() {
         let mut fixture = StoreFixture::unopened(1);
         fixture.full_between = Some((n, u64::MAX));
         fixture.limit = Some(n + n % 23);
-        if fixture.run() == RunEnd::Quiet {
-            fixture.run_script(SCRIPT);
-        }
+        fixture.open_and_run_script();
         fixture.limit = None;
         fixture.full_between = None;
         fixture.restart(Some(PowerLoss::Mix(Prng(n))));
@@ -199,12 +170,12 @@ fn a_recovery_on_a_full_disk_waits_for_space() {
 fn a_restart_reclaims_preallocated_space() {
     let mut fixture = StoreFixture::new(1);
     fixture.config.segment_bytes = 1 << 20;
-    fixture.run_script(&[Action::Epochs, Action::RunUntilIdle]);
+    fixture.complete(&[Action::Epochs]);
     fixture.restart(None);
     fixture.recover();
     let used: u64 = fixture.disk.listing().iter().map(|(_, len)| len).sum();
     fixture.disk.bytes_max = used + 10_000;
-    fixture.run_script(&[Action::Append(2), Action::RunUntilIdle]);
+    fixture.complete(&[Action::Append(2)]);
     assert!(fixture.all_durable());
     fixture.restart(None);
     // Without a limit, a failing test would retry forever.

@@ -88,7 +88,7 @@ impl LogState {
 }
 
 #[derive(Clone, Debug)]
-enum GivenCommand {
+enum Command {
     Append(Entry),
     Truncate(Zxid),
     Install(Zxid, Bytes),
@@ -185,11 +185,19 @@ pub const SCRIPT_AFTER_RECOVERY: &[Action] = &[
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RunEnd {
     /// Nothing was left to do.
-    Quiet,
+    Idle,
     /// The given operation number was reached.
     Limit,
     /// The store stopped itself.
     Failed,
+}
+
+/// The number of disk operations in the initial recovery and [`SCRIPT`].
+pub fn operations_of_the_script() -> u64 {
+    let mut fixture = StoreFixture::unopened(1);
+    assert_eq!(fixture.open_and_run_script(), RunEnd::Idle);
+    assert!(fixture.all_durable(), "some commands never became durable");
+    fixture.disk.executed
 }
 
 /// A store with its simulated disk.
@@ -209,8 +217,8 @@ pub struct StoreFixture {
     retries: u32,
     is_full: bool,
     lanes: [VecDeque<DiskRequest>; 2],
-    chance: Prng,
-    commands: Vec<GivenCommand>,
+    rng: Prng,
+    commands: Vec<Command>,
     origin: LogState,
     durable_commands: usize,
     truncates_reported: usize,
@@ -227,7 +235,7 @@ impl StoreFixture {
     /// A recovered store on an empty disk.
     pub fn new(seed: u64) -> StoreFixture {
         let mut fixture = StoreFixture::unopened(seed);
-        assert_eq!(fixture.run(), RunEnd::Quiet);
+        assert_eq!(fixture.run(), RunEnd::Idle);
         fixture
     }
 
@@ -247,7 +255,7 @@ impl StoreFixture {
             retries: 0,
             is_full: false,
             lanes: [VecDeque::new(), VecDeque::new()],
-            chance: Prng(seed ^ 0xabcd),
+            rng: Prng(seed ^ 0xabcd),
             commands: Vec::new(),
             origin: LogState::default(),
             durable_commands: 0,
@@ -263,14 +271,23 @@ impl StoreFixture {
         fixture
     }
 
+    /// The store after the first `n` disk operations of its initial recovery and [`SCRIPT`].
+    pub fn after_operations(n: u64) -> StoreFixture {
+        let mut fixture = StoreFixture::unopened(1);
+        fixture.limit = Some(n);
+        fixture.open_and_run_script();
+        fixture.limit = None;
+        fixture
+    }
+
     /// The state after the first `n` commands.
     fn state_after(&self, n: usize) -> LogState {
         let mut state = self.origin.clone();
         for command in &self.commands[..n] {
             match command {
-                GivenCommand::Append(entry) => state.entries.push(entry.clone()),
-                GivenCommand::Truncate(after) => state.entries.retain(|e| e.zxid <= *after),
-                GivenCommand::Install(zxid, body) => {
+                Command::Append(entry) => state.entries.push(entry.clone()),
+                Command::Truncate(after) => state.entries.retain(|e| e.zxid <= *after),
+                Command::Install(zxid, body) => {
                     state.root = Some((*zxid, body.clone()));
                     state.entries.clear();
                 }
@@ -291,42 +308,62 @@ impl StoreFixture {
     }
 
     /// Runs a script until its end, the limit or a failure.
-    pub fn run_script(&mut self, acts: &[Action]) -> RunEnd {
-        for act in acts {
-            let end = self.run_action(*act);
-            if end != RunEnd::Quiet {
+    pub fn run_script(&mut self, actions: &[Action]) -> RunEnd {
+        for action in actions {
+            let end = self.run_action(*action);
+            if end != RunEnd::Idle {
                 return end;
             }
         }
-        RunEnd::Quiet
+        RunEnd::Idle
     }
 
-    fn run_action(&mut self, act: Action) -> RunEnd {
+    /// Runs each action and all of its disk operations before the next one.
+    pub fn complete(&mut self, actions: &[Action]) {
+        for action in actions {
+            self.run_script(&[*action, Action::RunUntilIdle]);
+        }
+    }
+
+    /// Runs the initial recovery and then [`SCRIPT`].
+    pub fn open_and_run_script(&mut self) -> RunEnd {
+        match self.run() {
+            RunEnd::Idle => self.run_script(SCRIPT),
+            end => end,
+        }
+    }
+
+    /// Runs until the disk has executed `limit` operations in total.
+    pub fn run_to(&mut self, limit: u64) -> RunEnd {
+        self.limit = Some(limit);
+        let end = self.run();
+        self.limit = None;
+        end
+    }
+
+    fn run_action(&mut self, action: Action) -> RunEnd {
         let mut out = StoreOut::default();
-        match act {
+        match action {
             Action::Append(n) => {
                 for _ in 0..n {
                     let entry = self.next_entry();
-                    self.commands.push(GivenCommand::Append(entry.clone()));
+                    self.commands.push(Command::Append(entry.clone()));
                     self.store.log(LogCommand::Append(entry), &mut out);
                 }
                 self.store.timer(self.now, &mut out);
             }
             Action::Epochs => {
                 let accepted = self.promises.last().map_or(0, |p| p.accepted.0) + 1;
+                let incarnation = self.promises.last().and_then(|p| p.incarnation);
                 let record = EpochRecord {
                     accepted: Epoch(accepted),
                     current: Epoch(accepted - 1),
-                    incarnation: Some(
-                        self.promises
-                            .last()
-                            .and_then(|p| p.incarnation)
-                            .unwrap_or(Incarnation::new(1)),
-                    ),
+                    incarnation: incarnation.or(Some(Incarnation::new(1))),
                     ..EpochRecord::default()
                 };
                 self.promises.push(record);
-                self.give(StoreCommand::SaveEpochs(record), &mut out);
+                self.store
+                    .command(StoreCommand::SaveEpochs(record), &mut out);
             }
             Action::Truncate(n) => {
                 let state = self.state();
@@ -336,7 +373,7 @@ impl StoreFixture {
                     at => state.entries[at - 1].zxid,
                 };
                 let after = after.max(self.committed);
-                self.commands.push(GivenCommand::Truncate(after));
+                self.commands.push(Command::Truncate(after));
                 self.epoch += 1;
                 self.store.log(LogCommand::Truncate { after }, &mut out);
                 assert_eq!(self.store.last(), after);
@@ -345,10 +382,12 @@ impl StoreFixture {
             Action::Install => self.install(&mut out),
             Action::Abort => {
                 let zxid = Zxid::new(Epoch(99), 9);
-                self.give(StoreCommand::InstallBegin { zxid }, &mut out);
+                self.store
+                    .command(StoreCommand::InstallBegin { zxid }, &mut out);
                 let half = Bytes::from_static(b"half");
-                self.give(StoreCommand::InstallChunk(half), &mut out);
-                self.give(StoreCommand::InstallAbort, &mut out);
+                self.store
+                    .command(StoreCommand::InstallChunk(half), &mut out);
+                self.store.command(StoreCommand::InstallAbort, &mut out);
             }
             Action::Run(n) => {
                 let before = self.limit;
@@ -358,7 +397,7 @@ impl StoreFixture {
                 self.limit = before;
                 let hit = before.is_some_and(|l| self.disk.executed >= l);
                 return if end == RunEnd::Limit && !hit {
-                    RunEnd::Quiet
+                    RunEnd::Idle
                 } else {
                     end
                 };
@@ -370,11 +409,7 @@ impl StoreFixture {
             Action::RunUntilIdle => return self.run(),
         }
         self.process_output(out);
-        RunEnd::Quiet
-    }
-
-    pub fn give(&mut self, command: StoreCommand, out: &mut StoreOut) {
-        self.store.command(command, out);
+        RunEnd::Idle
     }
 
     fn next_entry(&mut self) -> Entry {
@@ -415,12 +450,11 @@ impl StoreFixture {
         let body = Bytes::from(format!("state of the leader at {zxid:?}. ").repeat(30));
         self.committed_before_install = self.committed;
         self.committed = zxid;
-        self.commands
-            .push(GivenCommand::Install(zxid, body.clone()));
-        self.give(StoreCommand::InstallBegin { zxid }, out);
+        self.commands.push(Command::Install(zxid, body.clone()));
+        self.store.command(StoreCommand::InstallBegin { zxid }, out);
         for chunk in body.chunks(300) {
             let chunk = Bytes::copy_from_slice(chunk);
-            self.give(StoreCommand::InstallChunk(chunk), out);
+            self.store.command(StoreCommand::InstallChunk(chunk), out);
         }
         self.store.log(LogCommand::Install { zxid }, out);
         assert_eq!(self.store.last(), zxid);
@@ -432,8 +466,8 @@ impl StoreFixture {
             if self.limit.is_some_and(|limit| self.disk.executed >= limit) {
                 return RunEnd::Limit;
             }
-            if !self.one_op() && !self.try_again() {
-                return RunEnd::Quiet;
+            if !self.execute_next() && !self.retry_when_full() {
+                return RunEnd::Idle;
             }
             if matches!(self.events.last(), Some(StoreEvent::Failed { .. })) {
                 return RunEnd::Failed;
@@ -442,7 +476,7 @@ impl StoreFixture {
     }
 
     /// While the disk is full, advances time until the store retries.
-    fn try_again(&mut self) -> bool {
+    fn retry_when_full(&mut self) -> bool {
         if !self.is_full {
             return false;
         }
@@ -458,10 +492,10 @@ impl StoreFixture {
         true
     }
 
-    fn one_op(&mut self) -> bool {
+    fn execute_next(&mut self) -> bool {
         let full = self.full_between;
         self.disk.full = full.is_some_and(|(from, to)| (from..to).contains(&self.disk.executed));
-        let first = self.chance.below(2) as usize;
+        let first = self.rng.below(2) as usize;
         for lane in [first, 1 - first] {
             if let Some(request) = self.lanes[lane].pop_front() {
                 let result = self.disk.execute(&request.op);
@@ -502,32 +536,31 @@ impl StoreFixture {
     fn check_log_event(&mut self, event: &LogEvent) {
         match event {
             LogEvent::Durable { upto } => {
-                let is = |c: &GivenCommand| matches!(c, GivenCommand::Append(e) if e.zxid == *upto);
+                let is = |c: &Command| matches!(c, Command::Append(e) if e.zxid == *upto);
                 let at = self.commands.iter().rposition(is);
                 let at = at.expect("an appended zxid is reported durable");
                 self.durable_commands = self.durable_commands.max(at + 1);
             }
             LogEvent::Truncated { last } => {
-                let is_truncate =
-                    |(_, c): &(usize, &GivenCommand)| matches!(c, GivenCommand::Truncate(_));
+                let is_truncate = |(_, c): &(usize, &Command)| matches!(c, Command::Truncate(_));
                 let mut truncates = self.commands.iter().enumerate().filter(is_truncate);
                 let (at, command) = truncates
                     .nth(self.truncates_reported)
                     .expect("a truncation was requested");
-                assert!(matches!(command, GivenCommand::Truncate(z) if z == last));
+                assert!(matches!(command, Command::Truncate(z) if z == last));
                 self.truncates_reported += 1;
                 self.durable_commands = self.durable_commands.max(at + 1);
             }
             LogEvent::Installed { zxid } => {
-                let inst = |(_, c): &(usize, &GivenCommand)| matches!(c, GivenCommand::Install(..));
+                let inst = |(_, c): &(usize, &Command)| matches!(c, Command::Install(..));
                 let mut all = self.commands.iter().enumerate().filter(inst);
                 let (at, command) = all.nth(self.installs_reported).expect("an install began");
-                assert!(matches!(command, GivenCommand::Install(z, _) if z == zxid));
+                assert!(matches!(command, Command::Install(z, _) if z == zxid));
                 self.installs_reported += 1;
                 self.durable_commands = self.durable_commands.max(at + 1);
             }
             LogEvent::InstallFailed { .. } => {
-                let is = |c: &GivenCommand| matches!(c, GivenCommand::Install(..));
+                let is = |c: &Command| matches!(c, Command::Install(..));
                 let at = self
                     .commands
                     .iter()
@@ -562,11 +595,23 @@ impl StoreFixture {
         self.process_output(out);
     }
 
+    /// Completes recovery, and returns the result without checking it.
+    pub fn run_recovery(&mut self) -> Recovered {
+        assert_eq!(self.run(), RunEnd::Idle, "{:?}", self.events.last());
+        self.recovered.clone().expect("recovery ended")
+    }
+
+    fn forget_commands(&mut self) {
+        self.commands.clear();
+        self.durable_commands = 0;
+        self.truncates_reported = 0;
+        self.installs_reported = 0;
+    }
+
     /// Completes recovery and checks the result against the model. From then on the store must keep
     /// what it has reported.
     pub fn recover(&mut self) -> DiskCondition {
-        assert_eq!(self.run(), RunEnd::Quiet, "{:?}", self.events.last());
-        let recovered = self.recovered.clone().expect("recovery ended");
+        let recovered = self.run_recovery();
         let fits = (self.durable_commands..=self.commands.len())
             .rev()
             .find(|n| self.state_after(*n).matches(&recovered));
@@ -582,10 +627,7 @@ impl StoreFixture {
         assert_eq!(self.store.durable(), self.store.last());
         self.accept_promises(recovered.epochs);
         self.origin = self.state_after(fits);
-        self.commands.clear();
-        self.durable_commands = 0;
-        self.truncates_reported = 0;
-        self.installs_reported = 0;
+        self.forget_commands();
         self.committed = recovered.snapshot.map_or(Zxid::ZERO, |s| s.0);
         self.epoch = self.epoch.max(self.origin.last().epoch().0) + 1;
         recovered.condition
@@ -600,11 +642,21 @@ impl StoreFixture {
         );
     }
 
+    /// Restarts without a power loss and then with one, to check that recovery made durable
+    /// everything that it reported.
+    pub fn check_recovery_is_durable(&mut self) {
+        self.restart(None);
+        self.recover_intact();
+        let reported = self.state();
+        self.restart(Some(PowerLoss::Drop));
+        self.recover_intact();
+        assert_eq!(self.state(), reported, "a recovered record was not durable");
+    }
+
     /// Completes the recovery of a corrupt disk. The result must be a prefix of the expected log.
     /// The test continues from there.
     pub fn recover_corrupt(&mut self) -> Recovered {
-        assert_eq!(self.run(), RunEnd::Quiet, "{:?}", self.events.last());
-        let recovered = self.recovered.clone().expect("recovery ended");
+        let recovered = self.run_recovery();
         let state = self.state();
         assert!(
             state.begins_with(&recovered),
@@ -614,10 +666,7 @@ impl StoreFixture {
             root: recovered.snapshot.clone(),
             entries: recovered.tail.clone(),
         };
-        self.commands.clear();
-        self.durable_commands = 0;
-        self.truncates_reported = 0;
-        self.installs_reported = 0;
+        self.forget_commands();
         self.committed = self.origin.base();
         self.epoch += 1;
         if recovered.condition.lacks_data() {
@@ -627,12 +676,6 @@ impl StoreFixture {
             self.promises_durable = Some(0);
         }
         recovered
-    }
-
-    /// Completes the recovery of a disk with arbitrary content, whatever the result.
-    pub fn recover_hostile(&mut self) {
-        assert_eq!(self.run(), RunEnd::Quiet);
-        assert!(self.recovered.is_some(), "recovery ended");
     }
 
     /// The last promise reported durable.
@@ -662,7 +705,7 @@ impl StoreFixture {
     /// Checks that a recovered store still executes commands, and that their effects survive a
     /// power loss.
     pub fn check_still_works(&mut self) {
-        assert_eq!(self.run_script(SCRIPT_AFTER_RECOVERY), RunEnd::Quiet);
+        assert_eq!(self.run_script(SCRIPT_AFTER_RECOVERY), RunEnd::Idle);
         assert!(self.all_durable(), "some commands never became durable");
         self.restart(Some(PowerLoss::Drop));
         let before = self.state();

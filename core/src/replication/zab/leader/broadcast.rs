@@ -71,7 +71,7 @@ impl Leader {
                     entries.push(entry.clone());
                     learner.sent = entry.zxid;
                 }
-                learner.sends(bytes);
+                learner.record_sent(bytes);
                 local.send(link, Message::Propose(entries), out);
             }
             if learner.stage == SyncStage::Syncing && learner.sent >= last {

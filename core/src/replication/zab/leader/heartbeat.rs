@@ -1,6 +1,6 @@
 //! Heartbeats: failure detection for learners, the quorum check, and confirmation rounds.
 //!
-//! In ZooKeeper: the loop of `Leader.lead`, and `Leader.processSync`, which asks no quorum.
+//! In ZooKeeper: the loop of `Leader.lead`, and `Leader.processSync`, which does not ask a quorum.
 
 use super::learner_progress::SyncStage;
 use super::{Leader, LeaderPhase};
@@ -93,8 +93,8 @@ impl Leader {
         Transition::None
     }
 
-    /// Withdraws an elected server whose own disk has not stored the epoch long after a quorum of
-    /// other servers has.
+    /// Steps down if a quorum of other servers stored the new epoch long ago, but this server's own
+    /// disk still has not.
     fn check_own_disk(&mut self, local: &mut LocalState, now: Now) -> Transition {
         let stored = if self.phase == LeaderPhase::Synchronisation {
             &self.synced
@@ -108,7 +108,7 @@ impl Leader {
         if !is_overtaken || now.mono < since.plus_ms(wait_ms) {
             return Transition::None;
         }
-        local.rest(now.mono);
+        local.back_off(now.mono);
         Transition::Elect("local disk slower than a quorum")
     }
 
@@ -150,6 +150,7 @@ impl Leader {
         })
     }
 
+    /// Reports to the service the confirmation rounds that a quorum has acknowledged.
     pub fn count_pongs(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let (reached, confirmed_at) = self.last_confirmed_ping(local, now);
         while let Some((_, committed)) =

@@ -1,9 +1,9 @@
 //! The leader's view of one learner: its replication progress and the entries in flight to it.
 //!
-//! There is a single cursor, `sent`. Everything that a learner needs follows that cursor in the
-//! leader's log: the history of a new epoch, the proposals made during a snapshot transfer, and new
-//! proposals. Entries are sent as acknowledgements free the window ([`super::broadcast`]), so there
-//! is no per-learner queue.
+//! The leader keeps a single cursor into its log for each learner, `sent`. Everything that the
+//! learner still needs lies after that cursor, whether it is the history of a new epoch, a proposal
+//! made during a snapshot transfer, or a new proposal. Entries are sent as acknowledgements free
+//! the window ([`super::broadcast`]), so there is no per-learner queue.
 //!
 //! In ZooKeeper: `LearnerHandler`. In etcd's raft: `tracker.Progress`.
 
@@ -44,6 +44,7 @@ pub(super) struct SnapshotTransfer {
 pub(super) struct LearnerProgress {
     pub(super) replica: ReplicaId,
     pub(super) stage: SyncStage,
+    /// The summary of the learner's log from its AckEpoch.
     pub(super) history: Vec<Zxid>,
     /// The last entry that the learner has, or that is in flight to it.
     pub(super) sent: Zxid,
@@ -84,13 +85,13 @@ impl LearnerProgress {
     }
 
     /// Records that a batch of entries up to `sent` was sent.
-    pub(super) fn sends(&mut self, bytes: usize) {
+    pub(super) fn record_sent(&mut self, bytes: usize) {
         self.in_flight.push_back((self.sent, bytes));
         self.bytes_in_flight += bytes;
     }
 
     /// Records an acknowledgement. Returns true if it advances `acked`.
-    pub(super) fn acknowledges(&mut self, zxid: Zxid) -> bool {
+    pub(super) fn record_ack(&mut self, zxid: Zxid) -> bool {
         if zxid <= self.acked {
             return false;
         }

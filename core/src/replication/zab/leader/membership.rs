@@ -46,9 +46,11 @@ impl Leader {
         Transition::None
     }
 
-    /// Puts an unchanged copy of the current configuration before a joint one. Its commit shows that a quorum of the
-    /// current voters can still write. A joint configuration that cannot be committed would block that quorum, for
-    /// example if the disk of one voter has just failed and another voter was started without its disk.
+    /// Returns the configuration to propose. Before a joint configuration, the leader proposes an
+    /// unchanged copy of the current one as a trial, whose commit shows that a quorum of the
+    /// current voters can still write. The trial is needed because a joint configuration that
+    /// cannot be committed blocks all writes. That could happen if, for example, one voter's disk
+    /// has just failed and another voter has restarted with an empty disk.
     fn after_trial(
         &mut self,
         current: &Configuration,

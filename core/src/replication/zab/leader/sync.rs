@@ -46,7 +46,7 @@ impl Leader {
         if self.phase != LeaderPhase::Discovery || !local.voters().is_quorum(is_known) {
             return;
         }
-        // Imported data has later zxids than any epoch that was accepted.
+        // The log counts too, because imported data can have an epoch above any accepted one.
         let highest = local
             .highest_reported
             .max(local.epochs.accepted)
@@ -130,7 +130,8 @@ impl Leader {
     pub fn synchronise(&mut self, local: &LocalState, link: LinkId, out: &mut Vec<ZabOutput>) {
         let learner = self.learners.get_mut(&link).expect("a known learner");
         if self.phase != LeaderPhase::Broadcast && !local.voters().is_voter(learner.replica) {
-            // A non-voter gets only committed entries, so it would store the epoch without the epoch's history.
+            // A non-voter waits until the epoch is established. It gets only committed entries, so
+            // before then it would store the epoch without the epoch's whole history.
             return;
         }
         let plan = syncplan::plan(&learner.history, &local.log.history());

@@ -1,9 +1,9 @@
 //! A seeded random number generator that gives the same sequence on every machine.
 
 /// Splitmix64.
-pub struct Dice(pub u64);
+pub struct Rng(pub u64);
 
-impl Dice {
+impl Rng {
     pub fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -21,17 +21,17 @@ impl Dice {
     }
 
     /// Picks a random element.
-    pub fn pick<T: Copy>(&mut self, places: &[T]) -> Option<T> {
-        (!places.is_empty()).then(|| places[self.below(places.len())])
+    pub fn pick<T: Copy>(&mut self, items: &[T]) -> Option<T> {
+        (!items.is_empty()).then(|| items[self.below(items.len())])
     }
 }
 
 /// Returns the seed range `A..B` from an environment variable, or `usual` if it is not set.
 pub fn seeds(variable: &str, usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
-    let Ok(asked) = std::env::var(variable) else {
+    let Ok(text) = std::env::var(variable) else {
         return usual;
     };
-    let ends = asked.split_once("..");
+    let ends = text.split_once("..");
     let ends = ends.and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
-    ends.unwrap_or_else(|| panic!("{variable} must have the form A..B, not {asked}"))
+    ends.unwrap_or_else(|| panic!("{variable} must have the form A..B, not {text}"))
 }

@@ -3,7 +3,7 @@
 
 use crate::invariants::all::PROTOCOL_ERRORS;
 use crate::run::message_counts::MESSAGES;
-use gamekeeper_runner::Milestones;
+use gamekeeper_runner::CoverageGoals;
 
 /// The names of all probes in the sources of `core`. A probe marks a rare code path.
 const PROBES: &[&str] = include!(concat!(env!("OUT_DIR"), "/probes.rs"));
@@ -46,8 +46,8 @@ const REJECTIONS: &[(&str, &[&str])] = &[
     ("remove_watches", &["NoWatcher"]),
 ];
 
-pub(crate) fn milestones() -> Milestones {
-    Milestones {
+pub(crate) fn coverage_goals() -> CoverageGoals {
+    CoverageGoals {
         probes: probes_reachable(),
         messages: MESSAGES.map(str::to_string).to_vec(),
     }
