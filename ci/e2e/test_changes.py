@@ -1,7 +1,7 @@
 """Runs every procedure in the "Maintenance" table of docs/OPERATING.md on local servers while a client
 writes continuously.
 
-Prints for each row the longest time without an acknowledged write and how many acknowledged writes
+Prints for each procedure the longest time without an acknowledged write and how many acknowledged writes
 were lost. Needs kazoo and the loopback ports 24001 to 24034. A test fails if a pause was longer than
 a second or a write was lost.
 """
@@ -93,8 +93,8 @@ class Server:
         return '"leader"' in (self.get("/commands/srvr") or "")
 
 
-def member(number, kind="participant"):
-    return f"{number}=127.0.0.1:{PORT + number}:{PORT + 30 + number}:{kind};{PORT + 10 + number}"
+def member(number, kind="participant", host="127.0.0.1"):
+    return f"{number}={host}:{PORT + number}:{PORT + 30 + number}:{kind};{PORT + 10 + number}"
 
 
 class Ensemble:
@@ -210,6 +210,14 @@ def replace_a_disk(ensemble):
     ensemble.start([leader])
 
 
+def move_a_server(ensemble):
+    moved = ensemble.leader_last()[-1]
+    hosts = {number: "127.0.0.2" if number == moved.number else "127.0.0.1" for number in ensemble.servers}
+    lines = [f"server.{member(number, host=host)}" for number, host in hosts.items()]
+    ensemble.restart(moved, change=lambda server: server.configure(lines))
+    ensemble.restart(*ensemble.leader_last(moved), change=lambda server: server.configure(lines))
+
+
 def go_from_one_to_three(ensemble):
     first = ensemble.servers[1]
     ensemble.initial_members = [f"server.{member(1)}"]
@@ -260,6 +268,7 @@ ROWS = {
     "Promote an observer": (make_an_observer_a_voter, [(3, 1)]),
     "Remove a server": (remove_a_server, [(3, 0), (4, 0)]),
     "Replace a disk": (replace_a_disk, [(3, 0)]),
+    "Move a server to a new host": (move_a_server, [(3, 0)]),
     "Grow from one server to three": (go_from_one_to_three, [(1, 0)]),
     "Inspect a log or snapshot": (see_what_a_log_holds, [(3, 0)]),
 }
