@@ -41,7 +41,8 @@ wait $installing_tools || { echo "check.sh: ci/steps/install-tools.sh failed; se
 ci/steps/repository.sh
 
 step "tests"
-cargo test --workspace --locked
+# The limit is far above the usual time. It turns a test that hangs into a failure that names it.
+timeout 45m cargo test --workspace --locked
 
 step "tests that need root"
 as_root=(--workspace --locked --test integration -- --ignored run_as_root)

@@ -5,6 +5,8 @@ mod arguments;
 #[path = "../../../sim/workload/tests/integration/cluster.rs"]
 mod cluster;
 mod decoder;
+#[path = "../../../server/tests/integration/free_addr.rs"]
+mod free_addr;
 mod live;
 mod proxy;
 mod shell;

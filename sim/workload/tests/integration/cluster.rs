@@ -1,5 +1,6 @@
 //! A real cluster on tokio, with TCP and real files. The tests of `cli` also use it.
 
+use crate::free_addr::free_addr;
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Event, Now, ServerId};
 use gamekeeper_core::members::Members;
@@ -9,7 +10,8 @@ use gamekeeper_server::{HostConfig, Monitor, serve};
 use gamekeeper_tokio::TokioRuntime;
 use std::collections::BTreeMap;
 use std::future::pending;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::io::Write;
+use std::net::SocketAddr;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -46,23 +48,16 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `size` voters with ids from 1.
     pub fn new(size: u16) -> Cluster {
-        // All ports stay bound until all are known, so that none is chosen twice.
-        let held: Vec<TcpListener> = (0..2 * size)
-            .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"))
-            .collect();
-        let ports: Vec<SocketAddr> = held.iter().map(|l| l.local_addr().unwrap()).collect();
-        let (clients, peers) = ports.split_at(size.into());
         let ids = (1..=size).map(ServerId);
         let mut cluster = Cluster {
             rt: TokioRuntime::new(),
             dir: tempfile::tempdir().expect("a directory"),
-            clients: ids.clone().zip(clients.iter().copied()).collect(),
-            peers: ids.clone().zip(peers.iter().copied()).collect(),
+            clients: ids.clone().map(|id| (id, free_addr())).collect(),
+            peers: ids.clone().map(|id| (id, free_addr())).collect(),
             roles: Roles::default(),
             running: BTreeMap::new(),
             processes: 0,
         };
-        drop(held);
         ids.for_each(|id| cluster.boot(id));
         cluster
     }
@@ -82,10 +77,12 @@ impl Cluster {
         let peer = Server::new(config(me, members, self.processes << 20));
         let (rt, monitor) = (self.rt.clone(), RoleMonitor(me, self.roles.clone()));
         let task = tokio::spawn(async move {
-            let halted = serve(rt, host_config, peer, monitor, pending())
-                .await
-                .expect("the server starts");
-            panic!("server {me} halted: {:?}", halted.reason);
+            let end = serve(rt, host_config, peer, monitor, pending()).await;
+            // A panic would end only this task, and the test would wait for the server forever.
+            // The test harness captures `eprintln!`, but not a direct write.
+            let end = end.map(|halted| halted.reason);
+            let _ = writeln!(std::io::stderr(), "server {me} stopped: {end:?}");
+            std::process::exit(101);
         });
         self.running.insert(me, task);
     }

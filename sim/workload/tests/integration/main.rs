@@ -2,5 +2,7 @@
 
 mod cluster;
 mod faulty_proxy;
+#[path = "../../../../server/tests/integration/free_addr.rs"]
+mod free_addr;
 mod live_cluster;
 mod traffic;

@@ -3,6 +3,7 @@
 
 use crate::cluster::{Cluster, SYNC_LIMIT, TICK_MS, TIMEOUTS};
 use crate::faulty_proxy::{self, ConnectionFaults};
+use crate::free_addr::free_addr;
 use gamekeeper_checker::history::{self, Body, Header, History, Op, Record, SessionEvent};
 use gamekeeper_checker::{Options, Verdict, check};
 use gamekeeper_runtime::Runtime;
@@ -207,11 +208,7 @@ async fn sessions_are_closed_and_abandoned() {
 async fn final_reads_cover_all_servers_and_report_dead_ones() {
     let mut fixture = Fixture::new(RELIABLE).await;
     fixture.run(&spec(WorkloadKind::Mix)).await;
-    let nobody = tokio::net::TcpListener::bind("127.0.0.1:0")
-        .await
-        .expect("bind");
-    let addr = nobody.local_addr().expect("address");
-    drop(nobody);
+    let addr = free_addr();
     fixture.servers.push(Server { id: 9, addr });
     fixture.recorder.take();
     let done = final_reads(&fixture.rt, &fixture.servers, &fixture.recorder, 6000, 1500).await;
@@ -228,11 +225,7 @@ async fn final_reads_cover_all_servers_and_report_dead_ones() {
 async fn client_stops_without_servers() {
     let mut fixture = Fixture::new(RELIABLE).await;
     fixture.servers.truncate(1);
-    let nobody = tokio::net::TcpListener::bind("127.0.0.1:0")
-        .await
-        .expect("bind");
-    fixture.servers[0].addr = nobody.local_addr().expect("address");
-    drop(nobody);
+    fixture.servers[0].addr = free_addr();
     let stop = Stop::new();
     let (rt, recorder) = (fixture.rt.clone(), fixture.recorder.clone());
     let rng = gamekeeper_workload::client_stream([7; 32], 0);
