@@ -137,6 +137,11 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
             error!("the disk is full; waiting for free space");
         }
         // The binary writes the audit log.
+        Event::Notice(Notice::Warning(message)) => {
+            if limiter.allow(now, message) {
+                warn!("{message}");
+            }
+        }
         Event::Notice(Notice::Audited(_)) => {}
         Event::Notice(Notice::DiskFull(false)) => info!("disk space is available again"),
         Event::Recovered {
@@ -185,7 +190,7 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
         Event::SnapshotInstalled { zxid, .. } => info!(%zxid, "installed the leader's snapshot"),
         Event::SnapshotTaken { zxid } => info!(%zxid, "wrote a snapshot"),
         Event::Halted { reason } => error!(%reason, "server halted"),
-        Event::Probe(name) => debug!(probe = *name, "reached a probe"),
+        Event::Probe(_) => {}
         Event::Configuration(configuration) => {
             let voters = |seats: &Seats| {
                 let seats = seats.iter();

@@ -105,6 +105,8 @@ pub enum Notice {
     WatchRejected(SessionId),
     /// The disk that holds the log is full (true), or has free space again (false).
     DiskFull(bool),
+    /// A failure that the server has worked around, as a message for the log.
+    Warning(&'static str),
     /// A line of the audit log.
     Audited(String),
 }
@@ -188,4 +190,14 @@ pub enum Event {
     Halted {
         reason: String,
     },
+}
+
+impl Event {
+    /// The events for a failure that the simulator counts and that the operator should know about.
+    pub fn warning(message: &'static str) -> [Event; 2] {
+        [
+            Event::Probe(message),
+            Event::Notice(Notice::Warning(message)),
+        ]
+    }
 }

@@ -385,7 +385,7 @@ impl Replication {
         if !is_unrepaired && boot.is_unused(&self.config) {
             self.emptied = Some(emptied);
             self.outputs
-                .push(Event::Probe("unused first configuration discarded").into());
+                .extend(Event::warning("unused first configuration discarded").map(Into::into));
             return self.store_command(StoreCommand::SaveEpochs(EpochRecord::default()));
         }
         let recovered = Event::Recovered {
@@ -460,10 +460,10 @@ impl Replication {
                     let reader = SnapshotReader::Disk;
                     self.outputs.push(Update::SnapshotCancel { reader }.into());
                 }
-                out.push(Output::Event(Event::Probe("local snapshot failed")));
+                out.extend(Event::warning("local snapshot failed").map(Output::Event));
             }
             StoreEvent::Failed { reason } => return Err(reason),
-            StoreEvent::Probe(probe) => out.push(Output::Event(Event::Probe(probe))),
+            StoreEvent::Probe(probe) => out.extend(Event::warning(probe).map(Output::Event)),
         }
         Ok(())
     }

@@ -442,8 +442,8 @@ impl Service {
             Leader::Other(_) | Leader::None => Ok(()),
         };
         if result.is_err() {
-            let probe = "forwarded request of another protocol version dropped";
-            out.push(Output::Event(Event::Probe(probe)));
+            let message = "forwarded request of another protocol version dropped";
+            out.extend(Event::warning(message).map(Output::Event));
         }
     }
 

@@ -371,7 +371,7 @@ impl Leader {
                 Transition::None
             }
             (_, _) => {
-                out.push(Event::Probe("unexpected message from a learner").into());
+                out.extend(Event::warning("unexpected message from a learner").map(Into::into));
                 self.drop_learner(local, link, now, out);
                 Transition::None
             }

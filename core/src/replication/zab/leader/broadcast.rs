@@ -56,7 +56,7 @@ impl Leader {
             let last = self.last_for(local, &self.learners[&link]);
             let learner = self.learners.get_mut(&link).expect("just seen");
             if learner.sent < local.log.floor() {
-                out.push(Event::Probe("learner fell behind the in-memory log").into());
+                out.extend(Event::warning("learner fell behind the in-memory log").map(Into::into));
                 self.drop_learner(local, link, now, out);
                 continue;
             }

@@ -70,7 +70,7 @@ impl Leader {
             .map(|(link, _)| *link)
             .collect();
         for link in dropped {
-            out.push(Event::Probe("learner timed out").into());
+            out.extend(Event::warning("learner timed out").map(Into::into));
             self.drop_learner(local, link, now, out);
         }
     }
