@@ -437,8 +437,12 @@ impl ClientSession {
                 out.push(Output::PingReply { zxid });
             }
             xid::AUTH => return self.auth_replied(error, out),
-            xid::SET_WATCHES => match self.pending.pop_front() {
-                Some(Pending::SetWatches) => out.push(Output::SetWatchesReply { zxid }),
+            xid::SET_WATCHES => match self.pending.front() {
+                Some(Pending::SetWatches) => {
+                    self.pending.pop_front();
+                    out.push(Output::SetWatchesReply { zxid });
+                }
+                // The request stays pending, so that closing the connection reports it as lost.
                 Some(Pending::Request { .. }) | None => return Err(Reason::OutOfOrder),
             },
             other => self.completed(Xid(other), zxid, error, body, out)?,

@@ -461,6 +461,19 @@ fn an_out_of_order_response_closes_the_connection() {
 }
 
 #[test]
+fn an_unexpected_set_watches_reply_makes_every_pending_request_lost() {
+    let mut client = TestSession::attached();
+    client.submit(delete("/a"));
+    client.submit(delete("/b"));
+    client.outputs();
+    client.bare_reply(xid::SET_WATCHES, 5, ErrorCode::Ok);
+    assert_eq!(
+        client.outputs()[..3],
+        ["drop OutOfOrder", "lost 1", "lost 2"]
+    );
+}
+
+#[test]
 fn an_undecodable_response_makes_its_request_lost() {
     let mut client = TestSession::attached();
     client.submit(Request::get_data("/a", true));

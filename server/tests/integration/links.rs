@@ -102,12 +102,16 @@ async fn corrupt_stream_closes_the_link() {
     let mut server = server_1().await;
     let mut changed = frame(1, "two");
     changed[9] ^= 0x20;
-    let too_long = (PEER_FRAME_BYTES_MAX as u32 + 1).to_be_bytes();
+    // The complement is correct, so only the length limit can reject this header.
+    let length = PEER_FRAME_BYTES_MAX as u32 + 1;
+    let too_long = [length, !length, 0].map(u32::to_be_bytes).concat();
+    let wrong_complement = [1000, 0, 0].map(u32::to_be_bytes).concat();
     let corruptions = [
         ("a changed byte", changed),
         ("a frame repeated", frame(0, "one")),
         ("a frame lost", frame(2, "three")),
-        ("a length out of bounds", [&too_long[..], &[0; 4]].concat()),
+        ("a length out of bounds", too_long),
+        ("a wrong complement", wrong_complement),
     ];
     for (what, corruption) in corruptions {
         let mut wire = imitate_server_2(&mut server).await;
