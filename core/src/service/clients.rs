@@ -68,6 +68,8 @@ pub struct ClientConnections {
     expects_leader: bool,
     /// When the clients that wait for a leader are disconnected.
     release_at: Option<Mono>,
+    /// When this server lost its leader, until another leader has renewed the leases.
+    leaderless_since: Option<Mono>,
     leads: bool,
     leader_serves: bool,
     /// The fingerprint of the server lines in `zoo.cfg`.
@@ -123,6 +125,7 @@ impl ClientConnections {
             serving: Serving::Nothing { decided_at: None },
             expects_leader: false,
             release_at: None,
+            leaderless_since: None,
             leads: false,
             leader_serves: config.leader_serves,
             file: config.members.file,
@@ -169,6 +172,7 @@ impl ClientConnections {
         }
         self.serving = Serving::Nothing { decided_at: None };
         self.leads = false;
+        self.begin_hold(now.mono);
         if self.reads_from.is_none() {
             let wait_ms = self.read_only_wait_ms;
             self.reads_from = wait_ms.map(|wait_ms| now.mono.plus_ms(wait_ms));
@@ -296,10 +300,10 @@ impl ClientConnections {
             let later = now.mono.plus_ms(LEADER_WAIT_MS_MAX);
             self.reads_from = Some(self.release_at.unwrap_or(later));
         } else if is_due {
-            outbox.push(Output::Event(Event::Probe("read-only mode")));
+            outbox.extend(Event::warning("read-only mode").map(Output::Event));
             self.close_all(outbox);
             self.serving = Serving::Reads;
-            self.release_at = None;
+            (self.release_at, self.leaderless_since) = (None, None);
         }
     }
 

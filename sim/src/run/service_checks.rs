@@ -3,6 +3,8 @@
 //!
 //! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a
 //!   frame to its client, and the first such step closes the connection.
+//! * `BoundedHold`: a server without a leader responds to a client's new requests for at most a
+//!   third of the session timeout, and keeps the connection for at most two thirds.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
 //!   committed more than `syncLimit` ago.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
@@ -14,7 +16,7 @@ use gamekeeper_core::base::{
     ConnId, DiskLane, DiskOp, DiskToken, Event, LinkId, Mono, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{ConnectResponse, OpCode};
+use gamekeeper_core::proto::{ConnectResponse, OpCode, RequestHeader};
 use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::conn::Conn;
 use gamekeeper_core::service::request_queue::Waiting;
@@ -95,12 +97,25 @@ impl Ledger {
     }
 }
 
+/// What a connect response granted.
+#[derive(Clone, Copy)]
+struct Granted {
+    session: SessionId,
+    timeout_ms: u64,
+    is_read_only: bool,
+}
+
 /// The checks of one process.
 pub struct ServiceChecks {
     server: ServerId,
     state: RunStateHandle,
-    /// The session of each connection that has got a connect response, and whether it is read-only.
-    conns: BTreeMap<ConnId, (SessionId, bool)>,
+    /// The connections that have received a connect response.
+    conns: BTreeMap<ConnId, Granted>,
+    /// The connection whose request is the input of this step, unless the request is part of an
+    /// authentication.
+    requesting: Option<ConnId>,
+    /// Since when the server has had no leader, on its own clock.
+    leaderless_since: Option<Mono>,
     /// How many entries of [`Ledger::expired`] this process has been checked against.
     expired_seen: usize,
     /// The outstanding operations on the log, and when the last one completed or the first one
@@ -120,6 +135,8 @@ impl ServiceChecks {
             server,
             state,
             conns: BTreeMap::new(),
+            requesting: None,
+            leaderless_since: None,
             expired_seen: 0,
             log_ops: VecDeque::new(),
             log_progress_ns: 0,
@@ -134,10 +151,11 @@ impl ServiceChecks {
     /// Call this with each input before the server receives it.
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
+        self.requesting = requesting_conn(input);
         match input {
             Input::ClientFrame { conn, .. } | Input::ClientReads { conn, .. } => {
-                if let Some((session, _)) = self.conns.get(conn) {
-                    self.state.lock().ledger.touch(*session, now_ns);
+                if let Some(granted) = self.conns.get(conn) {
+                    self.state.lock().ledger.touch(granted.session, now_ns);
                 }
             }
             Input::ClientClosed { conn } => drop(self.conns.remove(conn)),
@@ -164,14 +182,13 @@ impl ServiceChecks {
         let mut state = handle.lock();
         let expired = &state.ledger.expired[self.expired_seen..];
         self.expired_seen += expired.len();
-        let is_expired = |(session, is_read_only): &(SessionId, bool)| {
-            // Read-only mode promises no lease.
-            expired.contains(session) && !is_read_only
-        };
+        // Read-only mode promises no lease.
+        let is_expired =
+            |granted: &Granted| expired.contains(&granted.session) && !granted.is_read_only;
         let mut must_close = Vec::new();
         if !expired.is_empty() {
-            let conns = self.conns.iter().filter(|(_, session)| is_expired(session));
-            must_close.extend(conns.map(|(conn, (session, _))| (*conn, *session)));
+            let conns = self.conns.iter().filter(|(_, granted)| is_expired(granted));
+            must_close.extend(conns.map(|(conn, granted)| (*conn, granted.session)));
         }
         let mut served = None;
         for output in outputs {
@@ -182,6 +199,8 @@ impl ServiceChecks {
             }
             served = self.output(now_ns, output).or(served);
         }
+        let since = self.leaderless_since.unwrap_or(now);
+        self.leaderless_since = (!server.role().serves()).then_some(since);
         if now_ns >= self.describe_ns {
             self.describe_ns = now_ns + DESCRIBE_NS;
             let conns = server.clients().conns();
@@ -199,6 +218,7 @@ impl ServiceChecks {
             ("SessionLease", what)
         });
         let violation = lease
+            .or_else(|| self.check_hold(now, outputs))
             .or_else(|| check_staleness(now_ns, &state, server, served?))
             .or_else(|| self.check_disk(now_ns, server));
         drop(state);
@@ -212,13 +232,17 @@ impl ServiceChecks {
     fn output(&mut self, now_ns: u64, output: &Output) -> Option<SessionId> {
         match output {
             Output::ClientSend { conn, frame } => {
-                if let Some((session, _)) = self.conns.get(conn) {
-                    return Some(*session);
+                if let Some(granted) = self.conns.get(conn) {
+                    return Some(granted.session);
                 }
                 let response = ConnectResponse::from_slice(frame).ok();
                 let response = response.filter(|response| response.timeout_ms > 0)?;
-                let is_read_only = response.read_only == Some(true);
-                self.conns.insert(*conn, (response.session, is_read_only));
+                let granted = Granted {
+                    session: response.session,
+                    timeout_ms: response.timeout_ms as u64,
+                    is_read_only: response.read_only == Some(true),
+                };
+                self.conns.insert(*conn, granted);
                 return Some(response.session);
             }
             Output::ClientClose { conn } => drop(self.conns.remove(conn)),
@@ -242,6 +266,27 @@ impl ServiceChecks {
         None
     }
 
+    /// Checks a step in which a request arrives on a connection that stays open.
+    fn check_hold(&self, now: Mono, outputs: &[Output]) -> Option<(&'static str, String)> {
+        let (conn, held_ms) = (self.requesting?, now.ms_since(self.leaderless_since?));
+        let granted = self
+            .conns
+            .get(&conn)
+            .filter(|granted| !granted.is_read_only)?;
+        let (session, timeout_ms) = (granted.session.0, granted.timeout_ms);
+        let action = if held_ms > timeout_ms * 2 / 3 {
+            "keeps the connection of"
+        } else if held_ms > timeout_ms / 3 && outputs.iter().any(|out| is_send_to(out, conn)) {
+            "responds to"
+        } else {
+            return None;
+        };
+        let what = format!(
+            "{action} session {session:#x}, whose timeout is {timeout_ms} ms, after {held_ms} ms without a leader"
+        );
+        Some(("BoundedHold", what))
+    }
+
     fn check_disk(&self, now_ns: u64, server: &Server) -> Option<(&'static str, String)> {
         let config = server.config();
         let txns = self.txns_since_snapshot;
@@ -259,6 +304,15 @@ impl ServiceChecks {
             ("StuckDiskServes", what)
         })
     }
+}
+
+fn requesting_conn(input: &Input) -> Option<ConnId> {
+    let Input::ClientFrame { conn, frame, .. } = input else {
+        return None;
+    };
+    let (header, _) = RequestHeader::split(frame).ok()?;
+    let authentications = [OpCode::Auth, OpCode::Sasl].map(OpCode::to_wire);
+    (!authentications.contains(&header.op)).then_some(*conn)
 }
 
 fn is_send_to(output: &Output, to: ConnId) -> bool {

@@ -16,6 +16,12 @@ impl ClientConnections {
                 .opened_at
                 .plus_ms(FRESH_CONN_MS_MAX.max(c.timeout_ms.into()));
             (end, "the handshake timed out")
+        } else if let Some(since) = self.leaderless_since
+            && let end = since.plus_ms(u64::from(c.timeout_ms) * 2 / 3)
+            && end < lease.min(freshness)
+        {
+            // The client needs the last third of its timeout to reach another server.
+            (end, "this server has no leader")
         } else if lease <= freshness || self.serving == Serving::Reads {
             (lease, "the session lease has expired")
         } else {
@@ -36,6 +42,37 @@ impl ClientConnections {
                 None => {}
             }
         }
+    }
+
+    /// Starts to measure the time without a leader, which brings the deadlines forward.
+    pub(super) fn begin_hold(&mut self, now: Mono) {
+        if self.leaderless_since.is_none() {
+            self.leaderless_since = Some(now);
+            let conns = self.conns.iter();
+            let deadlines = conns.map(|(conn, c)| (self.deadline_of(c).0, *conn));
+            self.expiries = deadlines.collect();
+        }
+    }
+
+    /// Responds to the requests that waited because of [`ClientConnections::withholds_responses`].
+    pub(super) fn end_hold(&mut self, out: &mut StepContext<'_>) {
+        self.leaderless_since = None;
+        for conn in self.conns.keys().copied().collect::<Vec<_>>() {
+            if self.conns.get(&conn).is_some_and(|c| !c.queue.is_empty()) {
+                self.advance(conn, out);
+            }
+        }
+    }
+
+    /// True if new requests on this connection must wait for a leader, even pings and reads.
+    ///
+    /// After each response, a client considers itself connected for two thirds of its timeout. A
+    /// leader that this server has not found yet may expire the session one timeout after its
+    /// election. Responses therefore stop after a third of the timeout, so that the client times out
+    /// first even if this server freezes and never closes the connection.
+    pub(super) fn withholds_responses(&self, conn: ConnId, now: Mono) -> bool {
+        self.leaderless_since
+            .is_some_and(|since| since.plus_ms(u64::from(self.conns[&conn].timeout_ms) / 3) <= now)
     }
 
     /// Records a heartbeat from the client.
