@@ -7,8 +7,8 @@
 # Prints one line per mode, and the first differing seeds for each mismatch. Exits with code 0 if
 # all modes agree. Set MODES to a list of mode names to run only those.
 #
-# A run takes about 100 ms of CPU time in a release build and two seconds in a debug build, so 200
-# seeds take 20 minutes on two cores.
+# A run takes about 0.5 s of CPU time in a release build, so 200 seeds take about 100 s of CPU time
+# per release mode. A debug build is much slower.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

@@ -7,7 +7,7 @@
 #
 # Prints a line for each run that is not valid, and keeps its history in $KEEP (default:
 # runs/logless). Then prints the number of runs and the slowest check time. Exits with code 0 if all
-# runs are valid. A run takes about 125 ms of CPU time, nearly all of it in the simulator.
+# runs are valid. A run takes about 0.5 s of CPU time, nearly all of it in the simulator.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

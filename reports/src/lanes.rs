@@ -276,7 +276,10 @@ fn client_lanes(records: &[ClientRecord], end: u64) -> Vec<ClientLane> {
             RecordKind::Connected { .. } => lane.connections += 1,
             RecordKind::Expired => lane.expired += 1,
             RecordKind::Notified => lane.notified += 1,
-            _ => {}
+            RecordKind::Disconnected
+            | RecordKind::Abandoned
+            | RecordKind::Final
+            | RecordKind::Other => {}
         }
     }
     lanes.into_values().collect()

@@ -34,7 +34,6 @@ pub struct Summary {
     /// The smallest part of the client history that has the same violation.
     pub reduced: Option<String>,
     /// The events that led to the violation.
-    #[serde(rename = "story")]
     pub timeline: Vec<Moment>,
 }
 

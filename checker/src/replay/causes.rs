@@ -38,7 +38,10 @@ impl Replay<'_, '_> {
             Change::ChildDeleted(parent) => {
                 self.ends(found, reach, |ever| self.tree.paths.parent(ever) == parent)
             }
-            _ => {}
+            Change::Created(_)
+            | Change::DataChanged(_)
+            | Change::AclChanged(_)
+            | Change::ChildCreated(_) => {}
         }
     }
 

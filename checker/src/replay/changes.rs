@@ -93,7 +93,16 @@ pub fn each_change<'h>(op: &'h Op, paths: &mut Paths<'h>, visit: &mut impl FnMut
         }
         Op::Set { .. } => visit(Change::DataChanged(path)),
         Op::SetAcl { .. } => visit(Change::AclChanged(path)),
-        _ => {}
+        Op::Exists { .. }
+        | Op::Get { .. }
+        | Op::Children { .. }
+        | Op::GetAcl { .. }
+        | Op::Check { .. }
+        | Op::Multi { .. }
+        | Op::Sync { .. }
+        | Op::AddWatch { .. }
+        | Op::RemoveWatches { .. }
+        | Op::Close => {}
     }
 }
 

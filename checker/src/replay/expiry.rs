@@ -56,7 +56,12 @@ fn check_resurrected(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation
             Body::Session(SessionEvent::Connected { session, .. }) => {
                 prepared.index_of_session(*session)
             }
-            _ => continue,
+            Body::Invoke { .. }
+            | Body::Lost { .. }
+            | Body::Notify { .. }
+            | Body::Session(_)
+            | Body::Ping { .. }
+            | Body::Final => continue,
         };
         let Some(session) = prepared.sessions.get(session as usize) else {
             continue;

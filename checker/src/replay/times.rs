@@ -46,7 +46,11 @@ impl Times {
                 Body::Notify { zxid, .. } => (*zxid, false),
                 // Like a read, the reply to a setWatches carries the zxid of the state it saw.
                 Body::Session(SessionEvent::SetWatchesDone { zxid }) if *zxid > 0 => (*zxid, false),
-                _ => continue,
+                Body::Invoke { .. }
+                | Body::Lost { .. }
+                | Body::Session(_)
+                | Body::Ping { .. }
+                | Body::Final => continue,
             };
             let step = Step {
                 time: record.time,
@@ -354,7 +358,12 @@ fn check_connects(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> 
                     return Err(prepared.violation(Property::MonotonicReads, &records, reason));
                 }
             }
-            _ => {}
+            Body::Invoke { .. }
+            | Body::Lost { .. }
+            | Body::Notify { .. }
+            | Body::Session(_)
+            | Body::Ping { .. }
+            | Body::Final => {}
         }
     }
     Ok(())

@@ -191,7 +191,11 @@ fn last_seen_zxid(history: &History) -> i64 {
         Body::Return { zxid, .. }
         | Body::Notify { zxid, .. }
         | Body::Session(SessionEvent::SetWatchesDone { zxid }) => *zxid,
-        _ => 0,
+        Body::Invoke { .. }
+        | Body::Lost { .. }
+        | Body::Session(_)
+        | Body::Ping { .. }
+        | Body::Final => 0,
     });
     shown.max().unwrap_or(0)
 }

@@ -189,7 +189,15 @@ impl Cpu {
                     }
                 }
                 Output::ClientClose { conn } => drop(self.clients.remove(conn)),
-                _ => {}
+                Output::ClientNeedsCapacity { .. }
+                | Output::Dial { .. }
+                | Output::PeerAddresses(_)
+                | Output::Listen(_)
+                | Output::LinkSend { .. }
+                | Output::LinkClose { .. }
+                | Output::Disk(_)
+                | Output::Event(_)
+                | Output::Halt { .. } => {}
             }
         }
     }

@@ -159,7 +159,11 @@ fn ops_of(history: &History) -> Ops {
                     Err(_) => ops.failed += 1,
                 }
             }
-            _ => {}
+            Body::Lost { .. }
+            | Body::Notify { .. }
+            | Body::Session(_)
+            | Body::Ping { .. }
+            | Body::Final => {}
         }
     }
     ops

@@ -47,7 +47,20 @@ impl LogWrites {
                 let reason = self.why_not_durable(*zxid, disk)?;
                 return Some(format!("acknowledged zxid {zxid}, but {reason}"));
             }
-            _ => {}
+            Event::Notice(_)
+            | Event::Configuration(_)
+            | Event::RewriteFile { .. }
+            | Event::Role(_)
+            | Event::EpochAccepted(_)
+            | Event::EpochCurrent(_)
+            | Event::Established { .. }
+            | Event::Proposed { .. }
+            | Event::Delivered { .. }
+            | Event::Applied { .. }
+            | Event::SnapshotTaken { .. }
+            | Event::SessionExpiring(_)
+            | Event::Probe(_)
+            | Event::Halted { .. } => {}
         }
         None
     }

@@ -451,7 +451,15 @@ impl RunState {
             // `Signal::Halted` is sent later, when the server's main task returns.
             Event::Halted { reason } => self.status(by.server).halted = Some(reason.clone()),
             Event::SessionExpiring(session) => self.ledger.expiring(*session),
-            _ => {}
+            Event::Notice(_)
+            | Event::EpochAccepted(_)
+            | Event::EpochCurrent(_)
+            | Event::Configuration(_)
+            | Event::RewriteFile { .. }
+            | Event::Acked { .. }
+            | Event::Delivered { .. }
+            | Event::Truncated { .. }
+            | Event::SnapshotTaken { .. } => {}
         }
         None
     }

@@ -276,7 +276,19 @@ fn numbers_of(event: &Event) -> Option<[u64; 3]> {
             history_last,
         } => Some([4, epoch.0.into(), history_last.0]),
         Event::Recovered { last, accepted, .. } => Some([5, last.0, accepted.0.into()]),
-        _ => None,
+        Event::Notice(_)
+        | Event::Role(_)
+        | Event::EpochAccepted(_)
+        | Event::EpochCurrent(_)
+        | Event::Configuration(_)
+        | Event::RewriteFile { .. }
+        | Event::Proposed { .. }
+        | Event::Acked { .. }
+        | Event::Truncated { .. }
+        | Event::SnapshotTaken { .. }
+        | Event::SessionExpiring(_)
+        | Event::Probe(_)
+        | Event::Halted { .. } => None,
     }
 }
 

@@ -167,7 +167,25 @@ pub(crate) fn data_path(request: &Request) -> Option<&str> {
     match request {
         Request::Read(ReadRequest::Exists(r) | ReadRequest::GetData(r)) => Some(&r.path),
         Request::Write(WriteRequest::SetData(r)) => Some(&r.path),
-        _ => None,
+        Request::Write(WriteRequest::Create(_) | WriteRequest::Delete(_))
+        | Request::Read(ReadRequest::GetAcl { .. })
+        | Request::Write(WriteRequest::SetAcl(_))
+        | Request::Read(ReadRequest::GetChildren(_) | ReadRequest::GetChildren2(_))
+        | Request::Sync { .. }
+        | Request::Ping
+        | Request::Write(WriteRequest::Multi(_))
+        | Request::Auth(_)
+        | Request::SetWatches(_)
+        | Request::Read(
+            ReadRequest::AddWatch { .. }
+            | ReadRequest::CheckWatches { .. }
+            | ReadRequest::RemoveWatches { .. }
+            | ReadRequest::MultiRead(_)
+            | ReadRequest::GetEphemerals { .. }
+            | ReadRequest::GetAllChildrenNumber { .. }
+            | ReadRequest::WhoAmI,
+        )
+        | Request::Write(WriteRequest::CloseSession | WriteRequest::Reconfig(_)) => None,
     }
 }
 
@@ -180,6 +198,14 @@ pub(crate) fn stat_of(response: &Response) -> Option<&Stat> {
         | Response::GetAcl { stat, .. }
         | Response::SetAcl { stat }
         | Response::GetChildren2 { stat, .. } => Some(stat),
-        _ => None,
+        Response::Empty
+        | Response::Create { .. }
+        | Response::GetChildren { .. }
+        | Response::Sync { .. }
+        | Response::AddWatch
+        | Response::GetEphemerals { .. }
+        | Response::GetAllChildrenNumber { .. }
+        | Response::WhoAmI(_)
+        | Response::Multi(_) => None,
     }
 }

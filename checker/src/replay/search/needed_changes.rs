@@ -39,7 +39,15 @@ pub fn depends_on<'h>(op: &'h Op, paths: &mut Paths<'h>, needed: &mut Vec<Aspect
             needed.extend([node_state(path), child_list(path), node_state(parent)])
         }
         Op::Set { .. } | Op::SetAcl { .. } | Op::Check { .. } => needed.push(node_state(path)),
-        _ => {}
+        Op::Exists { .. }
+        | Op::Get { .. }
+        | Op::Children { .. }
+        | Op::GetAcl { .. }
+        | Op::Multi { .. }
+        | Op::Sync { .. }
+        | Op::AddWatch { .. }
+        | Op::RemoveWatches { .. }
+        | Op::Close => {}
     }
 }
 

@@ -85,7 +85,7 @@ fn json_of(outcome: &Outcome) -> Value {
             Some(explanation) => json_of_explanation(explanation),
         },
         Outcome::Explained(explanation) => json_of_explanation(explanation),
-        Outcome::Empty => json!({ "verdict": "unknown", "reason": EMPTY, "cure": EMPTY_HINT }),
+        Outcome::Empty => json!({ "verdict": "unknown", "reason": EMPTY, "fix": EMPTY_HINT }),
         Outcome::Checked(Verdict::Valid(summary)) => {
             let mut object = json!({
                 "verdict": "valid", "world": summary.world,
@@ -98,12 +98,12 @@ fn json_of(outcome: &Outcome) -> Value {
                 object["resolved"] = summary.resolved.into();
             }
             let bugs = summary.known_bugs.iter().map(json_of_bug);
-            object["known_flaws"] = bugs.collect();
+            object["known_bugs"] = bugs.collect();
             object
         }
         Outcome::Checked(Verdict::Invalid(violation)) => json_of_violation(violation),
         Outcome::Checked(Verdict::Unknown(reason)) => {
-            json!({ "verdict": "unknown", "reason": reason, "cure": UNKNOWN_HINT })
+            json!({ "verdict": "unknown", "reason": reason, "fix": UNKNOWN_HINT })
         }
         Outcome::Checked(Verdict::Malformed { record, reason }) => {
             json!({ "verdict": "unreadable", "record": record + 1, "reason": reason })

@@ -306,7 +306,28 @@ impl PlanGenerator {
             }
             // Short, because nothing can commit while all servers are down.
             Fault::KillAll { .. } => usual / 4 + 50,
-            _ => usual,
+            Fault::PartitionHalves { .. }
+            | Fault::PartitionRing {}
+            | Fault::PartitionBridge { .. }
+            | Fault::Isolate { .. }
+            | Fault::Depose { .. }
+            | Fault::PartitionLink { .. }
+            | Fault::PartitionClients { .. }
+            | Fault::LatencySpike { .. }
+            | Fault::Clog { .. }
+            | Fault::RefuseConnects { .. }
+            | Fault::CorruptBytes { .. }
+            | Fault::Kill { .. }
+            | Fault::CrashLoop { .. }
+            | Fault::KillAt { .. }
+            | Fault::Pause { .. }
+            | Fault::DiskFull { .. }
+            | Fault::SlowDisk { .. }
+            | Fault::StuckDisk { .. }
+            | Fault::ReplaceDisk { .. }
+            | Fault::Drift { .. }
+            | Fault::NameOutage { .. }
+            | Fault::Rollback { .. } => usual,
         };
         PlannedFault::new(at_ms, for_ms, fault)
     }

@@ -171,7 +171,13 @@ impl Directory {
         let key = self.key.and(number);
         let latency = match &request.op {
             DiskOp::Sync { .. } | DiskOp::SyncDir => &self.config.sync,
-            _ => &self.config.write,
+            DiskOp::Create { .. }
+            | DiskOp::Write { .. }
+            | DiskOp::Truncate { .. }
+            | DiskOp::Rename { .. }
+            | DiskOp::Delete { .. }
+            | DiskOp::Read { .. }
+            | DiskOp::List => &self.config.write,
         };
         let extra_ns = key.and(3).upto(self.extra_ns);
         let takes_ns = latency.sample(key) + extra_ns;
