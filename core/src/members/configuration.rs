@@ -25,9 +25,9 @@ pub struct Seat {
     pub incarnation: Option<Incarnation>,
     /// The member's addresses, if they are known.
     pub line: Option<Member>,
-    /// True if a `reconfig` request set `line`, which then overrides the line in each server's
-    /// file. Otherwise `line` was copied from one server's file and may not be valid on other
-    /// hosts, for example behind NAT.
+    /// True if a `reconfig` request set `line`, or if the member has since edited such a line in its
+    /// own file. `line` then overrides the line in each server's file. Otherwise `line` was copied
+    /// from one server's file and may not be valid on other hosts, for example behind NAT.
     pub is_requested: bool,
     /// The fingerprints of the member's file. The member uses the addresses in this configuration
     /// only if its file matches one, so that a restored copy with another `zoo.cfg` never contacts

@@ -153,10 +153,13 @@ pub(super) fn refresh_addresses(
             None if (!is_trusted || keeps_stored) && line != seat.line => vec![UNKNOWN_FILE],
             None => seat.files.clone(),
         };
+        // A requested line has been written to every file, so the member's own edit of it must
+        // reach them too. A line from another server's file may be valid on that host only.
+        let is_for_all_files = [stored, own.and_then(|own| own.line(server))]
+            .map(|line| line.map(Member::name))
+            .contains(&line.as_ref().map(Member::name));
         *seat = Seat {
-            is_requested: seat.is_requested
-                && keeps_stored
-                && line.as_ref().map(Member::name) == stored.map(Member::name),
+            is_requested: seat.is_requested && keeps_stored && is_for_all_files,
             line,
             files,
             ..*seat

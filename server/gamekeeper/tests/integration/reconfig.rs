@@ -369,3 +369,28 @@ fn a_server_does_not_write_a_port_that_is_in_use_into_its_file() {
     all[0].restart();
     assert_eq!(all[0].nodes(), ["data"]);
 }
+
+#[test]
+fn edits_of_requested_addresses_survive_a_rolling_restart() {
+    let all = hosts::<3>();
+    bootstrap(&all[..1], RECONFIG);
+    for (index, host) in all.iter().enumerate().skip(1) {
+        host.configure(&lines(&all[..=index]), RECONFIG);
+        host.start();
+        all[0].reconfig(&host.line(), "");
+        host.wait_ready();
+    }
+    let renamed = lines(&all).replace("=127.0.0.1", "=localhost");
+    for host in &all {
+        host.kill();
+        host.configure(&renamed, RECONFIG);
+        host.start();
+        all.iter().for_each(Host::wait_ready);
+    }
+    for host in &all {
+        wait_until("the edited addresses", || {
+            host.published_lines() == renamed
+                && host.dynamic_file().is_none_or(|lines| lines == renamed)
+        });
+    }
+}
