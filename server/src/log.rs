@@ -154,6 +154,10 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
             let elapsed_ms = now.mono.0 / 1_000_000;
             info!(%snapshot, last_zxid = %last, epoch = %current, elapsed_ms, "recovery complete");
             match condition {
+                DiskCondition::Empty if last.0 > 0 => warn!(
+                    "starting with imported data; it is discarded if the other servers still run \
+                     an ensemble, so stop all servers before you restore a backup"
+                ),
                 DiskCondition::Intact | DiskCondition::Empty => {}
                 DiskCondition::Corrupt { mark } => warn!(
                     logged_zxid = %mark,

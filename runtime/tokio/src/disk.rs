@@ -8,11 +8,12 @@
 //! Invariants: a lock file ensures that only one process uses a directory. Once the disk is
 //! dropped, nothing touches the directory, so the same process can start another server on it.
 
+mod log_identity;
+
 use bytes::Bytes;
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::iter;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -22,7 +23,7 @@ use std::sync::mpsc as queue;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// Maximum number of open files. Files with unsynced writes stay open beyond this limit.
@@ -30,14 +31,6 @@ const FILES_OPEN_MAX: usize = 16;
 
 /// How much of a deleted file is freed at a time.
 const FREED_BYTES: u64 = 2 << 20;
-
-/// The file that records the location of a separate log directory, so that a changed configuration
-/// is detected before the server starts without its log.
-const LOG_DIR_FILE: &str = ".log-dir";
-
-/// The file that ties a data directory to its log directory: it holds the same random number in
-/// both.
-const PAIR_FILE: &str = ".pair";
 
 /// A sync that takes longer than this is logged (`fsync.warningthresholdms`).
 const SLOW_SYNC: Duration = Duration::from_secs(1);
@@ -62,7 +55,7 @@ impl TokioDisk {
     /// and starts the threads.
     ///
     /// Fails when a directory cannot be created or is in use by another server, or when the log is
-    /// not where the configuration says it is.
+    /// missing or does not belong to the data directory.
     pub fn open(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
         let mut locks = Vec::new();
@@ -77,6 +70,19 @@ impl TokioDisk {
                 tracing::warn!(%dir, %error, "cannot make the data unreadable to other users");
             }
         }
+        log_identity::claim(dir, log_dir)?;
+        TokioDisk::start(dir, log_dir, locks)
+    }
+
+    /// Opens a private copy of a server's files, whose log may be missing.
+    ///
+    /// # Errors
+    /// If the directory cannot be opened.
+    pub fn open_copy(dir: &Path) -> io::Result<TokioDisk> {
+        TokioDisk::start(dir, None, Vec::new())
+    }
+
+    fn start(dir: &Path, log_dir: Option<&Path>, locks: Vec<File>) -> io::Result<TokioDisk> {
         let directory = Arc::new(Directory::open(dir, log_dir)?);
         let stop = Arc::new(AtomicBool::new(false));
         let (done_tx, done) = mpsc::unbounded_channel();
@@ -93,24 +99,12 @@ impl TokioDisk {
         })
     }
 
-    /// Checks that a log directory belongs to a data directory. With the wrong log, a voter would
-    /// lose acknowledged transactions undetected.
+    /// Checks that the log, if there is one, belongs to the data directory. Changes nothing.
     ///
     /// # Errors
-    /// If the two were not created together.
-    pub fn check_pair(dir: &Path, log_dir: &Path) -> io::Result<()> {
-        let pair = dir.join(PAIR_FILE);
-        if !dir.join(LOG_DIR_FILE).exists()
-            || !pair.exists()
-            || Some(fs::read(&pair)?) == fs::read(log_dir.join(PAIR_FILE)).ok()
-        {
-            return Ok(());
-        }
-        let (dir, log_dir, pair) = (dir.display(), log_dir.display(), pair.display());
-        Err(io::Error::other(format!(
-            "the log in {log_dir} does not belong to {dir}: are the right disks mounted? If you have copied this \
-             server's own log there without the file {PAIR_FILE}, delete {pair}"
-        )))
+    /// If the log is another server's, is an abandoned copy, or is in the wrong directory.
+    pub fn check_log(dir: &Path, log_dir: Option<&Path>) -> io::Result<()> {
+        log_identity::check(dir, log_dir)
     }
 }
 
@@ -272,8 +266,7 @@ struct OpenFile {
 
 impl Directory {
     fn open(path: &Path, log: Option<&Path>) -> io::Result<Directory> {
-        let files = files_of(path)?;
-        let directory = Directory {
+        Ok(Directory {
             path: path.to_path_buf(),
             handle: File::open(path)?,
             log: match log {
@@ -281,57 +274,7 @@ impl Directory {
                 None => None,
             },
             open: Mutex::new(Vec::new()),
-        };
-        let log_dir_file = path.join(LOG_DIR_FILE);
-        let current = if files.iter().any(|(name, _)| is_log(name)) {
-            Some(path.to_path_buf())
-        } else {
-            fs::read_to_string(&log_dir_file).ok().map(PathBuf::from)
-        };
-        let wanted = log.unwrap_or(path);
-        if let Some(current) = current.filter(|current| current != wanted) {
-            let (from, to, log_dir_file) =
-                (current.display(), wanted.display(), log_dir_file.display());
-            return Err(io::Error::other(format!(
-                "the log is in {from}: set dataLogDir accordingly, or move log.* and mark to {to} \
-                 and delete {log_dir_file} if it exists"
-            )));
-        }
-        if let Some(log) = log {
-            let has_data = !files.is_empty() && log_dir_file.exists();
-            if has_data && !files_of(log)?.iter().any(|(name, _)| is_log(name)) {
-                let (log, path) = (log.display(), path.display());
-                return Err(io::Error::other(format!(
-                    "the log is missing from {log}: is its disk mounted? If the disk was replaced \
-                     and other servers have the data, move {path} away; otherwise save what is \
-                     left with `gamekeeper export --accept-loss`"
-                )));
-            }
-            // Reject a log without the rest of the data, because recovery would treat it as corrupt
-            // and replace it.
-            let has_state = |name: &str| name.starts_with("epoch.") || name.starts_with("snap.");
-            if !log_dir_file.exists()
-                && !files.iter().any(|(name, _)| has_state(name))
-                && files_of(log)?
-                    .iter()
-                    .any(|(name, _)| name.starts_with("log."))
-            {
-                let (log, path) = (log.display(), path.display());
-                return Err(io::Error::other(format!(
-                    "{path} is empty, but {log} holds a log: is the disk of dataDir mounted? If it was replaced, \
-                     and other servers have the data, move {log} away"
-                )));
-            }
-            if has_data && path.join(PAIR_FILE).exists() {
-                TokioDisk::check_pair(path, log)?;
-            } else {
-                let pair = RandomState::new().hash_one(SystemTime::now()).to_string();
-                write_atomically(log, PAIR_FILE, pair.as_bytes())?;
-                write_atomically(path, PAIR_FILE, pair.as_bytes())?;
-                write_atomically(path, LOG_DIR_FILE, log.as_os_str().as_encoded_bytes())?;
-            }
-        }
-        Ok(directory)
+        })
     }
 
     fn path_of(&self, name: &str) -> PathBuf {
@@ -485,15 +428,6 @@ impl Directory {
     fn files(&self) -> MutexGuard<'_, Vec<OpenFile>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Replaces a small file atomically and durably.
-fn write_atomically(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    let temp = dir.join(format!("{name}.tmp"));
-    fs::write(&temp, content)?;
-    File::open(&temp)?.sync_all()?;
-    fs::rename(temp, dir.join(name))?;
-    File::open(dir)?.sync_all()
 }
 
 /// The files that are stored in the log's directory: its segments and the high-water mark.

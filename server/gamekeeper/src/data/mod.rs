@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 use tempfile::{Builder, TempDir};
+use tracing::warn;
 
 use zookeeper::{Snapshot, StoredNode};
 
@@ -147,7 +148,10 @@ pub async fn read_stopped(
     require_data(cfg)?;
     become_owner(cfg)?;
     let lock = TokioDisk::open(&dir, log_dir.as_deref());
-    let lock = lock.map_err(|error| at(&dir, format!("{error}; stop the server first")))?;
+    let lock = lock.map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => at(&dir, format!("{error}; stop the server first")),
+        _ => at(&dir, error),
+    })?;
     let data = read_copy(cfg, config, &cfg.data_dir, SNAPSHOT_COPY, true).await?;
     Ok((lock, data))
 }
@@ -171,21 +175,22 @@ fn newest_change(state: &Snapshot) -> Zxid {
 
 fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
     let files = |dir: &Path, prefix| zookeeper::files(dir, prefix).map_err(|error| at(dir, error));
-    let mut corrupt = Vec::new();
-    let newest = files(dir, "snapshot")?.into_iter().rev();
-    let found = newest.into_iter().find_map(|(zxid, path)| {
+    let mut skipped = Vec::new();
+    let mut newest = files(dir, "snapshot")?.into_iter().rev();
+    let found = newest.find_map(|(zxid, path)| {
         let read = zookeeper::read_snapshot(&path);
-        read.map_err(|error| corrupt.push(at(&path, error)))
+        read.map_err(|error| skipped.push((zxid, at(&path, error))))
             .ok()
             .map(|snapshot| (zxid, snapshot))
     });
-    let (mut last, mut state) = found.ok_or_else(|| {
-        if corrupt.is_empty() {
-            at(dir, "no snapshot found")
-        } else {
-            corrupt.join("\n")
-        }
-    })?;
+    let Some((mut last, mut state)) = found else {
+        let errors = skipped.into_iter().map(|(_, error)| error);
+        let errors = errors.reduce(|all, error| format!("{all}\n{error}"));
+        return Err(errors.unwrap_or_else(|| at(dir, "no snapshot found")));
+    };
+    for (_, error) in &skipped {
+        warn!(%error, "skipped an unreadable snapshot");
+    }
     let logs = files(log_dir, "log")?;
     if logs.is_empty() && last != Zxid::ZERO {
         let hint = "specify the dataLogDir with --from-logs";
@@ -193,13 +198,36 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
     }
     // The newest log that begins before the first missing transaction, and all later ones.
     let first = logs.iter().rposition(|(zxid, _)| zxid.0 <= last.0 + 1);
-    for (_, path) in &logs[first.unwrap_or(0)..] {
-        for (header, txn) in zookeeper::read_log(path).map_err(|error| at(path, error))? {
-            if header.zxid > last {
-                state.apply(&header, &txn);
-                last = header.zxid;
-            }
+    let hint = "restore the missing log, or import the data of another server";
+    for (named, path) in &logs[first.unwrap_or(0)..] {
+        let txns = zookeeper::read_log(path).map_err(|error| at(path, error))?;
+        if let Some((header, _)) = txns.first().filter(|(header, _)| header.zxid != *named) {
+            let zxid = header.zxid;
+            let error = format!("the log begins at zxid {zxid}, but its name says {named}: {hint}");
+            return Err(at(path, error));
         }
+        for (header, txn) in txns {
+            let zxid = header.zxid;
+            // A gap before the snapshot is normal on a server that received it from a leader.
+            if zxid <= last {
+                continue;
+            }
+            if !is_next(last, zxid) {
+                let error = format!("transactions between zxids {last} and {zxid} are missing");
+                return Err(at(path, format!("{error}: {hint}")));
+            }
+            state.apply(&header, &txn);
+            last = zxid;
+            // A snapshot is named after a transaction, or after the start of an epoch.
+            let epoch_start = Zxid::new(zxid.epoch(), 0);
+            skipped.retain(|(snapshot, _)| ![zxid, epoch_start].contains(snapshot));
+        }
+    }
+    if let Some((zxid, error)) = skipped.first() {
+        return Err(format!(
+            "{error}, and the logs do not contain its zxid {zxid}: import the data of another server, or move \
+             this snapshot away to accept the loss"
+        ));
     }
     // A fuzzy snapshot may contain some of the transactions applied while it was written. The log
     // must contain the rest.
@@ -210,6 +238,12 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
         return Err(at(log_dir, missing));
     }
     imported(state, last, dir)
+}
+
+/// True if ZooKeeper can log `zxid` directly after `last`. The first transaction of a leader has the
+/// counter 1. A standalone server only ever increments the zxid.
+fn is_next(last: Zxid, zxid: Zxid) -> bool {
+    zxid.0 == last.0 + 1 || zxid.epoch() > last.epoch() && zxid.counter() == 1
 }
 
 fn imported(mut state: Snapshot, last: Zxid, from: &Path) -> Result<Database, String> {
@@ -366,7 +400,16 @@ async fn read_copy(
     accept_loss: bool,
 ) -> Result<ServerData, String> {
     let copy = copy_files(cfg, within, prefix).map_err(|error| at(within, error))?;
-    store::read(copy.path(), config, accept_loss).await
+    let data = store::read(copy.path(), config, accept_loss).await?;
+    if data.database.last_zxid() == Zxid::ZERO {
+        let dir = own_dir(&cfg.data_dir);
+        let hint = "run the command on a server that has joined its ensemble";
+        return Err(format!(
+            "{} contains no transactions: {hint}",
+            dir.display()
+        ));
+    }
+    Ok(data)
 }
 
 /// Copies a server's files. The copy is crash-consistent.
@@ -382,9 +425,8 @@ fn copy_files(cfg: &ZooCfg, within: &Path, prefix: &str) -> io::Result<TempDir> 
 }
 
 fn copy_once(cfg: &ZooCfg, to: &Path) -> io::Result<()> {
-    if let Some(log_dir) = &cfg.log_dir {
-        TokioDisk::check_pair(&own_dir(&cfg.data_dir), &own_dir(log_dir))?;
-    }
+    let log_dir = cfg.log_dir.as_deref().map(own_dir);
+    TokioDisk::check_log(&own_dir(&cfg.data_dir), log_dir.as_deref())?;
     let mut files: Vec<PathBuf> = Vec::new();
     for dir in own_dirs(cfg) {
         for file in dir.read_dir()? {
@@ -399,4 +441,105 @@ fn copy_once(cfg: &ZooCfg, to: &Path) -> io::Result<()> {
         fs::copy(&path, to.join(name(&path)))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gamekeeper_core::base::SessionId;
+    use gamekeeper_core::jute::Writer;
+    use gamekeeper_core::txn::{self, Txn, TxnHeader};
+
+    const EPOCH: u64 = 1 << 32;
+
+    fn log(zxids: &[u64]) -> Vec<u8> {
+        let mut out = Writer::new();
+        out.raw(&zookeeper::empty_log());
+        for zxid in zxids {
+            let header = TxnHeader {
+                session: SessionId(1),
+                cxid: 0,
+                zxid: Zxid(*zxid),
+                time_ms: 0,
+            };
+            let payload = txn::encode(&header, &Txn::Error { code: -101 });
+            out.long(i64::from(adler2::adler32_slice(&payload)));
+            out.buffer(Some(&payload[..]));
+            out.raw(b"B");
+        }
+        out.raw(&[0; 64]);
+        out.finish().to_vec()
+    }
+
+    /// Imports an intact snapshot, the `corrupt` snapshots and the logs. Returns the error, or an
+    /// empty string.
+    fn error_of(snapshot: u64, corrupt: &[u64], logs: &[(u64, Vec<u8>)]) -> String {
+        let dir = tempfile::tempdir().expect("makes a directory");
+        let write = |prefix: &str, zxid: u64, bytes: &[u8]| {
+            fs::write(dir.path().join(format!("{prefix}.{zxid:x}")), bytes).expect("writes");
+        };
+        write(
+            "snapshot",
+            snapshot,
+            &zookeeper::snapshot_of(&Database::new()),
+        );
+        for zxid in corrupt {
+            write("snapshot", *zxid, b"ZKSN");
+        }
+        for (zxid, bytes) in logs {
+            write("log", *zxid, bytes);
+        }
+        read_apache(dir.path(), dir.path())
+            .err()
+            .unwrap_or_default()
+    }
+
+    fn logs(all: &[&[u64]]) -> Vec<(u64, Vec<u8>)> {
+        all.iter().map(|zxids| (zxids[0], log(zxids))).collect()
+    }
+
+    #[test]
+    fn complete_logs_are_imported() {
+        for (snapshot, corrupt, logs) in [
+            (0, vec![], logs(&[&[1, 2], &[3]])),
+            (0, vec![], logs(&[&[EPOCH + 1, 3 * EPOCH + 1]])),
+            (EPOCH - 2, vec![], logs(&[&[EPOCH - 1, EPOCH, EPOCH + 1]])),
+            // The snapshot came from a leader.
+            (7, vec![], logs(&[&[1, 2, 8]])),
+            (EPOCH, vec![], logs(&[&[1], &[EPOCH + 1]])),
+            (0, vec![2, EPOCH], logs(&[&[1, 2], &[EPOCH + 1]])),
+        ] {
+            assert_eq!(error_of(snapshot, &corrupt, &logs), "");
+        }
+    }
+
+    #[test]
+    fn a_torn_record_at_the_end_of_a_log_is_ignored() {
+        let mut torn = log(&[1, 2]);
+        torn.truncate(torn.len() - 70);
+        assert_eq!(error_of(0, &[], &[(1, torn), (2, log(&[2]))]), "");
+    }
+
+    #[test]
+    fn logs_with_a_gap_are_rejected() {
+        let mut zeroed = log(&[1, 2, 3]);
+        let second = log(&[1]).len() - 64;
+        zeroed[second..second + 16].fill(0);
+        for (corrupt, logs, expected) in [
+            (vec![], logs(&[&[1], &[3]]), "between zxids 0x1 and 0x3"),
+            (vec![], logs(&[&[1], &[EPOCH + 2]]), "are missing"),
+            (vec![5], logs(&[&[5, 6]]), "are missing"),
+            (vec![5], logs(&[&[1, 2]]), "do not contain its zxid 0x5"),
+            (
+                vec![5],
+                logs(&[&[EPOCH + 1]]),
+                "do not contain its zxid 0x5",
+            ),
+            (vec![], vec![(1, log(&[EPOCH + 1]))], "its name says 0x1"),
+            (vec![], vec![(1, zeroed)], "continues afterwards"),
+        ] {
+            let error = error_of(0, &corrupt, &logs);
+            assert!(error.contains(expected), "{expected}: {error}");
+        }
+    }
 }

@@ -11,6 +11,7 @@ use gamekeeper_runtime::{Disk, Either, Runtime, race};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::disk::TokioDisk;
 use std::future::{pending, poll_fn};
+use std::io;
 use std::path::Path;
 use tracing::warn;
 
@@ -26,7 +27,7 @@ pub struct ServerData {
     pub incarnation: Option<Incarnation>,
 }
 
-/// Reads a data directory. Recovery may repair its files.
+/// Reads a copy of a data directory. Recovery may repair its files.
 ///
 /// The whole log is applied, including transactions that may be uncommitted, because a stopped
 /// server does not know which are committed.
@@ -38,7 +39,7 @@ pub async fn read(
     config: StoreConfig,
     accept_loss: bool,
 ) -> Result<ServerData, String> {
-    let (_, recovered) = OpenStore::open(dir, None, config).await?;
+    let (_, recovered) = OpenStore::open(dir, TokioDisk::open_copy(dir), config).await?;
     match recovered.condition {
         DiskCondition::Intact | DiskCondition::Empty | DiskCondition::PromisesLost => {}
         DiskCondition::Corrupt { mark } if accept_loss => {
@@ -78,7 +79,7 @@ pub async fn write(
     mut database: Database,
     record: EpochRecord,
 ) -> Result<(), String> {
-    let (mut open, found) = OpenStore::open(dir, log_dir, config).await?;
+    let (mut open, found) = OpenStore::open(dir, TokioDisk::open(dir, log_dir), config).await?;
     if found.unrepaired {
         return Err(format!(
             "{} is corrupt and is the only copy, so it is left as it is: use `gamekeeper export --accept-loss` and \
@@ -118,10 +119,9 @@ struct OpenStore {
 impl OpenStore {
     async fn open(
         dir: &Path,
-        log_dir: Option<&Path>,
+        disk: io::Result<TokioDisk>,
         config: StoreConfig,
     ) -> Result<(OpenStore, Recovered), String> {
-        let disk = TokioDisk::open(dir, log_dir);
         let disk = disk.map_err(|error| format!("cannot use {}: {error}", dir.display()))?;
         let mut out = StoreOut::default();
         let mut open = OpenStore {

@@ -196,15 +196,33 @@ pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
     }
     let mut from = content(&bytes, LOG_MAGIC)?;
     let mut txns = Vec::new();
+    let mut at = bytes.len() - from.left();
     while let Some((sum, payload)) = next_record(&mut from) {
-        let at = bytes.len() - from.left();
+        at = bytes.len() - from.left();
         if sum != i64::from(adler2::adler32_slice(payload)) {
             return Err(format!("the record that ends at byte {at} is corrupt"));
         }
         let txn = txn::decode(payload);
         txns.push(txn.map_err(|error| format!("the record that ends at byte {at}: {error}"))?);
     }
+    if contains_record(&bytes[at..]) {
+        return Err(format!(
+            "the log is corrupt at byte {at}, and continues afterwards: use the data of another server, or \
+             truncate the file to {at} bytes to accept the loss"
+        ));
+    }
     Ok(txns)
+}
+
+/// True if an intact record begins at any offset.
+fn contains_record(bytes: &[u8]) -> bool {
+    // Skip the preallocated zeros at the end of the file.
+    let end = bytes.iter().rposition(|byte| *byte == RECORD_END);
+    (0..end.unwrap_or(0)).any(|at| {
+        next_record(&mut Reader::new(&bytes[at..])).is_some_and(|(sum, payload)| {
+            u32::try_from(sum).is_ok_and(|sum| sum == adler2::adler32_slice(payload))
+        })
+    })
 }
 
 /// Returns the next record's checksum and payload, or `None` at the end of the log: zeros, or a

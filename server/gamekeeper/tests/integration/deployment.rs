@@ -10,6 +10,7 @@ use gamekeeper_core::proto::{Acl, CreateMode, ErrorCode, ReconfigRequest, Reques
 use gamekeeper_tokio::TokioRuntime;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -161,11 +162,13 @@ impl Host {
         assert!(copied.expect("runs").success());
     }
 
-    /// The content of the data files.
+    /// The content of the data files, without the hidden files that identify the log.
     pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let entries = fs::read_dir(self.path("data/gamekeeper")).expect("is there");
         let paths = entries.map(|entry| entry.expect("is there").path());
+        let is_hidden = |name: &OsStr| name.as_encoded_bytes().starts_with(b".");
         paths
+            .filter(|path| !path.file_name().is_some_and(is_hidden))
             .map(|path| (path.clone(), fs::read(path).expect("reads")))
             .collect()
     }
