@@ -13,16 +13,24 @@ use gamekeeper_runtime::Runtime;
 use gamekeeper_server::probe;
 use gamekeeper_tokio::TokioRuntime;
 use std::collections::BTreeMap;
+use std::net::{TcpStream, ToSocketAddrs};
 use std::sync::Arc;
+use std::time::Duration;
 
-/// The status of each queried server, or the error.
-type Survey = BTreeMap<ServerId, Result<Arc<Status>, String>>;
+/// The status of each queried server, or why there is none.
+type Survey = BTreeMap<ServerId, Result<Arc<Status>, NoStatus>>;
+
+struct NoStatus {
+    reason: String,
+    /// True if the address accepts connections, so the server may be running.
+    is_listening: bool,
+}
 
 /// Reports what a recovery keeps and loses, and performs it if the loss is accepted.
 ///
 /// # Errors
-/// If the server is running, has no data, or can reach a quorum of its ensemble. Nothing is changed
-/// in these cases.
+/// If the server is running, has no data, may be able to reach a quorum of its ensemble, or can
+/// reach a server with a more recent log. Nothing is changed in these cases.
 pub async fn recover(
     cfg: &ZooCfg,
     store: StoreConfig,
@@ -88,17 +96,35 @@ async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Su
                     addresses.entry(id).or_default().extend(relayed);
                 }
             }
-            let status = status.map_err(|error| format!("{address}: {error}"));
-            survey.insert(server, status);
+            let status = status.map_err(|error| NoStatus {
+                reason: format!("{address}: {error}"),
+                is_listening: is_listening(address, Duration::from_millis(host.connect_ms_max)),
+            });
+            let was_listening = matches!(survey.get(&server), Some(Err(old)) if old.is_listening);
+            if status.is_ok() || !was_listening {
+                survey.insert(server, status);
+            }
         }
     }
     let members = old.sides().flat_map(|seats| seats.keys());
     for server in members.filter(|id| **id != cfg.me) {
         let error =
             "NOT CHECKED, because zoo.cfg has no address for it; make sure that it is stopped";
-        survey.entry(*server).or_insert_with(|| Err(error.into()));
+        survey.entry(*server).or_insert_with(|| {
+            Err(NoStatus {
+                reason: error.into(),
+                is_listening: false,
+            })
+        });
     }
     survey
+}
+
+/// True if the address accepts a TCP connection. A failed probe does not show this, because a TLS
+/// handshake with a paused server times out like a connection to a lost host.
+fn is_listening(address: &str, timeout: Duration) -> bool {
+    let mut addrs = address.to_socket_addrs().into_iter().flatten();
+    addrs.any(|addr| TcpStream::connect_timeout(&addr, timeout).is_ok())
 }
 
 fn position(data: &ServerData) -> Position {
@@ -121,17 +147,17 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
             .as_deref()
             .map(|status| (status.ensemble, status.state))
         {
-            Err(error) => format!("unreachable ({error})"),
-            Ok((None, _)) => "empty".into(),
+            Err(error) if error.is_listening => format!("sends no status ({})", error.reason),
+            Err(error) => format!("unreachable ({})", error.reason),
             Ok((Some(other), _)) if other != old.ensemble => format!("belongs to ensemble {other}"),
-            Ok((_, PeerState::Looking { position, .. })) if position > own => format!(
-                "has a MORE RECENT log, up to zxid {}: recover that server instead to lose less",
-                position.last
-            ),
+            Ok((_, PeerState::Unavailable)) => "running, and waiting for its disk".into(),
+            Ok((None, _)) => "empty".into(),
+            Ok((_, PeerState::Looking { position, .. })) if position > own => {
+                format!("has a MORE RECENT log, up to zxid {}", position.last)
+            }
             Ok((_, PeerState::Looking { position, .. })) => {
                 format!("has a log up to zxid {}", position.last)
             }
-            Ok((_, PeerState::Unavailable)) => "running, and waiting for its disk".into(),
             Ok(_) => "has a leader".into(),
         };
         print_line(&format!("Server {server}: {state}"));
@@ -155,29 +181,46 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     }
     let members = || statuses().filter(|status| status.ensemble == Some(old.ensemble));
     let has_leader = members().any(|status| {
-        matches!(
+        !matches!(
             status.state,
-            PeerState::Leading { .. } | PeerState::Following { .. }
+            PeerState::Looking { .. } | PeerState::Unavailable
         )
     });
     let is_reachable = |voter| voter == me || members().any(|status| status.replica == voter);
-    if has_leader || old.is_quorum(is_reachable) && !old.is_sole_voter(me) {
-        let remedy = "start this server instead. Nothing was changed";
+    // The other servers may have an earlier configuration, in which they need no vote from this one.
+    let has_own_quorum = |status: &Arc<Status>| {
+        let present = members().filter(|peer| status.voters.contains(&peer.replica.server));
+        present.count() > status.voters.len() / 2
+    };
+    if has_leader
+        || old.is_quorum(is_reachable) && !old.is_sole_voter(me)
+        || members().any(has_own_quorum)
+    {
+        let remedy = "start this server instead. If the servers still elect no leader, stop all of them and run \
+                      the command again. Nothing was changed";
         return Err(format!("a quorum of the ensemble is reachable: {remedy}"));
     }
-    let voters = old
-        .sides()
-        .flatten()
-        .filter_map(|(id, seat)| seat.incarnation.and(Some(*id)));
-    let voters: Vec<ServerId> = voters.collect();
-    let has_newer_membership = |status: &&Arc<Status>| {
-        status.voters != voters
-            && matches!(status.state, PeerState::Looking { position, .. } if position > own)
+    let is_unknown = |status: &Result<Arc<Status>, NoStatus>| match status {
+        Ok(status) => {
+            status.state == PeerState::Unavailable && !status.is_outside_of(Some(old.ensemble))
+        }
+        Err(error) => error.is_listening,
     };
-    if let Some(status) = members().find(has_newer_membership) {
+    if let Some((server, _)) = survey.iter().find(|(_, status)| is_unknown(status)) {
         return Err(format!(
-            "server {} has a more recent membership, which may still have a quorum: start this server, and run \
-             the command there if no leader is elected. Nothing was changed",
+            "server {server} accepts connections but does not report its log, so it may be part of a quorum. It \
+             may be loading its data, be paused, or have another version or other TLS settings: wait for it or \
+             stop it, and run the command again. If another process has its address, correct the address in \
+             zoo.cfg. Nothing was changed"
+        ));
+    }
+    // A more recent log may contain a configuration in which the reachable servers are a quorum.
+    let is_more_recent = |status: &&Arc<Status>| matches!(status.state, PeerState::Looking { position, .. } if position > own);
+    if let Some(status) = members().find(is_more_recent) {
+        return Err(format!(
+            "server {} has a more recent log: start this server, and if no leader is elected, stop that server \
+             and run the command there. To discard its log instead, stop it and run the command here again. \
+             Nothing was changed",
             status.replica.server
         ));
     }

@@ -40,8 +40,9 @@ fn recovery_reports_the_loss_and_changes_nothing_until_it_is_accepted() {
     kill_all(&all[2..]);
     all[1].wait_unready("gamekeeper recover");
     let before = all[0].files();
+    recover(&all[0], &[], 2, "Server 2: has a MORE RECENT log");
+    all[1].kill();
     for text in [
-        "Server 2: has a MORE RECENT log",
         "Server 3: unreachable",
         "is lost, even if it was acknowledged",
         "again with --accept-loss",
@@ -136,7 +137,55 @@ fn recovery_is_rejected_if_a_reachable_server_knows_a_later_membership() {
     all[3..]
         .iter()
         .for_each(|host| host.wait_unready("no leader"));
-    recover(&all[0], &["--accept-loss"], 2, "more recent membership");
+    recover(&all[0], &["--accept-loss"], 2, "has a more recent log");
+}
+
+#[test]
+fn recovery_is_rejected_if_the_survivor_missed_a_disk_replacement() {
+    let all = hosts::<5>();
+    bootstrap(&all, "");
+    all[0].kill();
+    all[1].kill();
+    all[1].wipe();
+    start_all(&all[1..2]);
+    assert_nodes(&all[1..], &["data"]);
+    kill_all(&all[3..]);
+    for host in &all[1..3] {
+        host.wait_unready("no leader");
+    }
+    recover(&all[0], &["--accept-loss"], 2, "has a more recent log");
+}
+
+#[test]
+fn recovery_is_rejected_while_a_server_accepts_connections_but_sends_no_status() {
+    let all = hosts::<3>();
+    bootstrap(&all, "");
+    all[1].signal("-STOP");
+    all[0].kill();
+    all[2].kill();
+    recover(
+        &all[0],
+        &["--accept-loss"],
+        2,
+        "server 2 accepts connections",
+    );
+    all[1].kill();
+    recover(&all[0], &["--accept-loss"], 0, "is retired");
+}
+
+#[test]
+fn a_server_that_has_not_joined_its_ensemble_exports_nothing() {
+    let all = hosts::<3>();
+    configure_all(&all, "");
+    all[0].start();
+    all[0].wait_log("recovery complete");
+    let backup = all[0].path("backup");
+    let (code, text) = all[0].run("export", &["--to", &backup.display().to_string()]);
+    assert!(
+        code == Some(2) && text.contains("contains no transactions"),
+        "{text}"
+    );
+    assert!(!backup.join("version-2").exists());
 }
 
 #[test]
@@ -162,6 +211,8 @@ fn a_restore_can_end_the_sessions_in_the_backup() {
         let (_, text) = host.run("import", options);
         assert!(text.contains(expected), "{text}");
     }
+    host.start();
+    host.wait_log("starting with imported data");
 }
 
 #[test]
