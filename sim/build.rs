@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// Calls whose first argument is the name of a probe. (`Transition::Elect` returns to the election
 /// and reports its reason as a probe.)
-const MARKS: [&str; 4] = ["Probe(", "probe!(", "Elect(", "probes.push("];
+const MARKS: [&str; 4] = ["Probe(", "Event::warning(", "Elect(", "probes.push("];
 /// Statements in which every literal up to the semicolon is the name of a probe.
 const LISTS: [&str; 1] = ["let probe ="];
 

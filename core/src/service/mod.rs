@@ -442,8 +442,8 @@ impl Service {
             Leader::Other(_) | Leader::None => Ok(()),
         };
         if result.is_err() {
-            let message = "forwarded request of another protocol version dropped";
-            out.extend(Event::warning(message).map(Output::Event));
+            let probe = "forwarded request of another protocol version dropped";
+            out.extend(Event::warning(probe).map(Output::Event));
         }
     }
 
