@@ -134,6 +134,13 @@ fn position(data: &ServerData) -> Position {
     }
 }
 
+/// True if a peer's log is more recent than this server's. A peer that has repaired corruption
+/// reports the current epoch zero, so the epoch of its last zxid counts too, as it does in `own`.
+fn is_more_recent(peer: Position, own: Position) -> bool {
+    let current = peer.current.max(peer.last.epoch());
+    Position { current, ..peer } > own
+}
+
 fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
     let (last, tree) = (data.database.last_zxid(), data.database.tree());
     let own = position(data);
@@ -152,7 +159,7 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
             Ok((Some(other), _)) if other != old.ensemble => format!("belongs to ensemble {other}"),
             Ok((_, PeerState::Unavailable)) => "running, and waiting for its disk".into(),
             Ok((None, _)) => "empty".into(),
-            Ok((_, PeerState::Looking { position, .. })) if position > own => {
+            Ok((_, PeerState::Looking { position, .. })) if is_more_recent(position, own) => {
                 format!("has a MORE RECENT log, up to zxid {}", position.last)
             }
             Ok((_, PeerState::Looking { position, .. })) => {
@@ -215,8 +222,8 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         ));
     }
     // A more recent log may contain a configuration in which the reachable servers are a quorum.
-    let is_more_recent = |status: &&Arc<Status>| matches!(status.state, PeerState::Looking { position, .. } if position > own);
-    if let Some(status) = members().find(is_more_recent) {
+    let is_ahead = |status: &&Arc<Status>| matches!(status.state, PeerState::Looking { position, .. } if is_more_recent(position, own));
+    if let Some(status) = members().find(is_ahead) {
         return Err(format!(
             "server {} has a more recent log: start this server, and if no leader is elected, stop that server \
              and run the command there. To discard its log instead, stop it and run the command here again. \
@@ -235,5 +242,22 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
             status.replica.server
         )),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gamekeeper_core::base::Zxid;
+
+    #[test]
+    fn a_repaired_log_is_compared_by_its_last_zxid() {
+        let at = |current, counter| Position {
+            current: Epoch(current),
+            last: Zxid::new(Epoch(2), counter),
+        };
+        assert!(is_more_recent(at(0, 6), at(2, 5)));
+        assert!(!is_more_recent(at(0, 5), at(2, 5)));
+        assert!(is_more_recent(at(3, 4), at(2, 5)));
     }
 }
