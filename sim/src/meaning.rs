@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 39] = [
+const INVARIANTS: [(&str, &str, &str); 40] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -41,6 +41,7 @@ const INVARIANTS: [(&str, &str, &str); 39] = [
     ("BoundedHold", "a client of a server without a leader notices that before a new leader can expire its session", "a server that responds to pings while it cannot report them to a leader"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit", "a disk timeout that another event restarts"),
+    ("FilesComplete", "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
     ("BoundedDisk", "the files on a disk stay within their bounds", "old logs or snapshots that are not deleted"),

@@ -13,6 +13,7 @@ mod log_identity;
 use bytes::Bytes;
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
+use log_identity::Claim;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::io;
 use std::iter;
@@ -47,16 +48,19 @@ pub struct TokioDisk {
     lanes: Vec<Lane>,
     done: mpsc::UnboundedReceiver<DiskDone>,
     stop: Arc<AtomicBool>,
-    _locks: Vec<File>,
+    claim: Option<Claim>,
+    _lock: DirectoryLock,
 }
 
-impl TokioDisk {
-    /// Opens the data directory and, if given, a separate log directory. Creates them if necessary,
-    /// and starts the threads.
-    ///
-    /// Fails when a directory cannot be created or is in use by another server, or when the log is
-    /// missing or does not belong to the data directory.
-    pub fn open(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
+/// Excludes other processes from a server's directories until it is dropped.
+#[derive(Debug, Default)]
+pub struct DirectoryLock {
+    _files: Vec<File>,
+}
+
+impl DirectoryLock {
+    /// Creates the directories if necessary, and locks them.
+    fn acquire(dir: &Path, log_dir: Option<&Path>) -> io::Result<DirectoryLock> {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
         let mut locks = Vec::new();
         for dir in [Some(dir), log_dir].into_iter().flatten() {
@@ -70,8 +74,46 @@ impl TokioDisk {
                 tracing::warn!(%dir, %error, "cannot make the data unreadable to other users");
             }
         }
-        log_identity::claim(dir, log_dir)?;
-        TokioDisk::start(dir, log_dir, locks)
+        Ok(DirectoryLock { _files: locks })
+    }
+}
+
+impl TokioDisk {
+    /// Opens the data directory and, if given, a separate log directory. Creates them if necessary,
+    /// and starts the threads.
+    ///
+    /// Fails when a directory cannot be created or is in use by another server, when files are
+    /// missing, or when the log does not belong to the data directory.
+    pub fn open(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
+        let lock = DirectoryLock::acquire(dir, log_dir)?;
+        let claim = Claim::new(dir, log_dir.unwrap_or(dir))?;
+        TokioDisk::start(dir, log_dir, lock, Some(claim))
+    }
+
+    /// Opens empty directories for an import. No server can open them until they have an epoch
+    /// file. The files of an earlier, incomplete import are deleted.
+    ///
+    /// # Errors
+    /// If the directories are in use or contain other data.
+    pub fn open_for_import(dir: &Path, log_dir: Option<&Path>) -> io::Result<TokioDisk> {
+        let lock = DirectoryLock::acquire(dir, log_dir)?;
+        let claim = Claim::for_import(dir, log_dir.unwrap_or(dir))?;
+        TokioDisk::start(dir, log_dir, lock, Some(claim))
+    }
+
+    /// True if an import into this data directory has begun and not finished.
+    pub fn has_incomplete_import(dir: &Path) -> bool {
+        log_identity::has_incomplete_import(dir)
+    }
+
+    /// Locks and checks the directories like [`TokioDisk::open`], but does not renew the log's id.
+    ///
+    /// # Errors
+    /// If a server could not open the directories.
+    pub fn lock(dir: &Path, log_dir: Option<&Path>) -> io::Result<DirectoryLock> {
+        let lock = DirectoryLock::acquire(dir, log_dir)?;
+        log_identity::check(dir, log_dir.unwrap_or(dir))?;
+        Ok(lock)
     }
 
     /// Opens a private copy of a server's files, whose log may be missing.
@@ -79,10 +121,16 @@ impl TokioDisk {
     /// # Errors
     /// If the directory cannot be opened.
     pub fn open_copy(dir: &Path) -> io::Result<TokioDisk> {
-        TokioDisk::start(dir, None, Vec::new())
+        TokioDisk::start(dir, None, DirectoryLock::default(), None)
     }
 
-    fn start(dir: &Path, log_dir: Option<&Path>, locks: Vec<File>) -> io::Result<TokioDisk> {
+    fn start(
+        dir: &Path,
+        log_dir: Option<&Path>,
+        lock: DirectoryLock,
+        claim: Option<Claim>,
+    ) -> io::Result<TokioDisk> {
+        let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
         let directory = Arc::new(Directory::open(dir, log_dir)?);
         let stop = Arc::new(AtomicBool::new(false));
         let (done_tx, done) = mpsc::unbounded_channel();
@@ -95,16 +143,25 @@ impl TokioDisk {
             lanes: lanes.collect::<Result<_, _>>()?,
             done,
             stop,
-            _locks: locks,
+            claim,
+            _lock: lock,
         })
+    }
+
+    /// Returns an error message for a `problem` with these directories' files, with its remedies.
+    ///
+    /// # Errors
+    /// If the data directory cannot be read.
+    pub fn explain(problem: &str, dir: &Path, log_dir: Option<&Path>) -> io::Result<String> {
+        log_identity::with_remedy(problem, dir, log_dir.unwrap_or(dir))
     }
 
     /// Checks that the log, if there is one, belongs to the data directory. Changes nothing.
     ///
     /// # Errors
-    /// If the log is another server's, is an abandoned copy, or is in the wrong directory.
+    /// If the log is in the wrong directory, or (with the kind `InvalidData`) if its id does not match.
     pub fn check_log(dir: &Path, log_dir: Option<&Path>) -> io::Result<()> {
-        log_identity::check(dir, log_dir)
+        log_identity::check_owner(dir, log_dir.unwrap_or(dir))
     }
 }
 
@@ -122,10 +179,13 @@ impl Disk for TokioDisk {
 }
 
 impl Drop for TokioDisk {
-    /// Waits for the operation that each lane is executing, and drops the rest.
+    /// Waits for the operation that each lane is executing, drops the rest, and renews the log's id.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.lanes.iter_mut().for_each(Lane::join);
+        if let Some(claim) = self.claim.take() {
+            claim.release();
+        }
     }
 }
 
@@ -405,6 +465,7 @@ impl Directory {
             listing.retain(|(name, _)| !is_log(name));
             listing.extend(files_of(log)?.into_iter().filter(|(name, _)| is_log(name)));
         }
+        listing.retain(|(name, _)| !log_identity::is_id_file(name));
         listing.sort();
         Ok(DiskValue::Listing(listing))
     }

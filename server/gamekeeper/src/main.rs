@@ -262,6 +262,7 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     }
     check_data_dir(&cfg)?;
     data::become_owner(&cfg)?;
+    data::check_files(&cfg)?;
     let threads = |kind: &mut Builder| {
         let started = kind.enable_all().build();
         started.map_err(|error| format!("cannot start a thread: {error}"))
@@ -305,8 +306,9 @@ fn check_data_dir(cfg: &ZooCfg) -> Result<(), String> {
     let apache = cfg.data_dir.join(data::APACHE_DIR);
     if apache.exists() && !data::has_data(cfg) {
         return Err(format!(
-            "{} contains Apache ZooKeeper data: import it with `gamekeeper import ZOO.CFG`, \
-             or choose another dataDir",
+            "{} contains Apache ZooKeeper data. If the ensemble has already been migrated and the other servers \
+             have a leader, that data is outdated: move this directory away and start the server, so that it \
+             rejoins. If the ensemble has not been migrated yet, run `gamekeeper import ZOO.CFG`",
             apache.display()
         ));
     }

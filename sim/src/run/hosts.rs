@@ -12,6 +12,7 @@ use super::start_state::{self, first_zxid};
 use super::{config, offline};
 use crate::scenario::Scenario;
 use gamekeeper_core::base::{ServerId, Zxid};
+use gamekeeper_core::replication::log::check_complete;
 use gamekeeper_runner::Keep;
 use gamekeeper_runtime::Runtime;
 use gamekeeper_server::serve;
@@ -153,6 +154,14 @@ impl WorldBuilder {
         } else if process == 1 && is_imported {
             let store = config::store_config(&scenario);
             start_state::prepare(&runtime, &host_config.data_dir, store, start).await;
+        }
+        let disk = world.disk(host);
+        let files: Vec<String> = disk.files().into_iter().map(|(name, _)| name).collect();
+        // The server binary makes the same check, and does not start if it fails.
+        let read = |name: &str, _| disk.visible_bytes(name).unwrap_or_default();
+        if let Err(missing) = check_complete(&files, read) {
+            let what = format!("server {server} cannot start: {missing}");
+            state.violated("FilesComplete", vec![what, files.join(", ")]);
         }
         let served = serve(
             runtime.clone(),

@@ -20,6 +20,7 @@
 //! | `snapshot_files` | writing and retention of snapshots |
 //! | `epochs` | the two files with the promised epochs |
 //! | `high_water_mark` | a file that records how far the log was durable |
+//! | `missing_files` | the check for files that an operator has moved or deleted |
 //! | `writer` | the log while the store runs: batches, new segments, truncations |
 //! | `reader` | reads one file, skipping bad sectors |
 //! | `recovery_plan` | decides from the files found whether the log is complete, torn or corrupt |
@@ -33,6 +34,7 @@ mod epochs;
 mod high_water_mark;
 mod inspect;
 mod jobs;
+mod missing_files;
 mod names;
 mod reader;
 mod record;
@@ -50,6 +52,7 @@ mod testdisk;
 mod tests;
 
 pub use inspect::{FileContent, read_file};
+pub use missing_files::{MissingFile, check_complete};
 pub use record::span as record_bytes;
 pub use store::Store;
 

@@ -2,21 +2,22 @@
 //! would lose acknowledged transactions.
 //!
 //! The log has a random id, which is stored beside the log and moves with it. The data directory
-//! records the id that it expects. The id is renewed whenever the log's location changes, so the
-//! copy that a move leaves behind no longer matches.
+//! records the id that it expects. The id is renewed at every start and every clean stop, so an
+//! earlier copy of either directory no longer matches the other. Both files are visible, so that
+//! `mv *` and `cp *` include them.
 
 use super::{files_of, is_log};
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Beside the log: its id, and on a second line its previous id.
-const ID_FILE: &str = ".log-id";
+/// Beside the log: its id and, during a renewal, its previous id on a second line.
+const ID_FILE: &str = "log-id";
 
-/// In the data directory: the log's id, and on a second line the separate log directory, if any.
-const EXPECTED_FILE: &str = ".expected-log";
+/// In the data directory: the fields of [`Expected`], one per line.
+const EXPECTED_FILE: &str = "expected-log";
 
 /// Written by earlier versions: the same random number in both directories.
 const OLD_PAIR_FILE: &str = ".pair";
@@ -24,20 +25,47 @@ const OLD_PAIR_FILE: &str = ".pair";
 /// Written by earlier versions: the separate log directory.
 const OLD_LOCATION_FILE: &str = ".log-dir";
 
+/// What the absence of the epoch files means.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    /// The server may not have written them yet.
+    New,
+    /// An import has not finished, because it writes them last.
+    Importing,
+    /// They were lost.
+    Used,
+}
+
+impl Stage {
+    fn name(self) -> &'static str {
+        match self {
+            Stage::New => "new",
+            Stage::Importing => "importing",
+            Stage::Used => "used",
+        }
+    }
+}
+
 /// The content of [`EXPECTED_FILE`].
 struct Expected {
     id: String,
-    /// Empty if the log is in the data directory.
-    location: String,
+    stage: Stage,
+    /// The locations of both directories at the last renewal.
+    dir: PathBuf,
+    log: PathBuf,
 }
 
 impl Expected {
     fn read(dir: &Path) -> io::Result<Option<Expected>> {
         Ok(read(dir, EXPECTED_FILE)?.map(|text| {
-            let (id, location) = text.split_once('\n').unwrap_or((&text, ""));
+            let mut lines = text.lines();
+            let [id, stage, dir, log] = std::array::from_fn(|_| lines.next().unwrap_or(""));
+            let mut stages = [Stage::New, Stage::Importing].into_iter();
             Expected {
                 id: id.into(),
-                location: location.into(),
+                stage: stages.find(|it| it.name() == stage).unwrap_or(Stage::Used),
+                dir: dir.into(),
+                log: log.into(),
             }
         }))
     }
@@ -45,65 +73,178 @@ impl Expected {
     fn matches(&self, log: &Path) -> io::Result<bool> {
         Ok(read(log, ID_FILE)?.is_some_and(|ids| ids.lines().any(|id| id == self.id)))
     }
+
+    /// Reads the file if the log matches it.
+    fn read_matching(dir: &Path, log: &Path) -> io::Result<Option<Expected>> {
+        Ok(match Expected::read(dir)? {
+            Some(expected) if expected.matches(log)? => Some(expected),
+            Some(_) | None => None,
+        })
+    }
 }
 
-/// Checks that the log, if there is one, belongs to the data directory `dir`.
-pub(super) fn check(dir: &Path, log_dir: Option<&Path>) -> io::Result<()> {
-    let log = log_dir.unwrap_or(dir);
+fn stage(dir: &Path) -> io::Result<Stage> {
+    if has_file(dir, is_epoch)? {
+        return Ok(Stage::Used);
+    }
+    Ok(Expected::read(dir)?.map_or(Stage::New, |expected| expected.stage))
+}
+
+pub(super) fn has_incomplete_import(dir: &Path) -> bool {
+    stage(dir).is_ok_and(|stage| stage == Stage::Importing)
+}
+
+/// Checks that the log, if there is one, belongs to the data directory `dir`. A mismatch has the
+/// kind `InvalidData`.
+pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
     let (shown_dir, shown_log) = (dir.display(), log.display());
-    let error = if log != dir && has_file(dir, is_log)? {
-        format!(
-            "the log is in {shown_dir}: remove dataLogDir, or move log.*, mark and {ID_FILE} to {shown_log}"
-        )
-    } else if !has_file(log, is_segment)? || is_own(dir, log)? {
+    if log != dir && has_file(dir, is_log)? {
+        return Err(io::Error::other(format!(
+            "the log is in {shown_dir}: remove dataLogDir or, if {shown_log} contains no log, move log.*, mark \
+             and {ID_FILE} there"
+        )));
+    }
+    if !has_file(log, is_segment)? || is_own(dir, log)? {
         return Ok(());
-    } else if has_file(dir, is_state)? {
+    }
+    let problem = if has_file(dir, is_state)? {
         format!(
-            "the log in {shown_log} does not belong to {shown_dir}, or is an outdated copy: are the right disks \
-             mounted? {}",
-            remedy(dir, log)?
+            "the log in {shown_log} does not belong to {shown_dir}: one of them is another server's or an \
+             outdated copy, or {ID_FILE} or {EXPECTED_FILE} is missing; are the right disks mounted?"
         )
     } else {
         format!(
-            "{shown_dir} is empty, but {shown_log} holds a log: is the disk of dataDir mounted? If it was \
-             replaced, and other servers have the data, move {shown_log} away"
+            "{shown_dir} is empty, but {shown_log} holds a log: is the disk of dataDir mounted?"
         )
     };
-    Err(io::Error::other(error))
+    let error = with_remedy(&problem, dir, log)?;
+    Err(io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// Checks that a server may start with this log, and gives a new or moved log a new id. The caller
-/// holds the locks of both directories.
-pub(super) fn claim(dir: &Path, log_dir: Option<&Path>) -> io::Result<()> {
-    check(dir, log_dir)?;
-    let log = log_dir.unwrap_or(dir);
-    // The first start creates a segment and the high-water mark before any other state.
-    let is_complete = has_file(log, is_segment)? && has_file(log, |name| name == "mark")?;
-    if !is_complete && has_file(dir, is_state)? {
+/// Checks that a server may start with these directories. Changes nothing.
+pub(super) fn check(dir: &Path, log: &Path) -> io::Result<()> {
+    check_owner(dir, log)?;
+    let (shown_dir, shown_log) = (dir.display(), log.display());
+    let stage = stage(dir)?;
+    if stage == Stage::Importing {
         return Err(io::Error::other(format!(
-            "the log is missing from {}, or is incomplete: is its disk mounted? {}. If no other server has the \
-             data, save what is left with `gamekeeper export --accept-loss`",
-            log.display(),
-            remedy(dir, log)?
+            "an import into {shown_dir} did not finish: run the same `gamekeeper import` command again"
         )));
     }
-    let location = log_dir.map_or_else(String::new, |log| log.display().to_string());
-    let previous = match Expected::read(dir)? {
-        Some(expected) if expected.matches(log)? => Some(expected),
-        Some(_) | None => None,
-    };
-    if previous.as_ref().is_some_and(|it| it.location == location) {
+    // The first start creates the high-water mark, a segment and the epoch files, in this order,
+    // before it stores any transaction.
+    let problem = if !has_file(dir, is_epoch)? {
+        if stage == Stage::New && !has_file(dir, is_state)? {
+            return Ok(());
+        }
+        format!(
+            "epoch.a and epoch.b are missing from {shown_dir}, although this server has stored data."
+        )
+    } else if !has_file(log, is_segment)? || !has_file(log, |name| name == "mark")? {
+        format!("the log is missing from {shown_log}, or is incomplete: is its disk mounted?")
+    } else {
         return Ok(());
+    };
+    Err(io::Error::other(with_remedy(&problem, dir, log)?))
+}
+
+/// The use of both directories by a process that holds their locks.
+#[derive(Debug)]
+pub(super) struct Claim {
+    dir: PathBuf,
+    log: PathBuf,
+    id: String,
+}
+
+impl Claim {
+    /// Checks that a server may start with these directories, and renews the id.
+    pub(super) fn new(dir: &Path, log: &Path) -> io::Result<Claim> {
+        check(dir, log)?;
+        let previous = Expected::read_matching(dir, log)?;
+        let is_unmoved = previous.is_some_and(|it| it.dir == dir && it.log == log);
+        match renew(dir, log, stage(dir)?) {
+            // The server must start on a full disk, because its recovery frees space.
+            Err(error) if is_unmoved && is_full(&error) => {
+                tracing::warn!(dir = %dir.display(), %error, "cannot renew the log's id");
+            }
+            renewed => renewed?,
+        }
+        Claim::current(dir, log)
     }
-    // The log keeps its previous id, so that it still matches after a crash between the two writes.
-    let previous = previous.map(|expected| expected.id).unwrap_or_default();
+
+    /// Prepares empty directories for an import, and deletes the files of an incomplete one.
+    pub(super) fn for_import(dir: &Path, log: &Path) -> io::Result<Claim> {
+        if has_incomplete_import(dir) {
+            check_owner(dir, log)?;
+            remove_files(log, is_log)?;
+            remove_files(dir, is_state)?;
+        } else {
+            check(dir, log)?;
+            if has_file(log, is_segment)? {
+                return Err(io::Error::other("it already contains data"));
+            }
+        }
+        renew(dir, log, Stage::Importing)?;
+        Claim::current(dir, log)
+    }
+
+    fn current(dir: &Path, log: &Path) -> io::Result<Claim> {
+        Ok(Claim {
+            dir: dir.into(),
+            log: log.into(),
+            id: Expected::read(dir)?.map(|it| it.id).unwrap_or_default(),
+        })
+    }
+
+    /// Renews the id after the last write, unless a directory was replaced in the meantime.
+    pub(super) fn release(self) {
+        let (dir, log) = (&self.dir, &self.log);
+        let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
+            Some(expected) if expected.id == self.id => renew(dir, log, stage(dir)?),
+            Some(_) | None => Ok(()),
+        });
+        if let Err(error) = renewed {
+            tracing::warn!(dir = %dir.display(), %error, "cannot renew the log's id");
+        }
+    }
+}
+
+/// Gives the log a new id. The two files match after each write, so a crash is harmless.
+fn renew(dir: &Path, log: &Path, stage: Stage) -> io::Result<()> {
     let id = RandomState::new().hash_one(SystemTime::now());
+    let previous = Expected::read_matching(dir, log)?;
+    let previous = previous.map(|expected| expected.id).unwrap_or_default();
+    let expected = format!(
+        "{id}\n{}\n{}\n{}\n",
+        stage.name(),
+        dir.display(),
+        log.display()
+    );
     write_atomically(log, ID_FILE, &format!("{id}\n{previous}"))?;
-    write_atomically(dir, EXPECTED_FILE, &format!("{id}\n{location}"))?;
-    for name in [OLD_PAIR_FILE, OLD_LOCATION_FILE] {
+    write_atomically(dir, EXPECTED_FILE, &expected)?;
+    write_atomically(log, ID_FILE, &format!("{id}\n"))?;
+    for (dir, name) in [
+        (dir, OLD_PAIR_FILE),
+        (log, OLD_PAIR_FILE),
+        (dir, OLD_LOCATION_FILE),
+    ] {
         let _absent = fs::remove_file(dir.join(name));
     }
     Ok(())
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
+}
+
+fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
+    for (name, _) in files_of(dir)?.iter().filter(|(name, _)| is_wanted(name)) {
+        fs::remove_file(dir.join(name))?;
+    }
+    File::open(dir)?.sync_all()
 }
 
 fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
@@ -118,31 +259,37 @@ fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
     })
 }
 
-/// Tells the operator how to give the data directory its own log.
-fn remedy(dir: &Path, log: &Path) -> io::Result<String> {
+/// Appends the remedies. Each is safe even if every server has the same problem.
+pub(super) fn with_remedy(problem: &str, dir: &Path, log: &Path) -> io::Result<String> {
+    let moved = Expected::read(dir)?.filter(|it| it.log != log && it.log.is_dir());
+    let moved = moved.map_or_else(String::new, |it| {
+        format!(
+            " This server's log was last in {}: set dataLogDir accordingly if it is still there.",
+            it.log.display()
+        )
+    });
     let (shown_dir, shown_log) = (dir.display(), log.display());
-    let restore = match Expected::read(dir)? {
-        Some(Expected { location, .. }) => {
-            let last = if location.is_empty() {
-                dir
-            } else {
-                Path::new(&location)
-            };
-            if last == log {
-                format!("Put this server's log.*, mark and {ID_FILE} back there")
-            } else {
-                format!(
-                    "This server's log was last in {}: set dataLogDir accordingly, or move log.*, mark and \
-                     {ID_FILE} from there to {shown_log}",
-                    last.display()
-                )
-            }
-        }
-        None => "Start the server once with its previous dataLogDir before you move its log".into(),
+    let both = if log == dir {
+        shown_dir.to_string()
+    } else {
+        format!("{shown_dir} and {shown_log}")
     };
     Ok(format!(
-        "{restore}. If that log is lost and other servers have the data, move {shown_dir} and any log away"
+        "{problem}{moved} The server needs the files with which it last ran: epoch.*, snap.* and {EXPECTED_FILE} \
+         in {shown_dir}, and log.*, mark and {ID_FILE} in {shown_log}. Correct zoo.cfg or the mounts, or move \
+         the files back without overwriting any. If they are lost and the other servers have a leader, move \
+         {both} away and start this server, so that it rejoins. Otherwise, save what is left with `gamekeeper \
+         export ZOO.CFG --to DIR --accept-loss`"
     ))
+}
+
+/// True for the two id files, which are not part of the store.
+pub(super) fn is_id_file(name: &str) -> bool {
+    name.starts_with(ID_FILE) || name.starts_with(EXPECTED_FILE)
+}
+
+fn is_epoch(name: &str) -> bool {
+    name.starts_with("epoch.")
 }
 
 fn is_segment(name: &str) -> bool {
@@ -150,7 +297,7 @@ fn is_segment(name: &str) -> bool {
 }
 
 fn is_state(name: &str) -> bool {
-    name.starts_with("epoch.") || name.starts_with("snap.")
+    is_epoch(name) || name.starts_with("snap.")
 }
 
 /// True if the directory has a finished file of this kind.
@@ -189,8 +336,7 @@ mod tests {
     }
 
     fn start(dir: &TempDir, log: &TempDir) -> io::Result<()> {
-        let log_dir = Some(log.path()).filter(|log| *log != dir.path());
-        claim(dir.path(), log_dir)
+        Claim::new(dir.path(), log.path()).map(drop)
     }
 
     fn write(dir: &TempDir, name: &str, content: &str) {
@@ -254,13 +400,53 @@ mod tests {
     #[test]
     fn a_crash_during_the_renewal_does_not_block_the_next_start() {
         let [dir, log] = dirs();
-        create(&dir, &dir);
-        move_files(&LOG, &dir, &log);
-        let before = fs::read_to_string(dir.path().join(EXPECTED_FILE)).expect("reads");
-        for _ in 0..3 {
+        create(&dir, &log);
+        for is_expected_written in [false, true] {
+            let old = Expected::read(dir.path()).expect("reads").expect("exists");
+            write(&log, ID_FILE, &format!("7\n{}", old.id));
+            if is_expected_written {
+                write(&dir, EXPECTED_FILE, "7\nused\n");
+            }
             start(&dir, &log).expect("has its log");
-            write(&dir, EXPECTED_FILE, &before);
         }
+    }
+
+    #[test]
+    fn a_copy_from_before_a_start_or_a_stop_is_rejected_at_the_same_path() {
+        for is_stop in [false, true] {
+            for name in [ID_FILE, EXPECTED_FILE] {
+                let [dir, log] = dirs();
+                create(&dir, &log);
+                let claim = Claim::new(dir.path(), log.path()).expect("has its log");
+                let copied = if name == ID_FILE { &log } else { &dir };
+                let copy = fs::read_to_string(copied.path().join(name)).expect("reads");
+                if is_stop {
+                    claim.release();
+                } else {
+                    start(&dir, &log).expect("restarts");
+                }
+                write(copied, name, &copy);
+                assert_rejected(&dir, &log, "outdated copy");
+            }
+        }
+    }
+
+    #[test]
+    fn an_incomplete_import_blocks_the_start_and_can_be_repeated() {
+        let [dir, log] = dirs();
+        let import = || Claim::for_import(dir.path(), log.path());
+        for _ in 0..2 {
+            let claim = import().expect("may import");
+            assert!(!log.path().join("log.1").exists() && !dir.path().join("snap.1").exists());
+            assert_rejected(&dir, &log, "did not finish");
+            write(&log, "log.1", "");
+            write(&dir, "snap.1", "");
+            claim.release();
+            assert_rejected(&dir, &log, "did not finish");
+        }
+        fill(&dir, &log);
+        import().expect_err("the import is complete");
+        start(&dir, &log).expect("has its data");
     }
 
     #[test]

@@ -14,15 +14,16 @@ pub use store::ServerData;
 use crate::zoo_cfg::ZooCfg;
 use bytes::Bytes;
 use gamekeeper_core::base::{Epoch, Zxid};
-use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
+use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, check_complete};
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, path};
-use gamekeeper_tokio::disk::TokioDisk;
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk};
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::iter;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -64,11 +65,48 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
         .any(|name| name.starts_with("log.") || name.starts_with("snap."))
 }
 
+/// Checks that no file is missing that recovery needs. Changes nothing.
+pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    if TokioDisk::has_incomplete_import(&dir) {
+        return require_data(cfg);
+    }
+    let files = own_dirs(cfg).flat_map(|dir| dir.read_dir());
+    let paths: BTreeMap<String, PathBuf> = (files.flatten().flatten())
+        .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
+        .collect();
+    let read = |name: &str, length: usize| {
+        let mut bytes = Vec::new();
+        let file = File::open(&paths[name]);
+        let read = file.and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
+        read.map_or_else(|_| Vec::new(), |_| bytes)
+    };
+    let names: Vec<String> = paths.keys().cloned().collect();
+    let Err(missing) = check_complete(&names, read) else {
+        return Ok(());
+    };
+    // A log that belongs to another server is the better explanation.
+    let explanation = TokioDisk::check_log(&dir, log_dir.as_deref()).and_then(|()| {
+        let problem = format!("{missing}: are the right disks mounted?");
+        TokioDisk::explain(&problem, &dir, log_dir.as_deref())
+    });
+    Err(at(
+        &dir,
+        explanation.unwrap_or_else(|error| error.to_string()),
+    ))
+}
+
 fn require_data(cfg: &ZooCfg) -> Result<(), String> {
+    let dir = own_dir(&cfg.data_dir);
+    if TokioDisk::has_incomplete_import(&dir) {
+        return Err(at(
+            &dir,
+            "an import did not finish: run the same `gamekeeper import` command again",
+        ));
+    }
     if has_data(cfg) {
         return Ok(());
     }
-    let dir = own_dir(&cfg.data_dir);
     Err(format!("{} contains no data", dir.display()))
 }
 
@@ -104,8 +142,8 @@ pub async fn import(
     from_logs: &Path,
     ends_sessions: bool,
 ) -> Result<String, String> {
-    if has_data(cfg) {
-        let dir = own_dir(&cfg.data_dir);
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
         let hint = "move it away to replace it";
         return Err(format!("{} already contains data: {hint}", dir.display()));
     }
@@ -119,10 +157,13 @@ pub async fn import(
     }
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
     become_owner(cfg)?;
+    let disk = TokioDisk::open_for_import(&dir, log_dir.as_deref());
     // The default record is that of a server that has never been in an ensemble.
-    replace(cfg, config, database, EpochRecord::default()).await?;
-    let to = own_dir(&cfg.data_dir);
-    let to = to.display();
+    let written = store::write(&dir, disk, config, database, EpochRecord::default()).await;
+    written.map_err(|error| {
+        format!("{error}. The import failed; fix the cause and repeat the command")
+    })?;
+    let to = dir.display();
     Ok(format!(
         "imported {nodes} nodes and {sessions} sessions to {to}"
     ))
@@ -136,22 +177,24 @@ pub async fn replace(
     record: EpochRecord,
 ) -> Result<(), String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
-    store::write(&dir, log_dir.as_deref(), config, database, record).await
+    let disk = TokioDisk::open(&dir, log_dir.as_deref());
+    store::write(&dir, disk, config, database, record).await
 }
 
 /// Locks the directory of a stopped server and reads a copy of it, up to the first corrupt record.
 pub async fn read_stopped(
     cfg: &ZooCfg,
     config: StoreConfig,
-) -> Result<(TokioDisk, ServerData), String> {
+) -> Result<(DirectoryLock, ServerData), String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
     require_data(cfg)?;
     become_owner(cfg)?;
-    let lock = TokioDisk::open(&dir, log_dir.as_deref());
+    let lock = TokioDisk::lock(&dir, log_dir.as_deref());
     let lock = lock.map_err(|error| match error.kind() {
         io::ErrorKind::ResourceBusy => at(&dir, format!("{error}; stop the server first")),
         _ => at(&dir, error),
     })?;
+    check_files(cfg)?;
     let data = read_copy(cfg, config, &cfg.data_dir, SNAPSHOT_COPY, true).await?;
     Ok((lock, data))
 }
@@ -296,7 +339,8 @@ fn database_of(mut state: Snapshot, last: Zxid) -> Result<Database, String> {
 
 /// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
 ///
-/// With `accept_loss`, a corrupt log is exported up to the first corrupt record.
+/// With `accept_loss`, a corrupt log is exported up to the first corrupt record, and the log's id
+/// need not match.
 pub async fn export(
     cfg: &ZooCfg,
     config: StoreConfig,
@@ -399,10 +443,18 @@ async fn read_copy(
     prefix: &str,
     accept_loss: bool,
 ) -> Result<ServerData, String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    match TokioDisk::check_log(&dir, log_dir.as_deref()) {
+        Err(error) if accept_loss && error.kind() == io::ErrorKind::InvalidData => warn!(
+            log_dir = %log_dir.as_ref().unwrap_or(&dir).display(),
+            "the log's id does not match the data directory; the result may be outdated or contain another \
+             server's data, so verify it before you use it"
+        ),
+        checked => checked.map_err(|error| at(&dir, error))?,
+    }
     let copy = copy_files(cfg, within, prefix).map_err(|error| at(within, error))?;
     let data = store::read(copy.path(), config, accept_loss).await?;
     if data.database.last_zxid() == Zxid::ZERO {
-        let dir = own_dir(&cfg.data_dir);
         let hint = "run the command on a server that has joined its ensemble";
         return Err(format!(
             "{} contains no transactions: {hint}",
@@ -425,8 +477,6 @@ fn copy_files(cfg: &ZooCfg, within: &Path, prefix: &str) -> io::Result<TempDir> 
 }
 
 fn copy_once(cfg: &ZooCfg, to: &Path) -> io::Result<()> {
-    let log_dir = cfg.log_dir.as_deref().map(own_dir);
-    TokioDisk::check_log(&own_dir(&cfg.data_dir), log_dir.as_deref())?;
     let mut files: Vec<PathBuf> = Vec::new();
     for dir in own_dirs(cfg) {
         for file in dir.read_dir()? {

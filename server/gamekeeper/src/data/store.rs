@@ -74,12 +74,12 @@ pub async fn read(
 /// Replaces the content of a data directory. When this returns, it is durable.
 pub async fn write(
     dir: &Path,
-    log_dir: Option<&Path>,
+    disk: io::Result<TokioDisk>,
     config: StoreConfig,
     mut database: Database,
     record: EpochRecord,
 ) -> Result<(), String> {
-    let (mut open, found) = OpenStore::open(dir, TokioDisk::open(dir, log_dir), config).await?;
+    let (mut open, found) = OpenStore::open(dir, disk, config).await?;
     if found.unrepaired {
         return Err(format!(
             "{} is corrupt and is the only copy, so it is left as it is: use `gamekeeper export --accept-loss` and \
@@ -101,9 +101,13 @@ pub async fn write(
     open.store.log(LogCommand::Install { zxid }, &mut open.out);
     let installed = open.run_until_idle().await?;
     if !installed.contains(&LogEvent::Installed { zxid }.into()) {
-        return Err(format!("{}: the snapshot was not written", dir.display()));
+        let hint = "check that the disk has enough free space";
+        return Err(format!(
+            "{}: the snapshot was not written: {hint}",
+            dir.display()
+        ));
     }
-    // Save the epochs last, so that an incomplete import is recognised as corrupt.
+    // Save the epochs last, because they mark an import as complete.
     open.command(StoreCommand::SaveEpochs(record));
     open.run_until_idle().await?;
     Ok(())

@@ -97,7 +97,7 @@ impl Site {
     }
 
     /// Runs a server that must fail to start.
-    fn fail(&self) -> Output {
+    pub fn fail(&self) -> Output {
         gamekeeper(&[&self.cfg()]).output().expect("runs")
     }
 }
@@ -271,7 +271,7 @@ fn unimported_apache_zookeeper_data_is_rejected() {
     fs::create_dir_all(format!("{}/data/version-2", site.dir())).expect("makes");
     let text = String::from_utf8(site.fail().stderr).expect("text");
     assert!(
-        text.contains("version-2 contains Apache ZooKeeper data"),
+        text.contains("version-2 contains Apache ZooKeeper data") && text.contains("rejoins"),
         "{text}"
     );
 }

@@ -30,7 +30,57 @@ fn files(site: &Site) -> BTreeMap<String, Vec<u8>> {
         let name = path.file_name().expect("has a name").to_string_lossy();
         (name.into_owned(), fs::read(&path).expect("reads"))
     });
-    files.collect()
+    // Every start renews the log's id.
+    files
+        .filter(|(name, _)| name != "log-id" && name != "expected-log")
+        .collect()
+}
+
+#[tokio::test]
+async fn a_server_does_not_start_while_files_are_missing() {
+    let source = Site::new("");
+    let running = source.start();
+    create(&connect(&running).await, "/imported").await;
+    let backup = format!("{}/backup", source.dir());
+    assert_eq!(run(&["export", &source.cfg(), "--to", &backup]).0, Some(0));
+    // After an import, the log depends on a snapshot.
+    let site = Site::new("");
+    assert_eq!(run(&["import", &site.cfg(), "--from", &backup]).0, Some(0));
+    assert_eq!(site.start().signal("-TERM"), Some(0));
+    let (dir, before) = (format!("{}/data/gamekeeper", site.dir()), files(&site));
+    let kinds = ["epoch.", "snap.", "log.", "mark"];
+    for subset in 1..1 << kinds.len() {
+        let mut missing = before.clone();
+        missing.retain(|name, _| {
+            let kind = kinds.iter().position(|kind| name.starts_with(kind));
+            kind.is_some_and(|bit| subset & (1 << bit) != 0)
+        });
+        for name in missing.keys() {
+            fs::remove_file(format!("{dir}/{name}")).expect("deletes");
+        }
+        let text = String::from_utf8(site.fail().stderr).expect("text");
+        assert!(text.contains("missing"), "{subset}: {text}");
+        for (name, bytes) in missing {
+            fs::write(format!("{dir}/{name}"), bytes).expect("writes");
+        }
+        assert!(files(&site) == before, "the files have changed");
+    }
+    assert!(has_node(&site.start(), "/imported").await);
+}
+
+#[tokio::test]
+async fn a_log_without_its_id_is_exported_only_if_loss_is_accepted() {
+    let site = Site::new("");
+    let mut server = site.start();
+    create(&connect(&server).await, "/data").await;
+    assert_eq!(server.signal("-TERM"), Some(0));
+    fs::remove_file(format!("{}/data/gamekeeper/log-id", site.dir())).expect("deletes");
+    let (cfg, to) = (site.cfg(), format!("{}/saved", site.dir()));
+    let export = ["export", &cfg, "--to", &to, "--accept-loss"];
+    let (code, text) = run(&export[..4]);
+    assert!(code == Some(2) && text.contains("--accept-loss"), "{text}");
+    let (code, text) = run(&export);
+    assert!(code == Some(0) && text.contains("does not match"), "{text}");
 }
 
 #[tokio::test]

@@ -162,13 +162,15 @@ impl Host {
         assert!(copied.expect("runs").success());
     }
 
-    /// The content of the data files, without the hidden files that identify the log.
+    /// The content of the data files, without the lock and the files that identify the log.
     pub fn files(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let entries = fs::read_dir(self.path("data/gamekeeper")).expect("is there");
         let paths = entries.map(|entry| entry.expect("is there").path());
-        let is_hidden = |name: &OsStr| name.as_encoded_bytes().starts_with(b".");
+        let is_ignored = |name: &OsStr| {
+            name.as_encoded_bytes().starts_with(b".") || name == "log-id" || name == "expected-log"
+        };
         paths
-            .filter(|path| !path.file_name().is_some_and(is_hidden))
+            .filter(|path| !path.file_name().is_some_and(is_ignored))
             .map(|path| (path.clone(), fs::read(path).expect("reads")))
             .collect()
     }

@@ -1,0 +1,80 @@
+//! Finds files that are missing from a store. No crash removes a file that the store still needs,
+//! so a missing file means that an operator has moved or deleted it. Recovery would treat that as
+//! corruption and delete the files that depend on it, on every server on which the operator has
+//! made the same mistake. A server therefore checks its files before it starts.
+//!
+//! A file that exists but is corrupt is left to recovery.
+
+use super::high_water_mark::{FILE_BYTES, HighWaterMark};
+use super::names::{self, FileKind};
+use super::segment::{HEADER_BYTES, SegmentHeader};
+use crate::base::ids::Zxid;
+use std::collections::BTreeMap;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum MissingFile {
+    #[error("epoch.a and epoch.b are missing, although this server has stored transactions")]
+    Epochs,
+    #[error("the log is missing, or is incomplete")]
+    Log,
+    #[error("{0} is missing")]
+    Segment(String),
+    #[error("a snapshot is missing, or the log segment before {0} is missing")]
+    Predecessor(String),
+}
+
+/// Checks that the segments lead from the high-water mark back to a snapshot or to the first
+/// transaction. `read(name, length)` returns up to `length` bytes from the start of a file, or
+/// nothing if they are unreadable.
+///
+/// # Errors
+/// The first file that is found to be missing.
+pub fn check_complete(
+    files: &[String],
+    read: impl Fn(&str, usize) -> Vec<u8>,
+) -> Result<(), MissingFile> {
+    let (mut headers, mut snapshots, mut has_records) = (BTreeMap::new(), Vec::new(), false);
+    for file in files {
+        match names::parse(file) {
+            FileKind::Segment(id) => {
+                // Segments are preallocated with zeroes, and a record starts with non-zero bytes.
+                let start = read(file, HEADER_BYTES as usize + 8);
+                let header = SegmentHeader::decode(&start, id);
+                has_records |= header.is_some_and(|header| {
+                    let first_record = &start[HEADER_BYTES as usize..];
+                    header.base != Zxid::ZERO || first_record.iter().take(8).any(|byte| *byte != 0)
+                });
+                headers.insert(id, header);
+            }
+            FileKind::Snapshot { generation, zxid } => snapshots.push((generation, zxid)),
+            _ => {}
+        }
+    }
+    let has = |name: &str| files.iter().any(|file| file == name);
+    if !has(names::EPOCH_A) && !has(names::EPOCH_B) {
+        // The first start writes the epoch files before it stores any transaction.
+        let is_new = !has_records && snapshots.is_empty();
+        return is_new.then_some(()).ok_or(MissingFile::Epochs);
+    }
+    let last = headers.last_key_value().filter(|_| has(names::MARK));
+    let (&last, &(mut next)) = last.ok_or(MissingFile::Log)?;
+    let mark = HighWaterMark::read(&read(names::MARK, FILE_BYTES as usize));
+    if let Some(marked) = mark
+        .map(|mark| mark.position.segment)
+        .filter(|id| *id > last)
+    {
+        return Err(MissingFile::Segment(names::segment(marked)));
+    }
+    while let Some(header) = next {
+        let covers = |(generation, zxid): &(u64, Zxid)| {
+            *generation == header.generation && *zxid >= header.base
+        };
+        if header.base == Zxid::ZERO || snapshots.iter().any(covers) {
+            break;
+        }
+        let previous = headers.get(&header.follows.segment);
+        let previous = previous.filter(|_| header.follows.segment < header.id);
+        next = *previous.ok_or_else(|| MissingFile::Predecessor(names::segment(header.id)))?;
+    }
+    Ok(())
+}
