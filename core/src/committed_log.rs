@@ -72,6 +72,18 @@ impl Lineage {
     }
 }
 
+/// What a server knows about the next leader. It decides how long the server's clients wait.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LeaderProspect {
+    /// This server cannot expect to have a leader soon.
+    None,
+    /// This server takes part in an election with a quorum of the voters, or in establishing the
+    /// winner's epoch.
+    Election,
+    /// The leader is established and times the sessions. This server may still be synchronising.
+    Established,
+}
+
 /// A notification from replication to the service, which must process them in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Update {
@@ -123,8 +135,8 @@ pub enum Update {
         at: Mono,
         committed: Zxid,
     },
-    /// Whether this server has a leader, or takes part in an election with a quorum of the voters. Initially false.
-    ExpectsLeader(bool),
+    /// What this server knows about the next leader has changed. Initially [`LeaderProspect::None`].
+    Prospect(LeaderProspect),
     /// The replicas that are caught up with this leader, the leader included.
     Synced(BTreeMap<ServerId, Incarnation>),
     /// Open a snapshot of the state, which is at this zxid.

@@ -38,7 +38,7 @@ const INVARIANTS: [(&str, &str, &str); 40] = [
     ("BoundedWork", "a server handles a bounded number of inputs per second", "a timer that is always due"),
     ("BoundedDelay", "no client waits long while the server processes the requests of other clients", "an unbounded time slice"),
     ("SessionLease", "no server serves a session after its expiry is committed", "a lease that was renewed without a quorum"),
-    ("BoundedHold", "a client of a server without a leader notices that before a new leader can expire its session", "a server that responds to pings while it cannot report them to a leader"),
+    ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit", "a disk timeout that another event restarts"),
     ("FilesComplete", "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),

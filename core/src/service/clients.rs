@@ -33,6 +33,7 @@ use crate::base::fair_queue::FairQueue;
 use crate::base::limits::{LEADER_WAIT_MS_MAX, Limits, unread_bytes};
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
+use crate::committed_log::LeaderProspect;
 use crate::members::Fingerprint;
 use crate::proto::Id;
 use crate::service::auth::{self, Accounts};
@@ -64,8 +65,9 @@ pub struct ClientConnections {
     limits: Limits,
     session_ids: SessionIds,
     serving: Serving,
-    /// This server has a leader, or takes part in an election that can succeed.
-    expects_leader: bool,
+    /// What this server knows about the next leader, and since when.
+    prospect: LeaderProspect,
+    prospect_since: Mono,
     /// When the clients that wait for a leader are disconnected.
     release_at: Option<Mono>,
     /// When this server lost its leader, until another leader has renewed the leases.
@@ -123,7 +125,8 @@ impl ClientConnections {
             limits,
             session_ids: SessionIds::new(me, config.session_seed),
             serving: Serving::Nothing { decided_at: None },
-            expects_leader: false,
+            prospect: LeaderProspect::None,
+            prospect_since: Mono(0),
             release_at: None,
             leaderless_since: None,
             leads: false,
@@ -172,7 +175,8 @@ impl ClientConnections {
         }
         self.serving = Serving::Nothing { decided_at: None };
         self.leads = false;
-        self.begin_hold(now.mono);
+        self.leaderless_since.get_or_insert(now.mono);
+        self.reschedule_expiries();
         if self.reads_from.is_none() {
             let wait_ms = self.read_only_wait_ms;
             self.reads_from = wait_ms.map(|wait_ms| now.mono.plus_ms(wait_ms));

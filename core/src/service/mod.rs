@@ -361,7 +361,7 @@ impl Service {
                     proposer.followed(at, committed, &mut self.replies);
                 }
             }
-            Update::ExpectsLeader(expects) => self.clients.set_expects_leader(expects, now.mono),
+            Update::Prospect(prospect) => self.clients.set_prospect(prospect, now.mono),
             Update::Synced(synced) => {
                 if let Leader::This(proposer) = &mut self.leader {
                     proposer.synced = synced;

@@ -3,8 +3,8 @@
 use crate::server::{CLOSE, ONE, create, create_node, get, set};
 use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
-use gamekeeper_core::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, SessionId};
-use gamekeeper_core::committed_log::Update;
+use gamekeeper_core::base::{ConnId, Epoch, Event, Mono, Now, Outbox, Output, ServerId, SessionId};
+use gamekeeper_core::committed_log::{Command, LeaderProspect, Update};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
@@ -251,6 +251,56 @@ fn a_new_leader_uses_the_most_recently_negotiated_timeout() {
     );
 }
 
+/// Opens a session with a timeout of 6 s on a leader, which then steps down and learns of the
+/// `prospects`, each at its time. Returns when the server disconnects the client, in ms.
+fn disconnected_at(prospects: &[(u64, LeaderProspect)]) -> Option<u64> {
+    let config = ServerConfig::new(ONE, Members::default(), 2_000, 0);
+    let mut service = Service::new(ONE, 2_000, 5, config.zab.limits, config.service);
+    let mut out = Outbox::new();
+    let at = |ms| Now {
+        mono: Mono::default().plus_ms(ms),
+        ..Now::default()
+    };
+    let lead = Update::Lead {
+        epoch: Epoch(1),
+        elected_at: at(0).mono,
+        configuration: None,
+    };
+    service.update(at(0), lead, &mut out).unwrap();
+    service.client_opened(at(0), ConnId(1), "127.0.0.1:5000".parse().unwrap());
+    let connect = ConnectRequest {
+        timeout_ms: 6_000,
+        ..ConnectRequest::default()
+    };
+    service.client_frame(at(0), ConnId(1), connect.to_bytes(), at(0).mono, &mut out);
+    while let Some(command) = service.commands.pop() {
+        if let Command::Propose(entry) = command {
+            let committed = Update::Committed(entry);
+            service.update(at(0), committed, &mut out).unwrap();
+        }
+    }
+    assert!(service.clients().conns().any(|conn| conn.has_session()));
+    service.update(at(0), Update::Stop, &mut out).unwrap();
+    (0..10_000).find(|&ms| {
+        service.begin_step(at(ms), &mut out);
+        for (_, prospect) in prospects.iter().filter(|(due, _)| *due == ms) {
+            let update = Update::Prospect(*prospect);
+            service.update(at(ms), update, &mut out).unwrap();
+        }
+        let mut outputs = out.iter();
+        outputs.any(|output| matches!(output, Output::ClientClose { .. }))
+    })
+}
+
+#[test]
+fn a_server_without_a_leader_disconnects_clients_in_time_to_save_their_sessions() {
+    let electing = (0, LeaderProspect::Election);
+    let established = |ms| [electing, (ms, LeaderProspect::Established)];
+    assert_eq!(disconnected_at(&[electing]), Some(4_000));
+    assert_eq!(disconnected_at(&established(100)), Some(2_100));
+    assert_eq!(disconnected_at(&established(3_000)), Some(4_000));
+}
+
 #[test]
 fn clients_are_held_while_a_leader_is_expected_and_for_a_second_after_that() {
     let config = ServerConfig::new(ServerId(1), Members::default(), 500, 0);
@@ -269,10 +319,19 @@ fn clients_are_held_while_a_leader_is_expected_and_for_a_second_after_that() {
         out.iter()
             .any(|output| matches!(output, Output::ClientClose { .. }))
     };
-    assert!(!closed_after(100, Some(Update::ExpectsLeader(false))));
-    assert!(!closed_after(600, Some(Update::ExpectsLeader(true))));
+    assert!(!closed_after(
+        100,
+        Some(Update::Prospect(LeaderProspect::None))
+    ));
+    assert!(!closed_after(
+        600,
+        Some(Update::Prospect(LeaderProspect::Election))
+    ));
     assert!(!closed_after(5_000, None));
-    assert!(!closed_after(5_000, Some(Update::ExpectsLeader(false))));
+    assert!(!closed_after(
+        5_000,
+        Some(Update::Prospect(LeaderProspect::None))
+    ));
     assert!(!closed_after(5_900, None));
     assert!(closed_after(6_000, None));
 }

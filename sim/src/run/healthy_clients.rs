@@ -5,8 +5,8 @@
 //! reconfiguration for some time. The checks are:
 //!
 //! * A healthy server closes no client connection. It is excused if it has been unavailable for
-//!   longer than the session's lease or `syncLimit` allows, if it could not reach a quorum, or if
-//!   it has installed a snapshot.
+//!   longer than the session's lease or `syncLimit` allows, if it could not reach a quorum, if it
+//!   has installed a snapshot, or if it needs a third of the session timeout to join a new leader.
 //! * An available server responds to pings and requests within a deadline.
 //! * While the cluster is calm, no server stops serving.
 //! * While the cluster is calm, the session of an unresponsive client expires.
@@ -78,6 +78,10 @@ pub struct HealthyClients {
     causes: u64,
     /// The number of times that a server had stopped serving, as of the last check.
     role_losses: u64,
+    /// The time of the last check, and the leader at that time.
+    checked: (u64, Option<ServerId>),
+    /// The last check before the current leader was established. `None` during an election.
+    led_after_ns: Option<u64>,
     calm_since_ns: u64,
 }
 
@@ -95,6 +99,8 @@ impl HealthyClients {
             before: ClusterHealth::new(),
             causes: 0,
             role_losses: 0,
+            checked: (0, None),
+            led_after_ns: None,
             calm_since_ns: 0,
         }
     }
@@ -110,6 +116,7 @@ impl HealthyClients {
     ) -> Option<Vec<String>> {
         self.update_health(now_ns, observed, state);
         self.update_outages(now_ns, quorum, state);
+        self.update_leader(now_ns, state.leader());
         let role_losses = std::mem::replace(&mut self.role_losses, state.role_losses.0);
         let mut lost = observed.lost.iter();
         let mut outstanding = observed.outstanding.iter();
@@ -152,6 +159,15 @@ impl HealthyClients {
             .into_iter()
             .filter(|(_, is)| *is)
             .map(|(name, _)| name)
+    }
+
+    fn update_leader(&mut self, now_ns: u64, leader: Option<ServerId>) {
+        let (checked_ns, before) = std::mem::replace(&mut self.checked, (now_ns, leader));
+        if leader.is_some() && leader != before {
+            self.led_after_ns = Some(checked_ns);
+        } else if leader.is_none() && before.is_none() {
+            self.led_after_ns = None;
+        }
     }
 
     fn is_calm(&self, now_ns: u64) -> bool {
@@ -317,7 +333,12 @@ impl HealthyClients {
         // may have passed since the client's last ping, and up to an eighth of `syncLimit` since
         // the server last confirmed that it is not stale.
         let bridged_ms = (lost.timeout_ms * 65 / 100).min(self.sync_limit_ms * 7 / 8);
-        must_keep_clients && lost.until - start + self.renewal_ns() < bridged_ms * NS_PER_MS
+        let is_behind_leader = self.led_after_ns.is_some_and(|led_ns| {
+            lost.until + self.renewal_ns() >= led_ns.max(start) + lost.timeout_ms * NS_PER_MS / 3
+        });
+        must_keep_clients
+            && !is_behind_leader
+            && lost.until - start + self.renewal_ns() < bridged_ms * NS_PER_MS
     }
 
     fn is_overdue(&self, now_ns: u64, request: &Outstanding) -> bool {

@@ -3,8 +3,8 @@
 //!
 //! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a
 //!   frame to its client, and the first such step closes the connection.
-//! * `BoundedHold`: a server without a leader responds to a client's new requests for at most a
-//!   third of the session timeout, and keeps the connection for at most two thirds.
+//! * `BoundedHold`: a server without a leader serves a client for at most two thirds of the
+//!   session timeout.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
 //!   committed more than `syncLimit` ago.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
@@ -16,7 +16,7 @@ use gamekeeper_core::base::{
     ConnId, DiskLane, DiskOp, DiskToken, Event, LinkId, Mono, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{ConnectResponse, OpCode, RequestHeader};
+use gamekeeper_core::proto::{ConnectResponse, OpCode};
 use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::conn::Conn;
 use gamekeeper_core::service::request_queue::Waiting;
@@ -111,9 +111,6 @@ pub struct ServiceChecks {
     state: RunStateHandle,
     /// The connections that have received a connect response.
     conns: BTreeMap<ConnId, Granted>,
-    /// The connection whose request is the input of this step, unless the request is part of an
-    /// authentication.
-    requesting: Option<ConnId>,
     /// Since when the server has had no leader, on its own clock.
     leaderless_since: Option<Mono>,
     /// How many entries of [`Ledger::expired`] this process has been checked against.
@@ -135,7 +132,6 @@ impl ServiceChecks {
             server,
             state,
             conns: BTreeMap::new(),
-            requesting: None,
             leaderless_since: None,
             expired_seen: 0,
             log_ops: VecDeque::new(),
@@ -151,7 +147,6 @@ impl ServiceChecks {
     /// Call this with each input before the server receives it.
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
-        self.requesting = requesting_conn(input);
         match input {
             Input::ClientFrame { conn, .. } | Input::ClientReads { conn, .. } => {
                 if let Some(granted) = self.conns.get(conn) {
@@ -218,7 +213,7 @@ impl ServiceChecks {
             ("SessionLease", what)
         });
         let violation = lease
-            .or_else(|| self.check_hold(now, outputs))
+            .or_else(|| self.check_hold(now))
             .or_else(|| check_staleness(now_ns, &state, server, served?))
             .or_else(|| self.check_disk(now_ns, server));
         drop(state);
@@ -266,23 +261,13 @@ impl ServiceChecks {
         None
     }
 
-    /// Checks a step in which a request arrives on a connection that stays open.
-    fn check_hold(&self, now: Mono, outputs: &[Output]) -> Option<(&'static str, String)> {
-        let (conn, held_ms) = (self.requesting?, now.ms_since(self.leaderless_since?));
-        let granted = self
-            .conns
-            .get(&conn)
-            .filter(|granted| !granted.is_read_only)?;
-        let (session, timeout_ms) = (granted.session.0, granted.timeout_ms);
-        let action = if held_ms > timeout_ms * 2 / 3 {
-            "keeps the connection of"
-        } else if held_ms > timeout_ms / 3 && outputs.iter().any(|out| is_send_to(out, conn)) {
-            "responds to"
-        } else {
-            return None;
-        };
+    fn check_hold(&self, now: Mono) -> Option<(&'static str, String)> {
+        let held_ms = now.ms_since(self.leaderless_since?);
+        let mut conns = self.conns.values().filter(|granted| !granted.is_read_only);
+        let overdue = conns.find(|granted| held_ms > granted.timeout_ms * 2 / 3)?;
         let what = format!(
-            "{action} session {session:#x}, whose timeout is {timeout_ms} ms, after {held_ms} ms without a leader"
+            "keeps the connection of session {:#x}, whose timeout is {} ms, after {held_ms} ms without a leader",
+            overdue.session.0, overdue.timeout_ms
         );
         Some(("BoundedHold", what))
     }
@@ -304,15 +289,6 @@ impl ServiceChecks {
             ("StuckDiskServes", what)
         })
     }
-}
-
-fn requesting_conn(input: &Input) -> Option<ConnId> {
-    let Input::ClientFrame { conn, frame, .. } = input else {
-        return None;
-    };
-    let (header, _) = RequestHeader::split(frame).ok()?;
-    let authentications = [OpCode::Auth, OpCode::Sasl].map(OpCode::to_wire);
-    (!authentications.contains(&header.op)).then_some(*conn)
 }
 
 fn is_send_to(output: &Output, to: ConnId) -> bool {

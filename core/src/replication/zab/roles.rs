@@ -10,7 +10,7 @@ use super::status::{PeerState, Status};
 use super::{Boot, LinkKind, ServerFile, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{Event, Notice, Role};
 use crate::base::{LinkId, Mono, Now, Problem, ServerId, Zxid, earlier};
-use crate::committed_log::{Entry, Lineage, Update};
+use crate::committed_log::{Entry, LeaderProspect, Lineage, Update};
 use crate::members::Configuration;
 use crate::replication::log::LogEvent;
 use bytes::Bytes;
@@ -40,8 +40,8 @@ pub struct Zab {
     /// The lineage of a snapshot that is being installed.
     loaded: Lineage,
     role: Role,
-    /// The last [`Update::ExpectsLeader`].
-    expects_leader: bool,
+    /// The last [`Update::Prospect`].
+    prospect: LeaderProspect,
     /// The status that the peers were sent last.
     status: Arc<Status>,
     /// When the status is next resent, idle links are closed and problems are reported.
@@ -62,7 +62,7 @@ impl Zab {
             stepping_down: None,
             loaded: Lineage::default(),
             role: Role::Recovering,
-            expects_leader: false,
+            prospect: LeaderProspect::None,
             reported: Vec::new(),
             halted: false,
         };
@@ -100,7 +100,7 @@ impl Zab {
             }
         }
         self.report_role(out);
-        self.report_expects_leader(now, out);
+        self.report_prospect(now, out);
         let state = self.peer_state();
         if was_changed && self.role.serves() {
             self.local.follow_configuration(out);
@@ -161,17 +161,28 @@ impl Zab {
     }
 
     /// Notifies the service whether its clients should wait for a leader.
-    fn report_expects_leader(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
+    fn report_prospect(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         let local = &self.local;
-        let expects_leader = match self.state {
-            RoleState::Looking(_) => {
-                let is_able = !local.is_fenced() && !local.disk_full && !self.is_disk_stalled(now);
-                is_able && election::has_quorum(local)
+        let is_established = |peer: &Status| matches!(peer.state, PeerState::Leading { .. });
+        let prospect = match &self.state {
+            _ if self.is_disk_stalled(now) => LeaderProspect::None,
+            _ if self.role.serves() => LeaderProspect::Established,
+            RoleState::Looking(_)
+                if local.is_fenced() || local.disk_full || !election::has_quorum(local) =>
+            {
+                LeaderProspect::None
             }
-            RoleState::Learning(_) | RoleState::Leading(_) => !self.is_disk_stalled(now),
+            RoleState::Learning(learner)
+                if (local.links.peer(learner.leader())).is_some_and(is_established) =>
+            {
+                LeaderProspect::Established
+            }
+            RoleState::Looking(_) | RoleState::Learning(_) | RoleState::Leading(_) => {
+                LeaderProspect::Election
+            }
         };
-        if replace(&mut self.expects_leader, expects_leader) != expects_leader {
-            out.push(Update::ExpectsLeader(expects_leader).into());
+        if replace(&mut self.prospect, prospect) != prospect {
+            out.push(Update::Prospect(prospect).into());
         }
     }
 

@@ -770,7 +770,7 @@ impl TestCluster {
             Update::Followed { .. }
             | Update::Message { .. }
             | Update::Pinged
-            | Update::ExpectsLeader(_)
+            | Update::Prospect(_)
             | Update::Confirmed { .. } => {}
             Update::Load { .. } | Update::Restore => unreachable!("unexpected output from Zab"),
         }

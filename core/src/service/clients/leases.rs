@@ -3,6 +3,7 @@
 use super::{ClientConnections, Serving};
 use crate::base::limits::{FRESH_CONN_MS_MAX, LEADER_WAIT_MS_MAX};
 use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid};
+use crate::committed_log::LeaderProspect;
 use crate::service::StepContext;
 use crate::service::conn::Conn;
 use crate::service::forwarding::{ForwardedRequest, TOUCH_MAX};
@@ -16,11 +17,10 @@ impl ClientConnections {
                 .opened_at
                 .plus_ms(FRESH_CONN_MS_MAX.max(c.timeout_ms.into()));
             (end, "the handshake timed out")
-        } else if let Some(since) = self.leaderless_since
-            && let end = since.plus_ms(u64::from(c.timeout_ms) * 2 / 3)
-            && end < lease.min(freshness)
+        } else if let Some(end) = self
+            .end_of_hold(c)
+            .filter(|end| *end < lease.min(freshness))
         {
-            // The client needs the last third of its timeout to reach another server.
             (end, "this server has no leader")
         } else if lease <= freshness || self.serving == Serving::Reads {
             (lease, "the session lease has expired")
@@ -44,35 +44,29 @@ impl ClientConnections {
         }
     }
 
-    /// Starts to measure the time without a leader, which brings the deadlines forward.
-    pub(super) fn begin_hold(&mut self, now: Mono) {
-        if self.leaderless_since.is_none() {
-            self.leaderless_since = Some(now);
-            let conns = self.conns.iter();
-            let deadlines = conns.map(|(conn, c)| (self.deadline_of(c).0, *conn));
-            self.expiries = deadlines.collect();
-        }
-    }
-
-    /// Responds to the requests that waited because of [`ClientConnections::withholds_responses`].
-    pub(super) fn end_hold(&mut self, out: &mut StepContext<'_>) {
-        self.leaderless_since = None;
-        for conn in self.conns.keys().copied().collect::<Vec<_>>() {
-            if self.conns.get(&conn).is_some_and(|c| !c.queue.is_empty()) {
-                self.advance(conn, out);
-            }
-        }
-    }
-
-    /// True if new requests on this connection must wait for a leader, even pings and reads.
+    /// When a server without a leader disconnects a client, although its lease is still valid.
     ///
-    /// After each response, a client considers itself connected for two thirds of its timeout. A
-    /// leader that this server has not found yet may expire the session one timeout after its
-    /// election. Responses therefore stop after a third of the timeout, so that the client times out
-    /// first even if this server freezes and never closes the connection.
-    pub(super) fn withholds_responses(&self, conn: ConnId, now: Mono) -> bool {
-        self.leaderless_since
-            .is_some_and(|since| since.plus_ms(u64::from(self.conns[&conn].timeout_ms) / 3) <= now)
+    /// A new leader gives each session one timeout, and this server cannot report the client's
+    /// activity until it has caught up. The client needs the last third of its timeout to reach
+    /// another server. If this server knows that the leader is already timing the session, it waits
+    /// only a third of the timeout, because a client needs the other two thirds to notice a server
+    /// that freezes instead of closing the connection.
+    fn end_of_hold(&self, c: &Conn) -> Option<Mono> {
+        let (since, timeout_ms) = (self.leaderless_since?, u64::from(c.timeout_ms));
+        let end = since.plus_ms(timeout_ms * 2 / 3);
+        Some(match self.prospect {
+            LeaderProspect::None | LeaderProspect::Election => end,
+            LeaderProspect::Established => {
+                end.min(since.max(self.prospect_since).plus_ms(timeout_ms / 3))
+            }
+        })
+    }
+
+    /// Recomputes all deadlines, because they may have moved forward.
+    pub(super) fn reschedule_expiries(&mut self) {
+        let conns = self.conns.iter();
+        let deadlines = conns.map(|(conn, c)| (self.deadline_of(c).0, *conn));
+        self.expiries = deadlines.collect();
     }
 
     /// Records a heartbeat from the client.
@@ -134,14 +128,15 @@ impl ClientConnections {
                 self.touched.insert(c.session);
             }
         }
-        self.report_at = Mono(0);
+        (self.report_at, self.leaderless_since) = (Mono(0), None);
         self.freshness
             .confirm(led_at, last_proposed, out.database.last_zxid());
     }
 
-    /// See [`Update::ExpectsLeader`](crate::committed_log::Update::ExpectsLeader).
-    pub fn set_expects_leader(&mut self, expects_leader: bool, now: Mono) {
-        self.expects_leader = expects_leader;
+    /// See [`Update::Prospect`](crate::committed_log::Update::Prospect).
+    pub fn set_prospect(&mut self, prospect: LeaderProspect, now: Mono) {
+        (self.prospect, self.prospect_since) = (prospect, now);
+        self.reschedule_expiries();
         self.release_at = None;
         self.hold(now);
     }
@@ -149,7 +144,8 @@ impl ClientConnections {
     /// Holds clients while there is no leader. If this server expects none, it disconnects them
     /// soon, because another server may have a leader.
     pub(super) fn hold(&mut self, now: Mono) {
-        if !self.expects_leader && self.serving != Serving::Reads && !self.conns.is_empty() {
+        let expects_leader = self.prospect != LeaderProspect::None;
+        if !expects_leader && self.serving != Serving::Reads && !self.conns.is_empty() {
             self.release_at
                 .get_or_insert(now.plus_ms(LEADER_WAIT_MS_MAX));
         }

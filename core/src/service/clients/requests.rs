@@ -52,7 +52,7 @@ impl ClientConnections {
                     let c = self.conns.get_mut(&conn).expect("a known connection");
                     c.stage = ConnectionStage::Ending;
                 }
-                self.respond_unless_withheld(conn, out);
+                self.advance(conn, out);
                 return;
             }
         };
@@ -60,11 +60,7 @@ impl ClientConnections {
             Request::Auth(packet) => self.authenticate(conn, header.xid, &packet, out),
             Request::Read(read) => {
                 self.enqueue(conn, header, bytes, Waiting::Read(read), out);
-                self.respond_unless_withheld(conn, out);
-            }
-            Request::Ping if self.withholds_responses(conn, out.now.mono) => {
-                let (xid, pong) = (xid::PING, Waiting::Code(ErrorCode::Ok));
-                self.enqueue(conn, RequestHeader { xid, ..header }, bytes, pong, out);
+                self.advance(conn, out);
             }
             Request::Ping => {
                 // Reply immediately, so that a client with a slow write can see that this server is
@@ -80,7 +76,7 @@ impl ClientConnections {
                     progress: SetWatchesProgress::default(),
                 };
                 self.enqueue(conn, header, bytes, waiting, out);
-                self.respond_unless_withheld(conn, out);
+                self.advance(conn, out);
             }
             Request::Write(_) | Request::Sync { .. } if self.serving == Serving::Reads => {
                 let ends = request == WriteRequest::CloseSession.into();
@@ -98,12 +94,6 @@ impl ClientConnections {
                 self.enqueue(conn, header, bytes, Waiting::Sync { id, path, upto }, out);
                 self.send_waiting(conn, out);
             }
-        }
-    }
-
-    fn respond_unless_withheld(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
-        if !self.withholds_responses(conn, out.now.mono) {
-            self.advance(conn, out);
         }
     }
 

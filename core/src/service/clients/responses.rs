@@ -29,7 +29,6 @@ impl ClientConnections {
                 led_at,
             } => {
                 self.renew_all(*led_at, *last_proposed, out);
-                self.end_hold(out);
                 self.serving = Serving::Nothing {
                     decided_at: Some(*last_proposed),
                 };
