@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
+use std::os::unix::fs::MetadataExt;
 use std::path::{self, Path, PathBuf};
 
 /// All four-letter commands.
@@ -233,7 +234,7 @@ impl ZooCfg {
             client_tls,
             peer_tls: file.peer_tls()?,
             peer_addr: peer_addr(this_server, everywhere),
-            log_dir: log_dir.filter(|dir| *dir != data_dir),
+            log_dir: log_dir.filter(|dir| !is_same_dir(dir, &data_dir)),
             data_dir,
             creates_dir: file.flag_or("datadir.autocreate", true)?,
             tick_ms,
@@ -374,6 +375,12 @@ fn unbounded(number: i64) -> usize {
         Ok(0) | Err(_) => usize::MAX,
         Ok(bound) => bound,
     }
+}
+
+/// True if both paths lead to one directory, for example through a symbolic link or a bind mount.
+fn is_same_dir(a: &Path, b: &Path) -> bool {
+    let identity = |dir| fs::metadata(dir).ok().map(|it| (it.dev(), it.ino()));
+    a == b || identity(a).is_some_and(|a| identity(b) == Some(a))
 }
 
 /// The address of the quorum port. `everywhere` is `quorumListenOnAllIPs`.

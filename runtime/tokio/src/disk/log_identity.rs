@@ -104,6 +104,12 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
              and {ID_FILE} there"
         )));
     }
+    if log != dir && has_file(log, is_state)? {
+        return Err(io::Error::other(format!(
+            "{shown_log} contains snap.* or epoch.* files, which belong in {shown_dir}: move them there, or \
+             correct zoo.cfg if dataDir and dataLogDir are swapped"
+        )));
+    }
     if !has_file(log, is_segment)? || is_own(dir, log)? {
         return Ok(());
     }
@@ -154,6 +160,8 @@ pub(super) struct Claim {
     dir: PathBuf,
     log: PathBuf,
     id: String,
+    /// False if the disk was too full to renew the id.
+    is_renewed: bool,
 }
 
 impl Claim {
@@ -166,10 +174,24 @@ impl Claim {
             // The server must start on a full disk, because its recovery frees space.
             Err(error) if is_unmoved && is_full(&error) => {
                 tracing::warn!(dir = %dir.display(), %error, "cannot renew the log's id");
+                Ok(Claim {
+                    is_renewed: false,
+                    ..Claim::current(dir, log)?
+                })
             }
-            renewed => renewed?,
+            renewed => renewed.and_then(|()| Claim::current(dir, log)),
         }
-        Claim::current(dir, log)
+    }
+
+    /// Renews the id if that failed at the start, and the disk has free space now.
+    pub(super) fn retry_renewal(&mut self) {
+        let (dir, log) = (&self.dir, &self.log);
+        if !self.is_renewed
+            && renew(dir, log, stage(dir).unwrap_or(Stage::Used)).is_ok()
+            && let Ok(renewed) = Claim::current(dir, log)
+        {
+            *self = renewed;
+        }
     }
 
     /// Prepares empty directories for an import, and deletes the files of an incomplete one.
@@ -193,6 +215,7 @@ impl Claim {
             dir: dir.into(),
             log: log.into(),
             id: Expected::read(dir)?.map(|it| it.id).unwrap_or_default(),
+            is_renewed: true,
         })
     }
 
@@ -429,6 +452,26 @@ mod tests {
                 assert_rejected(&dir, &log, "outdated copy");
             }
         }
+    }
+
+    #[test]
+    fn a_renewal_that_was_skipped_on_a_full_disk_is_made_up() {
+        let [dir, log] = dirs();
+        create(&dir, &log);
+        let copy = fs::read_to_string(log.path().join(ID_FILE)).expect("reads");
+        let mut claim = Claim::current(dir.path(), log.path()).expect("reads");
+        claim.is_renewed = false;
+        claim.retry_renewal();
+        write(&log, ID_FILE, &copy);
+        assert_rejected(&dir, &log, "outdated copy");
+    }
+
+    #[test]
+    fn a_snapshot_in_the_log_directory_is_rejected() {
+        let [dir, log] = dirs();
+        create(&dir, &log);
+        write(&log, "snap.1", "");
+        assert_rejected(&dir, &log, "which belong in");
     }
 
     #[test]

@@ -69,6 +69,17 @@ async fn a_server_does_not_start_while_files_are_missing() {
 }
 
 #[tokio::test]
+async fn the_log_directory_may_be_an_alias_of_the_data_directory() {
+    let site = Site::new("");
+    create(&connect(&site.start()).await, "/data").await;
+    let alias = format!("{}/alias", site.dir());
+    std::os::unix::fs::symlink(format!("{}/data", site.dir()), &alias).expect("links");
+    let cfg = fs::read_to_string(site.cfg()).expect("reads");
+    fs::write(site.cfg(), format!("{cfg}\ndataLogDir={alias}\n")).expect("writes");
+    assert!(has_node(&site.start(), "/data").await);
+}
+
+#[tokio::test]
 async fn a_log_without_its_id_is_exported_only_if_loss_is_accepted() {
     let site = Site::new("");
     let mut server = site.start();
