@@ -65,9 +65,10 @@ pub struct ClientConnections {
     limits: Limits,
     session_ids: SessionIds,
     serving: Serving,
-    /// What this server knows about the next leader, and since when.
     prospect: LeaderProspect,
-    prospect_since: Mono,
+    /// When this server, while without a leader, first saw that one is established. Losing the link
+    /// to that leader does not reset it.
+    established_at: Option<Mono>,
     /// When the clients that wait for a leader are disconnected.
     release_at: Option<Mono>,
     /// When this server lost its leader, until another leader has renewed the leases.
@@ -126,7 +127,7 @@ impl ClientConnections {
             session_ids: SessionIds::new(me, config.session_seed),
             serving: Serving::Nothing { decided_at: None },
             prospect: LeaderProspect::None,
-            prospect_since: Mono(0),
+            established_at: None,
             release_at: None,
             leaderless_since: None,
             leads: false,
@@ -307,7 +308,7 @@ impl ClientConnections {
             outbox.extend(Event::warning("read-only mode").map(Output::Event));
             self.close_all(outbox);
             self.serving = Serving::Reads;
-            (self.release_at, self.leaderless_since) = (None, None);
+            (self.release_at, self.leaderless_since, self.established_at) = (None, None, None);
         }
     }
 

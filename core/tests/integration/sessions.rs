@@ -299,6 +299,12 @@ fn a_server_without_a_leader_disconnects_clients_in_time_to_save_their_sessions(
     assert_eq!(disconnected_at(&[electing]), Some(4_000));
     assert_eq!(disconnected_at(&established(100)), Some(2_100));
     assert_eq!(disconnected_at(&established(3_000)), Some(4_000));
+    let flapping = [
+        (100, LeaderProspect::Established),
+        (1_000, LeaderProspect::None),
+        (1_200, LeaderProspect::Established),
+    ];
+    assert_eq!(disconnected_at(&flapping), Some(2_100));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{ClientConnections, Serving};
 use crate::base::limits::{FRESH_CONN_MS_MAX, LEADER_WAIT_MS_MAX};
-use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid};
+use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid, earlier};
 use crate::committed_log::LeaderProspect;
 use crate::service::StepContext;
 use crate::service::conn::Conn;
@@ -54,12 +54,8 @@ impl ClientConnections {
     fn end_of_hold(&self, c: &Conn) -> Option<Mono> {
         let (since, timeout_ms) = (self.leaderless_since?, u64::from(c.timeout_ms));
         let end = since.plus_ms(timeout_ms * 2 / 3);
-        Some(match self.prospect {
-            LeaderProspect::None | LeaderProspect::Election => end,
-            LeaderProspect::Established => {
-                end.min(since.max(self.prospect_since).plus_ms(timeout_ms / 3))
-            }
-        })
+        let catch_up_end = self.established_at.map(|at| at.plus_ms(timeout_ms / 3));
+        earlier(Some(end), catch_up_end)
     }
 
     /// Recomputes all deadlines, because they may have moved forward.
@@ -128,14 +124,22 @@ impl ClientConnections {
                 self.touched.insert(c.session);
             }
         }
-        (self.report_at, self.leaderless_since) = (Mono(0), None);
+        self.report_at = Mono(0);
+        (self.leaderless_since, self.established_at) = (None, None);
         self.freshness
             .confirm(led_at, last_proposed, out.database.last_zxid());
     }
 
     /// See [`Update::Prospect`](crate::committed_log::Update::Prospect).
     pub fn set_prospect(&mut self, prospect: LeaderProspect, now: Mono) {
-        (self.prospect, self.prospect_since) = (prospect, now);
+        self.prospect = prospect;
+        self.established_at = match prospect {
+            LeaderProspect::None => self.established_at,
+            LeaderProspect::Election => None,
+            LeaderProspect::Established => {
+                self.leaderless_since.and(self.established_at.or(Some(now)))
+            }
+        };
         self.reschedule_expiries();
         self.release_at = None;
         self.hold(now);
