@@ -9,6 +9,7 @@
 //! dropped, nothing touches the directory, so the same process can start another server on it.
 
 mod log_identity;
+mod manifest;
 
 use bytes::Bytes;
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};

@@ -234,7 +234,9 @@ impl ZooCfg {
             client_tls,
             peer_tls: file.peer_tls()?,
             peer_addr: peer_addr(this_server, everywhere),
-            log_dir: log_dir.filter(|dir| !is_same_dir(dir, &data_dir)),
+            log_dir: log_dir.filter(|dir| {
+                !is_same_dir(dir, &data_dir) && !is_same_dir(&own_dir(dir), &own_dir(&data_dir))
+            }),
             data_dir,
             creates_dir: file.flag_or("datadir.autocreate", true)?,
             tick_ms,

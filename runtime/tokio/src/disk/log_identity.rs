@@ -6,8 +6,8 @@
 //! earlier copy of either directory no longer matches the other. Both files are visible, so that
 //! `mv *` and `cp *` include them.
 
-use super::{files_of, is_log};
-use std::fs::{self, File};
+use super::{files_of, is_log, manifest};
+use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -53,6 +53,8 @@ struct Expected {
     /// The locations of both directories at the last renewal.
     dir: PathBuf,
     log: PathBuf,
+    /// The [`manifest`] if the last run ended in a clean stop, and otherwise empty.
+    manifest: Vec<String>,
 }
 
 impl Expected {
@@ -66,6 +68,7 @@ impl Expected {
                 stage: stages.find(|it| it.name() == stage).unwrap_or(Stage::Used),
                 dir: dir.into(),
                 log: log.into(),
+                manifest: lines.map(String::from).collect(),
             }
         }))
     }
@@ -106,9 +109,24 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
     }
     if log != dir && has_file(log, is_state)? {
         return Err(io::Error::other(format!(
-            "{shown_log} contains snap.* or epoch.* files, which belong in {shown_dir}: move them there, or \
-             correct zoo.cfg if dataDir and dataLogDir are swapped"
+            "{shown_log} contains snap.* or epoch.* files, which belong in {shown_dir}. If {shown_dir} already \
+             has epoch.a, they are leftovers: move them out of both directories. Otherwise move them there \
+             without overwriting any file, or correct zoo.cfg if dataDir and dataLogDir are swapped"
         )));
+    }
+    for entry in fs::read_dir(dir)
+        .into_iter()
+        .chain(fs::read_dir(log))
+        .flatten()
+    {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if (is_state(&name) || is_log(&name)) && entry.file_type()?.is_symlink() {
+            return Err(io::Error::other(format!(
+                "{} is a symbolic link: replace it with the file that it points to",
+                entry.path().display()
+            )));
+        }
     }
     if !has_file(log, is_segment)? || is_own(dir, log)? {
         return Ok(());
@@ -148,6 +166,14 @@ pub(super) fn check(dir: &Path, log: &Path) -> io::Result<()> {
         )
     } else if !has_file(log, is_segment)? || !has_file(log, |name| name == "mark")? {
         format!("the log is missing from {shown_log}, or is incomplete: is its disk mounted?")
+    } else if let Some(expected) = Expected::read(dir)?
+        && let Some(path) = manifest::find_changed(&expected.manifest, dir, log)?
+    {
+        format!(
+            "{} is not a file with which the server last stopped: it is a leftover, an outdated copy or an \
+             incomplete copy. Move it out of the directory.",
+            path.display()
+        )
     } else {
         return Ok(());
     };
@@ -170,10 +196,11 @@ impl Claim {
         check(dir, log)?;
         let previous = Expected::read_matching(dir, log)?;
         let is_unmoved = previous.is_some_and(|it| it.dir == dir && it.log == log);
-        match renew(dir, log, stage(dir)?) {
+        match renew(dir, log, stage(dir)?, &[]) {
             // The server must start on a full disk, because its recovery frees space.
             Err(error) if is_unmoved && is_full(&error) => {
                 tracing::warn!(dir = %dir.display(), %error, "cannot renew the log's id");
+                remove_manifest(dir)?;
                 Ok(Claim {
                     is_renewed: false,
                     ..Claim::current(dir, log)?
@@ -187,7 +214,7 @@ impl Claim {
     pub(super) fn retry_renewal(&mut self) {
         let (dir, log) = (&self.dir, &self.log);
         if !self.is_renewed
-            && renew(dir, log, stage(dir).unwrap_or(Stage::Used)).is_ok()
+            && renew(dir, log, stage(dir).unwrap_or(Stage::Used), &[]).is_ok()
             && let Ok(renewed) = Claim::current(dir, log)
         {
             *self = renewed;
@@ -206,7 +233,7 @@ impl Claim {
                 return Err(io::Error::other("it already contains data"));
             }
         }
-        renew(dir, log, Stage::Importing)?;
+        renew(dir, log, Stage::Importing, &[])?;
         Claim::current(dir, log)
     }
 
@@ -219,11 +246,13 @@ impl Claim {
         })
     }
 
-    /// Renews the id after the last write, unless a directory was replaced in the meantime.
+    /// Renews the id and records the manifest after the last write, unless a directory was replaced in the meantime.
     pub(super) fn release(self) {
         let (dir, log) = (&self.dir, &self.log);
         let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
-            Some(expected) if expected.id == self.id => renew(dir, log, stage(dir)?),
+            Some(expected) if expected.id == self.id => {
+                renew(dir, log, stage(dir)?, &manifest::create(dir, log)?)
+            }
             Some(_) | None => Ok(()),
         });
         if let Err(error) = renewed {
@@ -233,12 +262,13 @@ impl Claim {
 }
 
 /// Gives the log a new id. The two files match after each write, so a crash is harmless.
-fn renew(dir: &Path, log: &Path, stage: Stage) -> io::Result<()> {
+fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Result<()> {
     let id = RandomState::new().hash_one(SystemTime::now());
     let previous = Expected::read_matching(dir, log)?;
     let previous = previous.map(|expected| expected.id).unwrap_or_default();
+    let manifest: String = manifest.iter().map(|line| format!("{line}\n")).collect();
     let expected = format!(
-        "{id}\n{}\n{}\n{}\n",
+        "{id}\n{}\n{}\n{}\n{manifest}",
         stage.name(),
         dir.display(),
         log.display()
@@ -254,6 +284,16 @@ fn renew(dir: &Path, log: &Path, stage: Stage) -> io::Result<()> {
         let _absent = fs::remove_file(dir.join(name));
     }
     Ok(())
+}
+
+/// Truncates [`EXPECTED_FILE`] before its manifest, which needs no free space.
+fn remove_manifest(dir: &Path) -> io::Result<()> {
+    let path = dir.join(EXPECTED_FILE);
+    let content = fs::read(&path)?;
+    let fields = content.split_inclusive(|byte| *byte == b'\n').take(4);
+    let file = OpenOptions::new().write(true).open(path)?;
+    file.set_len(fields.map(|line| line.len() as u64).sum())?;
+    file.sync_all()
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -311,7 +351,7 @@ pub(super) fn is_id_file(name: &str) -> bool {
     name.starts_with(ID_FILE) || name.starts_with(EXPECTED_FILE)
 }
 
-fn is_epoch(name: &str) -> bool {
+pub(super) fn is_epoch(name: &str) -> bool {
     name.starts_with("epoch.")
 }
 
@@ -319,7 +359,7 @@ fn is_segment(name: &str) -> bool {
     name.starts_with("log.")
 }
 
-fn is_state(name: &str) -> bool {
+pub(super) fn is_state(name: &str) -> bool {
     is_epoch(name) || name.starts_with("snap.")
 }
 
@@ -472,6 +512,34 @@ mod tests {
         create(&dir, &log);
         write(&log, "snap.1", "");
         assert_rejected(&dir, &log, "which belong in");
+    }
+
+    #[test]
+    fn files_that_differ_from_those_of_the_last_clean_stop_are_rejected() {
+        let changes: [&[&str]; 4] = [&["log.9"], &["snap.9"], &["log.1"], &["epoch.a", "epoch.b"]];
+        for changed in changes {
+            let [dir, log] = dirs();
+            create(&dir, &log);
+            write(&dir, "epoch.b", "");
+            let claim = Claim::new(dir.path(), log.path()).expect("has its log");
+            claim.release();
+            write(&dir, "epoch.a", "corrupt");
+            check(dir.path(), log.path()).expect("the other epoch file is intact");
+            for name in changed {
+                write(if is_log(name) { &log } else { &dir }, name, "other");
+            }
+            assert_rejected(&dir, &log, "last stopped");
+            remove_manifest(dir.path()).expect("truncates");
+            start(&dir, &log).expect("has no manifest");
+        }
+    }
+
+    #[test]
+    fn a_symbolic_link_is_rejected() {
+        let [dir, log] = dirs();
+        create(&dir, &log);
+        std::os::unix::fs::symlink("epoch.a", dir.path().join("snap.1")).expect("links");
+        assert_rejected(&dir, &log, "symbolic link");
     }
 
     #[test]

@@ -1,0 +1,63 @@
+//! The list of a server's files at a clean stop. An operator who moves files into a directory with
+//! leftovers, or copies them incompletely, produces a set that recovery could mistake for a valid
+//! or a corrupt log. In both cases recovery would delete the real files.
+//!
+//! A listed file may be missing, because operators delete old snapshots and segments. The server
+//! checks separately that it has the files that it needs.
+
+use super::log_identity::{is_epoch, is_state};
+use super::{files_of, is_log};
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// The finished files of the store, each with its line in the manifest: the name, followed by the
+/// content of an epoch file or the length of any other file.
+fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
+    let mut entries = Vec::new();
+    for (dir, is_wanted) in [(dir, is_state as fn(&str) -> bool), (log, is_log)] {
+        for (name, length) in files_of(dir)? {
+            if !is_wanted(&name) || name.ends_with(".tmp") {
+                continue;
+            }
+            let path = dir.join(&name);
+            let line = if is_epoch(&name) {
+                // An unreadable file is left to recovery.
+                let content = fs::read(&path).unwrap_or_default();
+                let digits: String = content.iter().map(|byte| format!("{byte:02x}")).collect();
+                format!("{name} {digits}")
+            } else {
+                format!("{name} {length}")
+            };
+            entries.push((path, line));
+        }
+    }
+    Ok(entries)
+}
+
+/// Makes the files durable, so that a power loss cannot contradict the manifest, and lists them.
+pub(super) fn create(dir: &Path, log: &Path) -> io::Result<Vec<String>> {
+    let (paths, lines): (Vec<_>, Vec<_>) = entries(dir, log)?.into_iter().unzip();
+    for path in paths.iter().map(PathBuf::as_path).chain([dir, log]) {
+        File::open(path)?.sync_all()?;
+    }
+    Ok(lines)
+}
+
+/// Returns a file that contradicts the manifest. One changed epoch file does not, because it may be
+/// corrupt, and recovery repairs it from the other.
+pub(super) fn find_changed(
+    manifest: &[String],
+    dir: &Path,
+    log: &Path,
+) -> io::Result<Option<PathBuf>> {
+    if manifest.is_empty() {
+        return Ok(None);
+    }
+    let (listed, changed): (Vec<_>, Vec<_>) =
+        (entries(dir, log)?.into_iter()).partition(|(_, line)| manifest.contains(line));
+    let has_epochs = listed.iter().any(|(_, line)| is_epoch(line));
+    let mut changed = changed.into_iter();
+    let found = changed.find(|(_, line)| !(has_epochs && is_epoch(line)));
+    Ok(found.map(|(path, _)| path))
+}
