@@ -17,7 +17,7 @@ use crate::base::{
 use crate::committed_log::{Entry, Lineage, Update};
 use crate::members::{Configuration, Members};
 use crate::replication::log::{EpochRecord, LogCommand, StoreCommand};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 pub(super) const RETIRED: &str = "`gamekeeper recover` has replaced this server's ensemble on another server. Move \
@@ -62,9 +62,9 @@ pub struct LocalState {
     next_record: Option<EpochRecord>,
     /// The greatest epoch that a learner has reported. The next epoch of this server must exceed it.
     pub(super) highest_reported: Epoch,
-    /// The leader that this server has just abandoned. Its last status may be stale, so it is
+    /// The leaders that this server has abandoned. The last status of each may be stale, so it is
     /// ignored until a new one arrives.
-    pub(super) suspect: Option<ServerId>,
+    pub(super) suspects: BTreeSet<ServerId>,
     /// Processes that led with a history that lacks entries committed here.
     pub(super) contradicting: BTreeMap<ServerId, ProcessId>,
     /// A connected server of another ensemble lists this sole voter as a member.
@@ -108,7 +108,7 @@ impl LocalState {
             saving: None,
             next_record: None,
             highest_reported: Epoch::ZERO,
-            suspect: None,
+            suspects: BTreeSet::new(),
             contradicting: BTreeMap::new(),
             has_claimant: false,
             has_served_as_member: false,
@@ -320,7 +320,7 @@ impl LocalState {
             peer.state,
             PeerState::Elected { .. } | PeerState::Leading { .. }
         );
-        let is_stale = leads && self.suspect == Some(peer.replica.server);
+        let is_stale = leads && self.suspects.contains(&peer.replica.server);
         !is_stale && !self.is_contradicted_by(peer)
     }
 

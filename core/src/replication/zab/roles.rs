@@ -163,7 +163,10 @@ impl Zab {
     /// Notifies the service whether its clients should wait for a leader.
     fn report_prospect(&mut self, now: Now, out: &mut Vec<ZabOutput>) {
         let local = &self.local;
-        let is_established = |peer: &Status| matches!(peer.state, PeerState::Leading { .. });
+        let is_established = |peer: &Status| match peer.state {
+            PeerState::Leading { epoch } => epoch >= local.epochs.accepted,
+            _ => false,
+        };
         let prospect = match &self.state {
             _ if self.is_disk_stalled(now) => LeaderProspect::None,
             _ if self.role.serves() => LeaderProspect::Established,
@@ -293,7 +296,7 @@ impl Zab {
                     return;
                 }
                 learner.end(out);
-                local.suspect = Some(learner.leader());
+                local.suspects.insert(learner.leader());
                 report_role_end(reason, out);
                 RoleState::Looking(Election::default())
             }
@@ -398,7 +401,7 @@ impl Zab {
         if !is_other_ensemble && !local.is_epoch_plausible(peer, status.state.epoch(), now, out) {
             return;
         }
-        local.is_changed |= local.suspect.take_if(|suspect| *suspect == peer).is_some();
+        local.is_changed |= local.suspects.remove(&peer);
         // A peer that has abandoned this leader ignores the leader's last status, so resend it.
         let may_ignore = !is_other_ensemble && matches!(status.state, PeerState::Looking { .. });
         if may_ignore && matches!(self.state, RoleState::Leading(_)) && !link.is_dialled() {
