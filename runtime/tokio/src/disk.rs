@@ -49,7 +49,7 @@ pub struct TokioDisk {
     lanes: Vec<Lane>,
     done: mpsc::UnboundedReceiver<DiskDone>,
     stop: Arc<AtomicBool>,
-    directory: Arc<Directory>,
+    claim: Option<Claim>,
     _lock: DirectoryLock,
 }
 
@@ -132,7 +132,7 @@ impl TokioDisk {
         claim: Option<Claim>,
     ) -> io::Result<TokioDisk> {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
-        let directory = Arc::new(Directory::open(dir, log_dir, claim)?);
+        let directory = Arc::new(Directory::open(dir, log_dir)?);
         let stop = Arc::new(AtomicBool::new(false));
         let (done_tx, done) = mpsc::unbounded_channel();
         let start = |lane| {
@@ -144,7 +144,7 @@ impl TokioDisk {
             lanes: lanes.collect::<Result<_, _>>()?,
             done,
             stop,
-            directory,
+            claim,
             _lock: lock,
         })
     }
@@ -160,7 +160,8 @@ impl TokioDisk {
     /// Checks that the log, if there is one, belongs to the data directory. Changes nothing.
     ///
     /// # Errors
-    /// If the log is in the wrong directory, or (with the kind `InvalidData`) if its id does not match.
+    /// If the log is in the wrong directory, or (with the kind `InvalidData`) if its id does not
+    /// match or the files differ from those of the last clean stop.
     pub fn check_log(dir: &Path, log_dir: Option<&Path>) -> io::Result<()> {
         log_identity::check_owner(dir, log_dir.unwrap_or(dir))
     }
@@ -184,7 +185,7 @@ impl Drop for TokioDisk {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.lanes.iter_mut().for_each(Lane::join);
-        if let Some(claim) = self.directory.claim().take() {
+        if let Some(claim) = self.claim.take() {
             claim.release();
         }
     }
@@ -313,8 +314,6 @@ struct Directory {
     /// The log's own directory, if it has one.
     log: Option<(PathBuf, File)>,
     open: Mutex<Vec<OpenFile>>,
-    /// `None` for a private copy of a server's files.
-    claim: Mutex<Option<Claim>>,
 }
 
 /// An open file. The list is sorted by last use, most recent last.
@@ -328,7 +327,7 @@ struct OpenFile {
 }
 
 impl Directory {
-    fn open(path: &Path, log: Option<&Path>, claim: Option<Claim>) -> io::Result<Directory> {
+    fn open(path: &Path, log: Option<&Path>) -> io::Result<Directory> {
         Ok(Directory {
             path: path.to_path_buf(),
             handle: File::open(path)?,
@@ -337,12 +336,7 @@ impl Directory {
                 None => None,
             },
             open: Mutex::new(Vec::new()),
-            claim: Mutex::new(claim),
         })
-    }
-
-    fn claim(&self) -> MutexGuard<'_, Option<Claim>> {
-        self.claim.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn path_of(&self, name: &str) -> PathBuf {
@@ -372,13 +366,6 @@ impl Directory {
             DiskOp::Read { file, offset, len } => self.read(file, *offset, *len),
             DiskOp::List => self.list(),
         };
-        // A rename publishes a new file, so the disk has had free space. Recovery publishes a new
-        // segment before the server acknowledges anything.
-        if let (Ok(_), DiskOp::Rename { .. }) = (&result, op)
-            && let Some(claim) = self.claim().as_mut()
-        {
-            claim.retry_renewal();
-        }
         result.map_err(|error| {
             let known = disk_error(&error);
             // A full disk is not logged here: the server reports it once and keeps retrying.

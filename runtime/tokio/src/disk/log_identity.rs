@@ -10,6 +10,7 @@ use super::{files_of, is_log, manifest};
 use std::fs::{self, File, OpenOptions};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -50,8 +51,7 @@ impl Stage {
 struct Expected {
     id: String,
     stage: Stage,
-    /// The locations of both directories at the last renewal.
-    dir: PathBuf,
+    /// The log's directory at the last renewal.
     log: PathBuf,
     /// The [`manifest`] if the last run ended in a clean stop, and otherwise empty.
     manifest: Vec<String>,
@@ -61,12 +61,11 @@ impl Expected {
     fn read(dir: &Path) -> io::Result<Option<Expected>> {
         Ok(read(dir, EXPECTED_FILE)?.map(|text| {
             let mut lines = text.lines();
-            let [id, stage, dir, log] = std::array::from_fn(|_| lines.next().unwrap_or(""));
+            let [id, stage, log] = std::array::from_fn(|_| lines.next().unwrap_or(""));
             let mut stages = [Stage::New, Stage::Importing].into_iter();
             Expected {
                 id: id.into(),
                 stage: stages.find(|it| it.name() == stage).unwrap_or(Stage::Used),
-                dir: dir.into(),
                 log: log.into(),
                 manifest: lines.map(String::from).collect(),
             }
@@ -97,8 +96,8 @@ pub(super) fn has_incomplete_import(dir: &Path) -> bool {
     stage(dir).is_ok_and(|stage| stage == Stage::Importing)
 }
 
-/// Checks that the log, if there is one, belongs to the data directory `dir`. A mismatch has the
-/// kind `InvalidData`.
+/// Checks that the log, if there is one, belongs to the data directory `dir`, and that the files
+/// match the manifest. A mismatch has the kind `InvalidData`.
 pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
     let (shown_dir, shown_log) = (dir.display(), log.display());
     if log != dir && has_file(dir, is_log)? {
@@ -128,10 +127,17 @@ pub(super) fn check_owner(dir: &Path, log: &Path) -> io::Result<()> {
             )));
         }
     }
-    if !has_file(log, is_segment)? || is_own(dir, log)? {
+    if !has_file(log, is_segment)? {
         return Ok(());
     }
-    let problem = if has_file(dir, is_state)? {
+    let problem = if is_own(dir, log)? {
+        let expected = Expected::read(dir)?.filter(|it| it.stage != Stage::Importing);
+        let manifest = expected.map(|it| it.manifest).unwrap_or_default();
+        match manifest::find_difference(&manifest, dir, log)? {
+            Some(difference) => difference,
+            None => return Ok(()),
+        }
+    } else if has_file(dir, is_state)? {
         format!(
             "the log in {shown_log} does not belong to {shown_dir}: one of them is another server's or an \
              outdated copy, or {ID_FILE} or {EXPECTED_FILE} is missing; are the right disks mounted?"
@@ -166,14 +172,6 @@ pub(super) fn check(dir: &Path, log: &Path) -> io::Result<()> {
         )
     } else if !has_file(log, is_segment)? || !has_file(log, |name| name == "mark")? {
         format!("the log is missing from {shown_log}, or is incomplete: is its disk mounted?")
-    } else if let Some(expected) = Expected::read(dir)?
-        && let Some(path) = manifest::find_changed(&expected.manifest, dir, log)?
-    {
-        format!(
-            "{} is not a file with which the server last stopped: it is a leftover, an outdated copy or an \
-             incomplete copy. Move it out of the directory.",
-            path.display()
-        )
     } else {
         return Ok(());
     };
@@ -186,39 +184,14 @@ pub(super) struct Claim {
     dir: PathBuf,
     log: PathBuf,
     id: String,
-    /// False if the disk was too full to renew the id.
-    is_renewed: bool,
 }
 
 impl Claim {
     /// Checks that a server may start with these directories, and renews the id.
     pub(super) fn new(dir: &Path, log: &Path) -> io::Result<Claim> {
         check(dir, log)?;
-        let previous = Expected::read_matching(dir, log)?;
-        let is_unmoved = previous.is_some_and(|it| it.dir == dir && it.log == log);
-        match renew(dir, log, stage(dir)?, &[]) {
-            // The server must start on a full disk, because its recovery frees space.
-            Err(error) if is_unmoved && is_full(&error) => {
-                tracing::warn!(dir = %dir.display(), %error, "cannot renew the log's id");
-                remove_manifest(dir)?;
-                Ok(Claim {
-                    is_renewed: false,
-                    ..Claim::current(dir, log)?
-                })
-            }
-            renewed => renewed.and_then(|()| Claim::current(dir, log)),
-        }
-    }
-
-    /// Renews the id if that failed at the start, and the disk has free space now.
-    pub(super) fn retry_renewal(&mut self) {
-        let (dir, log) = (&self.dir, &self.log);
-        if !self.is_renewed
-            && renew(dir, log, stage(dir).unwrap_or(Stage::Used), &[]).is_ok()
-            && let Ok(renewed) = Claim::current(dir, log)
-        {
-            *self = renewed;
-        }
+        renew(dir, log, stage(dir)?, &[])?;
+        Claim::current(dir, log)
     }
 
     /// Prepares empty directories for an import, and deletes the files of an incomplete one.
@@ -242,7 +215,6 @@ impl Claim {
             dir: dir.into(),
             log: log.into(),
             id: Expected::read(dir)?.map(|it| it.id).unwrap_or_default(),
-            is_renewed: true,
         })
     }
 
@@ -263,19 +235,14 @@ impl Claim {
 
 /// Gives the log a new id. The two files match after each write, so a crash is harmless.
 fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Result<()> {
-    let id = RandomState::new().hash_one(SystemTime::now());
+    let id = format!("{:016x}", RandomState::new().hash_one(SystemTime::now()));
     let previous = Expected::read_matching(dir, log)?;
     let previous = previous.map(|expected| expected.id).unwrap_or_default();
     let manifest: String = manifest.iter().map(|line| format!("{line}\n")).collect();
-    let expected = format!(
-        "{id}\n{}\n{}\n{}\n{manifest}",
-        stage.name(),
-        dir.display(),
-        log.display()
-    );
-    write_atomically(log, ID_FILE, &format!("{id}\n{previous}"))?;
-    write_atomically(dir, EXPECTED_FILE, &expected)?;
-    write_atomically(log, ID_FILE, &format!("{id}\n"))?;
+    let expected = format!("{id}\n{}\n{}\n{manifest}", stage.name(), log.display());
+    replace(log, ID_FILE, &format!("{id}\n{previous}"))?;
+    replace(dir, EXPECTED_FILE, &expected)?;
+    replace(log, ID_FILE, &format!("{id}\n"))?;
     for (dir, name) in [
         (dir, OLD_PAIR_FILE),
         (log, OLD_PAIR_FILE),
@@ -284,16 +251,6 @@ fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Resul
         let _absent = fs::remove_file(dir.join(name));
     }
     Ok(())
-}
-
-/// Truncates [`EXPECTED_FILE`] before its manifest, which needs no free space.
-fn remove_manifest(dir: &Path) -> io::Result<()> {
-    let path = dir.join(EXPECTED_FILE);
-    let content = fs::read(&path)?;
-    let fields = content.split_inclusive(|byte| *byte == b'\n').take(4);
-    let file = OpenOptions::new().write(true).open(path)?;
-    file.set_len(fields.map(|line| line.len() as u64).sum())?;
-    file.sync_all()
 }
 
 fn is_full(error: &io::Error) -> bool {
@@ -378,13 +335,25 @@ fn read(dir: &Path, name: &str) -> io::Result<Option<String>> {
     }
 }
 
-/// Replaces a small file atomically and durably.
-fn write_atomically(dir: &Path, name: &str, content: &str) -> io::Result<()> {
+/// Replaces a small file durably. On a full disk it overwrites the file in place, which needs no
+/// free space, because a server must be able to start and stop there. The ids are still replaced
+/// atomically, because they are in the first sector.
+fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
     let temp = dir.join(format!("{name}.tmp"));
-    fs::write(&temp, content)?;
-    File::open(&temp)?.sync_all()?;
-    fs::rename(temp, dir.join(name))?;
-    File::open(dir)?.sync_all()
+    let written = fs::write(&temp, content).and_then(|()| File::open(&temp)?.sync_all());
+    match written.and_then(|()| fs::rename(&temp, dir.join(name))) {
+        Err(error) if is_full(&error) && dir.join(name).exists() => {
+            overwrite(&dir.join(name), content)
+        }
+        renamed => renamed.and_then(|()| File::open(dir)?.sync_all()),
+    }
+}
+
+fn overwrite(path: &Path, content: &str) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).open(path)?;
+    file.write_all_at(content.as_bytes(), 0)?;
+    file.set_len(content.len() as u64)?;
+    file.sync_all()
 }
 
 #[cfg(test)]
@@ -495,15 +464,29 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_that_was_skipped_on_a_full_disk_is_made_up() {
-        let [dir, log] = dirs();
+    fn overwriting_a_file_leaves_only_the_new_content() {
+        let [dir] = dirs();
+        let path = dir.path().join(ID_FILE);
+        write(&dir, ID_FILE, "old\n");
+        for content in ["new\nold", "new\n"] {
+            overwrite(&path, content).expect("writes");
+            assert_eq!(fs::read_to_string(&path).expect("reads"), content);
+        }
+    }
+
+    #[test]
+    fn only_the_last_segment_of_a_clean_stop_is_required() {
+        let [dir, log, aside] = dirs();
         create(&dir, &log);
-        let copy = fs::read_to_string(log.path().join(ID_FILE)).expect("reads");
-        let mut claim = Claim::current(dir.path(), log.path()).expect("reads");
-        claim.is_renewed = false;
-        claim.retry_renewal();
-        write(&log, ID_FILE, &copy);
-        assert_rejected(&dir, &log, "outdated copy");
+        write(&log, "log.2", "");
+        let claim = Claim::new(dir.path(), log.path()).expect("has its log");
+        claim.release();
+        move_files(&["log.2"], &log, &aside);
+        assert_rejected(&dir, &log, "log.2 is missing");
+        move_files(&["log.2"], &aside, &log);
+        move_files(&["log.1"], &log, &aside);
+        write(&log, "log.2.json", "a dump");
+        start(&dir, &log).expect("has the end of its log");
     }
 
     #[test]
@@ -529,8 +512,6 @@ mod tests {
                 write(if is_log(name) { &log } else { &dir }, name, "other");
             }
             assert_rejected(&dir, &log, "last stopped");
-            remove_manifest(dir.path()).expect("truncates");
-            start(&dir, &log).expect("has no manifest");
         }
     }
 

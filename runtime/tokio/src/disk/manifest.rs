@@ -2,8 +2,8 @@
 //! leftovers, or copies them incompletely, produces a set that recovery could mistake for a valid
 //! or a corrupt log. In both cases recovery would delete the real files.
 //!
-//! A listed file may be missing, because operators delete old snapshots and segments. The server
-//! checks separately that it has the files that it needs.
+//! Apart from the last segment, a listed file may be missing, because operators delete old
+//! snapshots and segments. The server checks separately that it has the files that it needs.
 
 use super::log_identity::{is_epoch, is_state};
 use super::{files_of, is_log};
@@ -11,13 +11,20 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// False for unfinished files and for an operator's files, such as `log.1.json` or `mark.bak`.
+fn is_store_file(name: &str) -> bool {
+    let mut parts = name.split('.');
+    let is_hex = |part: &str| part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    matches!(parts.next(), Some("log" | "snap" | "epoch" | "mark")) && parts.all(is_hex)
+}
+
 /// The finished files of the store, each with its line in the manifest: the name, followed by the
 /// content of an epoch file or the length of any other file.
 fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let mut entries = Vec::new();
     for (dir, is_wanted) in [(dir, is_state as fn(&str) -> bool), (log, is_log)] {
         for (name, length) in files_of(dir)? {
-            if !is_wanted(&name) || name.ends_with(".tmp") {
+            if !is_wanted(&name) || !is_store_file(&name) {
                 continue;
             }
             let path = dir.join(&name);
@@ -44,20 +51,34 @@ pub(super) fn create(dir: &Path, log: &Path) -> io::Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Returns a file that contradicts the manifest. One changed epoch file does not, because it may be
-/// corrupt, and recovery repairs it from the other.
-pub(super) fn find_changed(
+/// Describes how the files contradict the manifest, if they do. One changed epoch file does not,
+/// because it may be corrupt, and recovery repairs it from the other.
+pub(super) fn find_difference(
     manifest: &[String],
     dir: &Path,
     log: &Path,
-) -> io::Result<Option<PathBuf>> {
-    if manifest.is_empty() {
+) -> io::Result<Option<String>> {
+    let names = manifest.iter().filter_map(|line| line.split(' ').next());
+    let Some(last) = names.clone().filter(|name| name.starts_with("log.")).max() else {
         return Ok(None);
-    }
-    let (listed, changed): (Vec<_>, Vec<_>) =
+    };
+    let (same, changed): (Vec<_>, Vec<_>) =
         (entries(dir, log)?.into_iter()).partition(|(_, line)| manifest.contains(line));
-    let has_epochs = listed.iter().any(|(_, line)| is_epoch(line));
+    let has_epochs = same.iter().any(|(_, line)| is_epoch(line));
     let mut changed = changed.into_iter();
-    let found = changed.find(|(_, line)| !(has_epochs && is_epoch(line)));
-    Ok(found.map(|(path, _)| path))
+    let Some((path, _)) = changed.find(|(_, line)| !(has_epochs && is_epoch(line))) else {
+        let last = log.join(last);
+        return Ok((!last.exists()).then(|| format!("{} is missing.", last.display())));
+    };
+    let shown = path.display();
+    Ok(Some(if names.clone().any(|name| path.ends_with(name)) {
+        format!(
+            "{shown} has changed since the server last stopped: it is an incomplete or outdated copy. Copy it \
+             again from the original."
+        )
+    } else {
+        format!(
+            "{shown} did not exist when the server last stopped: it is a leftover. Move it out of the directory."
+        )
+    }))
 }

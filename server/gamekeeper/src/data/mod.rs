@@ -446,9 +446,9 @@ async fn read_copy(
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
     match TokioDisk::check_log(&dir, log_dir.as_deref()) {
         Err(error) if accept_loss && error.kind() == io::ErrorKind::InvalidData => warn!(
-            log_dir = %log_dir.as_ref().unwrap_or(&dir).display(),
-            "the log's id does not match the data directory; the result may be outdated or contain another \
-             server's data, so verify it before you use it"
+            %error,
+            "the set of files does not match the server's last run; the result may be outdated or contain \
+             another server's data, so verify it before you use it"
         ),
         checked => checked.map_err(|error| at(&dir, error))?,
     }
