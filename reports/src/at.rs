@@ -65,7 +65,7 @@ impl ServerState {
                 if let Some(zxid) = entries.and_then(first_zxid) {
                     self.memory = zxid;
                 }
-                let kind = message.split(' ').next().unwrap_or_default();
+                let kind = message.split([' ', ':']).next().unwrap_or_default();
                 if OF_ELECTIONS.contains(&kind) || kind == "UpToDate" {
                     self.stage = Some((kind.into(), *from));
                 }

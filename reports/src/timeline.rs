@@ -381,7 +381,7 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
         None
     };
     let is_over = |index: usize| {
-        let message = all[index].text.split(' ').next().unwrap_or_default();
+        let message = message_type(&all[index].text);
         established.is_some_and(|end| {
             index < end && OF_ELECTIONS.contains(&message) || AFTER_ELECTIONS.contains(&message)
         })
@@ -517,8 +517,13 @@ fn of_server(event: &ServerEvent) -> Option<Moment> {
     Some(moment)
 }
 
+/// Returns the first word of a message's description, without a colon.
+fn message_type(message: &str) -> &str {
+    message.split([' ', ':']).next().unwrap_or_default()
+}
+
 fn kind_of(message: &str) -> MomentKind {
-    match message.split(' ').next().unwrap_or_default() {
+    match message_type(message) {
         // A server without a leader resends its `Status` every tick.
         "Propose" | "Commit" | "Request" | "Reply" | "Status" => MomentKind::Routine,
         // Redundant with the server's own `Acked` event.
@@ -740,7 +745,7 @@ mod tests {
 
     #[test]
     fn claim_beyond_the_disk_is_marked() {
-        let message = "AckEpoch accepts the epoch, current epoch 1, history up to 0x20";
+        let message = "AckEpoch: accepts the epoch, current epoch 1, history up to 0x20";
         assert_eq!(false_claim(message, Some(Zxid(0x20))), "");
         let marked = false_claim(message, Some(Zxid(0x1f)));
         assert!(marked.contains("ends at 0x1f"), "{marked}");

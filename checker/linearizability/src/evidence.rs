@@ -66,7 +66,7 @@ impl<M: Model, const W: usize> Search<'_, M, W> {
         let words: Vec<String> = words.collect();
         let operation = &self.history[op as usize];
         let reason = format!(
-            "client {} observed {}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
+            "process {} observed {}, but every order of the earlier operations leaves {}{}, and no operation in flight changes that",
             operation.client,
             (self.model).describe_operation(&operation.op, operation.outcome.as_ref()),
             words[..words.len().min(STATES_NAMED_MAX)].join(" or "),

@@ -96,9 +96,9 @@ impl Effect {
         }
     }
 
-    /// Describes the client: `client 4, session 0x11, at server 2`.
+    /// Describes the client: `process 4, session 0x11, at server 2`.
     pub fn who(&self) -> String {
-        let mut who = format!("client {}", self.process);
+        let mut who = format!("process {}", self.process);
         if self.session != 0 {
             who += &format!(", session {:#x}", self.session);
         }

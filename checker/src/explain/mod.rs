@@ -165,13 +165,16 @@ fn reduced(reduction: &Reduction, all: usize) -> Reduced {
     }
 }
 
-/// Describes how much of a history remains and why the reduction stopped.
+/// Describes how much of a history remains and why the reduction stopped. The text follows the
+/// label "reduced".
 pub fn summary(left: usize, all: usize, noun: &str, checks: u32, spent: Option<&str>) -> String {
     let why = match spent {
         None => "nothing more can be removed".into(),
         Some(spent) => format!("{spent} ran out, so it may not be minimal"),
     };
-    format!("{left} of {all} {noun} fail in the same way ({checks} checks; {why})")
+    format!(
+        "from {all} {noun} to {left} that reproduce the violation ({checks} checker runs; {why})"
+    )
 }
 
 impl fmt::Display for Explanation {

@@ -194,7 +194,7 @@ impl Tree<'_> {
             restricted => format!(", {}", describe::acl(self.acls.entries(restricted))),
         };
         format!(
-            "{path} = {data}, version {}, czxid {:#x}, mzxid {:#x}, pzxid {:#x}, {children}, {} ever created{owner}{acl}",
+            "{path} = {data}, version {}, czxid {:#x}, mzxid {:#x}, pzxid {:#x}, {children}, next sequence number {}{owner}{acl}",
             node.version, node.czxid, node.mzxid, node.pzxid, node.creates
         )
     }

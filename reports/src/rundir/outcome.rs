@@ -250,6 +250,9 @@ impl Outcome {
     pub fn print(&self, replay: &str) -> String {
         let mut out = String::new();
         let mut line = |name: &str, text: &str| out += &format!("{name:<10} {text}\n");
+        if self.records().iter().any(|it| it.starts_with("process ")) {
+            line("legend", "process N is a client, as in Jepsen");
+        }
         line("verdict", &self.verdict.to_string());
         for record in self.records() {
             line("", &format!("- {record}"));

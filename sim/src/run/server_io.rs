@@ -110,7 +110,8 @@ fn operation(op: &DiskOp) -> String {
     }
 }
 
-/// Describes a message as one line that begins with its type. Returns `None` for routine messages.
+/// Describes a message as one line that begins with its type. A colon separates the type from an
+/// explanation, but not from a zxid. Returns `None` for routine messages.
 pub fn describe_message(message: &Bytes) -> Option<String> {
     let history = |zxids: &[Zxid]| zxids.last().copied().unwrap_or_default();
     Some(match wire::decode(message).ok()? {
@@ -120,21 +121,23 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
                     format!("votes for server {}", vote.server)
                 });
                 format!(
-                    "Status Looking, {vote}, history up to {} of epoch {}",
+                    "Status: Looking, {vote}, history up to {} of epoch {}",
                     position.last, position.current
                 )
             }
-            PeerState::Elected { .. } => "Status Elected".into(),
-            PeerState::Unavailable => "Status Unavailable".into(),
+            PeerState::Elected { .. } => "Status: Elected".into(),
+            PeerState::Unavailable => "Status: Unavailable".into(),
             // These are resent every tick.
             PeerState::Following { .. } | PeerState::Leading { .. } => return None,
         },
-        Message::Duplicate => "Duplicate another process responds at the receiver's address".into(),
+        Message::Duplicate => {
+            "Duplicate: another process responds at the receiver's address".into()
+        }
         Message::LearnerInfo(info) => format!(
-            "LearnerInfo accepted epoch {}, incarnation {}",
+            "LearnerInfo: accepted epoch {}, incarnation {}",
             info.accepted, info.incarnation
         ),
-        Message::LeaderInfo(info) => format!("LeaderInfo new epoch {}", info.epoch),
+        Message::LeaderInfo(info) => format!("LeaderInfo: new epoch {}", info.epoch),
         Message::AckEpoch {
             promised,
             current,
@@ -143,14 +146,14 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
             let promised = if promised { "" } else { " again" };
             let last = history(&zxids);
             format!(
-                "AckEpoch accepts the epoch{promised}, current epoch {current}, history up to {last}"
+                "AckEpoch: accepts the epoch{promised}, current epoch {current}, history up to {last}"
             )
         }
         Message::Diff { from } => {
-            format!("Diff the learner's log is a prefix of the leader's, continue after {from}")
+            format!("Diff: the learner's log is a prefix of the leader's, continue after {from}")
         }
-        Message::Trunc { after } => format!("Trunc truncate the log after {after}"),
-        Message::SnapBegin { zxid } => format!("SnapBegin a snapshot at {zxid} follows"),
+        Message::Trunc { after } => format!("Trunc: truncate the log after {after}"),
+        Message::SnapBegin { zxid } => format!("SnapBegin: a snapshot at {zxid} follows"),
         Message::SnapEnd { .. } => "SnapEnd".into(),
         Message::Propose(entries) => {
             let changes: Vec<String> = entries.iter().map(|entry| change(&entry.payload)).collect();
@@ -165,12 +168,12 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
             )
         }
         Message::NewLeader { epoch, last } => {
-            format!("NewLeader epoch {epoch}, its history ends at {last}")
+            format!("NewLeader: epoch {epoch}, its history ends at {last}")
         }
         Message::AckNewLeader { epoch } => {
-            format!("AckNewLeader has the history of epoch {epoch} on disk")
+            format!("AckNewLeader: has the history of epoch {epoch} on disk")
         }
-        Message::UpToDate { committed } => format!("UpToDate committed up to {committed}"),
+        Message::UpToDate { committed } => format!("UpToDate: committed up to {committed}"),
         Message::Ack { zxid } => format!("Ack {zxid}"),
         Message::Commit { zxid } => format!("Commit {zxid}"),
         Message::App(bytes) => match LeaderReply::decode(&bytes) {
@@ -186,31 +189,36 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
 
 fn describe_request(request: &ForwardedRequest) -> Option<String> {
     Some(match request {
-        ForwardedRequest::Begin { .. } => "Begin discard the sender's earlier requests".into(),
+        ForwardedRequest::Begin { .. } => {
+            "Begin: starts forwarding requests; the leader drops any earlier ones from this server"
+                .into()
+        }
         ForwardedRequest::Write(write) => {
             let (session, xid) = (write.session, write.cxid);
-            format!("Request write of session {session} (xid {xid})")
+            format!("Request: write of session {session} (xid {xid})")
         }
         ForwardedRequest::OpenSession {
             session,
             timeout_ms,
             ..
-        } => format!("Request open session {session}, timeout {timeout_ms} ms"),
+        } => format!("Request: open session {session}, timeout {timeout_ms} ms"),
         ForwardedRequest::AttachSession { session, .. } => {
-            format!("Request session {session} has moved here")
+            format!("Request: session {session} has moved here")
         }
-        ForwardedRequest::Sync { session, .. } => format!("Request sync of session {session}"),
+        ForwardedRequest::Sync { session, .. } => format!("Request: sync of session {session}"),
         ForwardedRequest::Mark | ForwardedRequest::Touch { .. } => return None,
     })
 }
 
 fn describe_reply(reply: &LeaderReply) -> Option<String> {
     Some(match reply {
-        LeaderReply::Begun { last_proposed, .. } => format!("Begun after {last_proposed}"),
+        LeaderReply::Begun { last_proposed, .. } => {
+            format!("Begun: the leader's last proposal is {last_proposed}")
+        }
         LeaderReply::Marked | LeaderReply::Touched { .. } => return None,
-        LeaderReply::Rejected { .. } => "Reply rejected".into(),
-        LeaderReply::SessionUnknown { .. } => "Reply unknown session".into(),
-        LeaderReply::Synced { upto, .. } => format!("Reply synced up to {upto}"),
+        LeaderReply::Rejected { .. } => "Reply: rejected".into(),
+        LeaderReply::SessionUnknown { .. } => "Reply: unknown session".into(),
+        LeaderReply::Synced { upto, .. } => format!("Reply: synced up to {upto}"),
     })
 }
 

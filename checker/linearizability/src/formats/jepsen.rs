@@ -114,9 +114,9 @@ fn invalid(call: &Call, field: &str, reason: impl Into<String>) -> FormatError {
     FormatError::new(call.line, field, reason)
 }
 
-/// Normalises calls. If every operation without an argument is invoked with `[key nil]`, splits all
-/// values `[key value]` into key and value. Expands each `:drain` into one concurrent `:dequeue`
-/// per returned element.
+/// Normalises calls. Detects `jepsen.independent` histories, in which operations such as `:read`
+/// have the value `[key nil]`, and splits each of their values `[key value]` into key and value.
+/// Expands each `:drain` into one concurrent `:dequeue` per returned element.
 pub(super) fn normalise(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> {
     let mut queries = calls
         .iter()
@@ -412,7 +412,7 @@ pub(super) fn locks(calls: &[Call]) -> Result<ModelHistory<Keyed<Lock>>, FormatE
     let mut last: BTreeMap<u32, String> = BTreeMap::new();
     let model = |symbols| Lock { symbols };
     model_history(ModelName::Lock, calls, model, |symbols, call, response| {
-        // The initial holder may also be a process.
+        // An acquire from `--start`, which has line 0, may identify its holder by process number.
         let takes = call.f == "acquire" && call.line > 0;
         let by = match call.argument.show() {
             _ if call.argument == Form::Nil && takes => process(call.process),

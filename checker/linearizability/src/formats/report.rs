@@ -29,7 +29,7 @@ impl Report {
                 .ret
                 .map_or("never".to_owned(), |ret| ret.to_string());
             let (client, call) = (operation.client, operation.call);
-            let words = format!("client {client} [{call}, {until}] {words}{part}");
+            let words = format!("process {client} [{call}, {until}] {words}{part}");
             (input.lines[index], words)
         };
         let records = match &verdict {
@@ -72,7 +72,8 @@ impl Report {
             Verdict::Valid(order) => object["configurations"] = order.visited.into(),
             Verdict::Invalid(found) => {
                 let records = self.records.iter();
-                let records = records.map(|(line, words)| json!({ "line": line, "words": words }));
+                let records =
+                    records.map(|(line, words)| json!({ "line": line, "description": words }));
                 object["name"] = "linearizability".into();
                 object["property"] = Value::Null;
                 object["reason"] = found.reason.as_str().into();

@@ -3,7 +3,7 @@
 //! Since ZooKeeper 3.9, a connection can have a watch of each mode on one path. Earlier servers
 //! keep only the most recent watch per path in each of their two tables, for data and for child
 //! watches (`one_mode`). The oldest of them also put recursive watches into the child table
-//! (`older`).
+//! (`recursive_in_child_table`).
 
 use super::Client;
 use gamekeeper_checker::history::*;
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub struct Registered {
     data: BTreeSet<String>,
     child: BTreeSet<String>,
-    below: BTreeSet<String>,
+    recursive: BTreeSet<String>,
 }
 
 /// The persistent watches that the client knows of.
@@ -37,7 +37,7 @@ impl Registered {
     pub fn sees(&self, event: EventType, path: &str) -> bool {
         let node = || {
             let mut above = upwards(path).into_iter();
-            self.data.contains(path) || above.any(|path| self.below.contains(&path))
+            self.data.contains(path) || above.any(|path| self.recursive.contains(&path))
         };
         match event {
             EventType::NodeCreated | EventType::NodeDataChanged => node(),
@@ -52,20 +52,26 @@ impl Registered {
             self.child.remove(path);
         } else if one_mode {
             self.data.remove(path);
-            self.below.remove(path);
+            self.recursive.remove(path);
         }
     }
 }
 
 impl Client {
-    pub fn add_watch(&mut self, path: &str, mode: WatchMode, one_mode: bool, older: bool) {
+    pub fn add_watch(
+        &mut self,
+        path: &str,
+        mode: WatchMode,
+        one_mode: bool,
+        recursive_in_child_table: bool,
+    ) {
         let own = || path.to_string();
         if one_mode {
             self.data_watches.remove(path);
             self.persistent.data.remove(path);
-            self.persistent.below.remove(path);
+            self.persistent.recursive.remove(path);
         }
-        if one_mode && (mode == WatchMode::Persistent || older) {
+        if one_mode && (mode == WatchMode::Persistent || recursive_in_child_table) {
             self.child_watches.remove(path);
             self.persistent.child.remove(path);
         }
@@ -74,15 +80,20 @@ impl Client {
                 self.persistent.data.insert(own());
                 self.persistent.child.insert(own());
             }
-            WatchMode::Recursive => drop(self.persistent.below.insert(own())),
+            WatchMode::Recursive => drop(self.persistent.recursive.insert(own())),
         }
     }
 
     /// Executes an addWatch or removeWatches on the server.
-    pub fn arrange(&mut self, op: &Op, one_mode: bool, older: bool) -> Result<Reply, ErrorCode> {
+    pub fn add_or_remove_watches(
+        &mut self,
+        op: &Op,
+        one_mode: bool,
+        recursive_in_child_table: bool,
+    ) -> Result<Reply, ErrorCode> {
         let (path, kind) = match op {
             Op::AddWatch { path, mode } => {
-                self.add_watch(path, *mode, one_mode, older);
+                self.add_watch(path, *mode, one_mode, recursive_in_child_table);
                 return Ok(Reply::Done);
             }
             Op::RemoveWatches { path, watches } => (&**path, *watches),
@@ -103,7 +114,7 @@ impl Client {
             child |= self.persistent.child.remove(path);
         }
         if all || kind == WatchKind::Recursive || one_mode && kind == WatchKind::Data {
-            data |= self.persistent.below.remove(path);
+            data |= self.persistent.recursive.remove(path);
         }
         if data || child {
             Ok(Reply::Done)

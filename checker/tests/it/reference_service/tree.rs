@@ -12,8 +12,12 @@ impl ReferenceService {
     pub(super) fn read(&mut self, client: usize, op: &Op) -> Result<Reply, ErrorCode> {
         let one_mode = !self.workload.notify_zxid;
         if op.manages_watches() {
-            let older = one_mode && self.rng.one_in(2);
-            return self.clients[client].arrange(op, one_mode, older);
+            let recursive_in_child_table = one_mode && self.rng.one_in(2);
+            return self.clients[client].add_or_remove_watches(
+                op,
+                one_mode,
+                recursive_in_child_table,
+            );
         }
         let Some(path) = op.path().filter(|_| !matches!(op, Op::Sync { .. })) else {
             return Ok(Reply::Done);

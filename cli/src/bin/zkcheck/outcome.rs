@@ -117,7 +117,8 @@ fn json_of_bug(bug: &KnownBug) -> Value {
 }
 
 fn json_of_violation(violation: &Violation) -> Value {
-    let record = |(index, words): &(usize, String)| json!({ "record": index + 1, "words": words });
+    let record =
+        |(index, text): &(usize, String)| json!({ "record": index + 1, "description": text });
     json!({
         "verdict": "invalid",
         "property": violation.property.code(), "name": violation.property.name(),

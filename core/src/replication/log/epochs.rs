@@ -19,16 +19,16 @@ use crate::base::time::Mono;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 
-/// Maximum size of a copy in any format, in bytes.
+/// Maximum size of a copy in any format version, in bytes.
 pub(super) const COPY_BYTES_MAX: u64 = 512;
 
 const COPY_BYTES: usize = 52;
 const MAGIC: u64 = 0x0031_4f50_454b_4700;
-/// The format of the whole data directory.
+/// The format version of the whole data directory.
 pub(super) const FORMAT: u32 = 2;
 
-/// The format of an intact copy. In every format a copy begins with the magic number and the format, and ends
-/// with a checksum.
+/// Returns the format version of an intact copy. In every version, a copy begins with the magic
+/// number and the format version, and ends with a checksum.
 pub(super) fn format_of(bytes: &[u8]) -> Option<u32> {
     let (body, crc) = bytes.split_last_chunk::<4>()?;
     let is_intact = body.len() >= 12
@@ -73,7 +73,7 @@ impl EpochCopy {
         buf.freeze()
     }
 
-    /// Decodes a copy. Returns `None` if it is corrupt or has another format.
+    /// Decodes a copy. Returns `None` if it is corrupt or has another format version.
     pub fn decode(bytes: &[u8]) -> Option<EpochCopy> {
         let is_good = bytes.len() == COPY_BYTES
             && format_of(bytes) == Some(FORMAT)

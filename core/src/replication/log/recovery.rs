@@ -69,7 +69,7 @@ pub(super) struct Recovery {
     listing: Listing,
     contents: DiskContents,
     targets: VecDeque<ReadTarget>,
-    /// The format that an intact epoch copy states.
+    /// The format version that is stored in an intact epoch copy.
     format: Option<u32>,
     stage: RecoveryStage,
     work: RecoveryWork,
