@@ -223,7 +223,13 @@ impl Claim {
         let (dir, log) = (&self.dir, &self.log);
         let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
             Some(expected) if expected.id == self.id => {
-                renew(dir, log, stage(dir)?, &manifest::create(dir, log)?)
+                let stage = stage(dir)?;
+                let recorded = manifest::create(dir, log)
+                    .and_then(|manifest| renew(dir, log, stage, &manifest));
+                recorded.or_else(|error| {
+                    tracing::warn!(dir = %dir.display(), %error, "cannot record the list of files");
+                    renew(dir, log, stage, &[])
+                })
             }
             Some(_) | None => Ok(()),
         });
@@ -471,6 +477,20 @@ mod tests {
         for content in ["new\nold", "new\n"] {
             overwrite(&path, content).expect("writes");
             assert_eq!(fs::read_to_string(&path).expect("reads"), content);
+        }
+    }
+
+    #[test]
+    fn a_truncated_manifest_does_not_block_the_start() {
+        let [dir, log] = dirs();
+        create(&dir, &log);
+        write(&log, "log.2", "");
+        let claim = Claim::new(dir.path(), log.path()).expect("has its log");
+        claim.release();
+        let whole = fs::read_to_string(dir.path().join(EXPECTED_FILE)).expect("reads");
+        for length in whole.find("epoch.a").expect("lists the file")..whole.len() {
+            write(&dir, EXPECTED_FILE, &whole[..length]);
+            check(dir.path(), log.path()).expect("has its files");
         }
     }
 

@@ -11,6 +11,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// The last line. A manifest without it was cut short by a full disk or a crash, and is ignored.
+const END: &str = "end";
+
 /// False for unfinished files and for an operator's files, such as `log.1.json` or `mark.bak`.
 fn is_store_file(name: &str) -> bool {
     let mut parts = name.split('.');
@@ -44,10 +47,11 @@ fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
 
 /// Makes the files durable, so that a power loss cannot contradict the manifest, and lists them.
 pub(super) fn create(dir: &Path, log: &Path) -> io::Result<Vec<String>> {
-    let (paths, lines): (Vec<_>, Vec<_>) = entries(dir, log)?.into_iter().unzip();
+    let (paths, mut lines): (Vec<_>, Vec<_>) = entries(dir, log)?.into_iter().unzip();
     for path in paths.iter().map(PathBuf::as_path).chain([dir, log]) {
         File::open(path)?.sync_all()?;
     }
+    lines.push(END.into());
     Ok(lines)
 }
 
@@ -59,7 +63,8 @@ pub(super) fn find_difference(
     log: &Path,
 ) -> io::Result<Option<String>> {
     let names = manifest.iter().filter_map(|line| line.split(' ').next());
-    let Some(last) = names.clone().filter(|name| name.starts_with("log.")).max() else {
+    let last = names.clone().filter(|name| name.starts_with("log.")).max();
+    let Some(last) = last.filter(|_| manifest.last().is_some_and(|line| line == END)) else {
         return Ok(None);
     };
     let (same, changed): (Vec<_>, Vec<_>) =
