@@ -357,8 +357,10 @@ fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
 
 fn overwrite(path: &Path, content: &str) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
-    file.write_all_at(content.as_bytes(), 0)?;
+    // Truncating first removes the last line of an old manifest, so a crash cannot leave a garbled
+    // manifest that looks complete.
     file.set_len(content.len() as u64)?;
+    file.write_all_at(content.as_bytes(), 0)?;
     file.sync_all()
 }
 
