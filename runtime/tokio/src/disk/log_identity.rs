@@ -328,6 +328,9 @@ pub(super) fn is_state(name: &str) -> bool {
 
 /// True if the directory has a finished file of this kind.
 fn has_file(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<bool> {
+    if !dir.try_exists()? {
+        return Ok(false);
+    }
     let mut names = files_of(dir)?.into_iter().map(|(name, _)| name);
     Ok(names.any(|name| is_wanted(&name) && !name.ends_with(".tmp")))
 }
