@@ -80,6 +80,8 @@ pub struct HealthyClients {
     role_losses: u64,
     /// The time of the last check, and the leader at that time.
     checked: (u64, Option<ServerId>),
+    /// The most recent leader, even if it has stopped.
+    last_leader: Option<ServerId>,
     /// The last check before the current leader was established. `None` during an election.
     led_after_ns: Option<u64>,
     calm_since_ns: u64,
@@ -100,6 +102,7 @@ impl HealthyClients {
             causes: 0,
             role_losses: 0,
             checked: (0, None),
+            last_leader: None,
             led_after_ns: None,
             calm_since_ns: 0,
         }
@@ -163,6 +166,7 @@ impl HealthyClients {
 
     fn update_leader(&mut self, now_ns: u64, leader: Option<ServerId>) {
         let (checked_ns, before) = std::mem::replace(&mut self.checked, (now_ns, leader));
+        self.last_leader = leader.or(self.last_leader);
         if leader.is_some() && leader != before {
             self.led_after_ns = Some(checked_ns);
         } else if leader.is_none() && before.is_none() {
@@ -239,10 +243,16 @@ impl HealthyClients {
             let mut links = self.before[&leader.0].links.iter();
             !is_healthy_for(leader, recovered_ns) || links.next().is_some()
         });
+        // The same applies to a voter that is partitioned from a leader that then crashes, because
+        // that voter takes no part in the election until it times out.
+        let may_miss_crash = |voter| {
+            (self.last_leader).is_some_and(|last| !is_linked_for(voter, last, self.settle_ns))
+        };
         let can_elect = |server: ServerId| {
             let is_near = |voter| {
                 is_healthy_for(voter, self.settle_ns)
                     && is_linked_for(server, voter, self.settle_ns)
+                    && !may_miss_crash(voter)
             };
             is_near(server) && quorum.is_met(is_near) && !is_leader_faulty
         };
