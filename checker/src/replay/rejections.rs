@@ -17,6 +17,9 @@ use crate::verdict::{Property, Violation};
 /// The number of ACL entries that every server accepts. A longer ACL may exceed a server's limit.
 const ACL_ENTRIES_ALWAYS_ALLOWED: usize = 10;
 
+/// The number of watches that every server accepts. More may exceed a server's memory limit.
+const WATCHES_ALWAYS_ALLOWED: usize = 100;
+
 /// # Errors
 /// The first unjustified rejection.
 pub fn check(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
@@ -82,6 +85,11 @@ fn may_reject(
             Op::Create { path, .. } | Op::Set { path, .. } => {
                 !is_gamekeeper || may_have_quota(prepared, path)
             }
+            // Gamekeeper limits the memory for watches.
+            op if sets_watch(op) => {
+                let mut watches = prepared.requests.iter().filter(|it| sets_watch(it.op));
+                is_gamekeeper && watches.nth(WATCHES_ALWAYS_ALLOWED).is_some()
+            }
             _ => false,
         },
         ErrorCode::BAD_ARGUMENTS => has_bad_path(op),
@@ -128,6 +136,16 @@ fn may_reject(
         | ErrorCode::SESSION_CLOSED_REQUIRE_SASL_AUTH => true,
         _ => false,
     }
+}
+
+fn sets_watch(op: &Op) -> bool {
+    matches!(
+        op,
+        Op::Exists { watch: true, .. }
+            | Op::Get { watch: true, .. }
+            | Op::Children { watch: true, .. }
+            | Op::AddWatch { .. }
+    )
 }
 
 /// True if a quota for `path` existed in the start state, or a request referred to one.

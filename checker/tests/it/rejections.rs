@@ -158,6 +158,20 @@ fn a_session_has_moved_only_if_it_was_attached_again() {
 }
 
 #[test]
+fn a_watch_may_exceed_the_memory_limit_only_after_many_others() {
+    let op = op::add_watch("/b", WatchMode::Persistent);
+    let after = |watches: u64| {
+        let mut lines: Vec<Line> = (0..watches)
+            .map(|n| add_watch((2 * n, 2 * n + 1)))
+            .collect();
+        lines.push(completed((300, 301), &op, Err(ErrorCode::QUOTA_EXCEEDED)));
+        lines
+    };
+    assert_wrong(Property::LinearizableWrites, &after(99));
+    assert_valid(&after(100));
+}
+
+#[test]
 fn quota_exceeded_requires_a_quota() {
     let op = op::set("/a", "1", -1);
     let exceeded = completed((2, 3), &op, Err(ErrorCode::QUOTA_EXCEEDED));
