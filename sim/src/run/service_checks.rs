@@ -111,6 +111,8 @@ pub struct ServiceChecks {
     state: RunStateHandle,
     /// The connections that have received a connect response.
     conns: BTreeMap<ConnId, Granted>,
+    /// The connections on which the next frame is the connect response.
+    connecting: BTreeSet<ConnId>,
     /// Since when the server has had no leader, on its own clock.
     leaderless_since: Option<Mono>,
     /// How many entries of [`Ledger::expired`] this process has been checked against.
@@ -132,6 +134,7 @@ impl ServiceChecks {
             server,
             state,
             conns: BTreeMap::new(),
+            connecting: BTreeSet::new(),
             leaderless_since: None,
             expired_seen: 0,
             log_ops: VecDeque::new(),
@@ -153,7 +156,11 @@ impl ServiceChecks {
                     self.state.lock().ledger.touch(granted.session, now_ns);
                 }
             }
-            Input::ClientClosed { conn } => drop(self.conns.remove(conn)),
+            Input::ClientOpened { conn, .. } => drop(self.connecting.insert(*conn)),
+            Input::ClientClosed { conn } => {
+                self.connecting.remove(conn);
+                self.conns.remove(conn);
+            }
             Input::Disk(done) => {
                 self.snapshot_ops.pop_front_if(|token| *token == done.token);
                 if self.log_ops.pop_front_if(|t| *t == done.token).is_some() {
@@ -230,6 +237,8 @@ impl ServiceChecks {
                 if let Some(granted) = self.conns.get(conn) {
                     return Some(granted.session);
                 }
+                // The server also sends replies to a client that has disconnected.
+                self.connecting.take(conn)?;
                 let response = ConnectResponse::from_slice(frame).ok();
                 let response = response.filter(|response| response.timeout_ms > 0)?;
                 let granted = Granted {
