@@ -170,8 +170,11 @@ pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 pub const EPOCH_MAX: u32 = i32::MAX as u32;
 
 /// How long clients wait on a server that expects no leader, in ms. They are then disconnected,
-/// because another server may have a leader.
-pub const LEADER_WAIT_MS_MAX: u64 = 1_000;
+/// because another server may have a leader. The wait lasts at least as long as the leader timeout
+/// (half a tick), because the other servers may need that long to notice that the leader has failed.
+pub fn leader_wait_ms(tick_ms: u64) -> u64 {
+    (tick_ms / 2).max(1_000)
+}
 
 /// Lower bound of the leader timeout, in ms. A busy host can stall a healthy leader for this long.
 pub const LEADER_TIMEOUT_MS_MIN: u64 = 500;

@@ -30,7 +30,7 @@ use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
 use crate::base::fair_queue::FairQueue;
-use crate::base::limits::{LEADER_WAIT_MS_MAX, Limits, unread_bytes};
+use crate::base::limits::{Limits, leader_wait_ms, unread_bytes};
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
 use crate::committed_log::LeaderProspect;
@@ -71,6 +71,8 @@ pub struct ClientConnections {
     established_at: Option<Mono>,
     /// When the clients that wait for a leader are disconnected.
     release_at: Option<Mono>,
+    /// See [`leader_wait_ms`].
+    leader_wait_ms: u64,
     /// When this server lost its leader, until another leader has renewed the leases.
     leaderless_since: Option<Mono>,
     leads: bool,
@@ -116,7 +118,8 @@ pub struct ClientConnections {
 impl ClientConnections {
     pub fn new(
         me: ServerId,
-        staleness_ms_max: u64,
+        tick_ms: u64,
+        sync_limit: u64,
         limits: Limits,
         config: &ServiceConfig,
     ) -> ClientConnections {
@@ -129,12 +132,13 @@ impl ClientConnections {
             prospect: LeaderProspect::None,
             established_at: None,
             release_at: None,
+            leader_wait_ms: leader_wait_ms(tick_ms),
             leaderless_since: None,
             leads: false,
             leader_serves: config.leader_serves,
             file: config.members.file,
             may_be_standalone: config.members.voters_min > 1,
-            freshness: Freshness::new(staleness_ms_max),
+            freshness: Freshness::new(sync_limit * tick_ms),
             report_at: Mono(0),
             read_only_wait_ms: config.read_only_wait_ms,
             reads_from: None,
@@ -302,7 +306,7 @@ impl ClientConnections {
         if is_due && !self.by_session.is_empty() {
             // Entering read-only mode would disconnect the clients that are waiting for a leader,
             // so postpone it.
-            let later = now.mono.plus_ms(LEADER_WAIT_MS_MAX);
+            let later = now.mono.plus_ms(self.leader_wait_ms);
             self.reads_from = Some(self.release_at.unwrap_or(later));
         } else if is_due {
             outbox.extend(Event::warning("read-only mode").map(Output::Event));

@@ -158,7 +158,7 @@ impl Service {
             me,
             tick_ms,
             limits,
-            clients: ClientConnections::new(me, sync_limit * tick_ms, limits, &config),
+            clients: ClientConnections::new(me, tick_ms, sync_limit, limits, &config),
             database: Database::keyed(config.hash_key),
             expiry: Expiry::new(config.expiry_check_ms),
             config,

@@ -268,7 +268,7 @@ fn a_notification_precedes_the_data_that_fired_it() {
 fn a_write_after_a_sync_waits_for_the_sync_response() {
     let database = Database::default();
     let config = config(ONE, Members::default()).service;
-    let mut clients = ClientConnections::new(ONE, 10_000, Limits::default(), &config);
+    let mut clients = ClientConnections::new(ONE, 2_000, 5, Limits::default(), &config);
     let mut out = StepContext {
         now: Now::default(),
         database: &database,

@@ -1,7 +1,7 @@
 //! Connection deadlines: session leases, bounded staleness, and the wait for a leader.
 
 use super::{ClientConnections, Serving};
-use crate::base::limits::{FRESH_CONN_MS_MAX, LEADER_WAIT_MS_MAX};
+use crate::base::limits::FRESH_CONN_MS_MAX;
 use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid, earlier};
 use crate::committed_log::LeaderProspect;
 use crate::service::StepContext;
@@ -151,7 +151,7 @@ impl ClientConnections {
         let expects_leader = self.prospect != LeaderProspect::None;
         if !expects_leader && self.serving != Serving::Reads && !self.conns.is_empty() {
             self.release_at
-                .get_or_insert(now.plus_ms(LEADER_WAIT_MS_MAX));
+                .get_or_insert(now.plus_ms(self.leader_wait_ms));
         }
     }
 }
