@@ -63,12 +63,16 @@ impl ServerLog {
     }
 
     /// The number of times that a client opened this session, including attempts whose response was
-    /// lost.
+    /// lost and attempts that are not committed yet.
     pub fn opened(&self, session: i64) -> usize {
         let seen = self.lock();
-        let txns = seen.committed.values().flatten();
-        let opened = txns.filter(|txn| txn.session == session && txn.kind == TxnKind::Open);
-        opened.count()
+        let is_open = |txn: &Txn| txn.session == session && txn.kind == TxnKind::Open;
+        let committed = seen.committed.values().flatten();
+        let last = seen.committed.keys().next_back().copied();
+        let in_flight = seen.proposed.range(last.unwrap_or_default()..);
+        let in_flight = in_flight.filter_map(|(_, payloads)| txn::decode(payloads.first()?).ok());
+        committed.filter(|txn| is_open(txn)).count()
+            + in_flight.filter(|txn| is_open(&txn_of(txn))).count()
     }
 
     /// Adds the log to a history.
