@@ -261,8 +261,9 @@ fn finding_of(
             got,
         } => {
             let (name, found, wanted) = (name(path), number(field, got), number(field, expected));
-            let reason =
-                format!("{field} of {name} was {found}, but at {zxid:#x} it must be {wanted}");
+            let reason = format!(
+                "{field} of {name} was {found}, but the writes up to zxid {zxid:#x} make it {wanted}"
+            );
             let property = if matches!(field, "czxid" | "mzxid") && got < expected && is_read {
                 stale(replay, request, path)
             } else {

@@ -229,7 +229,10 @@ fn violated(history: &History, violation: &gamekeeper_checker::Violation) -> Ver
         });
     }
     if !violation.state_before.is_empty() {
-        records.push(format!("state before: {}", violation.state_before));
+        records.push(format!(
+            "state before the violation: {}",
+            violation.state_before
+        ));
     }
     let property = violation.property;
     Verdict::invalid(format!("{} {}", property.code(), property.name()), records)

@@ -244,7 +244,7 @@ fn describe_txn(txn: &Txn) -> String {
         },
         Txn::Create(create) => format!("create {}", create.path),
         Txn::Delete { path } | Txn::DeleteContainer { path } => format!("delete {path}"),
-        Txn::SetData { path, version, .. } => format!("set {path} to version {version}"),
+        Txn::SetData { path, version, .. } => format!("set {path} (new version {version})"),
         Txn::SetAcl { path, .. } => format!("set the ACL of {path}"),
         Txn::Configuration(configuration) => {
             let kind = if configuration.is_joint() {

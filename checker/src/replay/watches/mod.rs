@@ -40,11 +40,11 @@ struct Watcher<'c, 'h> {
     order: Option<&'c Replay<'c, 'h>>,
     connections: FxHashMap<u32, Connection<'h>>,
     triggers: FxHashMap<WatchKey<'h>, Rc<Triggers>>,
-    /// Connections whose server sends zxids in notifications: the process and the record that
-    /// begins the connection, 0 if that was not recorded.
+    /// Connections whose server sends zxids in notifications: the key is the process and the
+    /// index of the record that begins the connection (0 if there is no such record).
     connections_with_zxids: FxHashSet<(u32, u32)>,
-    /// The sorted zxids of completed writes, each with the most recently sent write up to that
-    /// zxid.
+    /// One entry per completed write, sorted by zxid. Each entry holds the zxid and, among all
+    /// writes at or below that zxid, the one that was invoked last.
     sent: Vec<(i64, RequestIndex)>,
     matched: usize,
 }
@@ -282,8 +282,8 @@ impl<'c, 'h> Watcher<'c, 'h> {
         let mut fresh = Registration::new(triggers.clone(), origin);
         if let Some(known) = connection.take(key) {
             let stays = if key.0.is_one_shot() {
-                // A watch that fired without a notification, because the client may not read the
-                // node, is consumed.
+                // A one-shot watch is consumed when it fires, even if the client gets no
+                // notification because it lacks read permission on the node.
                 known.next().is_none_or(|next| next.zxid > origin.zxid)
             } else {
                 known.origin.sure || !origin.sure
