@@ -156,7 +156,7 @@ impl DataTree {
         if self.usages.is_empty() {
             return None;
         }
-        // The first slash begins the path.
+        // Skip ancestors deeper than `QUOTA_DEPTH_MAX`. Slash 0 is the leading slash.
         let deeper = path.match_indices('/').nth(QUOTA_DEPTH_MAX);
         let mut at = &path[..deeper.map_or(path.len(), |(at, _)| at)];
         while at != path::ROOT {
