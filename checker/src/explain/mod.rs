@@ -213,10 +213,15 @@ impl fmt::Display for Explanation {
         };
         write!(f, "\n\n  reduced   {}", reduced.summary)?;
         if let Some((zxid, nodes)) = &reduced.start {
-            let count = nodes.len();
-            write!(f, "\n    start at zxid {zxid:#x} with {count} nodes")?;
+            write!(
+                f,
+                "\n    initial state at zxid {zxid:#x} (unrelated znodes are omitted)"
+            )?;
             for node in nodes.iter().take(NODES_MAX) {
                 write!(f, "\n      {node}")?;
+            }
+            if nodes.len() > NODES_MAX {
+                write!(f, "\n      and {} more", nodes.len() - NODES_MAX)?;
             }
         }
         for effect in reduced.effects.iter().take(EFFECTS_MAX) {

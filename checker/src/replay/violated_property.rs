@@ -261,8 +261,9 @@ fn finding_of(
             got,
         } => {
             let (name, found, wanted) = (name(path), number(field, got), number(field, expected));
+            let source = if is_read { "the read" } else { "the server" };
             let reason = format!(
-                "{field} of {name} was {found}, but the writes up to zxid {zxid:#x} make it {wanted}"
+                "{source} returned {field} {found} for {name}, expected {wanted} (as of zxid {zxid:#x})"
             );
             let property = if matches!(field, "czxid" | "mzxid") && got < expected && is_read {
                 stale(replay, request, path)
