@@ -80,7 +80,8 @@ pub enum LeaderProspect {
     /// This server takes part in an election with a quorum of the voters, or in establishing the
     /// winner's epoch.
     Election,
-    /// The leader is established and times the sessions. This server may still be synchronising.
+    /// The leader is established, so the session timeouts are running. This server may still be
+    /// synchronising.
     Established,
 }
 

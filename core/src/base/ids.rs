@@ -45,8 +45,8 @@ macro_rules! random_id {
 }
 
 random_id! {
-    /// Identifies a data directory for as long as it has lost nothing. A server that finds its directory empty
-    /// or corrupt takes a new incarnation.
+    /// Identifies the contents of a data directory. A server that finds its directory empty or
+    /// corrupt takes a new incarnation.
     Incarnation
 }
 

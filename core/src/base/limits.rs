@@ -126,9 +126,9 @@ pub const fn unread_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 16
 }
 
-/// Total size of the read responses that a connection gets immediately, in bytes. Further reads
-/// wait for buffer capacity. A read that has a later write in flight behind it cannot wait, because
-/// it must not see that write.
+/// Total size of the read responses that are sent to a connection immediately, in bytes. Further
+/// reads wait for buffer capacity. The exception is a read that precedes a write in flight on the
+/// same connection: it must be served before that write is applied.
 pub const fn immediate_response_bytes(client_backlog_bytes: usize) -> usize {
     client_backlog_bytes / 256
 }
@@ -160,18 +160,19 @@ pub const CLIENTS_MAX: usize = 16 * 1024;
 /// Maximum number of accepted links per server whose peer has identified itself.
 pub const LINKS_ACCEPTED_MAX: usize = 256;
 
-/// How far a peer's epoch may be ahead of both the greatest epoch that this server knows and the
-/// epoch of an import at the current time. Each epoch takes an election, so a correct peer is never
-/// this far ahead. Without the bound, a faulty peer could use up all epochs, because accepting an
-/// epoch cannot be undone.
+/// How far a peer's epoch may exceed the greatest plausible epoch. That is the greatest epoch that
+/// this server knows, or the epoch that an import would now derive from the clock if that is
+/// greater. Each epoch takes an election, so a correct peer is never this far ahead. Without the
+/// bound, a faulty peer could use up all epochs, because accepting an epoch cannot be undone.
 pub const EPOCHS_AHEAD_MAX: u32 = 10_000;
 
 /// The greatest usable epoch, because clients read zxids as signed integers.
 pub const EPOCH_MAX: u32 = i32::MAX as u32;
 
-/// How long clients wait on a server that expects no leader, in ms. They are then disconnected,
-/// because another server may have a leader. The wait lasts at least as long as the leader timeout
-/// (half a tick), because the other servers may need that long to notice that the leader has failed.
+/// How long a server keeps its clients connected when it has no leader and sees no election with a
+/// quorum, in ms. It then disconnects them, because another server may have a leader. The wait
+/// lasts at least as long as the leader timeout (half a tick), because the other servers may need
+/// that long to notice that the leader has failed.
 pub fn leader_wait_ms(tick_ms: u64) -> u64 {
     (tick_ms / 2).max(1_000)
 }
@@ -230,8 +231,9 @@ pub const EXPIRY_PAUSE_MS: u64 = 20;
 /// Maximum depth of a path that has its own quota. Every write looks for a quota at each level.
 pub const QUOTA_DEPTH_MAX: usize = 32;
 
-/// Rate limit for counting nodes when quotas are created: the burst size, and the refill per ms.
-/// One larger subtree may be counted after an idle period.
+/// Creating a quota counts the nodes in its subtree, and a token bucket limits that work. These are
+/// the bucket's size and its refill rate per ms, in nodes. A full bucket admits one subtree of any
+/// size.
 pub const COUNTABLE_NODES_MAX: usize = 2_000_000;
 pub const COUNTABLE_NODES_PER_MS: usize = 1000;
 

@@ -20,8 +20,8 @@ const RETIRED_MAX: usize = 8;
 pub struct Seat {
     /// True for an observer.
     pub observes: bool,
-    /// The incarnation that votes. Observers have none. A voter that has never been caught up has
-    /// none either, and counts in no quorum until a reconfiguration admits it.
+    /// The incarnation that votes. Observers have none. A new voter has none either, and does not
+    /// count toward a quorum until it has caught up and a reconfiguration has admitted it.
     pub incarnation: Option<Incarnation>,
     /// The member's addresses, if they are known.
     pub line: Option<Member>,
@@ -131,12 +131,12 @@ impl Configuration {
         seats.map(|(id, seat)| (*id, seat.observes)).collect()
     }
 
-    /// True if the replica counts in at least one majority.
+    /// True if the replica is a voter. In a joint configuration, it may be on either side.
     pub fn is_voter(&self, replica: ReplicaId) -> bool {
         self.sides().flat_map(voters).any(|voter| voter == replica)
     }
 
-    /// True if the replica counts in every majority.
+    /// True if the replica is a voter. In a joint configuration, it must be on both sides.
     pub fn is_settled_voter(&self, replica: ReplicaId) -> bool {
         let mut sides = self.sides();
         sides.all(|seats| voters(seats).any(|voter| voter == replica))
@@ -152,7 +152,8 @@ impl Configuration {
         self.reached(agrees)
     }
 
-    /// The greatest value that a quorum has reached.
+    /// The greatest value `v` such that `value_of` is at least `v` for a quorum. For example, given
+    /// each voter's last acknowledged zxid, this is the commit index.
     pub fn reached<T: Ord>(&self, value_of: impl Fn(ReplicaId) -> T) -> T {
         let reached = self.sides().map(|seats| {
             let mut values: Vec<T> = voters(seats).map(&value_of).collect();

@@ -55,8 +55,8 @@ pub struct Replication {
     zab: Option<Zab>,
     /// The result of recovery, held while the service loads its snapshot.
     recovered: Option<Recovered>,
-    /// Set while an unused first configuration is being removed (see `Boot::is_unused`): the state
-    /// of the directory afterwards.
+    /// The state that the directory will have once its unused first configuration is removed (see
+    /// `Boot::is_unused`). It is set only while that removal is in progress.
     emptied: Option<Recovered>,
     new_incarnation: Incarnation,
     codec: StatusCache,

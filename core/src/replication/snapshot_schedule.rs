@@ -1,9 +1,9 @@
 //! Decides when this server writes a snapshot of its own state, and at what rate.
 //!
-//! Invariant: the log since the last snapshot is bounded by the size of that snapshot plus one
-//! segment (or by the configured limit, if lower), plus whatever is logged while the next snapshot
-//! is written. That last part is no larger than the next snapshot, because snapshots are written at
-//! least as fast as the log.
+//! Invariant: the log since the last snapshot is bounded. A new snapshot starts at the latest when
+//! that log exceeds the size of the last snapshot by one segment, or reaches the configured limit.
+//! While the new snapshot is written, the log grows by at most the size of the new snapshot,
+//! because snapshots are written at least as fast as the log.
 
 use crate::committed_log::Entry;
 use crate::replication::log::record_bytes;

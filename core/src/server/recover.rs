@@ -23,8 +23,8 @@ pub enum RecoverError {
 }
 
 /// Makes `survivor` the only member of the new ensemble `id`, and closes every session, because a client may believe
-/// that it holds a lock whose creation was lost. `database` has the whole log applied, and `accepted` is the
-/// greatest epoch that is known to have been accepted.
+/// that it holds a lock whose creation was lost. `database` must have the whole log applied, and
+/// `accepted` is the greatest epoch that is known to have been accepted.
 ///
 /// The caller installs the database as a snapshot, which is the atomic step, and then saves the returned record.
 ///

@@ -46,9 +46,10 @@ use std::net::SocketAddr;
 /// Which requests this server currently serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Serving {
-    /// No requests are served, and clients wait. `decided_at` is the new leader's last proposal,
-    /// once the leader has reported it. When that zxid is applied, every previously forwarded write
-    /// either is applied or never will be.
+    /// No requests are served, and clients wait. `decided_at` is the zxid of the new leader's last
+    /// proposal, or `None` until the leader has reported it. Once this server has applied that
+    /// zxid, it knows the outcome of every write that it forwarded earlier: a write that is not
+    /// applied by then never will be.
     Nothing {
         decided_at: Option<Zxid>,
     },
@@ -73,7 +74,7 @@ pub struct ClientConnections {
     release_at: Option<Mono>,
     /// See [`leader_wait_ms`].
     leader_wait_ms: u64,
-    /// When this server lost its leader, until another leader has renewed the leases.
+    /// When this server lost its leader. It is cleared once a new leader has renewed the leases.
     leaderless_since: Option<Mono>,
     leads: bool,
     leader_serves: bool,
@@ -274,7 +275,7 @@ impl ClientConnections {
         }
     }
 
-    /// The paths in the data table, and the sessions that watch each.
+    /// The paths that have data watches, and the sessions that watch each path.
     pub fn watched_paths(&self) -> impl Iterator<Item = (&str, Vec<SessionId>)> {
         let session = |conn| self.conns.get(&conn).map(|conn| conn.session);
         let watched = self.watches.data();
@@ -295,7 +296,8 @@ impl ClientConnections {
         earlier(immediately, earlier(expiry, alone))
     }
 
-    /// Cleans up some watches, releases clients that wait for a leader, and enters read-only mode.
+    /// Performs the work that is due: removes a batch of watches of closed connections, disconnects
+    /// clients that have waited too long for a leader, and enters read-only mode.
     pub fn timer(&mut self, out: &mut StepContext<'_>) {
         self.watches.clean_up();
         let (now, outbox) = (out.now, &mut *out.outbox);

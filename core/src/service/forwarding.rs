@@ -104,12 +104,13 @@ pub enum LeaderReply {
     Rejected {
         id: RequestId,
     },
-    /// The leader has restarted the timeouts of these sessions, and a quorum has followed it since.
+    /// The leader has restarted the timeouts of these sessions, and a quorum has since confirmed
+    /// its leadership.
     Touched {
         sessions: Vec<SessionId>,
         /// From the [`ForwardedRequest::Touch`].
         at: Mono,
-        /// Nothing after this zxid was committed before `at`.
+        /// Every transaction that was committed before the time `at` has this zxid or a lower one.
         committed: Zxid,
     },
     /// The session to be attached does not exist, or the password is wrong.

@@ -53,8 +53,8 @@ impl SessionLease {
     }
 
     /// Renews the lease: the leader has restarted the session's timeout at `at` or later, and a
-    /// quorum has followed that leader since. An expired lease stays expired, because the leader
-    /// may have found the session closed.
+    /// quorum has since confirmed its leadership. An expired lease stays expired, because the
+    /// leader may have found the session closed.
     pub fn confirm(&mut self, at: Mono, now: Mono) {
         if now < self.expires_at() {
             self.renewed_at = self.renewed_at.max(at);
@@ -91,7 +91,8 @@ impl Freshness {
         at.plus_ms(self.staleness_ms_max / 8)
     }
 
-    /// Records that nothing after `committed` was committed before `at`.
+    /// Records that every transaction committed before the time `at` has a zxid of at most
+    /// `committed`. The state counts as current at that time once `committed` is applied.
     pub fn confirm(&mut self, at: Mono, committed: Zxid, applied: Zxid) {
         if committed <= applied {
             self.current_at = self.current_at.max(at);

@@ -204,9 +204,10 @@ pub struct Draft<'a> {
     /// Quotas that these changes newly exceed.
     exceeded: BTreeSet<Arc<str>>,
     pub budget: usize,
-    /// How many nodes this request may make the servers count, to initialise new quotas.
+    /// The remaining number of nodes that may be counted to compute the usage of quotas that this
+    /// request creates.
     pub countable: usize,
-    /// Reject what would exceed a hard limit (`enforceQuota`).
+    /// Whether to reject writes that would exceed a hard quota (`enforceQuota`).
     pub enforces_quotas: bool,
 }
 

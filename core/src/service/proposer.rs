@@ -70,13 +70,14 @@ pub struct Proposer {
     /// forwarded it. Credit limits each server's entries (see [`ForwardedRequest::Mark`]), so every
     /// server gets its share regardless of the load on the others.
     backlog: VecDeque<(ServerId, ForwardedRequest)>,
-    /// The sessions that are closing, because they have expired or their clients have asked for it.
+    /// The queued requests to close sessions, both from clients and for expired sessions.
     closes: VecDeque<ForwardedWrite>,
     /// How many requests of the backlog precede the next close. Each close may need a commit of its
     /// own, and a long series of them must not stall the clients.
     requests_before_close: usize,
-    /// Replies that are valid only if this server still leads. One [`Command::Confirm`] is in
-    /// flight for each. An entry is `None` if its server has since sent another `Begin`.
+    /// Replies that are valid only if this server still leads, each with its recipient. One
+    /// [`Command::Confirm`] is in flight for each. A reply is replaced by `None` if its recipient
+    /// has since sent another `Begin`, which cancels that server's earlier requests.
     unconfirmed: VecDeque<Option<(ServerId, LeaderReply)>>,
     touches: VecDeque<PendingTouch>,
     last_proposed: Zxid,
@@ -514,7 +515,8 @@ impl Proposer {
         Zxid::new(self.epoch, self.counter(self.last_proposed) + 1)
     }
 
-    /// False while too much is outstanding.
+    /// True if the leader may propose another transaction. It may not while the outstanding
+    /// proposals are at a limit, or once the epoch has no zxid left.
     fn may_propose(&self, database: &Database) -> bool {
         let proposed = self.counter(self.last_proposed);
         let outstanding = proposed - self.counter(database.last_zxid());

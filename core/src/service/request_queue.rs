@@ -132,7 +132,8 @@ impl PendingRequest {
         }
     }
 
-    /// The message to forward for this request, unless the leader has already decided it.
+    /// The message that forwards this request to the leader. Returns `None` if the request is
+    /// served locally or already has its result.
     fn for_leader(&self, session: SessionId) -> Option<ForwardedRequest> {
         match &self.waiting {
             Waiting::Write(write) => Some(ForwardedRequest::Write(write.clone())),
@@ -206,8 +207,8 @@ impl RequestQueue {
         self.requests.iter_mut()
     }
 
-    /// Appends a request. A read's size estimate covers earlier queued writes, whose data it may
-    /// return.
+    /// Appends a request. The expected size of a read's response is raised to the size of the
+    /// largest earlier write in the queue, because the read may return that write's data.
     pub fn push(&mut self, mut request: PendingRequest) {
         if let Waiting::Write(_) = request.waiting {
             self.write_bytes_max = self.write_bytes_max.max(request.bytes);
@@ -305,13 +306,14 @@ impl RequestQueue {
         self.requests.iter_mut().take(self.passed)
     }
 
-    /// True if a forwarded write is undecided.
+    /// True if a write has been forwarded to the leader and its transaction is not applied yet.
     pub fn has_write_in_flight(&self) -> bool {
         let mut passed = self.requests.iter().take(self.passed);
         passed.any(PendingRequest::is_write)
     }
 
-    /// Prepares to resend all undecided requests to a new leader.
+    /// Marks all requests as not forwarded, so that the writes and syncs that have no result yet
+    /// are resent to a new leader.
     pub fn rewind(&mut self) {
         (self.passed, self.barrier, self.reserved_bytes) = (0, 0, 0);
     }

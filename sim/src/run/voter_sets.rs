@@ -77,7 +77,8 @@ impl RunState {
             }];
         }
         let mut sets = self.voter_sets();
-        // A sole voter waits for a majority of the voters in its file.
+        // A sole voter does not serve until a majority of the voters that its `zoo.cfg` lists have
+        // joined it, so those voters are needed too.
         if sets.iter().any(|set| set.needed == 1) && !deployment.settings.reconfig_enabled {
             sets.push(VoterSet::majority_of(deployment.desired.voters.clone()));
         }

@@ -98,7 +98,8 @@ pub struct StoreConfig {
     pub snapshots_kept: usize,
     /// Bytes per read during recovery.
     pub read_bytes: u64,
-    /// True if `zoo.cfg` lists no other voter. Used if the epoch record names no ensemble.
+    /// True if `zoo.cfg` lists no other voter. Recovery falls back on this value if the epoch
+    /// record names no ensemble; see [`StoreConfig::is_sole_copy`].
     pub is_sole_voter: bool,
     /// The incarnation that the directory gets if it is empty or has lost data.
     pub new_incarnation: Incarnation,
@@ -107,8 +108,8 @@ pub struct StoreConfig {
 }
 
 impl StoreConfig {
-    /// True if no other voter has the data. Recovery then leaves corrupt files as they are, and the store must
-    /// not be used.
+    /// True if no other voter has the data. If recovery finds corruption in such a directory, it
+    /// leaves the files unchanged, and the store must not be used.
     pub fn is_sole_copy(&self, epochs: Option<EpochRecord>) -> bool {
         match epochs.filter(|record| record.ensemble.is_some()) {
             Some(record) => record.is_sole_voter,

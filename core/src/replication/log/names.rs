@@ -65,7 +65,7 @@ pub(super) fn snapshot_temp(generation: u64, zxid: Zxid, serial: u64) -> String 
     temp(&format!("{}.{serial:016x}", snapshot(generation, zxid)))
 }
 
-/// The temporary name of a small file.
+/// The name under which the file `name` is written before it is renamed.
 pub(super) fn temp(name: &str) -> String {
     format!("{name}.tmp")
 }

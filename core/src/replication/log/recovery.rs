@@ -1,10 +1,10 @@
 //! Recovery: reads the directory, decides what it contains, and repairs it.
 //!
-//! Recovery reads, in this order: the directory listing; the small files and the header of every
-//! segment; snapshots, newest first, until one is valid; the segments that follow that snapshot.
-//! `recovery_plan` interprets the result and `repair` performs the necessary writes.
-//! [`StoreEvent::Recovered`] is reported at the end. Nothing is written until everything has been
-//! read.
+//! Recovery first lists the directory, and reads the two epoch files, the high-water mark and the
+//! header of every log segment. It then reads the snapshots, newest first, until it finds a valid
+//! one. Finally it reads the log segments that follow that snapshot. `recovery_plan` interprets the
+//! result and `repair` performs the necessary writes. [`StoreEvent::Recovered`] is reported at the
+//! end. Nothing is written until everything has been read.
 
 use super::epochs::{COPY_BYTES_MAX, EpochCopy, FORMAT, format_of};
 use super::high_water_mark::{self, HighWaterMark};
@@ -224,7 +224,9 @@ impl Recovery {
     }
 
     fn repair(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
-        // On a full disk, records are rewritten only if necessary.
+        // Recovery normally copies all records of a short last segment into the new segment, so
+        // that restarts do not accumulate small files. A full disk has no space for that, so it
+        // then copies only the records that are not proven to be durable.
         let moved_bytes_max = if self.full {
             0
         } else {

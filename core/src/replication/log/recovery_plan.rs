@@ -16,8 +16,8 @@
 //! `synced_upto` of any valid record, and the high-water mark. An invalid header in the active
 //! segment indicates corruption rather than a crash during creation, because a segment gets its
 //! name only when its header is durable. A false report of corruption only costs time, whereas an
-//! undetected loss of an acknowledged record can lose data. Anything that a single fault could have
-//! caused therefore counts as corruption.
+//! undetected loss of an acknowledged record can lose data. Recovery therefore reports corruption
+//! whenever a single disk fault could explain what it finds.
 
 use super::epochs::{self, EpochCopy};
 use super::high_water_mark::HighWaterMark;
@@ -90,7 +90,7 @@ pub(super) struct RecoveryPlan {
 }
 
 impl RecoveryPlan {
-    /// The zxid of the snapshot, or zero.
+    /// The floor of the log: the zxid of the snapshot, or zero if there is no snapshot.
     pub fn floor(&self) -> Zxid {
         self.snapshot.as_ref().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
@@ -155,8 +155,8 @@ impl DiskContents {
         segments
     }
 
-    /// The segments needed from the chosen snapshot on; empty when the log does not reach back to
-    /// it.
+    /// The segments that hold the log after the chosen snapshot. The result is empty if the log
+    /// does not reach back to that snapshot.
     pub fn needed(&self) -> Vec<ChainSegment> {
         let floor = self.floor();
         let mut segments = self.chain();

@@ -1,8 +1,8 @@
 //! The header of a log segment, and the scan for all valid records in it.
 //!
 //! The header names the segment's predecessor: a position in an earlier segment, and the zxid of
-//! the record that ends there. A segment gets its name only when its first bytes are durable. Each
-//! of these operations is therefore atomic:
+//! the record that ends there. A segment is written as a temporary file, and gets its final name
+//! only when its initial content is durable. Each of these operations is therefore atomic:
 //!
 //! * Rolling over a full segment: the new segment follows the end of the full one.
 //! * Truncation (TRUNC): the new segment follows an earlier position, and everything in between is
@@ -128,7 +128,8 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// True when a record was appended after the segment got its name; the name is durable by then.
+    /// True if a record was appended after the segment was renamed to its final name. That proves
+    /// that the rename was durable, because the writer appends only afterwards.
     pub fn appended(&self) -> bool {
         self.synced > 0
     }

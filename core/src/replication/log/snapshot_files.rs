@@ -7,9 +7,8 @@
 //! log never ends before a snapshot.
 //!
 //! The store retains the configured number of snapshots, and the log back to the oldest of them
-//! (row D11). When older snapshots are deleted, the two newest are known to be valid: this process
-//! has written one of them, and has either written the other or read it during recovery
-//! (ZOOKEEPER-3231).
+//! (row D11). When older snapshots are deleted, the two newest are known to be valid, because this
+//! process has either written them or verified them during recovery (ZOOKEEPER-3231).
 
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
@@ -152,7 +151,7 @@ impl SnapshotWriter {
         self.stage = SnapshotStage::Ended;
     }
 
-    /// Writes the trailer and renames the file when everything it waits for is done.
+    /// Writes the trailer and renames the file, once all chunks have been written successfully.
     fn advance(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
         if self.stage != SnapshotStage::Ended || !self.writes.is_empty() || self.failure.is_some() {
             return;

@@ -408,8 +408,8 @@ impl LogWriter {
 
     /// Preallocates space with zeroes if this batch extends past the preallocated range. A sync
     /// takes half the time when it need not change the file's length or allocate blocks. The zeroes
-    /// begin at `start`, where the batch goes. If the disk fills up while they are written, the
-    /// blocks that they did get are therefore the ones that the batch needs.
+    /// begin at `start`, the offset of the batch, rather than after the batch. If the disk fills up
+    /// during the preallocation, the last free blocks then go to the batch.
     fn fill(&mut self, file: &str, start: u64, len: u64) -> Option<JobStep> {
         let end = start + len;
         let until = (start + ZEROES.len() as u64).min(self.config.segment_bytes);

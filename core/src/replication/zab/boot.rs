@@ -99,9 +99,10 @@ impl Boot {
     }
 
     /// True if the log holds only a first configuration that no client or peer has used, and that
-    /// must be discarded. That is the case if this server never accepted an epoch, or if it only
-    /// ever ran alone and now has another id or lists other voters. The caller clears the epoch
-    /// record before the log, so the result is still true after a crash in between.
+    /// must be discarded. There are two cases. Either this server never accepted an epoch, or it
+    /// has only ever run alone and the operator has since changed its id or listed other voters in
+    /// `zoo.cfg`. The caller clears the epoch record before it clears the log, so this function
+    /// still returns true after a crash between those two steps.
     pub fn is_unused(&self, config: &ZabConfig) -> bool {
         let ([first], [_], None) = (
             &self.configurations[..],

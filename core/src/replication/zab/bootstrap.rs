@@ -22,8 +22,8 @@ fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     peers.filter(move |peer| peer.ensemble.is_some_and(|id| !is_retired(id)))
 }
 
-/// The ensemble that an empty server may join: the one that lists it, or else the only reachable
-/// one.
+/// The ensemble that an empty server may join. This is the ensemble that lists the server as a
+/// member or, if none does, the only ensemble that the server can reach.
 pub(super) fn ensemble_to_join(local: &LocalState) -> Option<EnsembleId> {
     let claiming = peers_with_data(local).filter(|peer| peer.members.contains(&local.me()));
     let mut ensembles: BTreeSet<_> = claiming.filter_map(|peer| peer.ensemble).collect();
@@ -96,7 +96,8 @@ pub(super) fn initial_voters(
     }
 }
 
-/// Logs the first configuration if bootstrap is possible and this server has the best position.
+/// Logs the first configuration if bootstrap is possible and this server is the designated writer:
+/// the voter with the most recent log, or with the highest id among equals.
 pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
     // Wait until every listed server was dialled, because even an observer may have data.
     if local.ensemble().is_some() || !local.is_available() || !local.links.has_tried_all() {

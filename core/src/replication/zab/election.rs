@@ -107,7 +107,7 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
     })
 }
 
-/// The best candidate by position, then by server id.
+/// Chooses the candidate with the most recent log, or with the highest server id among equals.
 fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> {
     if !local.is_available() {
         return None;
@@ -141,7 +141,8 @@ fn is_candidate(local: &LocalState) -> bool {
         })
 }
 
-/// The established leader of the latest epoch, or else the elected one with the best position.
+/// The peer to follow without a vote: the established leader with the latest epoch or, if there is
+/// none, the election winner with the most recent log.
 fn existing_leader(local: &LocalState) -> Option<&Status> {
     let leaders = local.peers().filter_map(|peer| match peer.state {
         PeerState::Leading { epoch } => Some(((Some(epoch), Position::default()), peer)),

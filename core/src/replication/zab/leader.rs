@@ -78,7 +78,8 @@ pub struct Leader {
     ping_at: Mono,
     /// The number of the last round of pings.
     round: u64,
-    /// The zxid of the configuration that is being proposed again as a trial; see `after_trial`.
+    /// The zxid of the configuration whose unchanged copy the leader commits before a
+    /// reconfiguration, to test that a quorum can still write; see `after_trial`.
     trial_after: Option<Zxid>,
     /// The pending confirmations: the ping round that each waits for, and the commit index at the
     /// time of the request.
@@ -86,8 +87,8 @@ pub struct Leader {
     /// Until the epoch is established: when this server's log, or a learner's, last made progress.
     progress_at: Mono,
     elected_at: Mono,
-    /// The time since which a quorum of other servers has completed the current phase, so that only
-    /// this server's own disk is holding it up.
+    /// When a quorum of other servers completed the current phase. From then on, the leader is
+    /// waiting only for its own disk.
     overtaken_at: Option<Mono>,
 }
 
@@ -179,8 +180,8 @@ impl Leader {
                 let is_behind = peer.ensemble.is_none() || position <= local.position();
                 vote == Some(local.replica()) || is_behind && local.links.is_dialled_by(peer)
             }
-            // Of two elected servers only the lower-ranked one withdraws. If both did, they could
-            // repeat that forever.
+            // If two servers are elected, only the one with the older log or the lower id
+            // withdraws. If both withdrew, they could repeat the election forever.
             PeerState::Elected { position } => {
                 (position, peer.replica) < (local.position(), local.replica())
                     && local.links.is_dialled_by(peer)

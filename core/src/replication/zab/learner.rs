@@ -69,8 +69,8 @@ pub struct Learner {
     committed: Zxid,
     /// This server has committed entries that the leader lacks.
     is_ahead: bool,
-    /// When the learner times out: initially a deadline for all of discovery, later one for the
-    /// leader's next message.
+    /// When the learner times out. During discovery, this is one deadline for the whole phase.
+    /// Afterwards it is the deadline for the leader's next message.
     timeout_at: Mono,
     /// The last pong, and when it was sent.
     pong: (Message, Mono),
@@ -186,8 +186,8 @@ impl Learner {
         Transition::None
     }
 
-    /// Handles the end of the link. If it never came up, the leader may have moved its port while
-    /// the election link stayed open.
+    /// Handles the end of the learner link. If that link never came up, the election link to the
+    /// leader is redialled too, because the leader may have moved to another port.
     pub(super) fn link_down(
         &self,
         local: &mut LocalState,
@@ -345,8 +345,9 @@ impl Learner {
             return Transition::Elect("another ensemble responds at the leader's address");
         }
         if local.configuration().is_some() && !contains(&info.epoch_ends, local.committed()) {
-            // The leader lacks a committed entry. If it is merely out of date, it will find no
-            // quorum and withdraw, so wait for that before rejecting it.
+            // The leader lacks an entry that is committed here. A leader that is merely out of date
+            // finds no quorum and withdraws, so `review` rejects such a leader only if it becomes
+            // established.
             self.is_ahead = true;
             if info.current < local.epochs.accepted {
                 return Transition::None;

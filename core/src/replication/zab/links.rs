@@ -70,12 +70,12 @@ struct Dialler {
     dial_at: Mono,
     /// A dial has failed or has returned a status.
     was_tried: bool,
-    /// The last process that connected as this peer. A new one cancels the backoff, and any dial in
-    /// progress.
+    /// The last process that connected to this server with the peer's id. When a different process
+    /// connects, this server redials immediately, because the peer has probably restarted.
     last_inbound: Option<ProcessId>,
-    /// The last process that responded at one of the addresses. This is remembered after the link
-    /// has closed, because that process may keep closing it until its own dial has identified this
-    /// server.
+    /// The last process that responded at one of the addresses. It is remembered after the link has
+    /// closed, because the peer may close every link from this server until the peer has identified
+    /// this server by dialling it.
     listed: Option<ProcessId>,
     /// True if the process that last responded at a configured address belongs to an ensemble, and
     /// every dial since has returned a status.
@@ -88,21 +88,22 @@ pub struct Links {
     process: ProcessId,
     /// Initial and maximum backoff before a redial, in ms.
     wait_ms: (u64, u64),
-    /// How long a process that dials in waits for the verification of its address, ms.
+    /// How long this server may take to verify an inbound process by dialling the peer's address,
+    /// in ms. After that time, the process is trusted without verification.
     verify_ms: u64,
     serial: u64,
     ensemble: Option<EnsembleId>,
     /// The addresses from the file and the log.
     configured: Addresses,
-    /// Whether to close links to servers of other deployments. False if this server cannot tell
-    /// them from its own peers by their addresses.
+    /// Whether to close links to servers of other deployments. It is false if this server's address
+    /// list is not sufficient to distinguish such servers from its peers.
     pub checks_deployment: bool,
     diallers: BTreeMap<ServerId, Dialler>,
     links: BTreeMap<LinkId, Link>,
     /// The latest status of each peer that is empty or belongs to this server's ensemble.
     peers: BTreeMap<ServerId, Arc<Status>>,
-    /// Processes that ran concurrently with the one at their server's address. They are trusted
-    /// only if they respond at that address.
+    /// Known duplicates: processes that used a peer's server id while another process responded at
+    /// that peer's address. A duplicate is trusted again only once it responds at that address.
     duplicates: VecDeque<ProcessId>,
     /// When a link to each server last ended because the two ends had no address in common.
     unrecognised: BTreeMap<ServerId, Mono>,
@@ -226,8 +227,8 @@ impl Links {
         })
     }
 
-    /// The serial of the link to the server's address and the status on it, unless a server of
-    /// another ensemble or deployment responds there.
+    /// The serial number and the last status of the election link that this server has dialled to
+    /// `server`. Returns `None` if that link has reached another ensemble or deployment.
     fn dialled_peer(&self, server: ServerId) -> Option<(u64, &Arc<Status>)> {
         let (id, _) = self.diallers.get(&server)?.link.as_ref()?;
         let link = &self.links[id];
@@ -320,15 +321,17 @@ impl Links {
         // A status that declares this server's ensemble retired is trusted even without a common
         // address, because stopping by mistake is safer than running two ensembles.
         let retires = (self.ensemble).is_some_and(|own| status.retired.contains(&own));
-        // Without a common address, the sender is trusted only once it lists this process as
-        // recognised. It sends its first status before it knows which process has dialled.
+        // A sender with no address in common is trusted only once its status lists this process in
+        // `recognised`. The first status on a link is inconclusive, because the sender does not
+        // know yet which process has dialled it.
         let is_undecided =
             !retires && !self.shares_address(&status) && !status.recognised.contains(&self.process);
         let link = self.links.get_mut(&id).expect("the link is open");
         let (server, process) = (link.peer, status.process);
         let has_data = status.ensemble.is_some();
-        // Keep the link to a sole voter of another ensemble open, because this server's claim stops
-        // it from serving only while they are connected (see `LocalState::check_peers`).
+        // Keep the link open if the sender is the sole voter of another ensemble. Such a server
+        // stops serving when it sees that this ensemble lists it as a member, but it may resume
+        // when the link closes (see `LocalState::check_peers`).
         let may_redial = status.voters.len() > 1 || self.peers.contains_key(&server);
         let is_first = link.status.replace(status).is_none();
         (link.last_contact, link.rejects) = (now, false);
@@ -493,7 +496,8 @@ impl Links {
         }
     }
 
-    /// Takes each peer's status from the process on the dialled link, or else on the newest trusted link.
+    /// Selects the status of each peer. The process on the link that this server dialled takes
+    /// precedence. Without such a link, the process on the newest trusted inbound link is used.
     fn select_peers(&mut self) {
         let mut trusted: Vec<(bool, u64, &Arc<Status>)> = Vec::new();
         for (id, link) in &self.links {

@@ -40,7 +40,8 @@ pub struct LocalState {
     pub(super) started_at: Mono,
     pub(super) links: Links,
     pub(super) log: RecentLog,
-    /// The configuration and the epoch ends of what is delivered.
+    /// The lineage of the delivered entries: their last configuration, and the last zxid of each
+    /// earlier epoch.
     delivered: Lineage,
     /// The configurations in the log that are not delivered yet, oldest first.
     undelivered: VecDeque<Arc<Configuration>>,
@@ -50,7 +51,7 @@ pub struct LocalState {
     pub(super) durable: Zxid,
     /// True if the entries after `durable` are waiting for disk space.
     pub(super) disk_full: bool,
-    /// Since when a write has been outstanding without any write completing.
+    /// When the disk last made progress. It is `None` while no write is outstanding.
     pub(super) disk_waiting_since: Option<Mono>,
     /// The end of the backoff after a disk problem. Until then this server takes part in no
     /// election.
@@ -169,14 +170,16 @@ impl LocalState {
         (self.configuration()).is_some_and(|last| last.is_voter(self.replica))
     }
 
-    /// True if this replica votes on every side of the delivered configuration.
+    /// True if this replica is a voter in the last delivered configuration. In a joint
+    /// configuration, it must be among both the outgoing and the incoming voters.
     pub(super) fn is_settled_voter(&self) -> bool {
         let delivered = self.delivered.configuration.as_ref();
         delivered.is_some_and(|delivered| delivered.is_settled_voter(self.replica))
     }
 
-    /// True if this replica is a voter, or the configuration that removes it is not known to be committed. In that
-    /// case this log may be the only one with the entry, and no other server can win (Raft thesis, section 4.2.2).
+    /// True if this replica may become the leader. A voter may, and so may a removed voter until it
+    /// knows that its removal is committed. Its log may be the only one with that entry, in which
+    /// case no other server can win an election (Raft thesis, section 4.2.2).
     pub(super) fn may_lead(&self) -> bool {
         let mut configurations = self.configurations();
         configurations.next().is_some_and(|last| {
@@ -200,8 +203,8 @@ impl LocalState {
         (self.has_claimant || self.newest_record().is_claimed) && !self.config.file.is_standalone()
     }
 
-    /// True if this server must neither vote nor serve, because another ensemble has replaced its
-    /// ensemble or lists it as a member.
+    /// True if this server must neither vote nor serve. Either `gamekeeper recover` has replaced
+    /// its ensemble, or it is a sole voter that another ensemble lists as a member.
     pub(super) fn is_fenced(&self) -> bool {
         self.is_claimed() || self.newest_record().is_retired
     }
@@ -261,8 +264,9 @@ impl LocalState {
         let addresses = self.config.file.addresses(self.configuration());
         self.links.configure(self.ensemble(), addresses);
         // Servers recognise their deployment by the addresses that they have in common. A server
-        // that lists itself with a wildcard address has only its peers' addresses to compare, and
-        // if its file is unchanged, it may have missed that all of them have moved.
+        // that lists itself with a wildcard address has only its peers' addresses to compare. If
+        // its `zoo.cfg` is unchanged, all of those addresses may be out of date, so it skips the
+        // check.
         let file = &self.config.file;
         let is_unchanged = self.configuration().is_some_and(|last| file.trusts(last));
         self.links.checks_deployment = !(is_unchanged && file.has_wildcard_line());

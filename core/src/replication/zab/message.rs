@@ -78,8 +78,9 @@ pub enum Message {
     /// (NEWLEADER).
     NewLeader {
         epoch: Epoch,
-        /// The last zxid of that history. A learner whose log ends elsewhere has missed entries,
-        /// which the first zxid of a new epoch would not reveal.
+        /// The last zxid of that history. The learner compares it with the end of its log to detect
+        /// missing entries. It could not detect them later, because the first zxid of a new epoch
+        /// may follow any earlier zxid.
         last: Zxid,
     },
     /// Learner to leader: that history and the current epoch are durable.

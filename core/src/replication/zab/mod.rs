@@ -80,8 +80,9 @@ pub struct ZabConfig {
     pub sync_limit: u64,
     /// `minSessionTimeout`, ms.
     pub session_ms_min: u64,
-    /// How long a server that a quorum votes for waits for a better vote, ms (200). It does not
-    /// wait when every connected voter agrees.
+    /// How long an election stays open after a quorum has agreed on a candidate, in ms, in case a
+    /// better candidate appears. There is no wait if all connected voters agree. The default is
+    /// 200, like ZooKeeper's `finalizeWait`.
     pub finalize_wait_ms: u64,
     /// Initial and maximum backoff before an election link is redialled, in ms.
     pub redial_wait_ms: (u64, u64),

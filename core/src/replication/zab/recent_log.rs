@@ -81,8 +81,8 @@ impl RecentLog {
         self.entries.push_back(entry);
     }
 
-    /// Delivers everything up to `upto`, in order. Entries after `needed` are retained for a
-    /// connected learner.
+    /// Delivers everything up to `upto`, in order. Entries after `needed` stay in memory, because a
+    /// connected learner has not been sent them yet.
     ///
     /// # Panics
     /// When `upto` is beyond the log.

@@ -61,9 +61,11 @@ pub(super) fn next_configuration(
         outgoing: None,
         ..current.clone()
     };
-    // A joint configuration is normally followed by its final one. A sole voter that waits for the
-    // listed voters cannot propose that, so it goes directly to the next joint configuration. This
-    // is safe because the committed joint one already required a quorum of `next`.
+    // A joint configuration is normally followed by its final configuration. The exception is a
+    // sole voter that waits for the voters in its file: it may not propose anything except the
+    // joint configuration that adds them, so it skips the final one. This is safe because
+    // committing the current joint configuration already required a majority of its incoming
+    // voters.
     if !current.is_joint() || waits_for_listed_voters(local, current) {
         let roles = desired_roles(local, current, synced).unwrap_or_else(|| current.roles());
         let incarnations = synced.iter().map(|r| (r.server, r.incarnation)).collect();
@@ -153,8 +155,10 @@ pub(super) fn refresh_addresses(
             None if (!is_trusted || keeps_stored) && line != seat.line => vec![UNKNOWN_FILE],
             None => seat.files.clone(),
         };
-        // A requested line has been written to every file, so the member's own edit of it must
-        // reach them too. A line from another server's file may be valid on that host only.
+        // A line that a `reconfig` request set has been written to every file. If the member edits
+        // that line, it stays marked as requested, so that the edit reaches every file too. A line
+        // taken from another server's file loses the mark, because it may be valid only on that
+        // host.
         let is_for_all_files = [stored, own.and_then(|own| own.line(server))]
             .map(|line| line.map(Member::name))
             .contains(&line.as_ref().map(Member::name));
@@ -167,17 +171,18 @@ pub(super) fn refresh_addresses(
     }
 }
 
-/// The fingerprints to record for a member: those that it reports, preceded by the first one
-/// recorded so far. The first one is kept because a container may be recreated with its original
-/// file. It is dropped if the file was edited by hand.
+/// The fingerprints to record for a member: that of its original file, followed by those that it
+/// reports now. The original fingerprint is kept because a container may be recreated with its
+/// original file. It is dropped once the file has been edited by hand.
 fn with_first_file(recorded: &[Fingerprint], reported: &[Fingerprint]) -> Vec<Fingerprint> {
     let is_unedited = recorded.iter().any(|file| reported.contains(file));
     let first = (recorded.first()).filter(|first| is_unedited && !reported.contains(first));
     first.into_iter().chain(reported).copied().collect()
 }
 
-/// The line of a member according to the files. The leader's file comes first, then the member's own. The stored
-/// line stays unless all other files that list the member disagree with it.
+/// Chooses a member's line from the servers' files. The leader's file takes precedence, followed by
+/// the member's own file. If neither has a usable line, the stored line is kept, unless other files
+/// list the member and none of them has the stored address.
 fn listed_line<'a>(
     server: ServerId,
     leader: ServerId,

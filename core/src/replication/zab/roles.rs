@@ -290,7 +290,8 @@ impl Zab {
             (Transition::None, _) | (Transition::Elect(_), RoleState::Looking(_)) => return,
             (Transition::Elect(reason), RoleState::Learning(learner)) => {
                 local.links.close(learner.link(), now.mono, out);
-                // The next role must know what is on disk, so the learner stays and ignores messages.
+                // The next role must know what is on disk. While a truncation or a snapshot is
+                // being written, the server therefore remains a learner and ignores messages.
                 self.stepping_down = learner.is_writing_to_disk().then_some(reason);
                 if self.stepping_down.is_some() {
                     return;

@@ -1,8 +1,8 @@
 //! The server lines of `zoo.cfg`, and which addresses a server may use.
 //!
-//! Invariant: an address from the log is dialled, relayed or written to a file only while the
-//! configuration records a fingerprint (a hash) of this server's file. A restored copy with another
-//! `zoo.cfg` therefore never contacts the original ensemble.
+//! Invariant: a server dials, relays or saves an address from the log only if its `zoo.cfg` matches
+//! a fingerprint (a hash) that the configuration has recorded for this server. A restored copy with
+//! another `zoo.cfg` therefore never contacts the original ensemble.
 
 use crate::base::{Addresses, ProcessId, ServerId};
 use crate::members::{Configuration, Fingerprint, Member, Members, Roles};

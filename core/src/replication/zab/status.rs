@@ -75,7 +75,8 @@ pub struct Status {
     pub fingerprints: Vec<Fingerprint>,
     /// The addresses that the sender may relay, its own included.
     pub addresses: Addresses,
-    /// The processes whose links the sender accepts although they know none of these addresses.
+    /// The processes whose links the sender has accepted although they have no address in common
+    /// with the sender.
     pub recognised: Vec<ProcessId>,
 }
 

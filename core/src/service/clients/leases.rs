@@ -46,11 +46,11 @@ impl ClientConnections {
 
     /// When a server without a leader disconnects a client, although its lease is still valid.
     ///
-    /// A new leader gives each session one timeout, and this server cannot report the client's
-    /// activity until it has caught up. The client needs the last third of its timeout to reach
-    /// another server. If this server knows that the leader is already timing the session, it waits
-    /// only a third of the timeout, because a client needs the other two thirds to notice a server
-    /// that freezes instead of closing the connection.
+    /// A new leader restarts every session's timeout, but this server cannot report the client's
+    /// activity until it has caught up. It therefore waits for at most two thirds of the timeout,
+    /// which leaves the client one third to reach another server. Once it knows that a new leader
+    /// is established, it waits for at most one third. If this server then froze instead of closing
+    /// the connection, the client would need the other two thirds to notice.
     fn end_of_hold(&self, c: &Conn) -> Option<Mono> {
         let (since, timeout_ms) = (self.leaderless_since?, u64::from(c.timeout_ms));
         let end = since.plus_ms(timeout_ms * 2 / 3);
@@ -58,7 +58,8 @@ impl ClientConnections {
         earlier(Some(end), catch_up_end)
     }
 
-    /// Recomputes all deadlines, because they may have moved forward.
+    /// Recomputes the deadlines of all connections. Call this whenever a deadline may have become
+    /// earlier.
     pub(super) fn reschedule_expiries(&mut self) {
         let conns = self.conns.iter();
         let deadlines = conns.map(|(conn, c)| (self.deadline_of(c).0, *conn));
@@ -145,8 +146,8 @@ impl ClientConnections {
         self.hold(now);
     }
 
-    /// Holds clients while there is no leader. If this server expects none, it disconnects them
-    /// soon, because another server may have a leader.
+    /// Keeps clients waiting while there is no leader. If this server does not expect a leader
+    /// soon, it starts a timer that disconnects them, because another server may have a leader.
     pub(super) fn hold(&mut self, now: Mono) {
         let expects_leader = self.prospect != LeaderProspect::None;
         if !expects_leader && self.serving != Serving::Reads && !self.conns.is_empty() {

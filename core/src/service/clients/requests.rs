@@ -97,8 +97,8 @@ impl ClientConnections {
         }
     }
 
-    /// Rejects a write or sync in read-only mode. The one exception is closing a session that is
-    /// local to this server.
+    /// Rejects a write or sync in read-only mode. The one exception is a request to close a session
+    /// that was opened in read-only mode. It succeeds, because no other server knows that session.
     fn reject_write(
         &mut self,
         conn: ConnId,

@@ -115,8 +115,9 @@ impl ClientConnections {
         }
         match applied.owner {
             Some(owner) => self.session_opened(applied.header.session, owner, out),
-            // A createSession without an owner only marks the session as closing; see
-            // `Proposer::prepare`.
+            // This createSession opens no session. The leader logs it to mark a session as closing,
+            // before it deletes the session's ephemeral nodes in several batches (see
+            // `Proposer::prepare`). No client request completes with it.
             None if applied.kind == OpCode::CreateSession => {}
             None => self.complete_write(zxid, applied, out),
         }
@@ -137,9 +138,9 @@ impl ClientConnections {
         self.serve_if_decided(out);
     }
 
-    /// Matches a transaction to the oldest undecided write of the connection that owns its session.
-    /// This is correct because the leader accepts a session's writes from only one connection, and
-    /// in order.
+    /// Completes the client write that produced an applied transaction, if the client is connected
+    /// to this server. That write is the oldest one in flight on the session's connection, because
+    /// the leader accepts a session's writes from only one connection, and in order.
     fn complete_write(&mut self, zxid: Zxid, applied: &AppliedTxn, out: &mut StepContext<'_>) {
         let header = &applied.header;
         let is_match = |write: &ForwardedWrite| {
@@ -150,11 +151,11 @@ impl ClientConnections {
         let written = conn.and_then(|conn| {
             let c = self.conns.get_mut(&conn)?;
             let addr = c.addr.ip();
-            let undecided = c.queue.passed().find_map(|request| match &request.waiting {
+            let in_flight = c.queue.passed().find_map(|request| match &request.waiting {
                 Waiting::Write(write) => Some((write.clone(), request)),
                 _ => None,
             });
-            let (write, request) = undecided.filter(|(write, _)| is_match(write))?;
+            let (write, request) = in_flight.filter(|(write, _)| is_match(write))?;
             request.waiting = match applied.kind {
                 OpCode::Reconfig => Waiting::Reconfigured,
                 _ => Waiting::Written(reply::write(request.xid, zxid, applied)),
@@ -214,7 +215,8 @@ impl ClientConnections {
         self.respond_within(conn, capacity.saturating_sub(unread), out);
     }
 
-    /// Like `advance`, with a budget of `capacity` bytes for read responses.
+    /// Sends the responses to the ready requests at the front of a connection's queue. `capacity`
+    /// is the number of bytes of read responses that may be sent.
     pub(super) fn respond_within(
         &mut self,
         conn: ConnId,
@@ -305,8 +307,10 @@ impl ClientConnections {
         frame
     }
 
-    /// Handles a read at the front of the queue whose response exceeds `capacity`. Returns a larger
-    /// budget, unless the read has to wait for capacity. `read_bytes` is what this connection has
+    /// Handles a read at the front of the queue whose response exceeds `capacity`, and returns the
+    /// capacity with which to continue. The read fails if its response exceeds the maximum size.
+    /// Otherwise it waits for buffer capacity or, if it cannot wait, may use the rest of the
+    /// connection's buffer. `read_bytes` is the size of the read responses that this connection has
     /// already been sent in this step.
     fn more_capacity(
         &mut self,

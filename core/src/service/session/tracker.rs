@@ -179,8 +179,9 @@ impl SessionTracker {
         }
     }
 
-    /// Begins closing a session in several transactions. From the first one on, the session's
-    /// timeout is 0 and no client can attach it. Returns the password on the first call.
+    /// Begins closing a session in several transactions. This sets the session's timeout to 0,
+    /// which prevents clients from reattaching to it. Returns the session's password on the first
+    /// call, and `None` on later calls.
     pub fn begin_batched_close(&mut self, session: SessionId) -> Option<Password> {
         let tracked = self.sessions.get_mut(&session)?;
         let is_first = std::mem::replace(&mut tracked.timeout_ms, 0) != 0;
@@ -192,10 +193,10 @@ impl SessionTracker {
         Mono(self.last_step_at.0 + self.tick_ns / 2)
     }
 
-    /// Detects pauses of this server; must be called by the time [`SessionTracker::pause_check_at`]
-    /// returns. A gap of more than a tick means that this server was paused and has not yet
-    /// received the heartbeats sent in the meantime. All deadlines are postponed by the gap, so
-    /// that no session expires because of the pause.
+    /// Detects pauses of this server. Call it no later than the time given by
+    /// [`SessionTracker::pause_check_at`]. A gap of more than a tick between two calls means that
+    /// this server was paused and has not yet received the heartbeats sent in the meantime. All
+    /// deadlines are postponed by the gap, so that no session expires because of the pause.
     pub fn detect_pause(&mut self, now: Mono) {
         let gap = now.0.saturating_sub(self.last_step_at.0);
         self.last_step_at = now;

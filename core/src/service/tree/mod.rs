@@ -6,9 +6,9 @@
 //! sessions except the id that owns each ephemeral node.
 //!
 //! Invariants: the tree reflects exactly the transactions up to [`DataTree::last_zxid`]. A
-//! transaction that does not fit is therefore an [`ApplyError`]. Equal trees have equal digests.
-//! `/`, `/zookeeper`, `/zookeeper/quota` and `/zookeeper/config` always exist. Nothing recurses, so
-//! deep trees need no stack.
+//! transaction that is inconsistent with the tree is therefore an [`ApplyError`]. Equal trees have
+//! equal digests. `/`, `/zookeeper`, `/zookeeper/quota` and `/zookeeper/config` always exist.
+//! Nothing recurses, so deep trees need no stack.
 //!
 //! In ZooKeeper: `DataTree` and `DigestCalculator`.
 

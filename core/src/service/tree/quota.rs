@@ -151,7 +151,7 @@ impl DataTree {
         })
     }
 
-    /// The longest path at or above this one whose usage is counted.
+    /// The innermost quota that covers `path`: the path on which the quota is set, and its usage.
     fn counted_above(&self, path: &str) -> Option<(&Arc<str>, Usage)> {
         if self.usages.is_empty() {
             return None;
