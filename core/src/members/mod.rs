@@ -112,8 +112,11 @@ impl fmt::Display for Member {
 }
 
 fn is_wildcard(host: &str) -> bool {
-    host.parse::<IpAddr>()
-        .is_ok_and(|ip| ip.to_canonical().is_unspecified())
+    // The first character rules out most hosts without parsing them.
+    host.starts_with(['0', ':'])
+        && host
+            .parse::<IpAddr>()
+            .is_ok_and(|ip| ip.to_canonical().is_unspecified())
 }
 
 /// `host:port`, with brackets around an IPv6 address.

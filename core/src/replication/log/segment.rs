@@ -142,8 +142,9 @@ pub(super) fn scan(bytes: &[u8], id: u64, limit: u64, unreadable_end: u64) -> Sc
         ..Scan::default()
     };
     let end = limit.min(bytes.len() as u64);
+    let zeroes_from = len_without_trailing_zeroes(bytes) as u64;
     let mut at = HEADER_BYTES;
-    while at < end {
+    while at < end.min(zeroes_from) {
         let here = &bytes[at as usize..end as usize];
         let position = LogPosition {
             segment: id,
@@ -171,12 +172,19 @@ pub(super) fn scan(bytes: &[u8], id: u64, limit: u64, unreadable_end: u64) -> Sc
             None => at += ALIGN,
         }
     }
-    let not_zero = bytes.iter().rposition(|byte| *byte != 0);
     let last_end = scan.found.last().map_or(HEADER_BYTES, |found| found.end);
-    scan.used = (not_zero.map_or(0, |last| last as u64 + 1))
-        .max(last_end)
-        .max(unreadable_end);
+    scan.used = zeroes_from.max(last_end).max(unreadable_end);
     scan
+}
+
+/// The length up to the last non-zero byte. Preallocated space is skipped in blocks, because it
+/// may be most of a segment.
+fn len_without_trailing_zeroes(mut bytes: &[u8]) -> usize {
+    while let Some(rest) = bytes.strip_suffix(&[0; 256]) {
+        bytes = rest;
+    }
+    let not_zero = bytes.iter().rposition(|byte| *byte != 0);
+    not_zero.map_or(0, |last| last + 1)
 }
 
 #[cfg(test)]

@@ -451,7 +451,8 @@ impl Links {
         }
         self.select_peers();
         self.update_diallers(now, out);
-        for (server, dialler) in self.diallers.clone() {
+        for server in self.diallers.keys().copied().collect::<Vec<_>>() {
+            let dialler = &self.diallers[&server];
             if dialler.link.is_none() && dialler.dial_at <= now {
                 let address = dialler.addresses[dialler.failures % dialler.addresses.len()].clone();
                 let link = self.dial(server, LinkKind::Election, address.clone(), now, out);

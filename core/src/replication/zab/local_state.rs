@@ -12,7 +12,7 @@ use super::{Boot, ZabConfig, ZabOutput};
 use crate::base::event::{Event, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
-    EnsembleId, Epoch, LinkId, Mono, Now, Output, ProcessId, ReplicaId, ServerId, Zxid,
+    Addresses, EnsembleId, Epoch, LinkId, Mono, Now, Output, ProcessId, ReplicaId, ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, Update};
 use crate::members::{Configuration, Members};
@@ -74,6 +74,9 @@ pub struct LocalState {
     has_served_as_member: bool,
     /// The `server.N` lines that `zoo.cfg` should have. The listeners use the ports in these lines.
     wanted_lines: Members,
+    /// The addresses in this server's status. They are cached, because the status is computed far
+    /// more often than the file or the configuration changes.
+    relayed_addresses: Addresses,
     /// A peer, a learner, the configuration or the epoch record has changed since the last
     /// `Zab::review`.
     pub(super) is_changed: bool,
@@ -114,6 +117,7 @@ impl LocalState {
             has_claimant: false,
             has_served_as_member: false,
             wanted_lines: config.file.members().clone(),
+            relayed_addresses: Addresses::new(),
             is_changed: true,
             config,
         };
@@ -263,6 +267,7 @@ impl LocalState {
     fn configure_links(&mut self) {
         let addresses = self.config.file.addresses(self.configuration());
         self.links.configure(self.ensemble(), addresses);
+        self.relayed_addresses = self.config.file.relayed_addresses(self.configuration());
         // Servers recognise their deployment by the addresses that they have in common. A server
         // that lists itself with a wildcard address has only its peers' addresses to compare. If
         // its `zoo.cfg` is unchanged, all of those addresses may be out of date, so it skips the
@@ -353,7 +358,7 @@ impl LocalState {
                 .collect(),
             file: file.members().clone(),
             fingerprints: file.fingerprints().to_vec(),
-            addresses: file.relayed_addresses(configuration),
+            addresses: self.relayed_addresses.clone(),
             recognised: self.links.recognised(),
         }
     }
