@@ -9,6 +9,7 @@
 use super::key::Key;
 use super::store::{Change, Error, Inode, SECTOR_BYTES, Store, put};
 use std::ops::Range;
+use std::sync::Arc;
 
 /// One in this many sectors that were allocated but never written contains random bytes.
 const GARBAGE_IN: u64 = 8;
@@ -37,6 +38,7 @@ impl Store {
     pub fn lose_power(&mut self, key: Key) -> Vec<String> {
         let mut lost = self.lose_names(key.and(1));
         for (number, file) in &mut self.inodes {
+            let file = Arc::make_mut(file);
             let changes = file.lose_changes(key.and(2).and(*number));
             let name = self.names.iter().find(|(_, inode)| *inode == number);
             match (changes, name) {
@@ -51,7 +53,7 @@ impl Store {
 
     /// Simulates a power loss after the disk has persisted all pending changes.
     pub fn keep_unsynced(&mut self) {
-        for file in self.inodes.values_mut() {
+        for file in self.inodes.values_mut().map(Arc::make_mut) {
             file.sync();
         }
         self.sync_dir();
@@ -61,7 +63,7 @@ impl Store {
     /// Simulates a power loss that drops all unsynced changes.
     pub fn lose_unsynced(&mut self) {
         self.name_changes.clear();
-        for file in self.inodes.values_mut() {
+        for file in self.inodes.values_mut().map(Arc::make_mut) {
             file.pending.clear();
         }
         self.restart();
@@ -76,7 +78,7 @@ impl Store {
 
     /// Resets the visible state to the durable state.
     fn restart(&mut self) {
-        for file in self.inodes.values_mut() {
+        for file in self.inodes.values_mut().map(Arc::make_mut) {
             file.live.clone_from(&file.durable);
         }
         self.names.clone_from(&self.durable_names);

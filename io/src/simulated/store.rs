@@ -8,6 +8,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The unit that a disk writes atomically.
 pub const SECTOR_BYTES: u64 = 512;
@@ -137,19 +138,21 @@ pub struct Store {
     pub(super) names: BTreeMap<String, u64>,
     pub(super) durable_names: BTreeMap<String, u64>,
     pub(super) name_changes: Vec<NameChange>,
-    pub(super) inodes: BTreeMap<u64, Inode>,
+    /// Clones of a store share each inode until one of them changes it.
+    pub(super) inodes: BTreeMap<u64, Arc<Inode>>,
     next_inode: u64,
 }
 
 impl Store {
     pub(super) fn file_mut(&mut self, name: &str) -> Result<&mut Inode, Error> {
         let inode = self.names.get(name).ok_or(Error::NotFound)?;
-        let file = self.inodes.get_mut(inode);
+        let file = self.inodes.get_mut(inode).map(Arc::make_mut);
         Ok(file.expect("every name refers to an inode"))
     }
 
     fn durable_file_mut(&mut self, name: &str) -> Option<&mut Inode> {
-        self.inodes.get_mut(self.durable_names.get(name)?)
+        let inode = self.durable_names.get(name)?;
+        self.inodes.get_mut(inode).map(Arc::make_mut)
     }
 
     fn file(&self, name: &str) -> Result<&Inode, Error> {
@@ -168,7 +171,7 @@ impl Store {
         }
         let inode = self.next_inode;
         self.next_inode += 1;
-        self.inodes.insert(inode, Inode::default());
+        self.inodes.insert(inode, Arc::default());
         self.change_names(NameChange::Link {
             name: name.to_string(),
             inode,

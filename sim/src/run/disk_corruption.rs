@@ -21,6 +21,8 @@ pub const UNFINISHED_SUFFIX: &str = ".tmp";
 const RECORD_MAGIC: [u8; 4] = 0x474b_5231_u32.to_le_bytes();
 const HEAD_BYTES: usize = 32;
 const ALIGN: usize = 8;
+/// A block of preallocated space, which the search for records skips in one step.
+const ZEROES: [u8; 64 * ALIGN] = [0; 64 * ALIGN];
 /// Longest payload that is accepted.
 const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 
@@ -45,6 +47,7 @@ fn heads(bytes: &[u8]) -> Vec<Head> {
                 found.push(head);
                 at = head.end;
             }
+            None if bytes[at..].starts_with(&ZEROES) => at += ZEROES.len(),
             None => at += ALIGN,
         }
     }

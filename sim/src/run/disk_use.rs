@@ -42,8 +42,8 @@ pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Resul
         return Ok(());
     };
     let is_obsolete = |name: &&String| {
-        let zxids = Segment::read(&disk.visible_bytes(name).unwrap_or_default()).zxids();
-        zxids.is_some_and(|(_, last)| last < oldest)
+        let zxids = disk.inspect_visible(name, |bytes| Segment::read(bytes).zxids());
+        zxids.flatten().is_some_and(|(_, last)| last < oldest)
     };
     let obsolete = names
         .filter(|name| name.starts_with(LOG_PREFIX))

@@ -158,7 +158,10 @@ impl WorldBuilder {
         let disk = world.disk(host);
         let files: Vec<String> = disk.files().into_iter().map(|(name, _)| name).collect();
         // The server binary makes the same check, and does not start if it fails.
-        let read = |name: &str, _| disk.visible_bytes(name).unwrap_or_default();
+        let read = |name: &str, len: usize| {
+            let prefix = |bytes: &[u8]| bytes[..len.min(bytes.len())].to_vec();
+            disk.inspect_visible(name, prefix).unwrap_or_default()
+        };
         if let Err(missing) = check_complete(&files, read) {
             let what = format!("server {server} cannot start: {missing}");
             state.violated("FilesComplete", vec![what, files.join(", ")]);

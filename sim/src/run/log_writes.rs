@@ -74,8 +74,8 @@ impl LogWrites {
         for file in
             files.filter(|name| name.starts_with(LOG_PREFIX) && !name.ends_with(UNFINISHED_SUFFIX))
         {
-            let bytes = disk.visible_bytes(&file).unwrap_or_default();
-            if let Some(end) = Segment::read(&bytes).end_of(last) {
+            let segment = disk.inspect_visible(&file, Segment::read);
+            if let Some(end) = segment.and_then(|segment| segment.end_of(last)) {
                 self.unacked.insert(Zxid::ZERO, (file, 0..end));
                 return;
             }

@@ -44,7 +44,7 @@ const UNREAD: usize = 300;
 struct SentRequest {
     xid: i32,
     op: i32,
-    body: Vec<u8>,
+    body: Bytes,
     /// The allowed result codes; empty if there must be no response.
     codes: &'static [ErrorCode],
 }
@@ -328,7 +328,7 @@ impl<R: Runtime> Connection<R> {
             xid::AUTH | xid::PING => 4,
             xid => xid,
         };
-        self.append(xid, op, &body, codes, bytes);
+        self.append(xid, op, body, codes, bytes);
     }
 
     /// Appends `copies` copies of a request that must succeed.
@@ -337,7 +337,7 @@ impl<R: Runtime> Connection<R> {
         request.encode(&mut body);
         let (op, body) = (request.op().to_wire(), body.finish());
         for xid in 1..=copies {
-            self.append(xid, op, &body, &[ErrorCode::Ok], bytes);
+            self.append(xid, op, body.clone(), &[ErrorCode::Ok], bytes);
         }
     }
 
@@ -345,13 +345,15 @@ impl<R: Runtime> Connection<R> {
         &mut self,
         xid: i32,
         op: i32,
-        body: &[u8],
+        body: Bytes,
         codes: &'static [ErrorCode],
         bytes: &mut Vec<u8>,
     ) {
         let header = RequestHeader { xid, op }.to_bytes();
-        bytes.extend(framed(&[&header, body].concat()));
-        let body = body.to_vec();
+        let length = i32::try_from(header.len() + body.len()).expect("no request is that long");
+        for part in [&length.to_be_bytes()[..], &header, &body] {
+            bytes.extend_from_slice(part);
+        }
         self.in_flight.push_back(SentRequest {
             xid,
             op,

@@ -224,11 +224,13 @@ impl DiskControl {
 
     /// The content visible to processes, including unreadable sectors.
     pub fn visible_bytes(&self, file: &str) -> Option<Vec<u8>> {
-        let seen = self.with(|directory, _| {
-            let bytes = directory.store.visible(file).ok()?;
-            Some(bytes.to_vec())
-        });
-        seen?
+        self.inspect_visible(file, <[u8]>::to_vec)
+    }
+
+    /// Calls `inspect` with the visible content, without copying it. `inspect` must not use the
+    /// world, which is locked.
+    pub fn inspect_visible<T>(&self, file: &str, inspect: impl FnOnce(&[u8]) -> T) -> Option<T> {
+        self.with(|directory, _| directory.store.visible(file).ok().map(inspect))?
     }
 
     /// Visible names and lengths, sorted.
