@@ -8,14 +8,14 @@
 //! |---|---|
 //! | P1 P3 P4 P5 P8 P14 | everything that needs only zxids and times (`replay::times`, `replay::expiry`) |
 //! | P2 | the version after a set |
-//! | P7 | one mzxid has one value |
-//! | P9 | a node that was created before, and exists later, existed in between |
+//! | P7 | all reads of a node with the same mzxid return the same data |
+//! | P9 | a node exists at every zxid between its creation and a later read that shows it |
 //! | P11 P12 | notifications against the watches of their connection |
-//! | P13 | no write of a session, and none of its ephemeral nodes, after its recorded close |
+//! | P13 | after its recorded close, a session has no writes and no ephemeral nodes |
 //! | P16 | a multi succeeds or fails as a whole |
 //! | P17 | every Stat against the one before, and against the recorded writes in between |
-//! | P18 | one zxid has one state of a node |
-//! | P19 | every recorded write has its own zxid, which is not the first of an epoch |
+//! | P18 | all reads of a node at the same zxid show the same state |
+//! | P19 | every recorded write has its own zxid, whose counter is not 0 |
 
 use crate::history::{ErrorCode, Op, Path, Reply, Stat, SubReply, Value};
 use crate::replay::prepared_history::{PreparedHistory, Request, RequestIndex, Role};

@@ -84,7 +84,7 @@ impl Shared {
         capacity
     }
 
-    /// Queues an event; [`Shared::has_capacity`] must have been true.
+    /// Queues an event. The caller must first check [`Shared::has_capacity`].
     pub(crate) fn push_event(&self, event: Watched) {
         let mut inner = self.lock();
         if !inner.events_wanted {

@@ -7,9 +7,9 @@
 //! | operation | guarantee after `Ok` |
 //! |---|---|
 //! | `Create` | the file exists and is empty; neither the file nor its name is durable yet |
-//! | `Write`, `Truncate` | reads see it; it may not be durable yet |
+//! | `Write`, `Truncate` | reads see the change, but it might not be durable yet |
 //! | `Sync` | every write and truncation of that file submitted before is durable |
-//! | `Rename`, `Delete` | reads see it; it may not be durable yet |
+//! | `Rename`, `Delete` | reads see the change, but it might not be durable yet |
 //! | `SyncDir` | every create, rename and delete submitted before is durable |
 //! | `Read`, `List` | the result reflects the state at the time of the operation |
 //!

@@ -98,7 +98,7 @@ wire_enum! {
         UnknownSession = -12,
         NewConfigNoQuorum = -13,
         ReconfigInProgress = -14,
-        /// Not an error: codes below it belong to the API.
+        /// Not an error, but a boundary: all lower codes are API errors.
         ApiError = -100,
         /// The node, or the parent of a node to be created, does not exist.
         NoNode = -101,

@@ -272,7 +272,7 @@ impl<'a> Reader<'a> {
     /// Reads a string. Malformed UTF-8 is replaced by U+FFFD, as in Java. `None` is null.
     #[inline]
     pub fn opt_string(&mut self) -> Result<Option<Cow<'a, str>>, JuteError> {
-        // Checking first is faster, because nearly all strings are well-formed.
+        // Try `from_utf8` first: it is faster, and nearly all strings are well-formed.
         Ok(self.slice()?.map(|bytes| match std::str::from_utf8(bytes) {
             Ok(text) => Cow::Borrowed(text),
             Err(_) => String::from_utf8_lossy(bytes),

@@ -172,7 +172,7 @@ fn read_op(op: i32, from: &mut Reader<'_>) -> Result<MultiOp, DecodeError> {
         Some(OpCode::Check) => Ok(MultiOp::Check(Record::read(from)?)),
         Some(OpCode::CreateContainer) => read_create(CreateOp::CreateContainer, from),
         Some(OpCode::CreateTtl) => read_create(CreateOp::CreateTtl { ttl_ms: 0 }, from),
-        // Reads are only allowed in multiRead; the rest in neither.
+        // A multi allows no other operation. Reads belong in a multiRead.
         _ => Err(JuteError::BadValue(i64::from(op), "operation of a multi").into()),
     }
 }

@@ -21,7 +21,7 @@ pub mod perms {
 }
 
 /// An identity: an authentication scheme and an id in it. Null on the wire is read as "", because
-/// some clients send one for the other and no scheme distinguishes them.
+/// some clients send null for an empty string, and no scheme distinguishes the two.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Default)]
 pub struct Id {
     /// For example "world", "ip" or "digest".

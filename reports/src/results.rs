@@ -257,7 +257,7 @@ impl ResultsWriter {
         let written = self.file.seek(end).and_then(|_| self.file.write_all(&line));
         match written {
             Ok(()) => self.bytes += line.len() as u64,
-            // Remove a partial line left by a full disk: a shorter next line would not cover it.
+            // Remove any partial line, because the next line may be too short to overwrite it.
             Err(_) => self.file.set_len(self.bytes).unwrap_or_default(),
         }
         written.map_err(|error| Error::file(&self.path, error))

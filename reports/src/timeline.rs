@@ -180,7 +180,7 @@ pub fn moments(run: &Run, evidence: &Evidence) -> Vec<Moment> {
         }
     }
     let servers = run.scenario.cluster.servers();
-    // The world records a stop by the operator as a crash, after the line that explains it.
+    // The trace shows a stop by the operator as `OPERATOR_STOP` and then a crash. Omit the crash.
     let mut last_stop = None;
     for event in &run.trace {
         let place = Some((event.time, &event.host));

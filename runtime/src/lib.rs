@@ -105,7 +105,7 @@ pub trait Timer: Send + Unpin + 'static {
     /// resetting the timer whenever a deadline moves.
     fn arm(&mut self, at: Mono);
 
-    /// Ready once when the armed time is reached. The timer is then disarmed.
+    /// Returns `Ready` when the armed time is reached, and disarms the timer.
     fn poll_due(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }
 

@@ -103,7 +103,7 @@ async fn handle_link<R: Runtime>(
         match race(closed, handshake).await {
             Either::First(_) => return,
             Either::Second(Ok(identity)) => identity,
-            // A port scan or a health check.
+            // Probably a port scan or a health check, so it is logged only at debug level.
             Either::Second(Err(error)) if !error.is_misconfiguration() => {
                 debug!(%addr, %error, "quorum port connection ended before the hello");
                 return;

@@ -10,8 +10,8 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use tokio::io::AsyncWrite;
 
-/// A client whose requests are blocked cannot renew its session with them. It counts as alive if it
-/// reads this many bytes of responses per session timeout.
+/// The response bytes that a client must read per session timeout to count as alive while its
+/// requests are blocked. Blocked requests do not renew the session.
 const READ_BYTES_MIN: usize = 64 << 10;
 
 /// Complete frames, with their headers, as they were read.

@@ -27,8 +27,8 @@ pub struct HostConfig {
     pub read_buffer_bytes: (usize, usize),
     /// A client is disconnected if its unread bytes, excluding its largest response, exceed this.
     pub client_backlog_bytes_max: usize,
-    /// Limit on the unread bytes of all clients; half of it applies to a single address. At the
-    /// limit, large responses are delayed, and a client must read its responses before its next
+    /// Limit on the unread bytes of all clients. A single address can use at most half of it. At
+    /// the limit, large responses are delayed, and a client must read its responses before its next
     /// request is handled.
     pub clients_backlog_bytes_max: usize,
     /// A link that has more unread bytes than this is closed.

@@ -130,7 +130,7 @@ pub async fn probe<R: Runtime>(
 /// How long a dial waits for the name server before it tries the last address that worked, ms.
 const RESOLVE_WAIT_MS: u64 = 100;
 
-/// For each peer, the name that was last dialled successfully and its address.
+/// For each peer, the name that was last dialled successfully and the address that it resolved to.
 #[derive(Default)]
 pub(crate) struct KnownAddresses(Mutex<BTreeMap<ServerId, (Arc<str>, SocketAddr)>>);
 
@@ -175,8 +175,9 @@ async fn refresh_address<R: Runtime>(shared: Arc<Shared<R>>, peer: ServerId, nam
 }
 
 /// Tries the addresses of `name` in order. If the name does not resolve promptly, the last address
-/// that worked is tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if that
-/// succeeds before the lookup has ended. An error includes the address that failed.
+/// that worked is tried meanwhile, so an ensemble survives a DNS outage. `refresh` is called if the
+/// cached address connects while the lookup is still pending. An error includes the address that
+/// failed.
 async fn connect<R: Runtime>(
     runtime: &R,
     config: &HostConfig,

@@ -49,9 +49,9 @@ const CLIENT_MS_PER_ROUND: u64 = 5;
 const TIME_SLICE_BYTES: usize = 64 << 10;
 const TIME_SLICE_MS: u64 = 1;
 
-/// While link events are waiting, the driver handles this many of them before it serves clients
-/// again, even if it yields in between. With a smaller number, a busy client could delay the
-/// heartbeats of peers.
+/// While link events are backlogged, clients are served only once per this many link events. The
+/// count carries over across rounds and yields. With a smaller number, a busy client could delay
+/// the heartbeats of peers.
 const LINK_EVENTS_PER_ROUND: usize = 256;
 
 /// Maximum number of rounds in one poll before yielding to other tasks.
@@ -78,8 +78,9 @@ struct Draining<W> {
     backlog: usize,
 }
 
-/// A move of the listeners that is in progress. The configuration files are rewritten only after it
-/// completes, because a file with a port that cannot be bound would prevent the next start.
+/// A rebinding of the listeners that is in progress. The configuration files are rewritten only
+/// after it completes, because a file with a port that cannot be bound would prevent the next
+/// start.
 struct PortMove {
     line: Member,
     ports_left: usize,
@@ -118,7 +119,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     dialling: BTreeMap<LinkId, ReadControl>,
     draining: VecDeque<Draining<R::Write>>,
     port_move: Option<PortMove>,
-    /// Connections that got output in this round.
+    /// Connections for which output was buffered in this round.
     staged: Vec<SocketId>,
     /// Connections whose socket was full.
     blocked: Vec<SocketId>,
@@ -185,7 +186,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         }
     }
 
-    /// Runs until no work is left. Ready when the state machine has halted.
+    /// Runs until no work is left. Returns `Ready` when the state machine has halted.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Halted> {
         if self.end.is_none() {
             self.retry_blocked(cx);
@@ -284,8 +285,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
     }
 
     fn handle_io_events(&mut self, mut events: Vec<IoEvent<R::Write>>) {
-        // Read the clock after the events have arrived. Otherwise a leader could give a received
-        // heartbeat a time before that heartbeat was sent.
+        // Read the clock after the events have arrived. Otherwise a leader could record a heartbeat
+        // as received before it was sent.
         let now = self.shared.runtime.now();
         for event in events.drain(..) {
             self.io_events += 1;

@@ -136,12 +136,12 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
         Event::Notice(Notice::DiskFull(true)) => {
             error!("the disk is full; waiting for free space");
         }
-        // The binary writes the audit log.
         Event::Notice(Notice::Warning(message)) => {
             if limiter.allow(now, message) {
                 warn!("{message}");
             }
         }
+        // The binary writes the audit log.
         Event::Notice(Notice::Audited(_)) => {}
         Event::Notice(Notice::DiskFull(false)) => info!("disk space is available again"),
         Event::Recovered {

@@ -3,7 +3,7 @@
 //! Any host can open such connections, and a flood of them must not lock out a member. A new
 //! connection is therefore always admitted, and an old one is evicted if a limit is exceeded. For
 //! the per-address limit, that is the oldest connection from the same address. For the total limit,
-//! it is the oldest from an address that belongs to no member.
+//! it is the oldest connection from a non-member's address, if there is one.
 
 use crate::shared::Shared;
 use gamekeeper_core::base::{Mono, ServerId};

@@ -77,8 +77,8 @@ impl<R: AsyncRead + Unpin, F: Framing> FrameReader<R, F> {
         }
     }
 
-    /// Reserves space for the next read. The buffer at most doubles, whatever length a frame's
-    /// header claims.
+    /// Reserves space for the next read. The buffer at most doubles, so a header that claims a huge
+    /// length cannot force a huge allocation.
     fn reserve_space(&mut self) {
         let spare = self.buffer.capacity() - self.buffer.len();
         let missing = self.need.saturating_sub(self.buffer.len());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWrite;
 
-/// A larger buffer is shrunk to this once it is empty, bytes.
+/// The capacity in bytes to which a larger buffer is shrunk once it is empty.
 const STAGED_KEPT_BYTES: usize = 64 * 1024;
 
 /// Unsent bytes and their socket.
@@ -54,7 +54,7 @@ impl<W: AsyncWrite + Unpin> Outgoing<W> {
         Poll::Ready(Ok(()))
     }
 
-    /// Number of unsent bytes; at least 1 until they are flushed.
+    /// Number of unsent bytes. It stays at least 1 until the socket has been flushed.
     pub(crate) fn backlog(&self) -> usize {
         let unsent = self.staged.len() - self.written;
         unsent.max(usize::from(!self.staged.is_empty()))

@@ -224,7 +224,7 @@ pub type OperationOf<M> = Operation<<M as Model>::Op, <M as Model>::Outcome>;
 /// verdict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Budget {
-    /// Number of configurations that the search may visit, for all objects together.
+    /// Number of configurations (search states) that the search may visit, summed over all objects.
     pub configurations: u64,
     /// Memory limit of the search, in bytes.
     pub bytes: usize,
@@ -249,8 +249,9 @@ pub fn check<M: Model>(model: &M, history: &[OperationOf<M>]) -> Verdict {
     check_within(model, history, &Budget::default()).0
 }
 
-/// Checks `history` against `model`. An operation that returns before it is called makes the verdict
-/// [`Verdict::Malformed`]. Also returns the number of visited configurations.
+/// Checks `history` against `model`. An operation that returns before it is called makes the
+/// verdict [`Verdict::Malformed`]. Also returns the number of visited configurations (search
+/// states).
 pub fn check_within<M: Model>(
     model: &M,
     history: &[OperationOf<M>],

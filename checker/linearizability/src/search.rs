@@ -436,8 +436,8 @@ impl<'a, M: Model, const W: usize> Search<'a, M, W> {
         front.chain_last(chain);
     }
 
-    /// Rule 1: takes every in-flight operation whose outcome the state yields without being
-    /// changed.
+    /// Rule 1: applies every in-flight operation that is legal in the current state and leaves that
+    /// state unchanged.
     fn apply_no_ops(&mut self, entry: &mut Configuration<W>) {
         let open = (self.occupied.minus(entry.applied))
             .minus(entry.either)

@@ -30,7 +30,7 @@ pub struct Linearization {
     /// Indices into the history, grouped by object. Indeterminate operations that are not needed
     /// are omitted.
     pub operations: Vec<u32>,
-    /// Number of visited configurations; 0 without a search.
+    /// Number of visited configurations (search states); 0 without a search.
     pub visited: u64,
 }
 
@@ -47,7 +47,7 @@ pub struct Violation {
     pub states: Vec<String>,
     /// The number of further states that `states` omits.
     pub states_left: usize,
-    /// After a search: the number of operations on the object that had returned by then.
+    /// After a search: the number of operations on the object that returned before `operation`.
     pub returned: Option<usize>,
 }
 

@@ -26,8 +26,8 @@ impl Default for Budget {
     }
 }
 
-/// The check of a part may take this many times the steps that the check of the whole history took.
-/// A part that is harder to check would use up the budget, so it counts as not failing.
+/// The step limit for checking a part, as a multiple of the steps that the whole history needed. A
+/// part that exceeds the limit is treated as not failing, so that it cannot use up the budget.
 const STEPS_FACTOR: u64 = 2;
 /// Steps that are added to that limit, so that a short history does not get a tiny one.
 const STEPS_MIN: u64 = 10_000;

@@ -28,7 +28,7 @@ impl CompletedRequest<'_> {
         }
     }
 
-    /// Returns the permissions of which this read needs at least one.
+    /// Returns the permissions that allow this read. Any one of them is sufficient.
     fn read_permissions(&self) -> i32 {
         match self.op {
             Op::GetAcl { .. } => READ | ADMIN,

@@ -195,8 +195,8 @@ impl<'c, 'h> Replay<'c, 'h> {
         self.items.partition_point(|&(at, _)| at < zxid)
     }
 
-    /// Fixes the zxids of candidates according to the servers' log. Only the candidates in `open`
-    /// remain for the search.
+    /// Fixes the zxids of candidates according to the servers' log. The search then assigns zxids
+    /// only to the candidates in `open`, which the log cannot tell apart.
     pub fn fix_logged(&mut self, placed: &Placements, open: &BTreeSet<CandidateIndex>) {
         self.assign_all(placed);
         for (number, candidate) in (0..).zip(&mut self.candidates.list) {

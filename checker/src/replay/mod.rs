@@ -89,7 +89,8 @@ pub fn check_with_certificate(
             (Verdict::Invalid(Box::new(violation)), None)
         }
         Ok((summary, certificate)) => (Verdict::Valid(summary), certificate),
-        // A history that even unrecorded clients could not explain is invalid without a search.
+        // The search was inconclusive, but a history that is invalid as an open history is also
+        // invalid as a closed one.
         Err(Verdict::Unknown(reason)) => match check_partial(history) {
             Err(wrong @ Verdict::Invalid(_)) => (wrong, None),
             Ok(_) | Err(_) => (Verdict::Unknown(reason), None),
@@ -242,7 +243,7 @@ fn check_partial(history: &History) -> Result<Summary, Verdict> {
     })
 }
 
-/// Checks P19 for changes that clients saw: none may have the first zxid of an epoch.
+/// Checks P19 for changes that clients saw: their zxids must not have the counter 0.
 fn check_seen(replay: &Replay<'_, '_>) -> Result<(), Box<Violation>> {
     let start_of_epoch = |zxid: i64| zxid & 0xffff_ffff == 0;
     let unclaimed = replay

@@ -77,7 +77,8 @@ pub struct Session {
     pub completed: Option<u64>,
     /// The record of the request that determines `completed`.
     pub reply_record: u32,
-    /// Completed requests that the server may not have reported yet: send time, reply time, record.
+    /// Completed requests that the server has possibly not yet reported to the leader: send time,
+    /// reply time, record.
     unconfirmed: VecDeque<(u64, u64, u32)>,
 }
 

@@ -61,8 +61,8 @@ impl Reading<'_, '_> {
             ends.entry(txn.session).or_insert(txn.zxid);
         }
         let mut placed = Placements::new();
-        // Backwards, because of two writes with the same xid the later one is more likely in the
-        // log.
+        // Iterate backwards: if two writes have the same xid, the later one is more likely to be
+        // the one in the log.
         for txn in txns.into_iter().rev() {
             let is_first_end = ends.get(&txn.session) == Some(&txn.zxid);
             let session = prepared.session_index.get(&txn.session);

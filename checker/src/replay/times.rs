@@ -151,7 +151,7 @@ fn check_syncs(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
     Err(prepared.violation(Property::LinearizableWrites, &sync.records(), reason))
 }
 
-/// P19: the zxid of a write is newer than the start of the history, and not the first of an epoch.
+/// P19: the zxid of a write is newer than the start of the history, and its counter is not 0.
 fn check_write_zxids(prepared: &PreparedHistory<'_>) -> Result<(), Box<Violation>> {
     for request in prepared.with_role(Role::Transaction) {
         if request.zxid <= prepared.start_zxid || request.zxid & 0xffff_ffff == 0 {

@@ -78,7 +78,8 @@ impl Order {
         (&own[both..], &others[both..])
     }
 
-    /// True if `other` continues this order, perhaps after dropping the end of its last epoch.
+    /// True if `other` continues this order, except perhaps for an uncommitted tail in this order's
+    /// last epoch.
     fn is_behind(&self, other: &Order) -> bool {
         let epoch = |txn: &Txn| txn.zxid >> 32;
         let (own, others) = self.after_common(other);

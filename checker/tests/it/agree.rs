@@ -90,7 +90,8 @@ fn renumbered(mut history: History) -> History {
     history
 }
 
-/// True if only the log shows a violation: the generator lets clients write after a close.
+/// True if the log has a write of a session after that session's close. The generator can produce
+/// this violation, which only the log reveals.
 fn has_write_after_end(history: &History) -> bool {
     let mut ended = BTreeSet::new();
     history.txns.iter().any(|txn| match txn.kind {

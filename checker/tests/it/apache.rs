@@ -9,7 +9,7 @@ use gamekeeper_checker::history::{
 };
 use gamekeeper_checker::{Options, Property, Verdict, check_verified};
 
-/// Builds a history: one client per session, both with the same number.
+/// Builds a history: each client has one session, whose id is the client's process number.
 struct Builder {
     history: History,
     time: u64,

@@ -196,7 +196,7 @@ fn verifier_alone_rejects_mutated_histories() {
         let history = valid_history(seed, workload);
         assert_eq!(by_zxids(&history), Ok(()), "seed {seed}");
         let run = Run::of(&history);
-        // ACLs are not checked a second time.
+        // The verifier does not check ACLs.
         let checked = MUTATORS.into_iter();
         let checked = checked.filter(|(property, ..)| *property != Property::AccessControl);
         for (property, name, mutator) in checked {

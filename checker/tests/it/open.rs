@@ -160,7 +160,7 @@ fn p17_consecutive_stats_are_consistent() {
         changed(|stat| stat.ctime = 5),
         changed(|stat| stat.data_length = 2),
         changed(|stat| stat.mzxid = 26),
-        // Another node at the path, created while this one was still seen.
+        // A new node with czxid 15, although the client still saw the old node at zxid 20.
         Stat {
             czxid: 15,
             pzxid: 15,
@@ -172,7 +172,7 @@ fn p17_consecutive_stats_are_consistent() {
             .violates(Property::StatArithmetic);
     }
     seen().get(25, "y", stat(24, 3)).valid();
-    // The zxid belongs to the client's own write of another node.
+    // `/p/a` cannot have mzxid 12, because that is the zxid of the client's create of `/p/b`.
     let made = || RecordedClient::new().create("/p/b", 12);
     made()
         .get(20, "x", stat(12, 2))

@@ -158,7 +158,8 @@ fn p11_one_registration_gives_one_notification() {
         notify(1, 7, EventType::NodeDataChanged, "/a", 6),
     ];
     assert_violates(Property::WatchOneShot, &lines, &[4]);
-    // The second change alone cannot be notified, because the first change consumed the watch.
+    // Without the watch (line 0), or without the first notification (line 3), the violation is P12.
+    // The second change cannot fire the watch, because the first change consumed it.
     let spurious = Property::WatchNotSpurious;
     assert_left(&lines, &[(0, spurious), (3, spurious)]);
 }
@@ -337,7 +338,7 @@ fn p20_reads_require_permission() {
 
 #[test]
 fn each_part_of_a_multi_is_checked_against_the_known_identities() {
-    // The client is authenticating: the check may be allowed, the set is certainly not.
+    // The auth packet is still in flight. Its identity would permit the check, but not the set.
     let auth = auth(1, 0, "reader:hash");
     let mut header = start();
     let Start::Nodes { nodes, .. } = &mut header.start else {

@@ -1,5 +1,5 @@
 //! For every property violated in a run of the simulator, the explanation has a reduced history of
-//! a few records and a page.
+//! only a few records.
 
 use crate::mutate;
 use gamekeeper_checker::explain::{Budget, explain};

@@ -28,7 +28,7 @@ fn reads_and_syncs_cannot_fail_with_write_errors() {
     assert_violates(kind, &rejected(Op::Sync { path }, ErrorCode::NO_NODE));
 }
 
-/// A panic: the checker looked for the path of a close, which has none.
+/// Panic: the checker looked for the path of a close, which has none.
 #[test]
 fn close_cannot_fail_with_a_tree_error() {
     let lines = [completed(Op::Close, 5, Err(ErrorCode::NO_NODE))];
@@ -46,7 +46,7 @@ fn a_lost_delete_does_not_explain_the_state_before_it() {
 }
 
 /// Wrongly valid: the node once had an ACL that hides it, so the checker assumed that the
-/// notification might have been suppressed. But it came, and too late.
+/// notification might have been suppressed. But the notification did arrive, and was late.
 #[test]
 fn delivered_notification_is_not_treated_as_suppressed() {
     let acl = |acl: Vec<Acl>| op::set_acl("/a", &acl, -1);
@@ -70,7 +70,7 @@ fn delivered_notification_is_not_treated_as_suppressed() {
     assert_violates(Property::WatchBeforeData, &lines);
 }
 
-/// Wrongly valid: an indeterminate create got the first zxid of a new epoch.
+/// Wrongly valid: an indeterminate create got a zxid with the counter 0.
 #[test]
 fn nothing_happens_at_the_start_of_an_epoch() {
     let lost = indeterminate(2, (0, 10), create_with("/a/k", false, false));
@@ -260,8 +260,8 @@ fn assert_valid_with_uncertain_watch(lines: Vec<Line>) {
     assert_valid(&scenario);
 }
 
-/// Wrongly P7: with too many cursors the last one was kept, so the next notification could only
-/// belong to a change that was sent later.
+/// Wrongly P7: when a watch had too many cursors (possible positions in its list of events), the
+/// checker kept only the last. The next notification then seemed to precede the write it reported.
 #[test]
 fn cursor_overflow_keeps_earlier_matches_possible() {
     let event = EventType::NodeDataChanged;
@@ -277,7 +277,7 @@ fn cursor_overflow_keeps_earlier_matches_possible() {
     assert_valid_with_uncertain_watch(lines);
 }
 
-/// Wrongly P7: an uncertain watch was assumed to have fired for all completed writes.
+/// Wrongly P7: a watch that was possibly unregistered was assumed to have fired for every write.
 #[test]
 fn uncertain_watch_may_not_have_fired() {
     let was = stat(2, 10, 1, "1");

@@ -19,7 +19,7 @@ fn requests() -> Vec<Op> {
         op::set("/a", "1", 0),
         op::delete(path(), version),
     ];
-    // Rejected as a whole, and in its first part.
+    // Each multi is tested with an error for the whole request, and with one in its first part.
     let multi = |op: &Op| Op::Multi {
         ops: vec![op.clone(), op::set("/x", "1", -1)],
     };

@@ -21,8 +21,8 @@ fn multi(kinds: &[i32]) -> Vec<u8> {
     [&(kinds.len() as i32).to_be_bytes()[..], &parts].concat()
 }
 
-/// Files written by ZooKeeper 3.8. The parts of a failed multi before the one that failed are
-/// errors in the leader's log, and the original operations in those of its followers.
+/// Builds a log file in the format of ZooKeeper 3.8. When a multi fails, the leader logs every part
+/// as an error, but followers log the parts before the failing one as ordinary operations.
 #[test]
 fn every_kind_of_transaction_is_read() {
     let bodies = [
@@ -160,8 +160,8 @@ fn servers_that_were_down_yield_the_same_order() {
     assert_eq!((alone[0].txns.len(), alone[0].after), (9, second + 40));
 }
 
-/// The result of ZOOKEEPER-4643: the second server leads the second epoch without the end of the
-/// first.
+/// The result of ZOOKEEPER-4643: the second server leads epoch 2 although it lacks the last
+/// transactions of epoch 1.
 #[test]
 fn servers_that_lost_transactions_yield_two_orders() {
     let second = 2 * EPOCH;
@@ -190,8 +190,8 @@ fn servers_that_never_rejoined_add_no_order() {
     }
 }
 
-/// Indeterminate writes create and delete a child twice, which only the parent's counters show.
-/// Without a log, the verdict is unknown if the search may not try any zxid.
+/// Four indeterminate writes create and delete `/q/e` twice, which only the Stat of `/q` shows.
+/// Without a log, the search must guess their zxids, so a limit of zero guesses gives `unknown`.
 fn lost_children() -> Vec<Line> {
     let lost =
         |session: i64, op: Op| indeterminate(session, (session as u64, session as u64 + 10), op);
@@ -267,8 +267,8 @@ fn acknowledged_write_missing_from_the_log_is_a_violation_if_the_search_is_incon
     assert_eq!(check(&found, &options).word(), "unknown");
 }
 
-/// The servers' logs give two orders. The history is valid if either explains the responses,
-/// whichever is more frequent.
+/// The servers' logs give two orders. The history is valid if either order explains the responses,
+/// even the one that fewer servers have.
 #[test]
 fn one_order_that_explains_all_is_enough() {
     let (bare, options) = hard(&lost_children());
@@ -285,8 +285,8 @@ fn one_order_that_explains_all_is_enough() {
 }
 
 /// Continues [`lost_children`]: session 6 sends two indeterminate writes of `/x`, xids 7 and 9, and
-/// a client reads "x" from `/x`, written at zxid 12 with version `version`. Session 8 sends one at
-/// the end, xid 12.
+/// a client reads "x" from `/x`, written at zxid 12 with version `version`. Finally, session 8
+/// sends an indeterminate write with xid 12.
 fn lost_writes(data: [&str; 2], version: i32) -> Vec<Line> {
     let lost = |session: i64, time: u64, data: &str| {
         indeterminate(session, (time, time + 10), op::set("/x", data, -1))
@@ -356,7 +356,8 @@ fn verdict_with_same_xid(data: [&str; 2], version: i32, ours: &[(i64, i64, i32)]
             *xid = 7;
         }
     }
-    // Each request that the log leaves open takes one attempt.
+    // The log cannot tell the two writes with xid 7 apart, so the search must guess their zxids.
+    // The limit of four guesses is enough for that.
     let history = with_logs(&bare, &with_tries(4), &[log_of_writes(ours)]);
     check_verified(&history, &with_tries(4))
 }

@@ -68,7 +68,7 @@ fn parent_stat_reveals_a_lost_ephemeral_and_its_session_end() {
     assert_eq!(verdict(&[lost, last, gone]), "invalid");
 }
 
-/// The servers write the usage of a quota into the node, whatever it was created with.
+/// The servers overwrite the data of a `zookeeper_stats` node with the current quota usage.
 #[test]
 fn quota_usage_may_differ_from_the_data_of_its_lost_create() {
     let stats = "/zookeeper/quota/q/zookeeper_stats";
@@ -81,7 +81,7 @@ fn quota_usage_may_differ_from_the_data_of_its_lost_create() {
     assert_eq!(verdict(&lines), "valid");
 }
 
-/// Sequential ephemeral nodes of expired sessions: the number in a later name counts all of them.
+/// A later sequence number also counts the ephemeral nodes that expired sessions had created.
 #[test]
 fn next_sequence_number_reveals_lost_sequential_creates() {
     let queue = |number: i32| {
@@ -132,13 +132,13 @@ fn aversion_and_final_acl_reveal_lost_acl_changes() {
     assert_eq!(scenario(17, 1), "valid");
     assert_eq!(scenario(21, 2), "valid");
     assert_eq!(scenario(21, 3), "valid");
-    // The first of two changes cannot be the last.
+    // If two changes took effect, the final ACL cannot be the one that was sent first.
     assert_eq!(scenario(17, 2), "invalid");
     assert_eq!(scenario(21, 4), "invalid");
 }
 
-/// Two requests of a session need the only two free zxids. An indeterminate request of another
-/// session could have one of them, but need not.
+/// Session 1's two indeterminate creates must have zxids 5 and 6. Session 2's indeterminate set
+/// could also have one of these zxids, so the search must assign it a later one.
 #[test]
 fn candidate_yields_its_zxid_to_two_consecutive_writes() {
     let lines = [
@@ -178,7 +178,7 @@ fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
     for (path, zxid) in [("/q/a", 301), ("/q/b", 303), ("/q/c", 305)] {
         lines.push(made(1, 700 + zxid as u64, path, zxid));
     }
-    // The indeterminate creates were sent later than the session may have ended.
+    // This write puts the creates below after zxid 311, although session 1 can end before that.
     lines.push(set(3, (1050, 1051), "/y", "1", stat(3, 311, 1, "1")));
     for (session, path) in [
         (1, "/q/d"),
@@ -195,15 +195,15 @@ fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
         let seen = parent(340, creates, children, 330);
         verdict(&[lines.as_slice(), &[seen]].concat())
     };
-    // Three children existed before the history, one of each other session, and three are known.
+    // `/q` has had 3 children before the history, 40 from sessions 20 to 59, and 3 from session 1.
     let before = 3 + 40 + 3;
     assert_eq!(seen(before + 5, 2), "valid");
     assert_eq!(seen(before + 4, 1), "valid");
 }
 
-/// A rejected delete shows that the session had ended. The search finds this quickly, although many
-/// indeterminate creates touch the same node. (From a recorded ensemble, in which there were too
-/// many to try them all.)
+/// A delete of an ephemeral node fails with NoNode, which shows that the owning session had ended.
+/// The search finds this quickly, although many indeterminate creates touch the same node. (From a
+/// recorded ensemble, in which there were too many to try them all.)
 #[test]
 fn rejected_delete_implies_the_end_of_the_owning_session() {
     let mut lines = vec![
@@ -220,10 +220,10 @@ fn rejected_delete_implies_the_end_of_the_owning_session() {
 }
 
 /// Nine pipelined sets of one session got no response, but later versions show that all took
-/// effect. The session therefore cannot have ended where a child disappeared, because that leaves
-/// only seven free zxids; an indeterminate delete of another session explains the disappearance.
-/// (From a recorded ensemble. Without a good ordering of alternatives this takes more than 10,000
-/// tries.)
+/// effect. The session therefore cannot have ended at zxid 18, where a child of `/q` disappeared,
+/// because only seven free zxids would remain for the sets. Another session's indeterminate delete
+/// removed the child. (From a recorded ensemble. Without a good ordering of alternatives this takes
+/// more than 10,000 tries.)
 #[test]
 fn pipelined_sets_are_placed_where_all_of_them_fit() {
     let sets = |paths: &[&str]| -> Vec<Op> {

@@ -60,7 +60,7 @@ fn never_notified(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     Some(history)
 }
 
-/// P12: a notification of a write that did something else.
+/// P12: a NodeChildrenChanged notification has the zxid of a setData.
 fn by_another(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let mut history = run.history.clone();
     let sets: Vec<i64> = run

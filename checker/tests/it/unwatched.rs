@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 const LEFT_OUT: Body = Body::Session(SessionEvent::WatchesLeftOut);
 
-/// Returns the history as a recorder would write it that stops recording most clients' watches at a
-/// random point. If `is_marked` is set, the recorder marks that point.
+/// Simulates a recorder that stops recording the watches of most clients at a random point. If
+/// `is_marked` is set, the history has a `WatchesLeftOut` event at that point.
 fn unwatched(history: &History, seed: u64, is_marked: bool) -> History {
     let mut rng = Rng(seed);
     let mut recorded = History::new(history.header.clone());

@@ -265,8 +265,8 @@ impl Inner {
             }
             Decoded::Expired { session } => {
                 if self.sessions.remove(&session).is_none() {
-                    // The session's password is unknown, and servers respond to a wrong password in
-                    // the same way, so this does not prove that the session has expired.
+                    // The proxy does not know this session's password. Servers also respond
+                    // "expired" to a wrong password, so the response does not prove an expiry.
                     return;
                 }
                 Body::Session(SessionEvent::Expired { session })

@@ -117,8 +117,8 @@ impl Session {
         })
     }
 
-    /// Waits for a connection until every server was tried, or for a whole session timeout with
-    /// `-waitforconnection`.
+    /// Waits for a connection. Fails once every server has been tried or, with
+    /// `-waitforconnection`, after a whole session timeout.
     pub async fn connected(&self) -> Result<(), ClientError> {
         let time_out = async {
             match self.wait {

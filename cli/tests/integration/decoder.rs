@@ -193,8 +193,8 @@ fn expired_and_read_only_sessions_are_reported() {
 #[test]
 fn unsupported_requests_are_skipped() {
     let mut decoder = open();
-    // createTTL, an unknown operation, getEphemerals; then their responses, which may have any
-    // content.
+    // A malformed createTTL, an unknown operation, getEphemerals and a malformed multi are skipped.
+    // So are their responses, regardless of content.
     for (op, writes) in [(21, true), (9999, true), (103, false), (14, true)] {
         assert_eq!(
             decoder.from_client(&raw(op, op, &[1, 2, 3])),

@@ -15,7 +15,7 @@ mod zkcheck;
 #[path = "../../../checker/tests/it/log_file/mod.rs"]
 mod log_file;
 
-// The checker's own tests use the rest of these.
+// These modules are shared with the checker's tests, which use the items that are unused here.
 #[allow(dead_code)]
 #[path = "../../../checker/tests/it/handwritten/mod.rs"]
 mod handwritten;

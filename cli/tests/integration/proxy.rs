@@ -163,7 +163,7 @@ async fn all_bytes_are_forwarded_unchanged() {
         forward(&mut server, &mut client, bytes).await;
         forward(&mut client, &mut server, b"and on").await;
     }
-    // A client that closes its direction still receives.
+    // A client that half-closes its connection still receives the server's response.
     let (mut client, mut server) = test.connect(0).await;
     forward(&mut client, &mut server, b"srvr").await;
     client.shutdown().await.unwrap();
@@ -199,8 +199,8 @@ async fn closed_connection_is_closed_on_the_other_side() {
     assert_eq!(count(&history, |body| *body == disconnected), 2);
 }
 
-/// Servers respond to a wrong password as they do to an expired session. This must not end the
-/// session for its real client.
+/// Servers respond to a wrong password as they do to an expired session. Such a response must not
+/// end the recording of the session's real client.
 #[tokio::test]
 async fn wrong_password_does_not_take_over_a_session() {
     let test = TestProxy::new(1).await;

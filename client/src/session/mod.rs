@@ -153,7 +153,7 @@ impl ClientSession {
         matches!(self.phase, ConnectionPhase::Over { .. })
     }
 
-    /// When [`Input::Timer`] is needed next, if at all.
+    /// The time at which the caller must next pass [`Input::Timer`], if any.
     pub fn deadline(&self) -> Option<Mono> {
         let own = match self.phase {
             ConnectionPhase::Idle | ConnectionPhase::Over { .. } => return None,

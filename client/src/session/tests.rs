@@ -332,8 +332,8 @@ fn reconnect_sends_credentials_then_watches_at_one_zxid_then_requests() {
     client.bare_reply(xid::AUTH, 0, ErrorCode::Ok);
     client.bare_reply(xid::SET_WATCHES, 300, ErrorCode::Ok);
     assert_eq!(client.outputs(), ["auth None None", "watches set"]);
-    // The connection is lost between the two responses, so the second list is still relative to
-    // 239.
+    // The connection is lost between the two setWatches responses. The first response (zxid 300)
+    // must not raise the last zxid seen, so both lists are resent relative to 239.
     client.step(Input::Disconnected);
     client.step(Input::Connected);
     assert_eq!(client.outputs().pop().unwrap(), "send handshake 7 seen 239");

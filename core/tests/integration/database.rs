@@ -639,7 +639,7 @@ fn closing_a_session_deletes_all_its_ephemeral_nodes() {
     assert_eq!(database.tree().node_count(), 4);
     assert_eq!(database.tree().owners().count(), 0);
     assert!(database.sessions().is_empty());
-    // Expiry and closing by the client may both have been proposed.
+    // A session can be closed twice, because its expiry can race with the client's close.
     apply(&mut database, 7, &Txn::CloseSession { paths: None }).unwrap();
     let root = database.tree().get("/").unwrap().stat();
     assert_eq!(root.pzxid, header.zxid);

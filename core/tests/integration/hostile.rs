@@ -432,9 +432,9 @@ fn a_flood_of_writes_barely_delays_other_clients() {
     }
 }
 
-/// Between the two connections, the client may have been attached to another server, which makes
-/// the leader reject the first of its queued writes. The later writes must not take effect without
-/// that one.
+/// Before the reconnect, the session might have moved to another server, which makes the leader
+/// reject the first queued write. If the leader kept the later writes, they would take effect
+/// without the first.
 #[test]
 fn writes_queued_at_the_leader_are_dropped_when_the_client_reconnects() {
     let limits = Limits {

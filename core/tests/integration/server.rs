@@ -387,7 +387,7 @@ fn a_failed_multi_changes_nothing() {
         version: -1,
     };
     let ops = vec![MultiOp::Create(create("/s-", 2)), MultiOp::Delete(missing)];
-    // A sequential create right after it must get the number that the multi did not use.
+    // The multi fails, so the next sequential create must get the multi's sequence number.
     c.send(ONE, conn, 1, &Request::Write(WriteRequest::Multi(ops)));
     c.send(ONE, conn, 2, &create_node("/s-", 2));
     c.run_until_idle();

@@ -251,8 +251,8 @@ fn a_new_leader_uses_the_most_recently_negotiated_timeout() {
     );
 }
 
-/// Opens a session with a timeout of 6 s on a leader, which then steps down and learns of the
-/// `prospects`, each at its time. Returns when the server disconnects the client, in ms.
+/// Opens a session with a timeout of 6 s on a leader, which then steps down and receives each of
+/// the `prospects` at its time. Returns the time in ms at which the client is disconnected.
 fn disconnected_at(prospects: &[(u64, LeaderProspect)]) -> Option<u64> {
     let config = ServerConfig::new(ONE, Members::default(), 2_000, 0);
     let mut service = Service::new(ONE, 2_000, 5, config.zab.limits, config.service);
@@ -416,7 +416,7 @@ fn a_stopping_leader_expires_no_session() {
     c.handshake(others[0], &short).expect("a session");
     let (conn, ..) = c.connect(leader);
     c.run(1900);
-    // A write that cannot be committed keeps the leader waiting for longer than the session lasts.
+    // A write that cannot commit delays the leader's shutdown beyond the short session's timeout.
     others.iter().for_each(|id| c.pause(*id));
     c.send(leader, conn, 1, &set("/", "x"));
     c.stop(leader);

@@ -171,7 +171,7 @@ fn closing_a_session_fires_the_watches_of_its_ephemeral_nodes() {
     assert_eq!(tree.notifications(), expected);
 }
 
-/// The check before delivery needs the ACL of the node, of the deleted node, or of the parent.
+/// The server checks an ACL before it sends an event: the node's (even if deleted) or its parent's.
 #[test]
 fn every_event_has_the_acl_that_decides_who_gets_it() {
     let mut tree = DataTree::new();

@@ -31,7 +31,7 @@ use tokio::sync::mpsc;
 /// Maximum number of open files. Files with unsynced writes stay open beyond this limit.
 const FILES_OPEN_MAX: usize = 16;
 
-/// How much of a deleted file is freed at a time.
+/// The number of bytes by which a deleted file is truncated in each step.
 const FREED_BYTES: u64 = 2 << 20;
 
 /// A sync that takes longer than this is logged (`fsync.warningthresholdms`).
@@ -305,8 +305,8 @@ impl Lane {
     }
 }
 
-/// The directory and its open files. All lanes share them, so that a name means the same file to
-/// each.
+/// The directory and its open files. All lanes share them, so that a name refers to the same file
+/// in every lane.
 #[derive(Debug)]
 struct Directory {
     path: PathBuf,
@@ -506,7 +506,7 @@ fn files_of(path: &Path) -> io::Result<Vec<(String, u64)>> {
         let name = entry.file_name().to_string_lossy().into_owned();
         let meta = match entry.metadata() {
             Ok(meta) => meta,
-            // The other lane has just deleted it.
+            // Another lane has just deleted the file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         };

@@ -1,7 +1,8 @@
 //! Formats a certificate's subject as text.
 //!
 //! ACLs of the scheme `x509` contain this text, so it must match what Java's
-//! `X500Principal.getName()` returns: RFC 2253, with Java's choices where the RFC leaves any.
+//! `X500Principal.getName()` returns: RFC 2253, following Java wherever the RFC allows
+//! alternatives.
 
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::der::{self, Encode, Tag, Tagged};

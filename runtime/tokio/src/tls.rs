@@ -40,7 +40,7 @@ pub enum PeerCertificate {
 /// The certificate files, and the requirements on the peer's certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsFiles {
-    /// Private key and certificate chain, in one PEM file. A client may have none.
+    /// Private key and certificate chain, in one PEM file. Optional for a client.
     pub keys: Option<PathBuf>,
     /// Trusted peer certificates or CA certificates, in one PEM file.
     pub trust: Option<PathBuf>,

@@ -6,7 +6,7 @@
 //! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot |
 //! | `/metrics` | Prometheus metrics |
 //! | `/healthz` | 200 as long as the process responds |
-//! | `/readyz` | 200 while this server serves clients (which needs a quorum) and has its vote, otherwise 503 |
+//! | `/readyz` | 200 while this server serves clients and, if it is a voter, can vote; else 503 |
 //!
 //! The server's event loop (the driver) computes the responses between two steps of the state
 //! machine. A snapshot is read from disk.
@@ -43,7 +43,8 @@ const CONNECTIONS_MAX: usize = 128;
 /// Timeout for reading the request headers.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Maximum lifetime of a connection, which carries one request. It allows for a snapshot download.
+/// Maximum lifetime of a connection, which carries one request. It is long enough for a snapshot
+/// download.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Timeout for the driver's response.

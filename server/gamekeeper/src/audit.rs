@@ -16,8 +16,8 @@ use tracing::{error, info, warn};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-/// Number of rejected writes that are recorded per address and [`PERIOD`]. After that, only the
-/// 128th, the 256th and so on are recorded.
+/// Number of rejected writes that are recorded per address and [`PERIOD`]. After that, a rejected
+/// write is recorded only if its count is a power of two: the 128th, 256th, 512th and so on.
 const REJECTED_RECORDS_MAX: u64 = 100;
 const PERIOD: Duration = Duration::from_secs(60);
 /// Maximum number of addresses tracked individually. Further addresses share one counter.
@@ -32,7 +32,7 @@ pub struct AuditLog(Arc<Mutex<Option<Log>>>);
 struct Log {
     /// `None` if records go to the server's log.
     file: Option<File>,
-    /// Records lost since the last successful write.
+    /// The number of records lost since the last successful write to the file.
     lost: u64,
     period: Instant,
     /// The number of rejected writes in this period, by address.

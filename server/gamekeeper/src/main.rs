@@ -353,7 +353,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     };
     warn_of_unknown_names(cfg);
     LazyLock::force(&ENVIRONMENT);
-    // Each client takes a file descriptor, and the soft limit is often 1,024.
+    // Raise the soft limit, which is often 1,024, because each client takes a file descriptor.
     let files = rlimit::increase_nofile_limit(u64::MAX).unwrap_or_else(|error| {
         warn!(%error, "cannot raise the open file limit");
         1024
@@ -442,7 +442,7 @@ async fn rewrite_files(
 /// file with that line would prevent the next start.
 fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     let client = line.client.as_ref().and_then(|(host, _)| host.as_ref());
-    // For a host name, the quorum port listens on all interfaces.
+    // Check the quorum host only if it is bound. For a name, the port listens on all interfaces.
     let is_bound =
         !cfg.peer_addr.ip().is_unspecified() && line.host.parse::<std::net::IpAddr>().is_ok();
     for host in client.into_iter().chain(is_bound.then_some(&line.host)) {

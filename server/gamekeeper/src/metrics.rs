@@ -196,7 +196,7 @@ fn file_descriptors(now: Now) -> Option<(usize, u64)> {
     let recent = counted.filter(|(at, _)| now.mono.ms_since(*at) < 1000);
     let open = match recent {
         Some((_, open)) => open,
-        // The directory that is being read is open as well.
+        // Do not count the descriptor that `read_dir` itself has opened.
         None => fs::read_dir("/dev/fd").ok()?.count().saturating_sub(1),
     };
     *counted = recent.or(Some((now.mono, open)));

@@ -120,8 +120,8 @@ async fn survey(cfg: &ZooCfg, runtime: &TokioRuntime, old: &Configuration) -> Su
     survey
 }
 
-/// True if the address accepts a TCP connection. A failed probe does not show this, because a TLS
-/// handshake with a paused server times out like a connection to a lost host.
+/// True if the address accepts a TCP connection. A failed status probe cannot distinguish a paused
+/// server from a lost host, because with TLS the probe times out in both cases.
 fn is_listening(address: &str, timeout: Duration) -> bool {
     let mut addrs = address.to_socket_addrs().into_iter().flatten();
     addrs.any(|addr| TcpStream::connect_timeout(&addr, timeout).is_ok())
@@ -135,7 +135,8 @@ fn position(data: &ServerData) -> Position {
 }
 
 /// True if a peer's log is more recent than this server's. A peer that has repaired corruption
-/// reports the current epoch zero, so the epoch of its last zxid counts too, as it does in `own`.
+/// reports zero as its current epoch, so the epoch of its last zxid is used if that is higher. The
+/// same adjustment has already been applied to `own`.
 fn is_more_recent(peer: Position, own: Position) -> bool {
     let current = peer.current.max(peer.last.epoch());
     Position { current, ..peer } > own
@@ -194,7 +195,8 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
         )
     });
     let is_reachable = |voter| voter == me || members().any(|status| status.replica == voter);
-    // The other servers may have an earlier configuration, in which they need no vote from this one.
+    // The other servers may have an earlier configuration, in which they form a quorum without this
+    // server.
     let has_own_quorum = |status: &Arc<Status>| {
         let present = members().filter(|peer| status.voters.contains(&peer.replica.server));
         present.count() > status.voters.len() / 2

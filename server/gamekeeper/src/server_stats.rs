@@ -112,7 +112,8 @@ pub fn node_count(server: &Server) -> usize {
     server.database().tree().node_count() + 1
 }
 
-/// Sizes of the last, the smallest and the largest proposal, if this server leads others.
+/// Sizes of the last, the smallest and the largest proposal, if this server is the leader of an
+/// ensemble with other members.
 pub fn proposal_bytes(server: &Server) -> Option<[i64; 3]> {
     let proposer = server.proposer().filter(|_| mode(server) == "leader")?;
     let sizes = proposer.proposal_bytes();

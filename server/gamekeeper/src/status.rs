@@ -114,8 +114,8 @@ fn ask(at: &(String, u16), word: &str) -> io::Result<String> {
     Ok(response)
 }
 
-/// Parses the role and the last zxid. Only `mntr`, if it is whitelisted, shows that a voter cannot
-/// vote yet.
+/// Parses the role and the last zxid. `srvr` does not show that a voter cannot vote yet, so this is
+/// detected only if `mntr` is whitelisted.
 fn state(srvr: &str, mntr: &str) -> io::Result<(String, Zxid)> {
     let value = |key| srvr.lines().find_map(|line| line.strip_prefix(key));
     let zxid = value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok());

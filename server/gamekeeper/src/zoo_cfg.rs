@@ -291,7 +291,8 @@ impl ZooCfg {
         })
     }
 
-    /// The effective server lines. A standalone server ignores a single line with another id.
+    /// The effective server lines. A standalone server ignores its only line if that line has
+    /// another server's id.
     pub fn members(&self) -> Members {
         if !self.servers.contains_key(&self.me) && self.is_standalone() {
             return Members::default();

@@ -11,7 +11,8 @@ pub fn free_addr() -> SocketAddr {
     loop {
         let n = std::process::id() * 100 + GIVEN.fetch_add(1, Ordering::Relaxed);
         let addr = SocketAddr::from(([127, 0, 0, 1], 10_000 + (n % 20_000) as u16));
-        // A listener bound as a probe could live on in a process that another thread is spawning.
+        // Test the port by connecting, not by binding. A child process that another thread is
+        // spawning could inherit the listener and keep the port in use.
         if std::net::TcpStream::connect(addr).is_err() {
             return addr;
         }

@@ -93,7 +93,7 @@ async fn messages_before_a_close_arrive() {
         one.expect_note("received goodbye").await;
         one.expect_note("down s2").await;
     }
-    // The side that closed the link is not notified.
+    // Server 2 closed the link, so it gets no `LinkDown`: its next note is about this new client.
     two.client(2).await;
 }
 

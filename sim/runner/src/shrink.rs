@@ -156,7 +156,7 @@ impl<S: System> Shrinker<'_, S> {
         let mut candidate = self.best.scenario.clone();
         change(&mut candidate);
         let text = candidate.to_toml();
-        // The result is a file, so only scenarios that a file can express are run.
+        // The shrunk scenario is saved as a file, so run only candidates that a file can express.
         let file = ScenarioFile::parse(&text);
         let (seed, intensity) = (candidate.seed, candidate.intensity_permille);
         let read = file.and_then(|file| file.complete(self.system, seed, intensity));

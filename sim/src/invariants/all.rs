@@ -114,7 +114,8 @@ impl Invariant for Invariants {
         self.integrity.observe(by, event)?;
         self.total_order.observe(by, event)?;
         // `PrimaryOrder` precedes `PrefixConsistency`, which cannot determine which of two servers
-        // is right. It ignores the proposal of the first configuration, which has no leader yet.
+        // is right. `PrimaryOrder` skips the proposal of the first configuration, which is made
+        // before any leader is established.
         if self.elections() > 0 || !matches!(event, Event::Proposed { .. }) {
             self.primary_order.observe(by, event)?;
         }

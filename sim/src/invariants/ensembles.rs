@@ -126,8 +126,8 @@ impl Ensembles {
         self.by_id.values_mut().for_each(Invariants::suspend);
     }
 
-    /// Forgets that clients use this ensemble if no directory belongs to it any more and it has
-    /// committed only its first configuration. The servers may then bootstrap a new one.
+    /// If no directory belongs to this ensemble any more and it has committed only its first
+    /// configuration, forgets that clients use it, so that the servers may bootstrap a new one.
     fn end_if_unused(&mut self, id: EnsembleId) {
         let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
         if self.lineage == [id] && !is_held && self.commits() <= 1 {

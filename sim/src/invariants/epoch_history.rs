@@ -13,8 +13,8 @@ pub struct EpochHistories(BTreeMap<Epoch, Zxid>);
 
 impl EpochHistories {
     /// Records that a prospective leader whose log ends at `last` proposes an epoch. Of several
-    /// servers that propose the same epoch at most one succeeds, so the shortest log is a lower
-    /// bound.
+    /// servers that propose the same epoch at most one succeeds, so the shortest of their logs is a
+    /// lower bound for the epoch's history.
     pub fn propose(&mut self, epoch: Epoch, last: Zxid) {
         let end = self.0.entry(epoch).or_insert(last);
         *end = last.min(*end);

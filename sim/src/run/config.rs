@@ -122,7 +122,7 @@ fn member(line: &Line) -> Member {
     }
 }
 
-/// The server lines. A standalone server ignores a single line with another id.
+/// The members that `file` lists. A standalone server ignores a lone line for another server.
 fn members(me: ServerId, file: &ServerFile) -> Members {
     if file.lines.len() < 2 && file.standalone_enabled && !file.lines.contains_key(&me) {
         return Members::default();

@@ -176,8 +176,8 @@ mod tests {
 
     #[test]
     fn record_is_proved_by_a_later_one_synced_past_its_end() {
-        // Two batches of two records, then one of one: each record has the durable end before its
-        // batch.
+        // Three batches, of two, two and one records. The `synced_upto` of each record is the
+        // offset at which its batch starts.
         let bytes = segment(&[96, 96, 176, 176, 256]);
         let proved = Segment::read(&bytes).corruptible();
         assert_eq!(proved, [96..136, 136..176, 176..216, 216..256]);

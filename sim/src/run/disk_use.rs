@@ -12,7 +12,7 @@ use gamekeeper_world::DiskControl;
 /// an epoch record and the high-water mark.
 const UNFINISHED_MAX: usize = 5;
 
-/// The active segment is not deleted when a snapshot overtakes it.
+/// The active segment is kept even if a snapshot covers all of its records.
 const OBSOLETE_SEGMENTS_MAX: usize = 1;
 
 /// Checks the files of a server against the limits of the scenario.
@@ -27,7 +27,7 @@ pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Resul
     }
     let is_snapshot = |name: &&String| name.starts_with(SNAPSHOT_PREFIX);
     let snapshots = names.clone().filter(is_snapshot).count() as u64;
-    // One may be about to be deleted, and one unfinished.
+    // Allow two extra snapshots: one that is about to be deleted, and an unfinished one.
     if snapshots > sizes.snapshots_kept + 2 {
         return Err(grew(server, format!("{snapshots} snapshots")));
     }

@@ -119,7 +119,7 @@ impl FileFaults {
         let file = EPOCH_COPIES[(random >> 8) as usize % 2];
         let len = disk.durable_bytes(file).map_or(0, |b| b.len() as u64);
         let pattern = match pattern_of(random) {
-            // The simulator could not detect whether the server has replaced an unreadable copy.
+            // Use garbage: the simulator cannot detect when an unreadable copy is rewritten.
             CorruptionPattern::Unreadable => CorruptionPattern::Garbage,
             pattern => pattern,
         };
@@ -134,7 +134,7 @@ impl FileFaults {
             for pair in records.windows(2) {
                 let (to, from) = (&pair[0], &pair[1]);
                 let fits = to.end - to.start >= from.end - from.start;
-                // The record that proves the later one also proves the earlier one.
+                // Both records may be corrupted, because a record after them proves both durable.
                 if fits {
                     places.push((file.clone(), from.clone(), to.start));
                 }

@@ -237,14 +237,14 @@ impl HealthyClients {
         let leader = state.leader().filter(|leader| {
             follows(*leader, *leader) && quorum.is_met(|voter| follows(voter, *leader))
         });
-        // A server that has lost a faulty leader may disconnect its clients, because other voters
-        // may still follow that leader and prevent an election.
+        // While a fault affects the leader, a server that loses it is allowed to disconnect
+        // clients, because other voters might still follow that leader and prevent an election.
         let is_leader_faulty = state.leader().is_some_and(|leader| {
             let mut links = self.before[&leader.0].links.iter();
             !is_healthy_for(leader, recovered_ns) || links.next().is_some()
         });
-        // The same applies to a voter that is partitioned from a leader that then crashes, because
-        // that voter takes no part in the election until it times out.
+        // A voter that was partitioned from the last leader can miss that leader's crash. It joins
+        // the election only after a timeout, so it does not count toward the quorum.
         let may_miss_crash = |voter| {
             (self.last_leader).is_some_and(|last| !is_linked_for(voter, last, self.settle_ns))
         };
@@ -360,7 +360,7 @@ impl HealthyClients {
     /// Finds a session that should have expired. Each new leader restarts all session timeouts, so
     /// only time in which the cluster is calm counts.
     fn find_unexpired_session(&self, now_ns: u64, state: &RunState) -> Option<String> {
-        // A rollback, which is outside the fault model, leaves no single committed log.
+        // Skip the check after a disk rollback, because servers may disagree on what is committed.
         let leader = state
             .leader()
             .filter(|_| !state.invariants.is_suspended())?;

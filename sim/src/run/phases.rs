@@ -175,8 +175,8 @@ impl Conductor {
         }
     }
 
-    /// Ends the history, loses a majority, and waits until the recovered ensemble has all members
-    /// again.
+    /// Ends the history, destroys a majority, and waits until the recovered ensemble has all
+    /// members again.
     async fn lose_majority(&mut self, survivors: &[ServerId]) {
         let (writer, path) = self.writer.clone().expect("the ensemble has converged");
         if !self.operator.begin_recovery(survivors, path, &self.nemesis) {
@@ -325,9 +325,9 @@ impl Conductor {
         let quorum = self.healthy_quorum.as_mut()?;
         let mut state = self.state.lock();
         let mut lost = self.recorder.take_lost_connections();
-        // Ignore a closed connection if the client has opened its session more often than it knows.
-        // A server may have forwarded an old connect request late, which moves the session to that
-        // server and closes the current connection.
+        // Excuse a close by the server if the log has more connects for the session than the client
+        // has completed. A server may have forwarded an old connect request late, which moves the
+        // session to that server and closes the current connection.
         lost.retain(|lost| {
             lost.since < lost.until || self.server_log.opened(lost.session) <= lost.connects
         });
@@ -430,7 +430,7 @@ impl Conductor {
                 let (_client, path) =
                     write_until_done(&runtime, servers, recorder, timeout_ms).await;
                 *lock(&result) = Some(path);
-                // This session stays open, which must not keep any other session alive.
+                // Keep this session open, to test that it does not keep other sessions alive.
                 pending().await
             }
         });

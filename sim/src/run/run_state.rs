@@ -120,7 +120,7 @@ pub struct RunState {
     /// any server delivered.
     proposed: Zxid,
     delivered: Zxid,
-    /// The epoch of that leader.
+    /// The epoch of the current leader.
     epoch: Epoch,
     /// The last time at which a transaction was delivered or became outstanding.
     progress_ns: u64,

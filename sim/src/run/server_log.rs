@@ -83,7 +83,7 @@ impl ServerLog {
     }
 
     fn lock(&self) -> MutexGuard<'_, SeenTxns> {
-        // Every change is complete, so a panic elsewhere leaves it consistent.
+        // Ignore poisoning: updates are atomic, so a panic elsewhere leaves the log consistent.
         lock(&self.0)
     }
 }

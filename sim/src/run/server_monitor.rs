@@ -103,7 +103,7 @@ pub struct ServerMonitor {
     progress: CrashProgress,
     /// The server is elected but not yet established.
     is_candidate: bool,
-    /// The members written to the configuration file, held until the server is notified.
+    /// The members that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
     waker: Option<Waker>,
     log_writes: LogWrites,

@@ -12,16 +12,16 @@ use gamekeeper_runner::scenario::Problems;
 pub const TIMEOUT_TICKS_MIN: u64 = 2;
 /// Longest session timeout that a server grants, in ticks.
 pub const TIMEOUT_TICKS_MAX: u64 = 20;
-/// The shortest tick that is generated for a file.
+/// The lower bound for a generated tick when it is shortened to fit a scenario file.
 const TICK_MS_MIN: u64 = 150;
 /// The time that a follower may need to respond even if the network and disk are fast.
 const FOLLOWER_RESPONSE_MS_MIN: u64 = 50;
-/// With slower responses, a run may end before an election does.
+/// The limit for a follower's response time. Above it, an election could outlast the run.
 const FOLLOWER_RESPONSE_MS_MAX: u64 = 4_000;
-/// The time within which a session opens with generated latencies. Up to this time, the session
-/// timeout is not raised, so that short timeouts are tested too.
+/// With generated latencies, a session opens within this time. The session timeout is raised only
+/// if opening takes longer, so that short timeouts are tested too.
 const OPEN_MS_GENERATED: u64 = 200;
-/// Longer elections would need very long runs.
+/// The limit for the duration of an election, because longer ones would need very long runs.
 const ELECTION_MS_MAX: u64 = 600_000;
 /// Slightly more clients than a generated scenario can have.
 const CLIENTS_FEW: u64 = 20;

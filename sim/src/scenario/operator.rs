@@ -60,7 +60,7 @@ pub enum Action {
     /// Adds voters: spares, or removed servers with their old data.
     Add {
         count: u16,
-        /// A follower is down during the change and keeps its file. It returns after a failover.
+        /// A follower is down during the change, keeps its old file, and returns after a failover.
         #[serde(default)]
         absentee: bool,
     },
@@ -101,7 +101,7 @@ pub enum Action {
     /// Restores copies of all disks as a second ensemble with its own files, on the same network.
     RestoreCopy {},
     /// Pauses a minority during an election. Later corrupts the leader's log and crashes the other
-    /// voters, so that the paused servers meet only the corrupt one.
+    /// voters, so that the corrupt server is the only peer that the paused servers can reach.
     CorruptCandidate {},
 }
 

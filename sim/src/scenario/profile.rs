@@ -20,8 +20,8 @@ use gamekeeper_workload::WorkloadKind;
 use gamekeeper_world::random::{RandomStream, fork};
 use serde::{Deserialize, Serialize};
 
-/// A file that has one of these tables or keys has no generated profile, because a profile would
-/// change their meaning.
+/// No profile is generated if the scenario file sets any of these tables or keys, because a profile
+/// would change their meaning.
 const FIXED_BY_FILES: [&str; 9] = [
     "cluster",
     "timing",
@@ -129,7 +129,7 @@ fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
     features
 }
 
-/// True if no run can have both: they set the same values, or no timeouts would meet the
+/// True if two features are incompatible: they set the same values, or no timeouts would meet the
 /// conditions.
 fn conflict(a: Feature, b: Feature) -> bool {
     use Feature::*;
@@ -249,7 +249,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             network.peers.base_us = rng.range(8_000, 15_000);
             network.window_bytes = rng.log_range(10 << 10, 32 << 10);
             *sizes = production_sizes();
-            // Slow transfers need long timeouts, and stability is checked only after those.
+            // Slow transfers need long timeouts, which must elapse before stability is checked.
             scenario.phases.chaos_ms *= 2;
         }
         Feature::Bursts => {
@@ -258,7 +258,7 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             sizes.request_bytes_max = sizes.request_bytes_max.max(256 << 10);
             network.window_bytes = network.window_bytes.clamp(2 << 10, 8 << 10);
             if rng.chance(500) {
-                // The responses to one burst take long enough for a failover to fall among them.
+                // Slow the responses down, so that a failover can occur in the middle of a burst.
                 network.clients.base_us = network.clients.base_us.max(rng.range(1_000, 3_000));
             } else {
                 // A whole burst arrives before its first write is committed, and exceeds the

@@ -36,8 +36,8 @@ pub(crate) fn sample(seed: u64) -> Scenario {
     Scenario::sample(seed, cluster, settings)
 }
 
-/// Generates the operator's plan. A file that sets faults or the cluster gets one only if it has an
-/// `[operator]` table without a plan.
+/// Generates the operator's plan. If the scenario file sets faults or the cluster, a plan is
+/// generated only if the file has an `[operator]` table without one.
 pub(crate) fn add_operator(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let is_handwritten = is_set("cluster") || operator::names_servers(is_set);
     let is_generated = !is_handwritten
@@ -122,7 +122,7 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         backlog_bytes_max: rng.log_range(16 << 10, 1 << 20),
         // At least a few entries. With a smaller window, learners cannot keep up with busy clients.
         learner_window_bytes: rng.log_range(1 << 10, 1 << 17),
-        // Both are added to the minimum that the other limits require.
+        // Each of the next two values is added to the minimum that the other limits require.
         link_backlog_bytes_max: rng.log_range(1 << 10, 1 << 18),
         client_backlog_bytes_max: rng.log_range(64 << 10, 1 << 20),
         watch_bytes_max: rng.log_range(256 << 10, 1 << 22),

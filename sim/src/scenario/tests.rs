@@ -39,7 +39,7 @@ fn scenario_round_trips_through_a_file() {
     }
 }
 
-/// Otherwise `sim --seed` and a sweep would run different scenarios.
+/// If an empty file changed anything, `sim --seed` and a sweep would run different scenarios.
 #[test]
 fn an_empty_file_changes_nothing() {
     for seed in 0..2000 {

@@ -319,7 +319,7 @@ impl<R: Runtime> Actor<R> {
         let Some(client) = self.attached().await else {
             return Vec::new();
         };
-        // Locks and watches wait for the events of their own watches.
+        // The lock and watch workloads wait for their events. All others discard them.
         let waits = matches!(self.spec.kind, WorkloadKind::Lock | WorkloadKind::Watches);
         if !waits {
             self.drain_events().await;

@@ -53,7 +53,7 @@ mod tests {
         let mut time_limit = TimeLimit::new(rt.clone());
         assert_eq!(time_limit.run(20, ready(7)).await, Some(7));
         let since = rt.now().mono;
-        // The timer is set for 30 ms by the second wait, and again by the third.
+        // The 50 ms wait must not time out early on a timer that an earlier wait has left set.
         let short = rt.sleep_until(since.plus_ms(10));
         assert_eq!(time_limit.run(30, short).await, Some(()));
         assert_eq!(time_limit.run(50, pending::<()>()).await, None);

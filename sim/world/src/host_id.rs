@@ -5,7 +5,8 @@
 pub struct HostId(pub(super) u16);
 
 impl HostId {
-    /// The conductor, which runs outside of all hosts.
+    /// The id of the *conductor*: the main task of a run, which starts hosts and injects faults.
+    /// The conductor belongs to no simulated host, so faults do not affect it.
     pub const CONDUCTOR: HostId = HostId(0);
 
     pub(super) fn at(index: usize) -> HostId {

@@ -114,8 +114,8 @@ impl World {
             (main.expect("the conductor has no process"), pid)
         });
         let handle = &self.inner.handle;
-        // A killed node accepts no tasks until it is restarted. Restarting one that was not killed
-        // would let its old tasks continue for a while.
+        // The host's madsim node was killed with the last process, and accepts no tasks until it is
+        // restarted. (Restarting a live node would let its old tasks continue for a while.)
         if pid > 1 {
             handle.restart(main.node.id());
         }

@@ -9,7 +9,7 @@ use super::host_id::HostId;
 use super::route::purpose;
 use gamekeeper_reports::rundir::TraceKind;
 
-/// When a connection breaks, each side fails to detect it with a probability of one in this number.
+/// Each side of a broken connection misses the break with probability 1 / `UNNOTICED_IN`.
 const UNNOTICED_IN: u64 = 4;
 
 /// How the end of a process appears to its peers.

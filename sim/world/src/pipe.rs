@@ -97,8 +97,8 @@ impl Pipe {
         self.last_due_ns
     }
 
-    /// Sends data, which arrives after `latency_ns`, or some time after the route is unblocked if
-    /// that is `None`. Returns the arrival time.
+    /// Sends data, which arrives after `latency_ns`. With `None`, the data is held until the route
+    /// is unblocked. Returns the arrival time.
     pub(super) fn push(&mut self, data: &[u8], now_ns: u64, latency_ns: Option<u64>) -> u64 {
         assert!(
             data.len() <= self.free_capacity(),

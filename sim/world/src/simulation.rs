@@ -25,8 +25,8 @@ use std::thread;
 /// Stack size of a simulation thread. Dropping long chains of tasks needs a deep stack.
 const STACK_BYTES: usize = 8 << 20;
 
-/// Creates a world on a new thread and runs `main`, its conductor, to completion. A panic in the
-/// conductor or in any process ends the run immediately.
+/// Creates a world on a new thread and runs `main`, the *conductor*, to completion. A panic in
+/// `main` or in any process ends the run immediately.
 pub fn run<T, M, F>(config: WorldConfig, main: M) -> Result<T, Panic>
 where
     T: Send,

@@ -13,8 +13,9 @@
 //!
 //! * An enqueue whose element was never dequeued is omitted, which can only remove constraints.
 //! * A dequeue may have taken any element that no other dequeue took. The earlier an element's
-//!   enqueue returned, the earlier the element may have to be removed, so the first such element is
-//!   assigned to the first such dequeue. This choice is optimal for all patterns simultaneously.
+//!   enqueue returned, the earlier the element may have to be removed, so the remaining elements,
+//!   ordered by the return of their enqueue, are assigned to the indeterminate dequeues in call
+//!   order. This choice is optimal for all patterns simultaneously.
 //!
 //! The order is constructed as in the proof. The history is split at each dequeue that found the
 //! queue empty. Between two splits, the elements are put in an order that respects both their

@@ -549,7 +549,7 @@ fn exhausted_budget_gives_an_unknown_verdict() {
 #[test]
 fn thousands_of_concurrent_operations_do_not_panic() {
     for clients in [60, 100, 200, 1000, 4000, 5000] {
-        // These writes never return, and one of them must have overwritten the last write.
+        // These writes never return, and one of them must take effect after the write of 2 below.
         let mut history: Vec<_> = (0..clients)
             .map(|client| write(client, 0, None, 1))
             .collect();
@@ -569,7 +569,7 @@ fn thousands_of_concurrent_operations_do_not_panic() {
 #[test]
 fn equal_writes_in_flight_are_not_tried_in_every_combination() {
     const WRITERS: u32 = 20;
-    // Each round overwrites the value and then reads it again, which consumes one writer.
+    // Each round writes 2 and then reads 1, so it needs one of the in-flight writes of 1.
     let rounds_of = |rounds: u32| {
         let mut history = Vec::new();
         for client in 0..WRITERS {
@@ -601,7 +601,7 @@ fn search_cost_is_independent_of_file_order() {
             write(client, from, None, 1),
             write(client + 1, from, None, 3),
         ]);
-        // The failed compare-and-set needs one of these writes, or an earlier indeterminate one.
+        // The compare-and-set can fail only if an indeterminate write has overwritten the 2.
         history.push(write(0, from + 10, Some(from + 11), 2));
         history.push(cas(0, (from + 20, from + 21), 2, 5, false));
     }

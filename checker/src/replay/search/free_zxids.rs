@@ -19,7 +19,7 @@ const TAIL_MAX: i64 = 64;
 /// How many zxids are tried for one indeterminate write to explain one mismatch.
 const PLACES_MAX: usize = 512;
 
-/// How far the lowest free zxid of a range is searched for.
+/// How many zxids are examined to find the lowest free zxid of a range.
 const LOOK_AHEAD: usize = 64;
 
 /// How far [`FreeZxids::nth_free`] searches.
@@ -153,7 +153,7 @@ impl FreeZxids {
     }
 
     /// Returns the `count`th free zxid after `zxid`, or before it if `count` is negative. If there
-    /// is none within [`FAR_MAX`], returns the zxid at that distance, which may not be free.
+    /// is none within [`FAR_MAX`], returns the zxid at that distance, even if it is not free.
     pub fn nth_free(&self, zxid: i64, assigned: &Placements, count: i64) -> i64 {
         let far = |steps: i64| zxid.saturating_add(steps * count.signum());
         let free =

@@ -88,8 +88,9 @@ impl Decision {
     }
 }
 
-/// Limits of the successive attempts: the greatest [`Decision::depth`], and how many zxids are
-/// tried. Small limits come first, because a search that begins with a wrong zxid seldom recovers.
+/// The search restarts with each of these limits in turn, and each such run is an [`Attempt`]. The
+/// limits are the greatest [`Decision::depth`] and the number of zxids tried. Small limits come
+/// first, because a search that begins with a wrong zxid seldom recovers.
 const LEVELS: [(u32, u64); 14] = [
     (0, 1_000),
     (1, 1_000),
@@ -113,7 +114,7 @@ const INCONCLUSIVE: Verdict = Verdict::Unknown(String::new());
 /// The cost of trying a zxid, in replayed items.
 const TRY_STEPS: u64 = 50;
 
-/// One attempt, with the limits of a level.
+/// One run of the search from the start of the history, with one entry of [`LEVELS`] as its limits.
 #[derive(Default)]
 struct Attempt {
     /// The decisions, in the order made.

@@ -2,11 +2,12 @@
 //! nodes.
 //!
 //! A read that shows an ephemeral node proves that its session had not ended. A read that does not
-//! show the node proves that the session had ended, provided that no request can have deleted it.
-//! Without these bounds the search would try every order when dozens of sessions expire together.
+//! show the node proves that the session had ended, provided that no request can have deleted the
+//! node. Without these bounds the search would try every order when dozens of sessions expire
+//! together.
 //!
 //! Only nodes that exactly one request can have created are used. If the bounds of a session
-//! contradict each other, none is used, and the replay finds the violation.
+//! contradict each other, they are ignored, and the replay finds the violation.
 //!
 //! See P13 in `docs/CHECKER.md`.
 

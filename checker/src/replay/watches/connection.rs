@@ -48,7 +48,7 @@ impl<'h> Connection<'h> {
         self.registered.get(&key)
     }
 
-    /// Removes a registration, to be changed and put back.
+    /// Removes a registration, so that the caller can change it and put it back.
     pub fn take(&mut self, key: WatchKey<'h>) -> Option<Registration> {
         let registration = self.registered.remove(&key)?;
         if let Some(due) = registration.due() {
@@ -106,8 +106,8 @@ impl<'h> Connection<'h> {
     pub fn registered_by(&self, path: &'h str, kind: WatchKind, zxid: i64) -> Option<u32> {
         let scopes = Scope::removed_by(kind).iter();
         let mut registered = scopes.filter_map(|&scope| Some((scope, self.at((scope, path))?)));
-        // A one-shot watch may have fired without a notification, if the client may not read the
-        // node.
+        // A one-shot watch may have fired without a notification, if the client lacks read
+        // permission on the node.
         let has_fired = |each: &Registration| each.next().is_some_and(|next| next.zxid <= zxid);
         let found = registered.find(|(scope, each)| {
             each.origin.sure && !(scope.is_one_shot() && (zxid <= 0 || has_fired(each)))

@@ -233,7 +233,7 @@ impl<'c, 'h> Watcher<'c, 'h> {
         Ok(())
     }
 
-    /// P10, P11: no reply may show a change before the notification of it.
+    /// P10, P11: a reply must not show a change before that change's notification has arrived.
     fn check_due(
         &mut self,
         index: u32,

@@ -299,8 +299,8 @@ impl Registration {
     }
 
     /// Handles a reply at `zxid` by dropping the cursors under which a notification up to `zxid`
-    /// would be missing. A watch that may not be registered keeps all its cursors, because it need
-    /// not fire.
+    /// would be missing. If it is uncertain whether the watch is registered, it keeps all its
+    /// cursors, because it need not fire.
     pub fn completed(&mut self, zxid: i64) {
         if !self.origin.sure {
             return;
@@ -436,7 +436,7 @@ mod tests {
             watch.accept(notified(-1, 1), false).map(|of| of.len()),
             Some(2)
         );
-        // If it was for 5, then 6 is due; if it was for 6, then 7 is due.
+        // The notification was for zxid 5 or 6, so the next one must be for 6 or 7, respectively.
         assert!(watch.is_ambiguous());
         assert_eq!(due(&watch), Some(7));
         watch.completed(6);

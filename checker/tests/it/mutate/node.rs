@@ -23,7 +23,7 @@ fn ephemerals<'a, 'h>(run: &'a Run<'h>) -> BTreeMap<&'h str, &'a Invocation<'h>>
         .collect()
 }
 
-/// P13: a list of children after the close still has the ephemeral.
+/// P13: a child list still contains an ephemeral node after its session was closed.
 pub fn left_behind(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let closes: BTreeMap<i64, i64> = run
         .requests
@@ -164,7 +164,7 @@ fn changes_acl(op: &Op) -> bool {
     }
 }
 
-/// P20: a rejected read instead returns what another client read there.
+/// P20: a rejected read instead returns what another client read from that node.
 pub fn allowed(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let mut targets = Vec::new();
     for read in run.select(|read| read.is_read() && run.is_unambiguous(read.path())) {

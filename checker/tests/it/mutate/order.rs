@@ -15,7 +15,7 @@ fn writes_by_zxid<'a, 'h>(run: &'a Run<'h>) -> impl Iterator<Item = &'a Invocati
     run.writes.values().map(|&number| &run.requests[number])
 }
 
-/// P1: a write with a smaller zxid is sent only after another write completed.
+/// P1: a write is sent only after a write with a greater zxid has completed.
 pub fn sent_too_late(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let writes: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let mut targets = Vec::new();
@@ -177,14 +177,14 @@ pub fn stale_after_sync(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     Some(history)
 }
 
-/// P19: a write has the first zxid of an epoch.
+/// P19: a write has a zxid with the counter 0.
 pub fn start_of_epoch(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let targets: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let write = rng.pick(&targets)?;
     Some(run.with_reply(write, write.zxid & !0xffff_ffff, write.result?))
 }
 
-/// P19: two concurrent rejected writes have the same zxid.
+/// P19: a rejected write gets the zxid of a concurrent write of another session.
 pub fn duplicate_zxid(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let writes: Vec<&Invocation<'_>> = writes_by_zxid(run).collect();
     let mut targets = Vec::new();

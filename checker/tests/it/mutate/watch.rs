@@ -133,7 +133,7 @@ pub fn of_another_type(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     Some(history)
 }
 
-/// P7: watches are registered again in a state that contains writes sent later.
+/// P7: the reply to a setWatches has the zxid of a write that had not been sent yet.
 pub fn future_set_watches(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
     let tolerance = 2 * run.history.header.clock_error_ns;
     let writes = || run.writes.values().map(|&number| &run.requests[number]);

@@ -108,8 +108,8 @@ fn makes_ephemeral(op: &Op) -> bool {
 }
 
 /// Returns the zxids that a change can have: those near a zxid that a client saw, and those near
-/// the start of an epoch. "Near" is a distance that leaves a zxid for every possible unobserved
-/// change.
+/// the start of an epoch. These ranges are wide enough for every unobserved change to get a zxid of
+/// its own.
 fn numbers(requests: &[Invocation<'_>]) -> Vec<i64> {
     let spare = candidates(requests).len() as i64;
     let mut last: BTreeMap<i64, i64> = BTreeMap::from([(0, START_ZXID)]);

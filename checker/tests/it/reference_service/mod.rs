@@ -416,8 +416,8 @@ impl ReferenceService {
         self.drop_old_trees();
     }
 
-    /// Drops the trees that no client can read any more. Only a client that reconnects may see an
-    /// older state than its previous server had.
+    /// Drops the trees that no client can read any more. If connections can be lost, all trees are
+    /// kept, because a client may reconnect to a server that lags behind its previous one.
     fn drop_old_trees(&mut self) {
         if self.workload.losses > 0 {
             return;

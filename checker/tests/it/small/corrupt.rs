@@ -163,7 +163,7 @@ fn forget(history: &mut History, at: usize) {
     }
 }
 
-/// Turns a response into a lost request.
+/// Replaces a response with a `Lost` record, so that the request becomes indeterminate.
 fn lose(history: &mut History, at: usize) {
     if let Body::Return { xid, .. } = history.records[at].body {
         history.records[at].body = Body::Lost { xid };

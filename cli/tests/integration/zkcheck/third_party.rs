@@ -294,7 +294,8 @@ fn write_of_a_stale_value_is_kept() {
     assert_eq!(small.lines().count(), 4, "{small}");
 }
 
-/// Without its release, the first holder would appear to still hold the lock.
+/// The reduction must not keep process 1's acquire while removing its release, because process 1
+/// would then appear to still hold the lock.
 #[test]
 fn a_lock_that_was_released_is_not_blamed() {
     let event = |process, f| {

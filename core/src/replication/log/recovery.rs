@@ -225,8 +225,8 @@ impl Recovery {
 
     fn repair(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
         // Recovery normally copies all records of a short last segment into the new segment, so
-        // that restarts do not accumulate small files. A full disk has no space for that, so it
-        // then copies only the records that are not proven to be durable.
+        // that restarts do not accumulate small files. If the disk is full, recovery copies only
+        // the records that are not proven to be durable.
         let moved_bytes_max = if self.full {
             0
         } else {

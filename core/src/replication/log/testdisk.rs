@@ -29,7 +29,7 @@ pub enum PowerLoss {
     /// All changes survive.
     Keep,
     Drop,
-    /// Random for each operation, and for each sector of a torn one.
+    /// Each change is kept, dropped or torn at random. A torn write keeps random sectors.
     Mix(Prng),
 }
 

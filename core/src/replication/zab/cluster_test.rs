@@ -273,7 +273,7 @@ impl RandomRun {
 
     /// Corrupts the disk of a stopped server, provided that the other replicas are a quorum.
     fn corrupt_disk(&mut self, id: ServerId) {
-        // A leader that has not noticed the crash may still admit the replica.
+        // Do nothing if a leader that has not noticed the crash could still admit this replica.
         let mut leaders = self
             .cluster
             .servers

@@ -20,8 +20,8 @@ fn replace_disk(cluster: &mut TestCluster, id: ServerId, disk: &Disk) {
     cluster.corrupt(id, |old| *old = disk.clone());
 }
 
-/// Restarts all servers, the first two with this disk. Checks that they cannot form a quorum with
-/// the third, and that both sides report the problem.
+/// Restarts all servers, 1 and 2 with copies of `disk`. Checks that those two cannot form a quorum
+/// with server 3, and that both sides report the problem.
 fn start_with_a_majority_replaced(cluster: &mut TestCluster, disk: &Disk) {
     IDS.iter().for_each(|id| cluster.crash(*id, 0, 0));
     cluster.transcript.clear();

@@ -372,7 +372,7 @@ fn a_server_that_needs_a_snapshot_returns_and_one_crashes() {
     search(cluster, 0, 1);
 }
 
-/// The others admit the server's new incarnation. The crash restores its old disk.
+/// Server 1 returns with an empty disk and is admitted again. The crash restores its old disk.
 #[test]
 #[ignore = "long; part of ci/nightly.sh"]
 fn a_server_with_a_new_disk_returns_and_one_crashes() {
@@ -444,7 +444,8 @@ fn the_leader_removes_itself_and_one_crashes() {
     search_reconfiguration(serving(8), &[1, 2], 0);
 }
 
-/// The final configuration may be in the log of the removed leader only, and the other server needs its vote.
+/// A crash can leave the final configuration only in the removed leader's log. The other server is
+/// still in the joint configuration, so it needs the removed leader's vote.
 #[test]
 fn the_leader_of_two_removes_itself_during_a_transaction_and_one_crashes() {
     let mut cluster = TestCluster::new(2, 0);
@@ -463,7 +464,8 @@ fn a_sole_voter_is_replaced_by_two_others_and_one_crashes() {
     search_reconfiguration(cluster, &[1, 2], 0);
 }
 
-/// The first server does not know that it was removed, and the others do not know what is committed.
+/// After the restart, server 1 does not know that it was removed, and servers 2 and 3 do not know
+/// which entries are committed.
 #[test]
 fn all_restart_after_one_missed_its_removal_and_one_crashes() {
     let mut cluster = one_missed_a_transaction(8);
@@ -473,7 +475,7 @@ fn all_restart_after_one_missed_its_removal_and_one_crashes() {
     search(cluster, 0, 1);
 }
 
-/// Neither the file nor the log of the first server names the fourth, which leads.
+/// Server 4 leads, but is missing from both the `zoo.cfg` and the log of server 1.
 #[test]
 fn a_server_that_missed_the_addition_of_the_leader_returns() {
     let (mut cluster, fourth) = (one_missed_a_transaction(8), ServerId(4));

@@ -133,8 +133,8 @@ mod tests {
             let shared = learner.iter().zip(leader).take_while(|(a, b)| a == b).count();
             let point = if shared == 0 { ZERO } else { learner[shared - 1] };
             let last = learner.last().copied().unwrap_or(ZERO);
-            // Only committed entries are dropped from memory, so for the learner the floor lies
-            // within the common prefix.
+            // The leader has dropped its first `leader_floor` entries from memory. A learner that
+            // shares fewer entries with the leader needs a snapshot.
             let leader_floor = floor.min(leader.len());
             let learner_history = history(learner, 0);
             let leader_history = history(leader, leader_floor);

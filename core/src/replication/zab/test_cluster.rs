@@ -301,7 +301,7 @@ impl TestCluster {
         let server = self.server(id);
         assert!(server.zab.is_none(), "it is already running");
         server.starts += 1;
-        // In hexadecimal, these ids read as the number of the start followed by the server id.
+        // The ids are readable in hexadecimal: 0x23 is the second start of server 3.
         let random = server.starts << 4 | u64::from(id.0);
         let mut config = ZabConfig {
             me: id,

@@ -141,7 +141,7 @@ impl InvariantChecker {
             ZabOutput::Store(StoreCommand::SaveEpochs(record))
                 if record.current > server.disk.epochs.unwrap_or_default().current =>
             {
-                // The leader is the first to store an epoch.
+                // The leader stores the epoch first, so its log defines the epoch's history.
                 let (epoch, disk) = (record.current, &server.disk);
                 let last = *self.histories.entry(epoch).or_insert(disk.durable_last());
                 assert!(
@@ -169,8 +169,8 @@ impl InvariantChecker {
         }
     }
 
-    /// True if the disks that satisfy `holds`, now or before they were corrupted, are a majority on
-    /// every side.
+    /// True if the disks that satisfy `holds`, now or before they were corrupted, are a majority of
+    /// the voters (of both the old and the new ones in a joint configuration).
     fn is_quorum(
         &self,
         configuration: &Configuration,
@@ -194,8 +194,8 @@ impl InvariantChecker {
         })
     }
 
-    /// Checks that an entry is held by a quorum of the last configuration up to it, or of one that
-    /// its leader has logged since.
+    /// Checks that a quorum holds the entry. The quorum may be one of the configuration in force at
+    /// the entry's zxid, or of any later configuration.
     fn check_commit(&self, entry: &Entry, server: &Server, all: &Servers) {
         let zxid = entry.zxid;
         let before =
@@ -220,7 +220,8 @@ impl InvariantChecker {
         let server = &all[&id];
         match event {
             Event::Proposed { zxid, hash } => {
-                // A first configuration that no leader has used is discarded, and its zxid is free again.
+                // A zxid is reused only if a first configuration was discarded before any leader
+                // used it.
                 let is_new = self.proposed.insert(*zxid, *hash).is_none();
                 assert!(
                     is_new || server.state.len() == self.order.len() && !server.serving,

@@ -3,8 +3,8 @@
 //!
 //! The log has a random id, which is stored beside the log and moves with it. The data directory
 //! records the id that it expects. The id is renewed at every start and every clean stop, so an
-//! earlier copy of either directory no longer matches the other. Both files are visible, so that
-//! `mv *` and `cp *` include them.
+//! earlier copy of either directory no longer matches the other. Neither file name begins with a
+//! dot, so that `mv *` and `cp *` include both files.
 
 use super::{files_of, is_log, manifest};
 use std::fs::{self, File, OpenOptions};
@@ -26,14 +26,14 @@ const OLD_PAIR_FILE: &str = ".pair";
 /// Written by earlier versions: the separate log directory.
 const OLD_LOCATION_FILE: &str = ".log-dir";
 
-/// What the absence of the epoch files means.
+/// The stage of a data directory's life, which determines what missing epoch files mean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// The server may not have written them yet.
+    /// The directory is new, so the server might not have written the epoch files yet.
     New,
-    /// An import has not finished, because it writes them last.
+    /// An import has begun. It writes the epoch files last, so without them it is incomplete.
     Importing,
-    /// They were lost.
+    /// The directory has had epoch files, so missing ones were lost.
     Used,
 }
 
@@ -76,7 +76,7 @@ impl Expected {
         Ok(read(log, ID_FILE)?.is_some_and(|ids| ids.lines().any(|id| id == self.id)))
     }
 
-    /// Reads the file if the log matches it.
+    /// Reads [`EXPECTED_FILE`], and returns it only if the log has the id that it expects.
     fn read_matching(dir: &Path, log: &Path) -> io::Result<Option<Expected>> {
         Ok(match Expected::read(dir)? {
             Some(expected) if expected.matches(log)? => Some(expected),
@@ -218,7 +218,8 @@ impl Claim {
         })
     }
 
-    /// Renews the id and records the manifest after the last write, unless a directory was replaced in the meantime.
+    /// Renews the id and records the manifest. Call this after the last write. Does nothing if
+    /// either directory was replaced while this process was using it.
     pub(super) fn release(self) {
         let (dir, log) = (&self.dir, &self.log);
         let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
@@ -326,7 +327,7 @@ pub(super) fn is_state(name: &str) -> bool {
     is_epoch(name) || name.starts_with("snap.")
 }
 
-/// True if the directory has a finished file of this kind.
+/// True if the directory has a file that satisfies `is_wanted`, ignoring `*.tmp` files.
 fn has_file(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<bool> {
     if !dir.try_exists()? {
         return Ok(false);
@@ -345,8 +346,8 @@ fn read(dir: &Path, name: &str) -> io::Result<Option<String>> {
 }
 
 /// Replaces a small file durably. On a full disk it overwrites the file in place, which needs no
-/// free space, because a server must be able to start and stop there. The ids are still replaced
-/// atomically, because they are in the first sector.
+/// free space, so that a server can still start and stop. The ids are still replaced atomically,
+/// because they are in the first sector.
 fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
     let temp = dir.join(format!("{name}.tmp"));
     let written = fs::write(&temp, content).and_then(|()| File::open(&temp)?.sync_all());

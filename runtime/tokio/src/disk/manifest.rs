@@ -2,8 +2,9 @@
 //! leftovers, or copies them incompletely, produces a set that recovery could mistake for a valid
 //! or a corrupt log. In both cases recovery would delete the real files.
 //!
-//! Apart from the last segment, a listed file may be missing, because operators delete old
-//! snapshots and segments. The server checks separately that it has the files that it needs.
+//! The manifest check tolerates missing files, except for the last segment, because operators
+//! delete old snapshots and segments. The server checks separately that it has the files that it
+//! needs.
 
 use super::log_identity::{is_epoch, is_state};
 use super::{files_of, is_log};
@@ -55,8 +56,8 @@ pub(super) fn create(dir: &Path, log: &Path) -> io::Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Describes how the files contradict the manifest, if they do. One changed epoch file does not,
-/// because it may be corrupt, and recovery repairs it from the other.
+/// Describes how the files contradict the manifest, if they do. A single changed epoch file is
+/// tolerated, because it may just be corrupt, and recovery repairs it from the other one.
 pub(super) fn find_difference(
     manifest: &[String],
     dir: &Path,

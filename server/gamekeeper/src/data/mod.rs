@@ -65,7 +65,7 @@ pub fn has_data(cfg: &ZooCfg) -> bool {
         .any(|name| name.starts_with("log.") || name.starts_with("snap."))
 }
 
-/// Checks that no file is missing that recovery needs. Changes nothing.
+/// Checks that every file that recovery needs is present. Changes nothing.
 pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
     if TokioDisk::has_incomplete_import(&dir) {
@@ -85,7 +85,7 @@ pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
     let Err(missing) = check_complete(&names, read) else {
         return Ok(());
     };
-    // A log that belongs to another server is the better explanation.
+    // If the log belongs to another server, report that instead of the missing file.
     let explanation = TokioDisk::check_log(&dir, log_dir.as_deref()).and_then(|()| {
         let problem = format!("{missing}: are the right disks mounted?");
         TokioDisk::explain(&problem, &dir, log_dir.as_deref())
@@ -239,7 +239,7 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
         let hint = "specify the dataLogDir with --from-logs";
         return Err(at(log_dir, format!("no transaction log found: {hint}")));
     }
-    // The newest log that begins before the first missing transaction, and all later ones.
+    // Replay starts with the log file that should hold the first transaction after the snapshot.
     let first = logs.iter().rposition(|(zxid, _)| zxid.0 <= last.0 + 1);
     let hint = "restore the missing log, or import the data of another server";
     for (named, path) in &logs[first.unwrap_or(0)..] {
@@ -251,7 +251,8 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
         }
         for (header, txn) in txns {
             let zxid = header.zxid;
-            // A gap before the snapshot is normal on a server that received it from a leader.
+            // The snapshot already has this transaction. Gaps up to the snapshot's zxid are normal
+            // on a server that received the snapshot from a leader.
             if zxid <= last {
                 continue;
             }
@@ -261,7 +262,8 @@ fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
             }
             state.apply(&header, &txn);
             last = zxid;
-            // A snapshot is named after a transaction, or after the start of an epoch.
+            // An unreadable snapshot is harmless once replay reaches the zxid in its name. That
+            // zxid is either a transaction's or the start of an epoch.
             let epoch_start = Zxid::new(zxid.epoch(), 0);
             skipped.retain(|(snapshot, _)| ![zxid, epoch_start].contains(snapshot));
         }
@@ -339,8 +341,8 @@ fn database_of(mut state: Snapshot, last: Zxid) -> Result<Database, String> {
 
 /// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
 ///
-/// With `accept_loss`, a corrupt log is exported up to the first corrupt record, and the log's id
-/// need not match.
+/// With `accept_loss`, a corrupt log is exported up to the first corrupt record, and a log whose id
+/// does not match the data directory is accepted.
 pub async fn export(
     cfg: &ZooCfg,
     config: StoreConfig,
@@ -367,7 +369,7 @@ pub async fn export(
     let files = [
         ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
         ("currentEpoch".into(), data.current.0.to_string().into()),
-        // An empty log shows that no log file is missing.
+        // The empty log file shows a later import that the logs were not left behind.
         (format!("log.{:x}", zxid.0 + 1), zookeeper::empty_log()),
         (
             format!("snapshot.{:x}", zxid.0),

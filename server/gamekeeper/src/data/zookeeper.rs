@@ -144,7 +144,7 @@ pub fn snapshot_of(database: &Database) -> Bytes {
         out.long(session.0);
         out.int(*timeout_ms as i32);
     });
-    // Equal ACLs are interned, so their addresses identify them.
+    // Equal ACLs are interned, so a pointer identifies an ACL.
     let mut lists = Vec::new();
     let mut numbers = BTreeMap::new();
     let nodes = database.tree().nodes();
@@ -190,7 +190,7 @@ pub fn empty_log() -> Bytes {
 /// If a record is corrupt.
 pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    // A server that stopped early leaves an empty file.
+    // A server that stopped before it wrote the header leaves an empty file.
     if bytes.is_empty() {
         return Ok(Vec::new());
     }
@@ -255,7 +255,7 @@ mod tests {
         assert_eq!(snapshot.nodes.len(), database.tree().node_count());
         let root = database.tree().get("/").expect("there is a root");
         assert_eq!(snapshot.nodes["/"].stat, *root.stored());
-        // The eight bytes after the magic number are not used, the last five only end the file.
+        // Skip the database id (bytes 8 to 15) and the end marker (the last five bytes).
         for at in (0..8).chain(16..bytes.len() - 5) {
             let mut bad = bytes.to_vec();
             bad[at] ^= 1;

@@ -116,8 +116,8 @@ impl File<'_> {
         }
     }
 
-    /// Parses a number for which ZooKeeper tolerates invalid values. These produce a warning and
-    /// the default.
+    /// Parses a number for which ZooKeeper tolerates invalid values. An invalid value produces a
+    /// warning, and the default is used.
     pub(super) fn property<T: TryFrom<i64> + PartialOrd + Display + Copy>(
         &mut self,
         key: &str,
@@ -419,8 +419,8 @@ impl File<'_> {
     /// The HTTP ports. If the admin server and the metrics share an address, only the admin
     /// server's port is opened.
     pub(super) fn http(&mut self) -> Result<Vec<HttpPort>> {
-        // Setting the port or address enables the admin server, because in ZooKeeper it is on by
-        // default.
+        // Setting the port or address enables the admin server. ZooKeeper enables it by default, so
+        // a file written for ZooKeeper may set these keys without `admin.enableServer`.
         let keys = ["admin.serverPort", "admin.serverAddress"];
         let admin = match self.text("admin.enableServer") {
             Some(value) => value != "false",

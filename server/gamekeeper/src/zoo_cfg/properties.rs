@@ -88,7 +88,7 @@ fn split(line: &str) -> (&str, &str) {
 
 /// `None` for a malformed `\uXXXX`.
 fn unescape(text: &str) -> Option<String> {
-    // Characters beyond 16 bits are written as two of these units.
+    // Collect UTF-16 code units, because a character beyond U+FFFF is written as two escapes.
     let mut units: Vec<u16> = Vec::new();
     let mut chars = text.chars();
     while let Some(char) = chars.next() {

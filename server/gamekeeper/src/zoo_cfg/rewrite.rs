@@ -32,8 +32,8 @@ pub fn rewrite(
     }
     let path = std::path::absolute(path)?;
     let (old, like) = (fs::read(&path)?, fs::metadata(&path)?);
-    // Respect a read-only file. The rename below would not, because it needs write permission only
-    // on the directory.
+    // Do not replace a read-only file. The rename below would succeed, because it needs write
+    // permission only on the directory.
     if like.permissions().readonly() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
@@ -67,8 +67,8 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// Replaces a file atomically and durably. It gets the mode of `like`, and its owner if this
-/// process may set that.
+/// Replaces a file atomically and durably. The file gets the mode of `like`, and also the owner of
+/// `like` if this process has permission to set it.
 fn replace(path: &Path, content: &[u8], like: &Metadata) -> io::Result<()> {
     let dir = path.parent().expect("an absolute path of a file");
     let mut file = NamedTempFile::new_in(dir)?;

@@ -84,7 +84,7 @@ impl Site {
         server
     }
 
-    /// Starts a server that may have to wait for others.
+    /// Starts a server without waiting until it serves clients.
     pub fn spawn(&self) -> Server<'_> {
         self.run(&mut gamekeeper(&[&self.cfg()]))
     }
@@ -282,7 +282,7 @@ fn closed_log_pipe_does_not_stop_the_server() {
     let mut server = site.start();
     drop(server.process.stderr.take());
     for _ in 0..20 {
-        // Each is rejected with a log message.
+        // The server rejects each unknown command and tries to log that.
         assert_eq!(server.ask("none"), "");
     }
     assert_eq!(server.ask("ruok"), "imok");

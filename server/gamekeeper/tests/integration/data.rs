@@ -30,7 +30,7 @@ fn files(site: &Site) -> BTreeMap<String, Vec<u8>> {
         let name = path.file_name().expect("has a name").to_string_lossy();
         (name.into_owned(), fs::read(&path).expect("reads"))
     });
-    // Every start renews the log's id.
+    // Omit the two files that hold the log's id, because every start renews it.
     files
         .filter(|(name, _)| name != "log-id" && name != "expected-log")
         .collect()
@@ -146,7 +146,7 @@ async fn disk_usage_is_bounded_across_writes_and_restarts() {
     for _ in 0..4 {
         let mut server = site.start();
         let client = connect(&server).await;
-        // Only the first one succeeds.
+        // The create fails after the first iteration, because the node exists.
         let created = client.create("/n", "", CreateMode::default(), Acl::open());
         let _ = created.await;
         for _ in 0..20 {
@@ -171,7 +171,7 @@ fn other_users_cannot_read_data_logs_and_exports() {
         ["log", "audit", "backup"].map(|at| format!("{}/{at}", dir.path().display()));
     let lines = format!("dataLogDir={log}\naudit.enable=true\ngamekeeper.auditFile={audit}");
     let site = Site::new(&lines);
-    // Directories and a file with the permissions of an earlier version.
+    // Create directories and a file that other users can read, as earlier versions did.
     let data = format!("{}/data/gamekeeper", site.dir());
     for dir in [&data, &log] {
         fs::create_dir_all(dir).expect("makes a directory");
@@ -199,7 +199,8 @@ fn export_to_a_world_writable_directory_stays_private() {
         code == Some(2) && text.contains("other users can"),
         "{text}"
     );
-    // A sticky directory like /tmp, in which the formerly fixed temporary name is already taken.
+    // The export succeeds in a sticky directory like /tmp, even if a file already has the fixed
+    // temporary name that earlier versions used.
     fs::set_permissions(&shared, Permissions::from_mode(0o1777)).expect("is its owner");
     fs::write(format!("{shared}/gamekeeper-export.tmp"), "").expect("writes");
     let (code, text) = export();
@@ -318,7 +319,8 @@ async fn an_import_replaces_the_data_of_all_servers() {
     fs::remove_dir_all(format!("{dir}/data/gamekeeper")).expect("deletes");
     fs::rename(format!("{dir}/old"), format!("{dir}/data/gamekeeper")).expect("moves");
     let mut back = sites[2].0.spawn();
-    // Allow time to join. If that takes longer, the test is weaker but still passes.
+    // Give the server time to join, which it must not do. On a slow machine this wait may be too
+    // short to expose a bug, but it cannot make the test fail.
     std::thread::sleep(Duration::from_secs(1));
     assert_ne!(get(sites[2].1, "/readyz").0, 200, "its data would be lost");
     back.signal("-TERM");
@@ -365,8 +367,8 @@ async fn the_last_server_may_import_after_the_others_have_started() {
         .iter()
         .for_each(|(site, _)| import(site, &backup));
     let [_imported, _too, mut forgotten] = [0, 1, 2].map(|n| sites[n].0.spawn());
-    // Allow time for the others to detect the old server. If that takes longer, the test is weaker
-    // but still passes.
+    // Give the imported servers time to find the server with the old data. On a slow machine this
+    // wait may be too short to expose a bug, but it cannot make the test fail.
     std::thread::sleep(Duration::from_millis(500));
     assert!(
         sites.iter().all(|(_, http)| get(*http, "/readyz").0 != 200),

@@ -22,7 +22,7 @@ use tempfile::TempDir;
 /// The settings with which any client may reconfigure the ensemble, down to one server.
 pub const RECONFIG: &str = "reconfigEnabled=true\nstandaloneEnabled=false\nskipACL=yes";
 
-/// Ends a test that hangs, so that its logs are printed. No test depends on the value.
+/// The timeout after which a hanging test fails and prints its logs. No test depends on the value.
 const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Polls until the condition holds.
@@ -301,7 +301,7 @@ impl Host {
     pub fn create(&self, path: &str) {
         let mode = CreateMode::default();
         let created = self.request(async |client| client.create(path, "", mode, Acl::open()).await);
-        // An attempt without a reply may have succeeded.
+        // `NodeExists` means that an earlier try succeeded but its reply was lost.
         assert!(
             matches!(created, Ok(_) | Err(ErrorCode::NodeExists)),
             "{created:?}"

@@ -156,7 +156,7 @@ fn standalone_data_does_not_replace_the_data_of_an_ensemble() {
     assert!(!all[0].serves());
     assert_nodes(&all[1..], &["data", "later"]);
 
-    // The error names the command that keeps the standalone data in service.
+    // `recover`, which the error message suggests, returns the standalone data to service.
     kill_all(&all);
     configure_all(&all[..1], "");
     let (code, text) = all[0].run("recover", &["--accept-loss"]);
@@ -215,7 +215,8 @@ fn restored_copies_never_contact_the_original_ensemble() {
             assert_eq!(dialled, Err(ErrorKind::WouldBlock), "{settings}");
         }
 
-        // A process that another test is spawning holds the listeners until its `exec`.
+        // The ports may stay open briefly: a child process that another test has forked inherits
+        // the listeners until it calls `exec`.
         let is_free = |host: &Host| TcpStream::connect(host.quorum).is_err();
         wait_until("the ports to close", || production.iter().all(is_free));
         start_all(&production);
@@ -240,7 +241,7 @@ fn a_second_process_with_a_copied_disk_is_rejected() {
     let (code, text) = all[0].run("status", &[]);
     assert!(code == Some(1) && text.contains("second process"), "{text}");
 
-    // The original keeps its vote, which this quorum needs.
+    // The original server 3 can still vote: without server 1, the write needs it for a quorum.
     all[0].kill();
     all[2].create("/later");
     assert_nodes(&all[1..], &["data", "later"]);
@@ -305,7 +306,7 @@ fn a_server_does_not_start_with_the_log_of_another_data_directory() {
     let [host] = hosts::<1>();
     host.configure("", &format!("dataLogDir={}", host.path("wal").display()));
     let rename = |from, to| std::fs::rename(host.path(from), host.path(to)).expect("renames");
-    // A start without the volumes leaves files under both mount points.
+    // Simulate a start with neither volume mounted, which leaves files under both mount points.
     host.start();
     host.create("/stale");
     host.kill();

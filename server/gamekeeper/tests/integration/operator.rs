@@ -169,7 +169,7 @@ async fn every_dashboard_series_changes_under_load() {
     let load = tokio::spawn(async move { while client.set("/n1", "y", -1).await.is_ok() {} });
     // Gauges of in-flight work are nonzero only intermittently.
     let mut highest = BTreeMap::<String, f64>::new();
-    // Open files are counted once a second.
+    // The server counts its open files only once a second, so poll until the count has risen.
     let files = "open_file_descriptor_count";
     let mut rounds = 0;
     while rounds < 50 || highest[files] <= before[files] {
@@ -215,7 +215,8 @@ async fn every_dashboard_series_changes_under_load() {
         "updatelatency_count",
         "updatelatency{quantile=\"0.5\"}",
     ] {
-        // The initial configuration entry is a proposal too, and a large and slow one.
+        // Sizes and quantiles need only be positive. They may fall under load, because the first
+        // sample includes the initial configuration entry, which is a large and slow proposal.
         let before = if name.ends_with("_proposal_size") || name.contains("quantile") {
             0.0
         } else {

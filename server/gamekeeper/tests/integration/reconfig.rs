@@ -64,7 +64,7 @@ fn read_only_files_cause_a_persistent_warning_and_the_ensemble_survives_a_restar
     all[3].wait_ready();
     all[2].wait_log(WARNING);
 
-    // The only other voter is one that the file of server 3 does not name.
+    // Server 3 must find server 4, the only other voter, although its file does not list it.
     kill_all(&all);
     start_all(&all[2..]);
     assert_nodes(&all[2..], &["data"]);
@@ -98,8 +98,9 @@ fn a_running_server_moves_to_its_new_ports() {
     all.iter()
         .for_each(|host| host.wait_rewritten(&lines(&all)));
 
-    // The two servers of this quorum need a new connection, first to the running process and then
-    // to a new one.
+    // With the third server down, `other` and `moved` must connect to form a quorum. Restarting
+    // `other` tests the port that `moved` rebound while running. Restarting `moved` tests the port
+    // in its rewritten file.
     all[(moved + 2) % 3].kill();
     for restarted in [other, moved] {
         all[restarted].restart();
@@ -264,7 +265,8 @@ fn the_end_of_a_reconfig_is_not_the_reply_to_a_later_write_with_the_same_xid() {
         out.int(0);
     });
     sent.expect("is open");
-    // The leader has read the new connection by the time it replies to a later one.
+    // Once the leader has replied to `ruok`, it has also read the requests on `new`, which was
+    // opened earlier.
     leader.ask("ruok");
     followers().for_each(|host| host.signal("-CONT"));
 
@@ -286,7 +288,7 @@ fn a_follower_that_has_moved_its_quorum_port_can_lead() {
     let mut all = hosts::<3>();
     bootstrap(&all, RECONFIG);
     let old_leader = usize::from(leader(&all).id - 1);
-    // With equal logs, the greatest id wins.
+    // Move the follower with the highest id, because with equal logs it wins the next election.
     let moved = if old_leader == 2 { 1 } else { 2 };
     all[moved].quorum = free_addr();
     all[old_leader].reconfig(&all[moved].line(), "");

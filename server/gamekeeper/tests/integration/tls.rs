@@ -79,7 +79,7 @@ fn a_server_that_no_other_file_names_joins_with_a_certificate_for_its_host() {
     all[3].start();
     all[0].reconfig(&all[3].line(), "");
     all[3].wait_ready();
-    // This quorum needs the new server.
+    // Without server 1, a quorum (three of four voters) must include the new server.
     all[0].kill();
     all[3].create("/data");
 }

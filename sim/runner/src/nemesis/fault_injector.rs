@@ -66,7 +66,7 @@ pub enum Corruption {
     Snapshot,
     /// Corrupts one epoch copy (D12).
     Epoch,
-    /// A log record is replaced by old data and overwrites another (D13).
+    /// Misdirects a write: a log record is missing from its place and overwrites another (D13).
     Misdirect,
     /// Saves a disk image for a later [`Corruption::Rollback`], without changing the disk.
     SaveImage,

@@ -34,7 +34,7 @@ use std::sync::{Arc, Mutex};
 
 const NS_PER_MS: u64 = 1_000_000;
 const NOT_REACHED: &str = "the server did not reach the crash point";
-/// How long a server that was killed at a crash point may take to reach it again.
+/// How long a crash point that kills repeatedly stays armed after each restart.
 const ARMED_AGAIN_NS: u64 = 1_000 * NS_PER_MS;
 
 /// The current effect of faults on a server.

@@ -137,7 +137,8 @@ fn deposed_leader_keeps_some_servers_and_the_others_lose_their_connections() {
     let mut injector = RecordingInjector::default();
     n.observe_role(2, Some(1), true, &injector);
     n.step(15 * MS, &mut injector);
-    // The observer and one voter stay with server 2; with a third voter they would have the quorum.
+    // Server 2 keeps only observer 6 and voter 5, because the other side needs three of the five
+    // voters for a quorum.
     let half_open = |end: Endpoint, other: Endpoint| format!("half-open {end:?} {other:?}");
     let server = Endpoint::Server;
     let mut forgets = Vec::new();

@@ -139,7 +139,7 @@ pub enum Fault {
     /// Partitions these servers and the even-numbered clients from the rest.
     PartitionHalves {
         side: Vec<u16>,
-        /// `out`: the side receives but cannot send.
+        /// With `out`, `side` can receive from the rest but cannot send to it.
         #[serde(default)]
         way: Direction,
     },
@@ -160,8 +160,8 @@ pub enum Fault {
     /// return to it.
     Depose {
         target: Target,
-        /// How many servers stay with the old leader, observers first. Fewer, if the other side
-        /// would have no quorum.
+        /// How many servers stay with the old leader, observers first. Fewer stay if the other side
+        /// would otherwise have no quorum.
         keeps: u16,
     },
     /// Partitions two servers from each other.

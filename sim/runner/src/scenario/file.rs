@@ -139,7 +139,7 @@ impl ScenarioFile {
             cluster.observers = scenario.cluster.observers;
         }
         if !is_set("network.links") && !scenario.network.links.is_empty() {
-            // The links were generated for this cluster.
+            // Generated links name servers of the generated cluster, so validate against that one.
             cluster = scenario.cluster;
         }
         check_all(system, &scenario, cluster, &mut problems);

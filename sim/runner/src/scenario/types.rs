@@ -78,7 +78,7 @@ impl Network {
         link.map_or(0, |link| link.round_trip_ms)
     }
 
-    /// Returns the links between two locations that cover the fewest pairs of servers.
+    /// Of the links between two locations, returns those that cover the fewest pairs of servers.
     pub fn narrowest_links(&self, a: Option<u16>, b: Option<u16>) -> impl Iterator<Item = &Link> {
         let joins = move |link: &&Link| {
             let here = |place: Option<u16>| place.is_some_and(|id| link.servers.contains(&id));

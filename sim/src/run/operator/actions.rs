@@ -292,7 +292,8 @@ impl Situation<'_> {
     }
 
     fn reuse_address(&mut self, server: ServerId, restored: bool) -> Steps {
-        // A server that lists only itself has no addresses by which to recognise its deployment.
+        // A server recognises its deployment by the other servers' addresses, so require two
+        // voters.
         if self.current.voters.len() < 2 {
             return Err(WRONG_SIZE);
         }
@@ -345,8 +346,9 @@ impl Situation<'_> {
         if !self.can_lose(&[server]) {
             return Err(NO_QUORUM);
         }
-        // An empty server whose file lists only itself could bootstrap its own ensemble. Unless it
-        // is standalone, the members prevent that by dialling it, which the steps below test.
+        // An empty server whose file lists only itself could bootstrap its own ensemble. The steps
+        // below test that the members prevent this by dialling the server. They cannot prevent it
+        // if the server is standalone.
         if lone.is_none() || file.standalone_enabled {
             return Ok(self.restart(server, Step::Wipe(server)).into());
         }
@@ -425,7 +427,7 @@ impl Situation<'_> {
         if voters < 3 {
             return Err(WRONG_SIZE);
         }
-        // The highest id wins an election among equal logs, so it is not paused.
+        // Never pause the voter with the highest id, because it wins an election among equal logs.
         let mut paused = self.shuffled(self.current.voters.clone().into_iter().take(voters - 1));
         paused.truncate((voters - 1) / 2);
         let timing = self.scenario.settings.timing;

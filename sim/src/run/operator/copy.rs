@@ -35,7 +35,8 @@ impl RestoredCopy {
         }
     }
 
-    /// Starts a successor that `name` resolves to, with a copy of the disk of a host or empty.
+    /// Starts a successor and makes `name` resolve to it. Its disk is a copy of that of the host
+    /// `disk`, or empty with `None`.
     pub fn start_successor(
         original: &WorldBuilder,
         server: ServerId,
@@ -87,8 +88,8 @@ impl RestoredCopy {
         }
     }
 
-    /// Reports violations. Returns true once the copy has a leader; it must have one if `is_due` is
-    /// set.
+    /// Reports violations. Returns true when the wait is over: the copy has a leader, or `is_due`
+    /// is set. Having no leader when `is_due` is set is a violation.
     pub fn check(&self, is_due: bool) -> bool {
         self.check_isolation();
         let state = self.state.lock();

@@ -57,8 +57,8 @@ enum Step {
     Sleep(u64),
     /// Waits until the server serves clients, for at most this many milliseconds.
     AwaitServing(ServerId, u64),
-    /// Like `AwaitServing`, for an empty server whose file lists only itself. It may bootstrap an
-    /// ensemble only if a fault separates it from the witness, a member that serves clients.
+    /// Like `AwaitServing`, for an empty server whose file lists only itself. The server is allowed
+    /// to bootstrap only if a fault affects it or `witness`, a member that serves clients.
     AwaitClaim {
         server: ServerId,
         witness: ServerId,

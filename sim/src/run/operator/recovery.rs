@@ -47,8 +47,8 @@ impl Operator {
             Step::Stop(survivor),
         ]);
         steps.extend([Step::SetRecovering(None), Step::Start(survivor)]);
-        // Servers with the old data return too. They must not disrupt the new ensemble until they
-        // are wiped.
+        // Servers with the old data return too. They are wiped later, and must not disrupt the new
+        // ensemble in the meantime.
         for server in &others {
             steps.extend([Step::Sleep(rng.log_range(1, 1_000)), Step::Start(*server)]);
         }

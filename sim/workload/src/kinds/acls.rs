@@ -13,7 +13,7 @@ use rand::RngExt;
 
 const ROOT: &str = "/acl";
 
-/// Names and passwords. Together they may do anything with any node.
+/// Names and passwords. A session with all three identities can read every node.
 pub const USERS: [(&str, &str); 3] = [("ann", "owl"), ("bob", "elk"), ("cat", "fox")];
 
 const READ: i32 = 1;

@@ -260,8 +260,8 @@ async fn connect<R: Runtime>(
         return Err(format!("server {server} granted a timeout of {ms} ms"));
     }
     if session.read_only == Some(true) {
-        // Such a server has stale sessions and rejects all writes. The `read-only` workload checks
-        // it.
+        // A read-only server has stale sessions and rejects all writes. The `read-only` workload
+        // tests such servers.
         return Ok(None);
     }
     actor.stats.sessions += 1;
@@ -374,7 +374,7 @@ impl<R: Runtime> Connection<R> {
         let (in_flight, last_zxid, stats) =
             (&mut self.in_flight, &mut self.last_zxid, &mut actor.stats);
         let send = async {
-            // If it fails, reading fails as well.
+            // Ignore a write error, because the read fails as well.
             let _ = write.write_all(bytes).await;
             pending::<()>().await;
         };

@@ -51,7 +51,7 @@ async fn dequeue<R: Runtime>(actor: &mut Actor<R>, place: &str) -> bool {
 /// Removes entries that this client may have created in requests whose response was lost. The
 /// session keeps them alive, so they would block all other clients. Returns true if none are left.
 async fn clear_leftovers<R: Runtime>(actor: &mut Actor<R>) -> bool {
-    // The result of the lost request is decided by now, but this server may not have it yet.
+    // Sync first: the lost request is decided by now, but this server might not have applied it.
     let Some(Ok(_)) = actor.submit(requests::sync(LOCK)).await else {
         return false;
     };

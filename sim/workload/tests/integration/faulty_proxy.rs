@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 pub struct ConnectionFaults {
     /// Each connection is broken at this frame from the client; 0: never.
     pub frames_max: u64,
-    /// Every n-th session that reconnects is closed first; 0: never.
+    /// On every n-th reconnect, the proxy first closes the client's session; 0: never.
     pub forget_every: u64,
 }
 

@@ -91,7 +91,7 @@ pub(super) struct Directory {
     lanes: [Lane; DiskLane::ALL.len()],
     done: VecDeque<DiskDone>,
     waiter: Waiter,
-    /// The session that has the directory open. Each opening begins a session with a new number.
+    /// The number of the handle that has the directory open. Each opening gets a new number.
     open: Option<u64>,
     sessions: u64,
     operations: u64,

@@ -162,7 +162,7 @@ fn an_unreadable_end_is_corruption_and_not_a_torn_tail() {
     fixture.config.segment_bytes = u64::MAX;
     fixture.restart(None);
     fixture.recover();
-    // A last record that ends in a sector of its own.
+    // Append until the last record starts in the middle of one sector and ends in a later one.
     let (file, sector) = loop {
         fixture.complete(&[Tick]);
         let (_, before) = newest_segment(&fixture);
@@ -273,7 +273,7 @@ fn the_newer_of_two_snapshots_is_never_needed() {
 fn a_hole_after_the_snapshot_is_corruption_even_at_the_end_of_an_epoch() {
     let mut fixture = StoreFixture::new(1);
     fixture.run_script(&[Epochs, Install, RunUntilIdle, Append(1), RunUntilIdle]);
-    // Truncating no records only begins a new epoch.
+    // `Truncate(0)` removes nothing; it only begins a new epoch.
     fixture.run_script(&[Truncate(0), Append(2), RunUntilIdle]);
     fixture.disk.lose_power(PowerLoss::Drop);
     let (segment, _) = newest_segment(&fixture);

@@ -16,7 +16,7 @@ use crate::replication::log::{
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// Small enough to reach every branch.
+/// Limits that are small enough for the tests to reach every branch of the store.
 pub const CONFIG: StoreConfig = StoreConfig {
     segment_bytes: 700,
     batch_bytes_max: 300,
@@ -211,8 +211,8 @@ pub struct StoreFixture {
     pub recovered: Option<Recovered>,
     /// Stop after this many operations.
     pub limit: Option<u64>,
-    /// The disk is full during this range of operations, or until the store has retried several
-    /// times.
+    /// The range of operations during which the disk is full. The fault ends early once the store
+    /// has retried several times.
     pub full_between: Option<(u64, u64)>,
     retries: u32,
     is_full: bool,
