@@ -1,5 +1,6 @@
 //! Explains a violation: the conflicting requests, the expected response, the prior state, and a
-//! reduced history that fails in the same way.
+//! reduced history that fails in the same way. An *effect* is one entry of an explanation: a
+//! request with its response, a notification, a session event, or a third-party operation.
 //!
 //! | module | contains |
 //! |---|---|

@@ -87,9 +87,9 @@ fn by_another(run: &Run<'_>, rng: &mut Rng) -> Option<History> {
 /// How often the checker reported a mutator's property, no violation, or another property.
 #[derive(Default, Debug)]
 struct Tally {
-    named: usize,
-    excused: usize,
-    otherwise: usize,
+    detected: usize,
+    undetected: usize,
+    misattributed: usize,
 }
 
 /// An unrecorded client can explain some mutations, and others are reported as P17 because they
@@ -124,9 +124,9 @@ fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
                 };
                 let tally = tallies.entry((property, name)).or_default();
                 match check(&broken, &Options::default()).property() {
-                    Some(found) if found == property => tally.named += 1,
-                    Some(_) => tally.otherwise += 1,
-                    None => tally.excused += 1,
+                    Some(found) if found == property => tally.detected += 1,
+                    Some(_) => tally.misattributed += 1,
+                    None => tally.undetected += 1,
                 }
             }
         }
@@ -135,21 +135,22 @@ fn violations_that_unrecorded_clients_cannot_explain_are_identified() {
     for ((property, name), tally) in &tallies {
         println!("{} {name}: {tally:?}", property.code());
     }
-    let named = |property: Property| {
+    let detected = |property: Property| {
         let of = tallies.iter().filter(|((other, _), _)| *other == property);
-        of.map(|(_, tally)| tally.named).sum::<usize>()
+        of.map(|(_, tally)| tally.detected).sum::<usize>()
     };
     let all = Property::ALL.into_iter();
     let never: Vec<&str> = all
-        .filter(|&property| named(property) == 0)
+        .filter(|&property| detected(property) == 0)
         .map(Property::code)
         .collect();
     // P14 is never reported because an unrecorded client may have deleted the ephemeral node. The
-    // mutations for P6, P9 and P13 are detected earlier, as inconsistent Stats.
+    // mutations for P6, P9 and P13 are detected earlier, as inconsistent Stats. P15 and P20 are
+    // not checked in an open history.
     assert_eq!(never, ["P6", "P9", "P13", "P14", "P15", "P20"]);
-    let unexcused = ["P1", "P3", "P4", "P5", "P8", "P11", "P19"];
+    let always_detected = ["P1", "P3", "P4", "P5", "P8", "P11", "P19"];
     for ((property, name), tally) in &tallies {
-        let excused = tally.excused > 0 && unexcused.contains(&property.code());
-        assert!(!excused, "{} {name}: {tally:?}", property.code());
+        let undetected = tally.undetected > 0 && always_detected.contains(&property.code());
+        assert!(!undetected, "{} {name}: {tally:?}", property.code());
     }
 }

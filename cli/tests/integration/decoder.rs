@@ -407,7 +407,7 @@ fn persistent_watches_are_decoded() {
     let op = Op::RemoveWatches { path, watches };
     let decoded = decoder.from_client(&raw(5, 18, &about("/", 3)));
     assert_eq!(decoded, [Decoded::Invoke { xid: 5, op }]);
-    // The response to addWatch has an error code in its body too, which is always the same.
+    // The body of a successful addWatch response is an error code of 0.
     let mut reply = ReplyHeader::new(4, Zxid::from_wire(12), Code::Ok)
         .frame()
         .to_vec();

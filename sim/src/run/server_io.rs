@@ -233,7 +233,9 @@ fn change(payload: &Bytes) -> String {
 
 fn describe_txn(txn: &Txn) -> String {
     match txn {
-        Txn::CreateSession { timeout_ms, .. } => format!("open session, timeout {timeout_ms} ms"),
+        Txn::CreateSession { timeout_ms, .. } => {
+            format!("open or reattach session, timeout {timeout_ms} ms")
+        }
         Txn::CloseSession { paths } => {
             let paths = paths.iter().flatten().map(|path| format!(" {path}"));
             format!("close session, delete{}", paths.collect::<String>())

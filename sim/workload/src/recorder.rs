@@ -158,7 +158,7 @@ impl Recorder {
         Client::open(rt, config, tap).0
     }
 
-    /// Marks the point after which there are no faults and everything is read.
+    /// Records that the faults have ended and that the final reads of the whole tree begin.
     pub fn mark_final(&self) {
         let mut recording = self.lock();
         let time = (self.clock)();

@@ -30,7 +30,7 @@ pub struct ThirdPartyArguments {
     /// Check a tab-separated history for linearizability although it has zxids.
     #[arg(long)]
     pub ignore_zxid: bool,
-    /// Stop the search in a third-party history after this many configurations.
+    /// Stop the search in a third-party history after it has visited this many states.
     #[arg(long, value_name = "COUNT")]
     pub configurations: Option<u64>,
 }
