@@ -8,6 +8,7 @@
 #   ci/mutants.sh --scenario PATH   run these scenario files instead of generated ones
 #
 # A patch with a line "# search: NAME" is run against that test in every_order_test.rs instead.
+# A patch with a line "# scenario: PATH" is run against that file, unless --scenario is given.
 #
 # Exit code: 0 if every mutant produced an "invalid" verdict, 1 if a mutant went undetected or a patch
 # no longer applies, and 2 for a usage error. The copy and its target directory are kept under
@@ -15,14 +16,14 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-seeds=100 first=0 jobs=2 check=no names=() extra=()
+seeds=100 first=0 jobs=2 check=no names=() chosen=''
 while [ $# -gt 0 ]; do
     case $1 in
     --check) check=yes ;;
     --seeds) seeds=${2:?missing count}; shift ;;
     --first) first=${2:?missing seed}; shift ;;
     --jobs) jobs=${2:?missing count}; shift ;;
-    --scenario) extra=(--scenario "$(realpath "${2:?missing path}")"); shift ;;
+    --scenario) chosen=$(realpath "${2:?missing path}"); shift ;;
     -*) echo "mutants.sh: unknown option $1 (see the usage at the top of $0)" >&2; exit 2 ;;
     *) names+=("$1") ;;
     esac
@@ -95,8 +96,9 @@ for patch in "${patches[@]}"; do
         missed=1
     else
         code=0
+        scenario=${chosen:-$(sed -n 's/^# scenario: //p' "$here/$patch")}
         "$root/target/release/sim" sweep --seeds "$first..$((first + seeds))" --jobs "$jobs" --stop-at-first \
-            --out "$root/runs/$name" ${extra+"${extra[@]}"} >"$root/$name.log" 2>&1 || code=$?
+            --out "$root/runs/$name" ${scenario:+--scenario "$scenario"} >"$root/$name.log" 2>&1 || code=$?
         tried=$(sed -n 's/^runs  *\([0-9]*\):.*/\1/p' "$root/$name.log")
         # Extract the first failure that is a violation, and the seeds on the following line.
         found=$(grep -A1 '^failure' "$root/$name.log" | grep -v -A1 'x unknown:\|x vacuous:' || true)
