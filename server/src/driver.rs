@@ -191,8 +191,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if self.end.is_none() {
             self.retry_blocked(cx);
             self.rounds(cx);
-            if self.steps > 0 {
-                self.monitor.stepped(mem::take(&mut self.steps));
+            if self.steps > 0 && self.monitor.stepped(mem::take(&mut self.steps)) == Flow::Crash {
+                self.end = Some(DriverEnd::Crashed);
             }
         }
         match &self.end {

@@ -57,8 +57,9 @@ pub trait Monitor: Send + 'static {
     }
 
     /// Called with the number of inputs that the state machine has handled since the last call.
-    fn stepped(&mut self, count: u64) {
+    fn stepped(&mut self, count: u64) -> Flow {
         let _ = count;
+        Flow::Continue
     }
 }
 

@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 40] = [
+const INVARIANTS: [(&str, &str, &str); 41] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -43,6 +43,7 @@ const INVARIANTS: [(&str, &str, &str); 40] = [
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit", "a disk timeout that another event restarts"),
     ("FilesComplete", "no crash or disk fault removes a file that a server needs in order to start", "a file that is deleted before its replacement is durable"),
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
+    ("BoundedWindow", "a leader sends a learner no entries while that learner's window is full", "a synchronisation that bypasses flow control"),
     ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
     ("BoundedDisk", "the files on a disk stay within their bounds", "old logs or snapshots that are not deleted"),
     ("certificate", "an independent verifier confirms the order of writes that the checker found", "a bug in the checker or in the verifier"),

@@ -27,6 +27,8 @@ pub struct Limits {
     /// Maximum size of the response to a read, in bytes. A read that exceeds it fails with an
     /// error.
     pub response_bytes_max: usize,
+    /// Response bytes per step after which further long reads are deferred to the next step.
+    pub step_read_bytes: usize,
     /// The replication window: total size of unacknowledged entries at which the leader stops
     /// sending to a learner, in bytes.
     pub window_bytes: usize,
@@ -52,6 +54,7 @@ impl Default for Limits {
             request_bytes: 128 << 20,
             client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
             response_bytes_max: 256 << 20,
+            step_read_bytes: 1 << 20,
             window_bytes: 16 << 20,
             sync_backlog_bytes: LINK_BACKLOG_BYTES_MAX / 2,
             watches: WatchLimits::default(),
@@ -149,9 +152,7 @@ pub const MULTI_READ_BYTES_MAX: usize = 4 << 20;
 /// Responses up to this size, in bytes, never wait for buffer capacity.
 pub const SMALL_RESPONSE_BYTES: usize = 256;
 
-/// Response bytes per step after which further large reads are deferred to the next step. Each node
-/// that is visited but not returned counts as [`COUNTED_NODE_BYTES`].
-pub const READ_BYTES_PER_STEP: usize = 1 << 20;
+/// The charge against [`Limits::step_read_bytes`] for a node that is visited but not returned.
 pub const COUNTED_NODE_BYTES: usize = 16;
 
 /// Maximum number of client connections per server.

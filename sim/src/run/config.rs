@@ -73,6 +73,7 @@ pub fn server_config(
                 conn_bytes: narrow(sizes.conn_bytes_max),
                 request_bytes: narrow(sizes.request_bytes_max),
                 client_backlog_bytes: narrow(sizes.client_backlog_bytes_max),
+                step_read_bytes: narrow(sizes.step_read_bytes),
                 window_bytes: narrow(sizes.learner_window_bytes),
                 sync_backlog_bytes: narrow(sizes.sync_backlog_bytes_max),
                 epoch_txns: narrow(sizes.epoch_txns_max),

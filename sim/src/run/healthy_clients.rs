@@ -48,6 +48,8 @@ struct ServerHistory {
     /// clients.
     healthy_since: Option<u64>,
     reachable_since: Option<u64>,
+    /// Like `healthy_since`, except that a graceful shutdown does not count as a fault.
+    faultless_since: Option<u64>,
     outage: Outage,
 }
 
@@ -184,11 +186,13 @@ impl HealthyClients {
             let (server, deployment) = (ServerId(*id), &state.deployment);
             let history = self.servers.entry(server).or_default();
             let is_broken = std::mem::replace(&mut history.breaks, health.breaks) != health.breaks;
-            let is_healthy = health.works
+            let is_faultless = (health.works || health.is_stopping)
                 && !is_broken
                 && deployment.moving != Some(server)
                 && !deployment.files[&server].is_hidden;
+            let is_healthy = is_faultless && health.works;
             let since = |before: Option<u64>, holds: bool| holds.then(|| before.unwrap_or(now_ns));
+            history.faultless_since = since(history.faultless_since, is_faultless);
             history.healthy_since = since(history.healthy_since, is_healthy);
             let is_reachable = is_healthy && health.reaches_clients;
             history.reachable_since = since(history.reachable_since, is_reachable);
@@ -241,7 +245,8 @@ impl HealthyClients {
         // clients, because other voters might still follow that leader and prevent an election.
         let is_leader_faulty = state.leader().is_some_and(|leader| {
             let mut links = self.before[&leader.0].links.iter();
-            !is_healthy_for(leader, recovered_ns) || links.next().is_some()
+            let since = self.servers[&leader].faultless_since;
+            since.is_none_or(|since| since + recovered_ns > now_ns) || links.next().is_some()
         });
         // A voter that was partitioned from the last leader can miss that leader's crash. It joins
         // the election only after a timeout, so it does not count toward the quorum.

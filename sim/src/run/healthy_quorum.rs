@@ -190,6 +190,7 @@ pub mod tests {
     pub fn all_healthy() -> ClusterHealth {
         let works = Health {
             works: true,
+            is_stopping: false,
             links: Default::default(),
             reaches_clients: true,
             breaks: 0,

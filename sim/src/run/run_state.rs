@@ -12,6 +12,7 @@ use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
 use gamekeeper_core::base::{Epoch, Event, ServerId, SessionId, Zxid};
 use gamekeeper_reports::rundir;
+use gamekeeper_server::Flow;
 use gamekeeper_world::lock;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -231,7 +232,7 @@ impl RunStateHandle {
     }
 
     /// Records that a server has handled `count` more inputs in this second of virtual time.
-    pub fn stepped(&self, server: ServerId, second: u64, count: u64) {
+    pub fn stepped(&self, server: ServerId, second: u64, count: u64) -> Flow {
         let mut state = self.lock();
         state.steps += count;
         let steps = &mut state.status(server).steps;
@@ -246,7 +247,10 @@ impl RunStateHandle {
                 "server {server} handled more than {STEPS_PER_SECOND_MAX} inputs in second {second}"
             );
             self.violated("BoundedWork", vec![what]);
+            // The run cannot end while a task keeps waking itself.
+            return Flow::Crash;
         }
+        Flow::Continue
     }
 
     /// Reports a violation that no event shows. Only the first one of a run counts.

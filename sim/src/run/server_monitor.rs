@@ -30,8 +30,8 @@ const SNAPSHOT_WRITES_BEFORE_CRASH: u32 = 2;
 const OPERATIONS_BEFORE_CRASH: u64 = 24;
 
 /// Type bytes on the wire of the messages that the monitor reads.
-const PROPOSE: u8 = 11;
-const ACK: u8 = 15;
+pub(super) const PROPOSE: u8 = 11;
+pub(super) const ACK: u8 = 15;
 
 /// The points at which a server can be killed. Changing the order changes the run of every seed.
 pub const CRASH_POINTS: [CrashPoint; 6] = [
@@ -375,9 +375,9 @@ impl Monitor for ServerMonitor {
         Flow::Crash
     }
 
-    fn stepped(&mut self, count: u64) {
+    fn stepped(&mut self, count: u64) -> Flow {
         let second = self.context.now_ns() / 1_000_000_000;
-        self.state.stepped(self.server, second, count);
+        self.state.stepped(self.server, second, count)
     }
 }
 

@@ -10,13 +10,16 @@
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
 //!   serve.
 //! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions.
+//! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
 use super::run_state::{RunState, RunStateHandle};
+use super::server_monitor::{ACK, PROPOSE};
 use gamekeeper_core::base::{
     ConnId, DiskLane, DiskOp, DiskToken, Event, LinkId, Mono, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{ConnectResponse, OpCode};
+use gamekeeper_core::replication::zab::{message::Message, wire};
 use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::conn::Conn;
 use gamekeeper_core::service::request_queue::Waiting;
@@ -124,6 +127,8 @@ pub struct ServiceChecks {
     snapshot_ops: VecDeque<DiskToken>,
     txns_since_snapshot: u64,
     dialled: BTreeMap<LinkId, Arc<str>>,
+    /// The last zxid and the size of each unacknowledged batch of entries, by link.
+    unacked: BTreeMap<LinkId, VecDeque<(Zxid, usize)>>,
     describe_ns: u64,
     is_timer: bool,
 }
@@ -142,6 +147,7 @@ impl ServiceChecks {
             snapshot_ops: VecDeque::new(),
             txns_since_snapshot: 0,
             dialled: BTreeMap::new(),
+            unacked: BTreeMap::new(),
             describe_ns: 0,
             is_timer: false,
         }
@@ -171,6 +177,13 @@ impl ServiceChecks {
                 if let Some(address) = self.dialled.remove(link) {
                     let mut state = self.state.lock();
                     state.status(self.server).reached.insert(address);
+                }
+            }
+            Input::LinkMessage { link, message } if message.first() == Some(&ACK) => {
+                if let Ok(Message::Ack { zxid }) = wire::decode(message)
+                    && let Some(batches) = self.unacked.get_mut(link)
+                {
+                    batches.retain(|(last, _)| *last > zxid);
                 }
             }
             Input::LinkDown { link } => drop(self.dialled.remove(link)),
@@ -222,7 +235,12 @@ impl ServiceChecks {
         let violation = lease
             .or_else(|| self.check_hold(now))
             .or_else(|| check_staleness(now_ns, &state, server, served?))
-            .or_else(|| self.check_disk(now_ns, server));
+            .or_else(|| self.check_disk(now_ns, server))
+            .or_else(|| {
+                outputs
+                    .iter()
+                    .find_map(|output| self.check_window(server, output))
+            });
         drop(state);
         if let Some((invariant, what)) = violation {
             let (id, time) = (self.server, seconds(now_ns));
@@ -268,6 +286,24 @@ impl ServiceChecks {
             _ => {}
         }
         None
+    }
+
+    /// Records a batch of entries, and checks that the link's window had capacity for it.
+    fn check_window(&mut self, server: &Server, output: &Output) -> Option<(&'static str, String)> {
+        let Output::LinkSend { link, message } = output else {
+            return None;
+        };
+        let decoded = (message.first() == Some(&PROPOSE)).then(|| wire::decode(message))?;
+        let Ok(Message::Propose(entries)) = decoded else {
+            return None;
+        };
+        let batches = self.unacked.entry(*link).or_default();
+        let bytes: usize = batches.iter().map(|(_, bytes)| bytes).sum();
+        batches.push_back((entries.last()?.zxid, message.len()));
+        (bytes >= server.config().zab.limits.window_bytes).then(|| {
+            let what = format!("sends entries on {link:?} with {bytes} bytes unacknowledged");
+            ("BoundedWindow", what)
+        })
     }
 
     fn check_hold(&self, now: Mono) -> Option<(&'static str, String)> {

@@ -72,6 +72,7 @@ pub(crate) fn check(scenario: &Scenario, cluster: Cluster, problems: &mut Proble
                 1,
                 most,
             ),
+            ("step_read_bytes", s.step_read_bytes, 1, most),
             ("watch_bytes_max", s.watch_bytes_max, WATCH_BYTES_MIN, most),
             (
                 "conn_watch_bytes_max",

@@ -7,7 +7,7 @@
 
 use super::conditions::Delays;
 use super::constraints::{client_bytes_min, link_bytes_min};
-use super::{Scenario, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload};
+use super::{Scenario, Sizes, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload, election_ms_max};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::base::limits::LINK_BACKLOG_BYTES_MAX;
 use gamekeeper_core::members::Members;
@@ -81,6 +81,10 @@ pub enum Feature {
     ReadOnlyMode,
     /// One server, whose only client abandons sessions, as in a developer's tests.
     SingleServer,
+    /// Requests queue at a leader whose disk repeatedly stalls for longer than a session timeout.
+    Stalls,
+    /// Repeated SIGTERM for a leader that slow fsyncs keep busy.
+    Handovers,
 }
 
 /// An upper bound for the fsyncs of the import that prepares a disk.
@@ -118,6 +122,12 @@ fn generate_features(rng: &mut RandomStream) -> Vec<Feature> {
     if features.contains(&Feature::ShortTick) && rng.chance(300) {
         use Feature::*;
         return vec![ShortTick, SingleServer, Idle, Calm];
+    }
+    if features.is_empty() && rng.chance(400) {
+        return vec![Feature::Stalls];
+    }
+    if features.is_empty() && rng.chance(300) {
+        return vec![Feature::Handovers, Feature::Calm];
     }
     // These loads can cause lost connections and elections, which count as violations only if no
     // fault could explain them. They therefore need a long period without faults.
@@ -273,6 +283,16 @@ fn set_values(scenario: &mut Scenario, feature: Feature, rng: &mut RandomStream)
             scenario.settings.workloads[0].kind = WorkloadKind::Sessions;
             scenario.settings.workloads[0].pipeline = 1;
         }
+        Feature::Stalls => {
+            timing.sync_limit = rng.range(10, 16);
+            timing.session_timeout_ms = timing.tick_ms * rng.range(4, 6);
+            sizes.proposals_max = rng.range(1, 4);
+        }
+        Feature::Handovers => {
+            disk.sync.base_us = rng.range(50_000, 150_000);
+            timing.session_timeout_ms = timing.tick_ms * TIMEOUT_TICKS_MAX;
+            raise_flow_limits(sizes);
+        }
         Feature::LongFault | Feature::NameOutage => scenario.phases.chaos_ms *= 2,
         Feature::Idle
         | Feature::Busy
@@ -318,6 +338,13 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 20, 3 * bytes, depth));
     } else if settings.has(Feature::LargeValues) {
         (settings.workloads).push(one(WorkloadKind::Bursts, chaos_ms / 16, 1_000_000, 2));
+    } else if settings.has(Feature::Stalls) {
+        let sessions = one(WorkloadKind::Sessions, chaos_ms / 60, 8, 1);
+        settings.workloads.extend([sessions.clone(), sessions]);
+    }
+    if !settings.has(Feature::Idle) && rng.chance(250) {
+        let reader = one(WorkloadKind::SyncReader, chaos_ms / 120, 8, 1);
+        settings.workloads.extend([reader.clone(), reader]);
     }
     if settings.has(Feature::ReadOnlyMode) {
         (settings.workloads).push(one(WorkloadKind::ReadOnly, chaos_ms / 200, 8, 1));
@@ -362,6 +389,7 @@ fn production_sizes() -> Sizes {
         client_backlog_bytes_max: limits.client_backlog_bytes as u64,
         watch_bytes_max: limits.watches.bytes as u64,
         conn_watch_bytes_max: limits.watches.conn_bytes as u64,
+        step_read_bytes: limits.step_read_bytes as u64,
     }
 }
 
@@ -440,6 +468,9 @@ pub(crate) fn plan(scenario: &Scenario, params: &SystemParams) -> Vec<PlannedFau
         planned.for_ms = (planned.for_ms * pace).div_ceil(1000);
         if matches!(planned.fault, Fault::Pause { .. }) && rng.chance(400) {
             planned.for_ms = near_a_timeout(scenario, rng);
+        }
+        if let Fault::Depose { keeps_clients, .. } = &mut planned.fault {
+            *keeps_clients = rng.chance(500);
         }
     }
     if scenario.intensity_permille > 0 {
@@ -527,6 +558,28 @@ fn faults_of(feature: Feature, scenario: &Scenario, rng: &mut RandomStream) -> V
                 planned(start_ms, chaos_ms, fault)
             };
             members.map(slow).collect()
+        }
+        Feature::Handovers => {
+            // The pause lets the ensemble settle, so that every follower must keep its clients.
+            let times = (start_ms..chaos_ms).step_by(election_ms_max(timing) as usize);
+            let target = Target::Leader;
+            let stop = |at_ms| planned(at_ms, 0, Fault::Terminate { target });
+            times.map(stop).collect()
+        }
+        Feature::Stalls if scenario.cluster.voters > 1 => {
+            let (leader, limit_ms) = (Target::Leader, timing.tick_ms * timing.sync_limit);
+            let mut faults = Vec::new();
+            for at_ms in (start_ms..chaos_ms).step_by(2 * limit_ms as usize) {
+                let for_ms = limit_ms * rng.range(60, 105) / 100;
+                faults.push(planned(at_ms, for_ms, Fault::StuckDisk { target: leader }));
+                if rng.chance(500) {
+                    // A follower rejoins the leader while its requests are queued there.
+                    let (target, other) = (Target::Follower(1), leader);
+                    let at_ms = at_ms + rng.below(for_ms);
+                    faults.push(planned(at_ms, 0, Fault::HalfOpen { target, other }));
+                }
+            }
+            faults
         }
         _ => Vec::new(),
     }

@@ -127,6 +127,7 @@ fn sizes(rng: &mut RandomStream) -> Sizes {
         client_backlog_bytes_max: rng.log_range(64 << 10, 1 << 20),
         watch_bytes_max: rng.log_range(256 << 10, 1 << 22),
         conn_watch_bytes_max: rng.log_range(64 << 10, 1 << 20),
+        step_read_bytes: rng.log_range(16, 1 << 14),
     };
     sizes.link_backlog_bytes_max += link_bytes_min(&sizes);
     sizes.client_backlog_bytes_max += client_bytes_min(&sizes);

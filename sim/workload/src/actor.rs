@@ -88,6 +88,12 @@ impl AddAssign for Stats {
     }
 }
 
+/// How an actor ends its session.
+pub(crate) enum Ending {
+    Close,
+    Abandon,
+}
+
 pub(crate) struct Actor<R: Runtime> {
     pub(crate) rt: R,
     pub(crate) spec: WorkloadSpec,
@@ -270,8 +276,8 @@ impl<R: Runtime> Actor<R> {
         }
     }
 
-    /// Sends requests and closes the session without waiting for their responses.
-    pub(crate) async fn close_behind(&mut self, requests: Vec<Request>) {
+    /// Sends requests and ends the session without waiting for their responses.
+    pub(crate) async fn end_behind(&mut self, requests: Vec<Request>, ending: Ending) {
         let Some(client) = self.attached().await else {
             return;
         };
@@ -281,7 +287,15 @@ impl<R: Runtime> Actor<R> {
                 flights.push(flight);
             }
         }
-        self.close().await;
+        drop(client);
+        match ending {
+            Ending::Close => self.close().await,
+            Ending::Abandon => {
+                // Let the client library write the requests to its socket.
+                self.rt.sleep_until(self.rt.now().mono.plus_ms(1)).await;
+                self.abandon();
+            }
+        }
         let request_timeout = self.request_timeout_ms();
         for flight in flights {
             let outcome = self.time_limit.run(request_timeout, flight.outcome()).await;

@@ -24,6 +24,8 @@ pub enum WorkloadKind {
     Bursts,
     /// Only reads.
     Reader,
+    /// Only reads, each after a `sync`.
+    SyncReader,
     /// Also accepts servers in read-only mode. Not in the history.
     ReadOnly,
     /// `reconfig` requests from one client. Gamekeeper only.
@@ -61,6 +63,7 @@ impl WorkloadKind {
             WorkloadKind::Acls => "acls",
             WorkloadKind::Bursts => "bursts",
             WorkloadKind::Reader => "reader",
+            WorkloadKind::SyncReader => "sync-reader",
             WorkloadKind::ReadOnly => "read-only",
             WorkloadKind::Members => "members",
             WorkloadKind::Private => "private",

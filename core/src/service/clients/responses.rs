@@ -2,8 +2,7 @@
 
 use super::{ClientConnections, Serving};
 use crate::base::limits::{
-    COUNTED_NODE_BYTES, READ_BYTES_PER_STEP, WATCHES_PER_STEP, immediate_response_bytes,
-    unread_bytes,
+    COUNTED_NODE_BYTES, WATCHES_PER_STEP, immediate_response_bytes, unread_bytes,
 };
 use crate::base::{ConnId, Mono, Outbox, Output, Zxid};
 use crate::members::{CONFIG, Configuration};
@@ -231,7 +230,7 @@ impl ClientConnections {
             && let Some(next) = c.queue.front_mut()
             && next.is_ready(zxid)
         {
-            if next.is_long_read() && self.read_bytes >= READ_BYTES_PER_STEP {
+            if next.is_long_read() && self.read_bytes >= self.limits.step_read_bytes {
                 c.queue.set_needs_capacity(true);
                 break;
             }
@@ -356,7 +355,7 @@ impl ClientConnections {
         let watches = &mut self.watches;
         let missed = reads::set_watches(watches, tree, conn, identities, lists, progress);
         let more = progress.watches() - before;
-        self.read_bytes += more * READ_BYTES_PER_STEP / WATCHES_PER_STEP;
+        self.read_bytes += more * self.limits.step_read_bytes / WATCHES_PER_STEP;
         match missed {
             Ok(None) => true,
             Ok(Some(missed)) => {

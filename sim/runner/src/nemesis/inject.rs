@@ -57,7 +57,11 @@ impl Nemesis {
                 }
                 self.begin_until(end_ns, &blocked, injector);
             }
-            Fault::Depose { target, keeps } => {
+            Fault::Depose {
+                target,
+                keeps,
+                keeps_clients,
+            } => {
                 let server = self.running_server(*target)?;
                 let (kept, rest) = self.split(server, *keeps);
                 let pairs = pairs_of(servers(&rest), servers(&kept));
@@ -71,7 +75,9 @@ impl Nemesis {
                 for (a, b) in pairs {
                     injector.half_open(a, b);
                 }
-                self.disconnect_clients(now_ns, &kept, injector);
+                if !keeps_clients {
+                    self.disconnect_clients(now_ns, &kept, injector);
+                }
             }
             Fault::LatencySpike { target, extra_us } => {
                 let adjustment = Adjustment::Latency(self.resolve(*target));
@@ -240,10 +246,16 @@ impl Nemesis {
             Fault::PartitionClients { target, way } => {
                 (self.resolve(*target), apart("all clients", way))
             }
-            Fault::Depose { target, .. } => {
-                let what = "partitioned from a majority, which notices immediately, and at first \
-                            from all clients";
-                (self.resolve(*target), what.into())
+            Fault::Depose {
+                target,
+                keeps_clients,
+                ..
+            } => {
+                let mut what = "partitioned from a majority, which notices immediately".to_string();
+                if !keeps_clients {
+                    what += ", and at first from all clients";
+                }
+                (self.resolve(*target), what)
             }
             Fault::LatencySpike { target, extra_us } => {
                 let extra = seconds(extra_us.next_multiple_of(1000) * 1000);

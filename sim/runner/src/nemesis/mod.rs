@@ -42,6 +42,8 @@ const ARMED_AGAIN_NS: u64 = 1_000 * NS_PER_MS;
 pub struct Health {
     /// The server is running with an intact disk, and no fault pauses or slows it.
     pub works: bool,
+    /// The server is shutting down after SIGTERM, and would otherwise work.
+    pub is_stopping: bool,
     /// The faults on its links to other servers.
     pub links: BTreeSet<(u16, LinkFault)>,
     /// No client is partitioned from the server.
@@ -233,10 +235,10 @@ impl Nemesis {
 
     pub fn cluster_health(&self) -> BTreeMap<u16, Health> {
         let health = |(server, tracked): (&u16, &TrackedServer)| {
+            let is_intact = !tracked.down && !self.corruption_budget.is_corrupt(*server);
             let health = Health {
-                works: !tracked.down
-                    && !tracked.is_terminating
-                    && !self.corruption_budget.is_corrupt(*server),
+                works: is_intact && !tracked.is_terminating,
+                is_stopping: is_intact && tracked.is_terminating,
                 reaches_clients: true,
                 links: BTreeSet::new(),
                 breaks: tracked.breaks,
@@ -275,7 +277,8 @@ impl Nemesis {
             }
         }
         for server in slowed {
-            all.entry(server).and_modify(|d| d.works = false);
+            all.entry(server)
+                .and_modify(|d| (d.works, d.is_stopping) = (false, false));
         }
         for server in partitioned {
             all.entry(server).and_modify(|d| d.reaches_clients = false);

@@ -127,6 +127,7 @@ fn deposed_leader_keeps_some_servers_and_the_others_lose_their_connections() {
     let depose = |keeps| Fault::Depose {
         target: Target::Leader,
         keeps,
+        keeps_clients: false,
     };
     let mut scenario = TestSystem.generate(1, 0);
     scenario.cluster.voters = 5;

@@ -270,6 +270,7 @@ impl PlanGenerator {
             4 | 5 => Fault::Depose {
                 target,
                 keeps: self.rng.below(3) as u16,
+                keeps_clients: false,
             },
             other => unreachable!("{other} is not below 6"),
         };
@@ -348,6 +349,7 @@ impl PlanGenerator {
             FaultKind::Depose => Fault::Depose {
                 target: Target::Leader,
                 keeps: self.rng.below(3) as u16,
+                keeps_clients: false,
             },
             FaultKind::PartitionLink => Fault::PartitionLink {
                 a: target,

@@ -163,6 +163,9 @@ pub enum Fault {
         /// How many servers stay with the old leader, observers first. Fewer stay if the other side
         /// would otherwise have no quorum.
         keeps: u16,
+        /// Leave the clients connected to the old leader's side instead of partitioning them.
+        #[serde(default)]
+        keeps_clients: bool,
     },
     /// Partitions two servers from each other.
     #[serde(rename = "cut-link")]

@@ -29,7 +29,7 @@ pub(crate) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         WorkloadKind::Multi => multi::work(actor).await,
         WorkloadKind::Acls => acls::work(actor).await,
         WorkloadKind::Bursts => bursts::work(actor).await,
-        WorkloadKind::Reader => reader::work(actor).await,
+        WorkloadKind::Reader | WorkloadKind::SyncReader => reader::work(actor).await,
         WorkloadKind::ReadOnly => read_only::work(actor).await,
         WorkloadKind::Members => members::work(actor).await,
         WorkloadKind::Private => private::work(actor).await,

@@ -1,11 +1,11 @@
-//! Short sessions with ephemeral nodes. They are closed, closed with requests in flight, or
-//! abandoned.
+//! Short sessions with ephemeral nodes. They are closed or abandoned, with or without requests in
+//! flight.
 //!
 //! Tests sessions and ephemerals: a create that races with the close of its session
 //! (ZOOKEEPER-1208), ephemerals that exist without their session (P13, P14), a session table that
 //! is older than the tree after recovery (ZOOKEEPER-1367).
 
-use crate::actor::Actor;
+use crate::actor::{Actor, Ending};
 use crate::requests::{self, Mode};
 use gamekeeper_protocol::Request;
 use gamekeeper_runtime::Runtime;
@@ -19,8 +19,17 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     actor.ensure_exist(&[ROOT.into()]).await;
     let mut remembered: Vec<String> = Vec::new();
     while actor.should_continue() {
+        if actor.chance(50) {
+            // Open the session early, so that it may move before it has seen any zxid.
+            actor.attached().await;
+        }
         actor.think().await;
         let (mut requests, paths) = ephemerals(actor);
+        if actor.chance(15) {
+            remembered.extend(paths);
+            actor.end_behind(requests, Ending::Abandon).await;
+            continue;
+        }
         requests.push(Request::get_children2(ROOT, false));
         requests.extend(remembered.iter().map(|path| Request::exists(path, false)));
         let outcomes = actor.submit_all(requests).await;
@@ -58,7 +67,7 @@ async fn end_session<R: Runtime>(actor: &mut Actor<R>, remembered: &mut Vec<Stri
         30..50 => {
             let (requests, paths) = ephemerals(actor);
             remembered.extend(paths);
-            actor.close_behind(requests).await;
+            actor.end_behind(requests, Ending::Close).await;
         }
         50..65 => actor.abandon(),
         _ => {}
