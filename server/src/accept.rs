@@ -108,6 +108,13 @@ async fn handle_link<R: Runtime>(
                 debug!(%addr, %error, "quorum port connection ended before the hello");
                 return;
             }
+            // The certificate may be valid, because the peer's host is not known yet.
+            Either::Second(Err(LinkError::Certificate { .. }))
+                if shared.is_recovering.load(Ordering::Relaxed) =>
+            {
+                debug!(%addr, "cannot verify a peer's certificate during recovery");
+                return;
+            }
             Either::Second(Err(error)) => return rejected(&error),
         }
     };

@@ -37,6 +37,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 use tracing::debug;
@@ -651,6 +652,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 {
                     port_move.rewrite = Some(event);
                     return;
+                }
+                if let Event::Role(_) = event {
+                    self.shared.is_recovering.store(false, Ordering::Relaxed);
                 }
                 log::log(now, &event, &mut self.limiter);
                 self.monitor.event(now, &event);

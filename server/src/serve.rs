@@ -72,6 +72,7 @@ pub async fn serve<R: Runtime, M: Machine, H: Monitor>(
         client_events,
         link_log: Mutex::default(),
         peers: Mutex::default(),
+        is_recovering: true.into(),
         known_addresses: Default::default(),
         ports: Mutex::default(),
         _alive: alive,

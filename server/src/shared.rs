@@ -14,6 +14,7 @@ use gamekeeper_runtime::Runtime;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use thiserror::Error;
 use tokio::sync::mpsc;
@@ -81,6 +82,8 @@ pub(crate) struct Shared<R: Runtime> {
     pub(crate) link_log: Mutex<LinkLog>,
     /// See [`Output::PeerAddresses`](gamekeeper_core::base::Output::PeerAddresses).
     pub(crate) peers: Mutex<Addresses>,
+    /// True until the server has its first role. `peers` is empty until then.
+    pub(crate) is_recovering: AtomicBool,
     pub(crate) known_addresses: KnownAddresses,
     /// Channels that send this server's line to each port after a reconfiguration has changed it.
     /// (A `watch` channel wakes its receivers in a random order, which the simulator cannot

@@ -49,6 +49,7 @@ pub struct TokioDisk {
     lanes: Vec<Lane>,
     done: mpsc::UnboundedReceiver<DiskDone>,
     stop: Arc<AtomicBool>,
+    directory: Arc<Directory>,
     claim: Option<Claim>,
     _lock: DirectoryLock,
 }
@@ -65,10 +66,7 @@ impl DirectoryLock {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
         let mut locks = Vec::new();
         for dir in [Some(dir), log_dir].into_iter().flatten() {
-            fs::create_dir_all(dir)?;
-            if let Some(parent) = dir.parent().filter(|p| !p.as_os_str().is_empty()) {
-                File::open(parent)?.sync_all()?;
-            }
+            create_dir_durably(dir)?;
             locks.push(lock(dir)?);
             if let Err(error) = restrict_to_owner(dir) {
                 let dir = dir.display();
@@ -144,6 +142,7 @@ impl TokioDisk {
             lanes: lanes.collect::<Result<_, _>>()?,
             done,
             stop,
+            directory,
             claim,
             _lock: lock,
         })
@@ -186,9 +185,35 @@ impl Drop for TokioDisk {
         self.stop.store(true, Ordering::Relaxed);
         self.lanes.iter_mut().for_each(Lane::join);
         if let Some(claim) = self.claim.take() {
-            claim.release();
+            if self.directory.has_failed_sync.load(Ordering::Relaxed) {
+                claim.release_without_manifest();
+            } else {
+                claim.release();
+            }
         }
     }
+}
+
+/// Creates a directory and its ancestors if necessary, and syncs all of them. Those that exist are
+/// synced too, because the process that created them may have crashed before it synced them.
+///
+/// # Errors
+/// If a directory cannot be created or synced.
+pub fn create_dir_durably(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    fs::create_dir_all(path)?;
+    for dir in fs::canonicalize(path)?.ancestors() {
+        match File::open(dir).and_then(|dir| dir.sync_all()) {
+            // An ancestor may be unreadable, or on a file system that cannot sync.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    PermissionDenied | InvalidInput | ReadOnlyFilesystem | Unsupported
+                ) => {}
+            synced => synced?,
+        }
+    }
+    Ok(())
 }
 
 /// Restricts access to the owner. The log contains session passwords, and earlier versions left it
@@ -314,6 +339,7 @@ struct Directory {
     /// The log's own directory, if it has one.
     log: Option<(PathBuf, File)>,
     open: Mutex<Vec<OpenFile>>,
+    has_failed_sync: AtomicBool,
 }
 
 /// An open file. The list is sorted by last use, most recent last.
@@ -336,6 +362,7 @@ impl Directory {
                 None => None,
             },
             open: Mutex::new(Vec::new()),
+            has_failed_sync: AtomicBool::new(false),
         })
     }
 
@@ -367,6 +394,9 @@ impl Directory {
             DiskOp::List => self.list(),
         };
         result.map_err(|error| {
+            if matches!(op, DiskOp::Sync { .. } | DiskOp::SyncDir) {
+                self.has_failed_sync.store(true, Ordering::Relaxed);
+            }
             let known = disk_error(&error);
             // A full disk is not logged here: the server reports it once and keeps retrying.
             if matches!(known, DiskError::Io | DiskError::Denied) {
@@ -560,6 +590,20 @@ mod tests {
         assert_eq!(of(5), DiskError::Io);
         assert_eq!(of(2), DiskError::NotFound);
         assert_eq!(of(17), DiskError::Exists);
+    }
+
+    #[test]
+    fn no_manifest_is_written_after_a_failed_sync() {
+        for (file, has_manifest) in [("mark", true), ("missing", false)] {
+            let dir = tempfile::tempdir().expect("makes a directory");
+            let disk = TokioDisk::open(dir.path(), None).expect("is empty");
+            fs::write(dir.path().join("mark"), "").expect("writes");
+            let synced = disk.directory.execute(&DiskOp::Sync { file: file.into() });
+            assert_eq!(synced.is_ok(), has_manifest);
+            drop(disk);
+            let expected = fs::read_to_string(dir.path().join("expected-log")).expect("reads");
+            assert_eq!(expected.contains("mark 0"), has_manifest);
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Beside the log: its id and, during a renewal, its previous id on a second line.
+/// Beside the log: its id and, during a renewal, its next id on a second line.
 const ID_FILE: &str = "log-id";
 
 /// In the data directory: the fields of [`Expected`], one per line.
@@ -25,6 +25,9 @@ const OLD_PAIR_FILE: &str = ".pair";
 
 /// Written by earlier versions: the separate log directory.
 const OLD_LOCATION_FILE: &str = ".log-dir";
+
+/// The unit that a disk writes atomically.
+const SECTOR_BYTES: usize = 512;
 
 /// The stage of a data directory's life, which determines what missing epoch files mean.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,7 +76,20 @@ impl Expected {
     }
 
     fn matches(&self, log: &Path) -> io::Result<bool> {
-        Ok(read(log, ID_FILE)?.is_some_and(|ids| ids.lines().any(|id| id == self.id)))
+        Ok(read(log, ID_FILE)?.is_some_and(|ids| self.find_id(&ids).is_some()))
+    }
+
+    /// Returns the expected line of [`ID_FILE`]. A partial write in place leaves an id that begins
+    /// like the next id and ends like the current one, which counts as the next id.
+    fn find_id<'a>(&self, ids: &'a str) -> Option<&'a str> {
+        ids.lines().find(|id| *id == self.id).or_else(|| {
+            let (current, next) = ids.split_once('\n')?;
+            let pairs = self.id.bytes().zip(next.bytes());
+            let written = pairs.take_while(|(own, next)| own == next).count();
+            let is_partial = self.id.len() == next.len()
+                && self.id.as_bytes().get(written..) == current.as_bytes().get(written..);
+            is_partial.then_some(next)
+        })
     }
 
     /// Reads [`EXPECTED_FILE`], and returns it only if the log has the id that it expects.
@@ -221,12 +237,22 @@ impl Claim {
     /// Renews the id and records the manifest. Call this after the last write. Does nothing if
     /// either directory was replaced while this process was using it.
     pub(super) fn release(self) {
+        self.release_with(manifest::create);
+    }
+
+    /// Renews only the id. After a failed sync, a power loss could contradict a manifest, because a
+    /// second sync may succeed without making the file durable.
+    pub(super) fn release_without_manifest(self) {
+        self.release_with(|_, _| Ok(Vec::new()));
+    }
+
+    fn release_with(self, list: fn(&Path, &Path) -> io::Result<Vec<String>>) {
         let (dir, log) = (&self.dir, &self.log);
         let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
             Some(expected) if expected.id == self.id => {
                 let stage = stage(dir)?;
-                let recorded = manifest::create(dir, log)
-                    .and_then(|manifest| renew(dir, log, stage, &manifest));
+                let recorded =
+                    list(dir, log).and_then(|manifest| renew(dir, log, stage, &manifest));
                 recorded.or_else(|error| {
                     tracing::warn!(dir = %dir.display(), %error, "cannot record the list of files");
                     renew(dir, log, stage, &[])
@@ -240,16 +266,58 @@ impl Claim {
     }
 }
 
-/// Gives the log a new id. The two files match after each write, so a crash is harmless.
-fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Result<()> {
-    let id = format!("{:016x}", RandomState::new().hash_one(SystemTime::now()));
-    let previous = Expected::read_matching(dir, log)?;
-    let previous = previous.map(|expected| expected.id).unwrap_or_default();
+/// One durable write of a renewal.
+struct Step<'a> {
+    dir: &'a Path,
+    name: &'static str,
+    content: String,
+}
+
+/// Returns the writes that give the log a new id. The two files match after each write, and also
+/// after any part of a write in place, because no write changes the line that currently matches.
+fn plan_renewal<'a>(
+    dir: &'a Path,
+    log: &'a Path,
+    stage: Stage,
+    manifest: &[String],
+) -> io::Result<Vec<Step<'a>>> {
     let manifest: String = manifest.iter().map(|line| format!("{line}\n")).collect();
-    let expected = format!("{id}\n{}\n{}\n{manifest}", stage.name(), log.display());
-    replace(log, ID_FILE, &format!("{id}\n{previous}"))?;
-    replace(dir, EXPECTED_FILE, &expected)?;
-    replace(log, ID_FILE, &format!("{id}\n"))?;
+    let write_ids = |content| Step {
+        dir: log,
+        name: ID_FILE,
+        content,
+    };
+    let switch_to = |id: &str| {
+        let expected = Step {
+            dir,
+            name: EXPECTED_FILE,
+            content: format!("{id}\n{}\n{}\n{manifest}", stage.name(), log.display()),
+        };
+        let (both, single) = (format!("{id}\n{id}"), format!("{id}\n"));
+        [expected, write_ids(both), write_ids(single)]
+    };
+    let new = format!("{:016x}", RandomState::new().hash_one(SystemTime::now()));
+    let ids = read(log, ID_FILE)?.unwrap_or_default();
+    let expected = Expected::read(dir)?;
+    let current = expected.and_then(|expected| expected.find_id(&ids));
+    let mut steps = Vec::new();
+    // An interrupted renewal is finished first, because its last write may not be durable. That
+    // write is repeated, because a second sync would not report that the first one has failed.
+    if let Some(current) = current.filter(|_| ids.lines().count() > 1) {
+        steps.extend(switch_to(current));
+    }
+    steps.push(write_ids(format!("{}\n{new}", current.unwrap_or(&new))));
+    steps.extend(switch_to(&new));
+    Ok(steps)
+}
+
+/// Gives the log a new id. A crash, a power loss or a failed write at any point is harmless.
+fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Result<()> {
+    // The stage must not become durable before the epoch files from which it was derived.
+    File::open(dir)?.sync_all()?;
+    for step in plan_renewal(dir, log, stage, manifest)? {
+        replace(step.dir, step.name, &step.content)?;
+    }
     for (dir, name) in [
         (dir, OLD_PAIR_FILE),
         (log, OLD_PAIR_FILE),
@@ -346,8 +414,7 @@ fn read(dir: &Path, name: &str) -> io::Result<Option<String>> {
 }
 
 /// Replaces a small file durably. On a full disk it overwrites the file in place, which needs no
-/// free space, so that a server can still start and stop. The ids are still replaced atomically,
-/// because they are in the first sector.
+/// free space, because a server must be able to start and stop there.
 fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
     let temp = dir.join(format!("{name}.tmp"));
     let written = fs::write(&temp, content).and_then(|()| File::open(&temp)?.sync_all());
@@ -362,10 +429,15 @@ fn replace(dir: &Path, name: &str, content: &str) -> io::Result<()> {
 fn overwrite(path: &Path, content: &str) -> io::Result<()> {
     let file = OpenOptions::new().write(true).open(path)?;
     // Truncating first removes the last line of an old manifest, so a crash cannot leave a garbled
-    // manifest that looks complete.
+    // manifest that looks complete. Each step is synced before the next, because a power loss could
+    // otherwise keep the end of a manifest without its beginning.
     file.set_len(content.len() as u64)?;
-    file.write_all_at(content.as_bytes(), 0)?;
-    file.sync_all()
+    file.sync_all()?;
+    for (index, sector) in content.as_bytes().chunks(SECTOR_BYTES).enumerate() {
+        file.write_all_at(sector, (index * SECTOR_BYTES) as u64)?;
+        file.sync_all()?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -452,6 +524,56 @@ mod tests {
                 write(&dir, EXPECTED_FILE, "7\nused\n");
             }
             start(&dir, &log).expect("has its log");
+        }
+    }
+
+    /// Performs a renewal in place, up to and including the first `bytes` of step `last`.
+    fn interrupt_renewal(dir: &Path, log: &Path, last: usize, bytes: usize) {
+        let steps = plan_renewal(dir, log, Stage::Used, &[]).expect("reads");
+        for (index, step) in steps.iter().enumerate().take(last + 1) {
+            let (path, content) = (step.dir.join(step.name), step.content.as_bytes());
+            let file = OpenOptions::new().write(true).open(path).expect("opens");
+            file.set_len(content.len() as u64).expect("truncates");
+            let length = if index == last { bytes } else { usize::MAX };
+            let written = &content[..length.min(content.len())];
+            file.write_all_at(written, 0).expect("writes");
+        }
+    }
+
+    #[test]
+    fn two_partial_renewals_in_place_do_not_block_the_next_start() {
+        let [dir, log] = dirs();
+        create(&dir, &log);
+        let points = || (0..7).flat_map(|step| [8, 25, 99].map(|bytes| (step, bytes)));
+        for (first, second) in points().flat_map(|it| points().map(move |next| (it, next))) {
+            write(&log, ID_FILE, "0123456789abcdef\n");
+            write(&dir, EXPECTED_FILE, "0123456789abcdef\nused\n");
+            for (step, bytes) in [first, second] {
+                interrupt_renewal(dir.path(), log.path(), step, bytes);
+                let checked = check(dir.path(), log.path());
+                assert!(checked.is_ok(), "{first:?} {second:?}: {checked:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_interrupted_renewal_keeps_both_ids_until_the_expected_one_is_durable() {
+        let [dir, log] = dirs();
+        write(&log, ID_FILE, "1\n2");
+        write(&dir, EXPECTED_FILE, "2\nused\n");
+        let steps = plan_renewal(dir.path(), log.path(), Stage::Used, &[]).expect("reads");
+        assert_eq!(steps[0].name, EXPECTED_FILE);
+        assert!(steps[0].content.starts_with("2\n"));
+    }
+
+    #[test]
+    fn a_foreign_id_is_rejected_during_a_renewal() {
+        let [dir, log] = dirs();
+        fill(&dir, &log);
+        write(&log, ID_FILE, "1111\n2222");
+        for id in ["", "22", "1122", "2231", "22221"] {
+            write(&dir, EXPECTED_FILE, &format!("{id}\nused\n"));
+            assert_rejected(&dir, &log, "does not belong");
         }
     }
 

@@ -18,7 +18,7 @@ use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, check_complete
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, path};
-use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk};
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably};
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -354,7 +354,7 @@ pub async fn export(
         become_owner(cfg)?;
     }
     let dir = to.join(APACHE_DIR);
-    fs::create_dir_all(to).map_err(|error| at(to, error))?;
+    create_dir_durably(to).map_err(|error| at(to, error))?;
     if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
         let hint = "move it away, or choose another directory with --to";
         return Err(format!("{} is not empty: {hint}", dir.display()));
