@@ -188,8 +188,11 @@ check_advisories() {
 }
 advisories() { part advisories check_advisories; }
 
-# Runs the systems in examples/ in the simulator.
-examples() { part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"; }
+# Sweeps the system files in examples/, each of which states its expected result.
+examples() {
+    SIM=$sim REPORT=$reports/report KEEP=$reports/examples-kept \
+        part examples ci/steps/examples.sh $((500 * scale / 100 + 1)) "$first"
+}
 
 mutants() { part mutants ci/mutants.sh --first "$first" --seeds $((1000 * scale / 100 + 1)); }
 

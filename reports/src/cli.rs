@@ -14,7 +14,7 @@ use std::path::PathBuf;
 #[derive(Args, Debug)]
 pub struct RunArguments {
     /// The run directory.
-    dir: PathBuf,
+    pub dir: PathBuf,
     /// Write an HTML page with a timeline diagram of servers, clients and messages.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -39,7 +39,7 @@ pub struct RunArguments {
 }
 
 /// Parses seconds with at most nine decimals into nanoseconds.
-fn time(text: &str) -> Result<u64, String> {
+pub fn time(text: &str) -> Result<u64, String> {
     let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
     let nanoseconds = || {
         let part: u64 = format!("{part:0<9}").get(..9)?.parse().ok()?;

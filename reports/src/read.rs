@@ -37,8 +37,8 @@ pub fn read(dir: &Path, interpreter: &dyn Interpreter) -> Result<Run, Error> {
             .malformed(1, "the cluster has no voters"));
     }
     let (outcome, history) = (dir.outcome()?, dir.file(HISTORY)?);
-    // `report` always passes Gamekeeper's interpreter, which rejects an empty history. A run of
-    // another system (one without `timing`) may have no history, so skip the interpreter then.
+    // Gamekeeper's interpreter rejects an empty history. An old run of another system (one without
+    // `timing`) may have no history, so skip the interpreter then.
     let history = if history.bytes.is_empty() && scenario.timing.is_none() {
         Vec::new()
     } else {

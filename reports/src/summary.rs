@@ -136,6 +136,9 @@ impl Summary {
         }
         line("seed", outcome.seed.to_string());
         line("fingerprint", printable(&outcome.fingerprint));
+        if let Some(system) = &outcome.system {
+            line("system", printable(&system.to_string()));
+        }
         line("ensemble", self.ensemble.clone());
         line("timing", self.timing.clone());
         line("workloads", printable(&self.traffic));
@@ -355,9 +358,8 @@ fn request_summaries(run: &Run, lanes: &Lanes) -> Vec<RequestSummary> {
         let RecordKind::Invoke { name, class, .. } = &record.kind else {
             continue;
         };
-        let server = record.server.unwrap_or(0);
-        let at_server = (server, format!("s{server} {class}"));
-        for name in [(0, name.clone()), at_server] {
+        let at_server = (record.server).map(|server| (server, format!("s{server} {class}")));
+        for name in [(0, name.clone())].into_iter().chain(at_server) {
             let [completed, unknown] = rows.entry(name).or_default();
             let times = match operation.completion {
                 Completion::Ok | Completion::Failed => completed,

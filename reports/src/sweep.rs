@@ -82,6 +82,9 @@ pub struct SweepSummary {
     pub probes: BTreeMap<String, u64>,
     /// Rare code paths that no run executed.
     pub probes_not_reached: Vec<String>,
+    /// The `sometimes` and other assertions that should hold in some run, and held in none.
+    #[serde(default)]
+    pub assertions_never_held: BTreeSet<String>,
     /// Messages delivered to servers, by type.
     pub messages: BTreeMap<String, u64>,
     /// Message types that no server received.
@@ -236,6 +239,7 @@ impl Tally {
         s.operated_runs += u64::from(!outcome.actions.is_empty());
         count_each(&mut s.actions, outcome.actions.keys());
         count_each(&mut s.probes, outcome.probes.keys());
+        (s.assertions_never_held).extend(outcome.unmet_assertions.iter().cloned());
         count_each(&mut self.coverage, &run.coverage);
         s.not_kept = run.not_kept.clone().or(s.not_kept.take());
         self.chaos_ns.push(outcome.chaos_ns);
@@ -259,6 +263,7 @@ impl Tally {
             Vec::from_iter(BTreeSet::from_iter(missing.cloned()))
         };
         s.probes_not_reached = missing(|sweep| &sweep.probes, &s.probes);
+        (s.assertions_never_held).retain(|name| !s.probes.contains_key(name));
         s.messages_not_delivered = missing(|sweep| &sweep.messages, &s.messages);
         s.not_run = self.parts.iter().flat_map(Part::not_run).collect();
         s.failures = self.failures.into_iter().map(failure).collect();
@@ -495,6 +500,9 @@ impl SweepSummary {
         if !self.probes_not_reached.is_empty() {
             let names = self.probes_not_reached.join(", ");
             writeln!(f, "missed     probes: {names}")?;
+        }
+        for name in &self.assertions_never_held {
+            writeln!(f, "never held {name}")?;
         }
         if !self.messages_not_delivered.is_empty() {
             let names = self.messages_not_delivered.join(", ");

@@ -20,6 +20,9 @@ use std::fmt;
 const MOMENTS_MAX: usize = 32;
 /// The number of final events that are shown even if they are routine.
 const LAST: usize = 5;
+/// The number of lines that are shown of each machine's output. A server's start-up messages would
+/// otherwise separate the fault from the violation.
+const OUTPUT_LINES: usize = 3;
 /// For a liveness failure, the number of additional events shown on each side of the start of the
 /// stall.
 const AROUND_STALL: usize = 8;
@@ -157,7 +160,9 @@ impl Moment {
         match self.who {
             // A fault on one server affects the other servers too.
             Actor::Server(_) => {
-                self.text.starts_with("fault: ") || self.servers().any(|id| servers.contains(&id))
+                let is_fault = self.text.starts_with("fault: ")
+                    || matches!(self.text.as_str(), "crashes" | "loses power");
+                is_fault || self.servers().any(|id| servers.contains(&id))
             }
             Actor::Client(process) => clients.contains(&process),
             Actor::Machine(_) => true,
@@ -357,12 +362,18 @@ pub fn choose(run: &Run, evidence: &Evidence, all: &[Moment]) -> Vec<usize> {
         let share = (MOMENTS_MAX / 3 / names.len()).max(2);
         take_ends(&mut chosen, named.collect(), share);
     }
-    // Keep only the last occurrence of a repeated log line.
+    // Keep only the last occurrence of a repeated log line, and the end of an executable's output.
     let mut logged = BTreeSet::new();
     let is_log =
         |moment: &Moment| moment.kind == MomentKind::Logged || moment.text.starts_with("ERROR");
+    let mut printed: BTreeMap<Actor, usize> = BTreeMap::new();
     let logged_again = |index: &usize| {
         let moment = &all[*index];
+        if moment.text.starts_with("| ") {
+            let lines = printed.entry(moment.who).or_default();
+            *lines += 1;
+            return *lines > OUTPUT_LINES;
+        }
         is_log(moment) && !logged.insert((moment.who, &moment.text))
     };
     let logged_again: BTreeSet<usize> = (0..all.len()).rev().filter(logged_again).collect();
@@ -632,7 +643,7 @@ fn of_world(event: &TraceEvent, servers: u16) -> Option<Moment> {
         (TraceKind::Pause, _) => "is paused".into(),
         (TraceKind::Resume, _) => "resumes".into(),
         (TraceKind::Note, TraceDetail::Text(text)) => {
-            let rare = ["fault: ", "loses ", "ERROR", OPERATOR_STOP];
+            let rare = ["fault: ", "loses ", "exit: ", "ERROR", OPERATOR_STOP];
             if !rare.iter().any(|start| text.starts_with(start)) {
                 kind = MomentKind::Logged;
             }
@@ -724,6 +735,16 @@ mod tests {
         );
         assert!(lost.contains("SnapEnd  (not received by s2)"), "{text}");
         assert!(role.starts_with('!'), "{text}");
+    }
+
+    #[test]
+    fn only_the_end_of_the_output_is_shown() {
+        let dir = Directory::new();
+        let line = |n| format!("     2400.00000{n}  s2          note        | output {n}\n");
+        dir.put("trace.log", &(1..=9).map(line).collect::<String>());
+        let text = timeline(&dir);
+        let shown = text.lines().filter_map(|line| line.split_once("| output "));
+        assert!(shown.map(|(_, n)| n).eq(["7", "8", "9"]), "{text}");
     }
 
     #[test]

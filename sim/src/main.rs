@@ -1,8 +1,5 @@
 //! The `sim` binary; see `gamekeeper_runner::cli`.
 
-use gamekeeper_sim::Gamekeeper;
-use std::process::ExitCode;
-
-fn main() -> ExitCode {
-    gamekeeper_runner::cli::main(&Gamekeeper::default())
+fn main() -> std::process::ExitCode {
+    gamekeeper_runner::cli::main_with(gamekeeper_sim::execute)
 }

@@ -85,7 +85,6 @@ impl System for Gamekeeper {
             election_timeout_ms: (timing.tick_ms / 2).max(LEADER_TIMEOUT_MS_MIN),
             loses_power_often: false,
             crash_points: &run::CRASH_POINTS,
-            may_generate: |_| true,
         }
     }
 

@@ -11,6 +11,7 @@
 //! | `trace.log` | the event log of the simulator, in fixed columns | [`TraceEvent`] |
 //! | `explanation.txt` | only for an invalid history: the violation in detail | |
 //! | `reduced.jsonl` | only for an invalid history: a smaller history with the same violation | |
+//! | `inputs.sha256` | only for executables: the hash and the path of each real file that was read | |
 //!
 //! Directories written by older versions remain readable: a new field has a default, a renamed
 //! field has an alias, and an event of an unknown kind becomes [`Event::Other`]. Any other change
@@ -26,7 +27,7 @@ mod trace;
 
 pub use event::{DiskCondition, Event, Role, ServerEvent, Zxid};
 pub use outcome::{
-    HALTED, OPERATOR_STOP, Ops, Outcome, Verdict, counted, counts, mask_numbers,
+    HALTED, OPERATOR_STOP, Ops, Outcome, SystemFile, Verdict, counted, counts, mask_numbers,
     parse_stall_record, seconds, stall_record,
 };
 pub use scenario::{Cluster, Phases, Timing};
@@ -47,7 +48,8 @@ pub const EVENTS: &str = "events.jsonl";
 pub const TRACE: &str = "trace.log";
 pub const EXPLANATION: &str = "explanation.txt";
 pub const REDUCED: &str = "reduced.jsonl";
-pub const FILES: [&str; 9] = [
+pub const INPUTS: &str = "inputs.sha256";
+pub const FILES: [&str; 10] = [
     VERSION_FILE,
     SCENARIO,
     OUTCOME,
@@ -57,6 +59,7 @@ pub const FILES: [&str; 9] = [
     TRACE,
     EXPLANATION,
     REDUCED,
+    INPUTS,
 ];
 
 /// Larger files are rejected.

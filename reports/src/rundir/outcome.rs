@@ -162,6 +162,20 @@ impl fmt::Display for Ops {
     }
 }
 
+/// The file that describes a system of executables.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SystemFile {
+    /// An absolute path.
+    pub path: String,
+    pub disk_model: String,
+}
+
+impl fmt::Display for SystemFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, with the disk model {}", self.path, self.disk_model)
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
     pub seed: u64,
@@ -200,6 +214,13 @@ pub struct Outcome {
     /// Messages delivered to servers, by type.
     #[serde(default)]
     pub messages: BTreeMap<String, u64>,
+    /// The assertions that must hold in some run of a sweep, and did not hold in this one. Those
+    /// that held are in `probes`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmet_assertions: Vec<String>,
+    /// Set for a run of executables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system: Option<SystemFile>,
     /// The simulator binary that can replay the run. Empty in old directories.
     #[serde(rename = "program", default, skip_serializing_if = "String::is_empty")]
     pub binary: String,
@@ -240,7 +261,7 @@ impl Outcome {
             text += &format!(", stops by the operator or SIGTERM {stops}");
         }
         // Not every system counts restarts and commits.
-        if self.commits > 0 || self.ops != Ops::default() {
+        if self.system.is_none() && (self.commits > 0 || self.ops != Ops::default()) {
             text += &format!(", restarts {}, commits {}", self.recoveries, self.commits);
         }
         text
@@ -257,6 +278,9 @@ impl Outcome {
         for record in self.records() {
             line("", &format!("- {record}"));
         }
+        if let Some(system) = &self.system {
+            line("system", &system.to_string());
+        }
         line("totals", &self.totals());
         line("faults", &counts(&self.faults));
         if !self.actions.is_empty() {
@@ -268,6 +292,8 @@ impl Outcome {
         // Not every system counts operations.
         if self.ops != Ops::default() {
             line("operations", &self.ops.to_string());
+        }
+        if self.ops != Ops::default() && self.system.is_none() {
             line(
                 "",
                 "Failed operations are expected: clients provoke errors such as NoNode and BadVersion.",

@@ -11,7 +11,7 @@ use crate::scenario::{
 };
 use crate::shrink;
 use crate::sweep::{self, SweepOptions};
-use crate::{Keep, Run, System};
+use crate::{Inspection, Keep, Run, System};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use gamekeeper_reports::cli::RunArguments;
 use gamekeeper_reports::lanes::Lanes;
@@ -52,8 +52,11 @@ const EXIT_USAGE: u8 = 2;
 ///
 /// Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.
 #[derive(Parser, Debug)]
-#[command(version, args_conflicts_with_subcommands = true)]
-struct Cli {
+#[command(version)]
+pub struct Cli {
+    /// Run the executables that this system file (TOML) describes, instead of Gamekeeper.
+    #[arg(long, value_name = "FILE", global = true)]
+    system: Option<PathBuf>,
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
@@ -72,6 +75,8 @@ enum Command {
     Replay {
         /// The run directory.
         dir: PathBuf,
+        #[command(flatten)]
+        inspection: Inspection,
     },
     /// Shrink a failing run to a minimal scenario.
     Shrink(ShrinkArgs),
@@ -94,7 +99,7 @@ struct ShrinkArgs {
     runs: u64,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default, PartialEq)]
 struct ScenarioArgs {
     /// Generate unspecified values from this seed (default: the seed in the scenario file, or 0).
     #[arg(long)]
@@ -107,7 +112,7 @@ struct ScenarioArgs {
     intensity: Option<u32>,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default, PartialEq)]
 struct RunArgs {
     #[command(flatten)]
     source: ScenarioArgs,
@@ -159,30 +164,64 @@ struct SweepArgs {
     json: bool,
 }
 
-/// The `main` of a simulator.
+/// The `main` of a simulator for one system.
 pub fn main(system: &impl System) -> ExitCode {
-    let parsed = Cli::command()
-        .name(&*binary_name().leak())
-        .try_get_matches();
-    let cli = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => cli,
+    main_with(|cli| match cli.system_file() {
+        Some(_) => Err("only the binary `sim` runs system files".into()),
+        None => cli.execute(system),
+    })
+}
+
+/// Parses the command line and calls `execute`, which returns an exit code or a one-line error.
+pub fn main_with(execute: impl FnOnce(&Cli) -> Result<u8, String>) -> ExitCode {
+    let mut command = Cli::command().name(&*binary_name().leak());
+    let parsed = command.try_get_matches_from_mut(std::env::args_os());
+    let done = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(cli) if cli.command.is_some() && cli.run != RunArgs::default() => {
+            Err("options other than --system must follow the subcommand (see --help)".into())
+        }
+        Ok(cli) => execute(&cli),
         Err(error) if !error.use_stderr() => {
             // `--help` and `--version` are not errors.
             let _ = error.print();
-            return ExitCode::SUCCESS;
+            Ok(0)
         }
-        Err(error) => return usage_error(&parse_error_line(&error.to_string())),
+        Err(error) => Err(parse_error_line(&error.to_string())),
     };
-    let done = match cli.command {
-        None => run(system, &cli.run),
-        Some(Command::Sweep(args)) => run_sweep(system, &args),
-        Some(Command::Replay { dir }) => replay(system, &dir),
-        Some(Command::Shrink(args)) => run_shrink(system, &args),
-        Some(Command::Report(args)) => args.report(system.interpreter()).map(|()| 0),
-    };
-    match done {
-        Ok(code) => ExitCode::from(code),
-        Err(what) => usage_error(&what),
+    done.map_or_else(|what| usage_error(&what), ExitCode::from)
+}
+
+impl Cli {
+    /// The system file that the command line names, or else the one that its run directory records.
+    pub fn system_file(&self) -> Option<PathBuf> {
+        let recorded = || {
+            let dir = match self.command.as_ref()? {
+                Command::Replay { dir, .. } => dir,
+                Command::Shrink(args) => args.dir.as_ref()?,
+                Command::Report(_) | Command::Sweep(_) => return None,
+            };
+            rundir::system_file(dir)
+        };
+        self.system.clone().or_else(recorded)
+    }
+
+    /// The arguments of the subcommand `report`, which needs no system.
+    pub fn report(&self) -> Option<&RunArguments> {
+        match &self.command {
+            Some(Command::Report(args)) => Some(args),
+            _ => None,
+        }
+    }
+
+    /// Executes the command, and returns the exit code.
+    pub fn execute(&self, system: &impl System) -> Result<u8, String> {
+        match &self.command {
+            None => run(system, &self.run),
+            Some(Command::Sweep(args)) => run_sweep(system, args),
+            Some(Command::Replay { dir, inspection }) => replay(system, dir, inspection),
+            Some(Command::Shrink(args)) => run_shrink(system, args),
+            Some(Command::Report(args)) => args.report(system.interpreter()).map(|()| 0),
+        }
     }
 }
 
@@ -258,7 +297,7 @@ fn run(system: &impl System, args: &RunArgs) -> Result<u8, String> {
     if args.json {
         outln!("{}", run.outcome.to_json());
     } else {
-        let replay = replay_line(&scenario, file.as_deref());
+        let replay = replay_line(system, &scenario, file.as_deref());
         out!("{}", run.outcome.print(&replay));
     }
     // Printed before the directory is written: a full disk must not hide the verdict.
@@ -327,7 +366,7 @@ fn run_sweep(system: &impl System, args: &SweepArgs) -> Result<u8, String> {
         scenarios.push((name, file));
     }
     let (first, end) = args.seeds;
-    let mut command = format!("{} sweep --seeds {first}..{end}", command());
+    let mut command = format!("{} sweep --seeds {first}..{end}", command(system));
     if let Some(path) = &args.scenario {
         command += &format!(" --scenario {}", quoted(&path.display().to_string()));
     }
@@ -397,13 +436,17 @@ fn read_for_replay<S: System>(system: &S, dir: &Path) -> Result<Recorded<S::Sett
     Ok(rundir::read(system, dir)?)
 }
 
-fn replay(system: &impl System, dir: &Path) -> Result<u8, String> {
+fn replay(system: &impl System, dir: &Path, inspection: &Inspection) -> Result<u8, String> {
     let recorded = read_for_replay(system, dir)?;
     outln!("{}", recorded.scenario);
-    let run = system.run(&recorded.scenario, Keep::Everything);
+    let run = system.inspect(&recorded.scenario, inspection)?;
     let path = quoted(&dir.display().to_string());
-    let again = format!("{} replay {path}", command());
+    let again = format!("{} replay {path}", command(system));
     out!("{}", run.outcome.print(&again));
+    let changed = rundir::changed_inputs(dir, &run);
+    for path in &changed {
+        outln!("changed    {path} differs from the recorded run's");
+    }
     if run.outcome.fingerprint == recorded.outcome.fingerprint {
         outln!("result     the fingerprint matches the recorded one");
         return Ok(run.outcome.verdict.exit_code());
@@ -418,9 +461,14 @@ fn replay(system: &impl System, dir: &Path) -> Result<u8, String> {
     if let Some(difference) = first_difference(dir, &run)? {
         outln!("diverges   at {difference}");
     }
-    if recorded.revision != *REVISION {
+    if recorded.revision != *REVISION || !changed.is_empty() {
+        let what = if changed.is_empty() {
+            "the binary"
+        } else {
+            "a file"
+        };
         outln!(
-            "           the binary has changed since the recording, so a difference may be expected"
+            "           {what} has changed since the recording, so a difference may be expected"
         );
         return Ok(run.outcome.verdict.exit_code());
     }
@@ -437,7 +485,7 @@ fn run_shrink(system: &impl System, args: &ShrinkArgs) -> Result<u8, String> {
         None => {
             let scenario = args.source.load(system, "DIR or --seed N")?;
             let name = args.source.file_name();
-            let origin = format!("`{}`", replay_line(&scenario, name.as_deref()));
+            let origin = format!("`{}`", replay_line(system, &scenario, name.as_deref()));
             let name = shrunk_name(Path::new(&sweep::run_name(scenario.seed, name.as_deref())));
             (scenario, origin, name)
         }
@@ -661,7 +709,6 @@ mod tests {
             vec!["sim", "--seed", "x"],
             vec!["sim", "sweep"],
             vec!["sim", "sweep", "--seeds", "9"],
-            vec!["sim", "--seed", "1", "sweep", "--seeds", "0..1"],
             vec!["sim", "replay"],
         ] {
             let error = Cli::try_parse_from(&args).unwrap_err();

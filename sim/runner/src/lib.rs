@@ -3,7 +3,7 @@
 //! A seed is expanded to a [`scenario`], with a [`plan`] of faults that the [`nemesis`] injects.
 //! [`sweep`] runs many seeds, [`shrink`] minimizes a failing scenario, [`rundir`] saves a run, and
 //! [`cli`] is the command-line interface. A system under test implements [`System`]. Gamekeeper's
-//! own simulator is one implementation; `harness`, for applications built on tokio, is another.
+//! own simulator is one implementation; `sim/executables`, for any other program, is another.
 
 pub mod cli;
 pub mod nemesis;
@@ -16,4 +16,6 @@ mod system;
 #[cfg(test)]
 mod testing;
 
-pub use system::{CoverageGoals, Explanation, Keep, Run, System, SystemParams, panicked};
+pub use system::{
+    CoverageGoals, Explanation, Inspection, Keep, Run, System, SystemParams, panicked,
+};

@@ -4,8 +4,8 @@
 use crate::scenario::Scenario;
 use crate::{Run, System};
 use gamekeeper_reports::rundir::{
-    self as files, EVENTS, EXPLANATION, Error, FILES, HISTORY, OUTCOME, Outcome, REDUCED, RunDir,
-    SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
+    self as files, EVENTS, EXPLANATION, Error, FILES, HISTORY, INPUTS, OUTCOME, Outcome, REDUCED,
+    RunDir, SCENARIO, TRACE, VERSION, VERSION_FILE, Verdict,
 };
 use std::fs;
 use std::io;
@@ -30,6 +30,11 @@ pub struct Recorded<S> {
     pub scenario: Scenario<S>,
     pub outcome: Outcome,
     pub revision: String,
+}
+
+/// Returns the system file of a run of executables.
+pub fn system_file(dir: &Path) -> Option<PathBuf> {
+    Some(RunDir::open(dir).ok()?.outcome().ok()?.system?.path.into())
 }
 
 /// Reads a run directory and validates all of its files.
@@ -82,7 +87,11 @@ pub fn choose_dir<S: System>(
             return true;
         };
         let outcome = RunDir::open(dir).and_then(|dir| dir.outcome());
-        found == text && outcome.map_or(true, |outcome| outcome.binary == binary)
+        let is_own = |outcome: Outcome| {
+            let file = outcome.system.map(|file| PathBuf::from(file.path));
+            outcome.binary == binary && file.as_deref() == system.file()
+        };
+        found == text && outcome.map_or(true, is_own)
     };
     places
         .find(is_free)
@@ -104,6 +113,15 @@ pub fn write<S: System>(
     fs::create_dir_all(dir).map_err(|error| Error::file(dir, error))?;
     remove(&dir.join(VERSION_FILE))?;
     let explained = explain(system, dir, run)?;
+    remove(&dir.join(INPUTS))?;
+    if !run.inputs.is_empty() {
+        let lines = run
+            .inputs
+            .iter()
+            .map(|(path, hash)| format!("{hash}  {path}\n"));
+        let path = dir.join(INPUTS);
+        fs::write(&path, lines.collect::<String>()).map_err(|error| Error::file(&path, error))?;
+    }
     let outcome = Outcome {
         binary: system.name(),
         ..run.outcome.clone()
@@ -124,6 +142,15 @@ pub fn write<S: System>(
         fs::write(&path, bytes).map_err(|error| Error::file(&path, error))?;
     }
     Ok(explained)
+}
+
+/// Returns the real files that both the recording and the replay have read, and whose contents
+/// differ.
+pub fn changed_inputs(dir: &Path, run: &Run) -> Vec<String> {
+    let recorded = fs::read_to_string(dir.join(INPUTS)).unwrap_or_default();
+    let entries = recorded.lines().filter_map(|line| line.split_once("  "));
+    let changed = entries.filter(|(was, path)| run.inputs.get(*path).is_some_and(|is| is != was));
+    changed.map(|(_, path)| path.to_string()).collect()
 }
 
 /// Finds where a replay diverges from the recording: the first differing server event, or else the

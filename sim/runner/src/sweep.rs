@@ -20,6 +20,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
+/// A sweep of executables repeats one in this many valid runs, starting with its first seed. The
+/// number is prime, so that every shard repeats some.
+const REPEATED_ONE_IN: u64 = 11;
+
 #[derive(Clone, Debug)]
 pub struct SweepOptions {
     /// The command line with the arguments that determine the set of runs, excluding the shard.
@@ -52,6 +56,9 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     if !options.scenarios.is_empty() {
         let files = format!("{:?}", options.scenarios);
         revision.push_str(&format!("-{:08x}", crc32fast::hash(files.as_bytes())));
+    }
+    if let Some(text) = system.file().and_then(|file| std::fs::read(file).ok()) {
+        revision.push_str(&format!("-{:08x}", crc32fast::hash(&text)));
     }
     let mut sweep = Sweep::new(command, &revision, options.seeds, shard);
     sweep.files = options.scenarios.len().max(1) as u64;
@@ -167,7 +174,8 @@ fn run_one(
     }
     let scenario = scenario_of(system, options, named, seed)?;
     let mut run = system.run(&scenario, Keep::Outcome);
-    if run.outcome.verdict != Verdict::Valid {
+    let is_sampled = (seed - options.seeds.0).is_multiple_of(REPEATED_ONE_IN);
+    if run.outcome.verdict != Verdict::Valid || is_sampled && system.file().is_some() {
         run = run_again(system, &scenario, run);
     }
     let is_violation = matches!(run.outcome.verdict, Verdict::Invalid { .. });
@@ -175,7 +183,7 @@ fn run_one(
         outcome: run.outcome.clone(),
         scenario: name.map(str::to_string),
         coverage: coverage(&scenario, &run.outcome),
-        replay: replay_line(&scenario, name),
+        replay: replay_line(system, &scenario, name),
         dir: None,
         not_kept: None,
     };
@@ -217,8 +225,8 @@ fn coverage<S>(scenario: &Scenario<S>, outcome: &Outcome) -> Vec<String> {
     happened.map(|(name, _)| name.to_string()).collect()
 }
 
-/// Replays a failed run and records everything. If the fingerprint differs, that is reported
-/// instead of the original failure, because the simulator must be deterministic.
+/// Repeats a run and records everything. If the fingerprint differs, that is reported instead of
+/// the original verdict, because the simulator must be deterministic.
 pub fn run_again<S: System>(system: &S, scenario: &Scenario<S::Settings>, first: Run) -> Run {
     let mut again = system.run(scenario, Keep::Everything);
     let (was, is) = (&first.outcome.fingerprint, &again.outcome.fingerprint);

@@ -1,6 +1,6 @@
 //! The interface between the runner and the system under test.
 
-use crate::plan::{CrashPoint, Fault, PlannedFault, generate};
+use crate::plan::{CrashPoint, PlannedFault, generate};
 use crate::scenario::{Problems, Scenario, binary_name};
 use crate::shrink::Shrinker;
 use gamekeeper_reports::rundir::{Cluster, Outcome, Verdict};
@@ -8,7 +8,9 @@ use gamekeeper_reports::system::{Generic, Interpreter};
 use gamekeeper_world::Panic;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
+use std::path::{Path, PathBuf};
 
 pub trait System: Sync + Sized {
     /// The scenario settings that are specific to this system. They are printed with the rest of
@@ -41,8 +43,26 @@ pub trait System: Sync + Sized {
         binary_name()
     }
 
+    /// The file that describes the system, if it consists of executables. Their determinism is not
+    /// guaranteed, so a sweep then repeats some valid runs.
+    fn file(&self) -> Option<&Path> {
+        None
+    }
+
     /// Runs a scenario and checks the run. The result must be deterministic.
     fn run(&self, scenario: &Scenario<Self::Settings>, keep: Keep) -> Run;
+
+    /// Runs a scenario with [`Keep::Everything`], and shows what `inspection` asks for.
+    fn inspect(
+        &self,
+        scenario: &Scenario<Self::Settings>,
+        inspection: &Inspection,
+    ) -> Result<Run, String> {
+        if *inspection != Inspection::default() {
+            return Err("--strace and --export-disk apply only to runs of --system".into());
+        }
+        Ok(self.run(scenario, Keep::Everything))
+    }
 
     /// Explains why the history of a run is invalid.
     fn explain(&self, _run: &Run) -> Option<Explanation> {
@@ -94,8 +114,6 @@ pub struct SystemParams {
     pub loses_power_often: bool,
     /// The points at which a server can be killed.
     pub crash_points: &'static [CrashPoint],
-    /// Selects the faults that may be generated. A scenario file may contain other faults too.
-    pub may_generate: fn(&Fault) -> bool,
 }
 
 /// Coverage goals: the rare code paths (probes) and the message types that a sweep should reach.
@@ -103,6 +121,23 @@ pub struct SystemParams {
 pub struct CoverageGoals {
     pub probes: Vec<String>,
     pub messages: Vec<String>,
+}
+
+/// What a replay of executables shows in addition to the outcome.
+#[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
+pub struct Inspection {
+    /// Print the system calls on this machine, such as s1, or of one process, such as s1:1000.
+    #[arg(long, value_name = "HOST[:PID]")]
+    pub strace: Option<String>,
+    /// Write the files on the disk of this machine to the directory --to.
+    #[arg(long, value_name = "HOST", requires = "to")]
+    pub export_disk: Option<String>,
+    /// Export the disk as it is at this time, in seconds (default: the end of the run).
+    #[arg(long, value_name = "TIME", value_parser = gamekeeper_reports::cli::time, requires = "export_disk")]
+    pub at: Option<u64>,
+    /// The directory for --export-disk. It must be empty or missing.
+    #[arg(long, value_name = "DIR", requires = "export_disk")]
+    pub to: Option<PathBuf>,
 }
 
 /// How much of a run is recorded.
@@ -122,6 +157,8 @@ pub struct Run {
     pub events: Vec<u8>,
     /// The log of the simulated world.
     pub trace: String,
+    /// The hash of each real file that the run has read, by path.
+    pub inputs: BTreeMap<String, String>,
 }
 
 impl Run {
@@ -132,6 +169,7 @@ impl Run {
             history: Vec::new(),
             events: Vec::new(),
             trace: String::new(),
+            inputs: BTreeMap::new(),
         }
     }
 }

@@ -1,9 +1,20 @@
 //! A system without settings, for tests.
 
 use crate::plan::CrashPoint;
-use crate::scenario::{NoSettings, Problems, Scenario};
+use crate::scenario::{Problems, Scenario};
 use crate::{Keep, Run, System, SystemParams};
 use gamekeeper_reports::rundir::Cluster;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct NoSettings {}
+
+impl fmt::Display for NoSettings {
+    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Ok(())
+    }
+}
 
 pub struct TestSystem;
 
@@ -37,7 +48,6 @@ impl System for TestSystem {
             election_timeout_ms: 500,
             loses_power_often: false,
             crash_points: &[CrashPoint::AfterLogWrite, CrashPoint::AmongDiskOperations],
-            may_generate: |_| true,
         }
     }
 

@@ -8,7 +8,6 @@ use gamekeeper_reports::cli::{RunArguments, print};
 use gamekeeper_reports::diff::Difference;
 use gamekeeper_reports::sweep::merge;
 use gamekeeper_reports::{ci, nightly};
-use gamekeeper_sim::Gamekeeper;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -75,7 +74,7 @@ fn main() -> ExitCode {
     let done = match (&cli.command, &cli.run) {
         (Some(Command::Merge(arguments)), _) => report_merged(arguments),
         (Some(Command::Diff { old, new, json }), _) => report_difference(old, new, *json),
-        (None, Some(arguments)) => arguments.report(&Gamekeeper::default()).map(|()| 0),
+        (None, Some(arguments)) => gamekeeper_sim::report(arguments),
         (None, None) => Err("no run directory was given (see --help)".into()),
     };
     match done {

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The top-level directories, from the bottom layer to the top layer.
-const LAYERS: [&str; 10] = [
+const LAYERS: [&str; 11] = [
     "io", "runtime", "protocol", "core", "client", "server", "checker", "reports", "sim", "cli",
+    "examples",
 ];
 
 /// The direct dependencies of each crate, including those of its tests. A crate is identified by
@@ -87,6 +88,25 @@ fn no_dependency_points_upward() {
 fn general_simulator_depends_on_no_zookeeper_crate() {
     let general = ["io", "runtime", "reports", "sim/world"];
     Workspace::read().assert_uses_only("sim/runner", &general);
+}
+
+#[test]
+fn simulator_of_executables_depends_on_no_zookeeper_crate() {
+    let general = [
+        "io",
+        "runtime",
+        "checker/linearizability",
+        "reports",
+        "sim/world",
+        "sim/runner",
+        "sim/tracee",
+    ];
+    Workspace::read().assert_uses_only("sim/executables", &general);
+}
+
+#[test]
+fn examples_depend_on_no_crate_of_the_workspace() {
+    Workspace::read().assert_uses_only("examples", &[]);
 }
 
 #[test]

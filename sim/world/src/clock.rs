@@ -8,7 +8,7 @@ const MILLION: i64 = 1_000_000;
 /// Maximum clock drift, in parts per million.
 const DRIFT_PPM_MAX: i64 = 100_000;
 /// Unix time at the start of a simulation: 2024-01-01.
-pub(super) const EPOCH_WALL_MS: i64 = 1_704_067_200_000;
+pub const EPOCH_WALL_MS: i64 = 1_704_067_200_000;
 /// Initial value of the monotonic clock. It is not 0, because a real monotonic clock has an
 /// arbitrary origin too.
 const EPOCH_MONO_NS: u64 = 1_000_000_000;

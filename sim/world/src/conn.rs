@@ -31,6 +31,14 @@ pub(super) enum WriteEffect {
     Lost,
 }
 
+/// How the other end of a connection would react to a keepalive probe.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PeerState {
+    Responds,
+    Resets,
+    Unreachable,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SideState {
     /// In use by its process.
@@ -270,6 +278,47 @@ impl Net {
             WriteEffect::Lost => pipe.discard(count),
         }
         Poll::Ready(Ok(count))
+    }
+
+    pub(super) fn peer_state(&mut self, now_ns: u64, me: ConnRef) -> PeerState {
+        let Some((conn, routes, machines)) = self.usable(me) else {
+            return PeerState::Unreachable;
+        };
+        let [a, b] = [0, 1].map(|side| conn.sides[side].host);
+        match conn.effect(me.side, now_ns, machines) {
+            _ if routes.is_blocked(a, b) || routes.is_blocked(b, a) => PeerState::Unreachable,
+            WriteEffect::Delivered => PeerState::Responds,
+            WriteEffect::Reset => PeerState::Resets,
+            WriteEffect::Lost => PeerState::Unreachable,
+        }
+    }
+
+    pub(super) fn poll_reset(
+        &mut self,
+        env: &mut Env<'_>,
+        me: ConnRef,
+        cx: &Context<'_>,
+    ) -> Poll<()> {
+        let Some((conn, ..)) = self.usable(me) else {
+            return Poll::Pending;
+        };
+        let broken_ns = conn.sides[me.side].broken_ns;
+        if broken_ns <= env.now_ns {
+            return Poll::Ready(());
+        }
+        (conn.pipes[me.side].writer).wait(env.timers, cx, env.now_ns, broken_ns);
+        Poll::Pending
+    }
+
+    /// Sends a reset instead of the end of the stream, if the peer can still be reached.
+    pub(super) fn reset(&mut self, env: &mut Env<'_>, me: ConnRef) {
+        if let Some((conn, routes, _)) = self.usable(me)
+            && !conn.pipes[me.side].is_severed()
+        {
+            let unread = conn.pipes[me.side].unread();
+            conn.pipes[me.side].sever(unread);
+            conn.schedule_reset(env, routes, 1 - me.side, 0);
+        }
     }
 
     pub(super) fn shut(&mut self, env: &mut Env<'_>, me: ConnRef) {

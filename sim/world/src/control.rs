@@ -121,6 +121,11 @@ impl World {
         self.net(|net, _| net.routes.get_mut(from, to).dials)
     }
 
+    /// Samples the latency of a datagram. Returns `None` if the route is blocked.
+    pub fn datagram_latency_ns(&self, from: HostId, to: HostId, random: u64) -> Option<u64> {
+        self.net(|net, _| net.routes.latency(from, to, net.key.and(random)))
+    }
+
     /// Number of connections, including half-open ones.
     pub fn connections(&self) -> usize {
         self.net(|net, _| net.open())

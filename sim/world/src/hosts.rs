@@ -146,6 +146,11 @@ impl World {
         self.end(host, Termination::Close, TraceKind::Crash);
     }
 
+    /// Ends a host's process like [`World::crash_closing`], but records an exit and not a crash.
+    pub fn exit(&self, host: HostId) {
+        self.end(host, Termination::Close, TraceKind::Exit);
+    }
+
     /// Powers a host off (row D2): the process dies and unsynced data may be lost. Peers receive no
     /// response until the machine is restarted. Also works if the process is already dead.
     pub fn lose_power(&self, host: HostId) {

@@ -56,6 +56,8 @@ compile_error!(
      .cargo/config.toml is read, and unset RUSTFLAGS, which overrides it"
 );
 
+pub use clock::EPOCH_WALL_MS;
+pub use conn::PeerState;
 pub use disk::control::{CorruptionPattern, DiskControl, DiskImage};
 pub use disk::handle::SimDisk;
 pub use disk::{DiskConfig, DiskFault};

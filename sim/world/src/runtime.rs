@@ -60,13 +60,9 @@ impl SimRuntime {
         self.process.host
     }
 
-    /// Adds a line to the event log without affecting the fingerprint, so the amount of logging
-    /// does not change a run.
-    pub fn log(&self, text: fmt::Arguments<'_>) {
-        let host = self.process.host.0;
-        self.process
-            .inner
-            .with(|_, env| env.trace.log_line(env.now_ns, host, text));
+    /// Connects from the given local port.
+    pub async fn connect_from(&self, port: u16, to: SocketAddr) -> io::Result<(SimRead, SimWrite)> {
+        stream::connect(&self.process, Some(port), to).await
     }
 
     /// True time, for histories and tests. Real processes have no such clock.
@@ -131,7 +127,7 @@ impl Runtime for SimRuntime {
     }
 
     async fn connect(&self, addr: SocketAddr) -> io::Result<(SimRead, SimWrite)> {
-        stream::connect(&self.process, addr).await
+        stream::connect(&self.process, None, addr).await
     }
 
     /// Opens a directory. A simulated host has one disk, so a separate log directory is ignored.

@@ -4,7 +4,7 @@
 //! listener on the port, and lost if the route is partitioned or the machine is off. A lost request
 //! is retried with exponential backoff, as in TCP.
 
-use super::conn::{ConnRef, Half};
+use super::conn::{ConnRef, Half, PeerState};
 use super::dial::{Dial, DialResult};
 use super::host_id::HostId;
 use super::state::Process;
@@ -63,6 +63,26 @@ impl Drop for SimRead {
         let conn = self.conn;
         self.process
             .act(|state, env| state.net.drop_half(env, conn, Half::Read));
+    }
+}
+
+/// What a kernel knows about a connection beyond its stream of bytes.
+impl SimWrite {
+    pub fn peer_state(&self) -> PeerState {
+        let state = (self.process).act(|state, env| state.net.peer_state(env.now_ns, self.conn));
+        state.unwrap_or(PeerState::Unreachable)
+    }
+
+    /// Waits until a reset arrives.
+    pub fn poll_reset(&self, cx: &Context<'_>) -> Poll<()> {
+        let reset = (self.process).act(|state, env| state.net.poll_reset(env, self.conn, cx));
+        reset.unwrap_or(Poll::Pending)
+    }
+
+    /// Aborts the connection: the peer receives the data in flight and then a reset.
+    pub fn reset(&self) {
+        self.process
+            .act(|state, env| state.net.reset(env, self.conn));
     }
 }
 
@@ -151,8 +171,10 @@ impl Drop for SimListener {
     }
 }
 
+/// Connects from `port`, or from the host's next ephemeral port.
 pub(super) async fn connect(
     process: &Process,
+    port: Option<u16>,
     addr: SocketAddr,
 ) -> io::Result<(SimRead, SimWrite)> {
     let dial = process.act(|state, env| {
@@ -164,7 +186,9 @@ pub(super) async fn connect(
             HostId::at(to?)
         };
         let from_ip = state.host(process.host).ip;
-        let dial = state.net.dial(process.host, from_ip, to, addr.port());
+        let mut dial = state.net.dial(process.host, from_ip, to, addr.port());
+        dial.from_addr
+            .set_port(port.unwrap_or(dial.from_addr.port()));
         let numbers = [to.index() as u64, addr.port().into(), 0];
         (env.trace).numbers(env.now_ns, process.host.0, TraceKind::Dial, numbers);
         Some(dial)

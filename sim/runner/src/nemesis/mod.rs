@@ -107,6 +107,11 @@ impl FaultCounts {
         (outcome.crashes, outcome.stops) = (counts.killed, counts.stopped);
     }
 
+    /// True if no fault has been injected.
+    pub fn is_empty(&self) -> bool {
+        lock(&self.0).injected.is_empty()
+    }
+
     fn inject(&self, kind: &str) {
         *lock(&self.0).injected.entry(kind.into()).or_default() += 1;
     }

@@ -138,7 +138,6 @@ pub fn generate<S>(scenario: &Scenario<S>, params: &SystemParams) -> Vec<Planned
             plan.push(planned);
         }
     }
-    plan.retain(|planned| (params.may_generate)(&planned.fault));
     if params.loses_power_often && fork(scenario.seed, "last").chance(500) {
         let mode = KillMode::PowerLoss;
         let at_ms = chaos_ms.saturating_sub(1);

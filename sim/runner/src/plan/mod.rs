@@ -390,7 +390,7 @@ impl Fault {
 
     /// True if the fault corrupts durable bytes of one server, and thus needs the approval of the
     /// corruption budget.
-    pub fn corrupts_disk(&self) -> bool {
+    pub(crate) fn corrupts_disk(&self) -> bool {
         matches!(
             self,
             Fault::CorruptLog { .. }

@@ -16,5 +16,5 @@ pub use file::{ScenarioError, ScenarioFile};
 pub use print::{binary_name, command, permille, quoted, replay_line};
 pub use types::{
     ClockSkew, DiskLatency, INTENSITY_NORMAL, INTENSITY_PERMILLE_MAX, Latency, Link, Network,
-    NoSettings, Scenario,
+    Scenario,
 };

@@ -1,6 +1,7 @@
 //! The text form of a scenario that is printed before a run.
 
 use super::types::{INTENSITY_NORMAL, Latency, Scenario};
+use crate::System;
 use gamekeeper_reports::rundir::{counted, counts};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -91,8 +92,17 @@ pub fn binary_name() -> String {
 }
 
 /// The prefix of printed commands, which makes them ready to paste into a shell.
-pub fn command() -> String {
+pub fn command(system: &impl System) -> String {
     let path = std::env::args_os().next().unwrap_or_default();
+    if let Some(file) = system.file() {
+        let here = std::env::current_dir().unwrap_or_default();
+        let file = file.strip_prefix(here).unwrap_or(file).to_string_lossy();
+        return format!(
+            "{} --system {}",
+            quoted(&path.to_string_lossy()),
+            quoted(&file)
+        );
+    }
     let is_example = Path::new(&path)
         .parent()
         .is_some_and(|dir| dir.ends_with("examples"));
@@ -101,8 +111,12 @@ pub fn command() -> String {
 }
 
 /// The command that replays a run.
-pub fn replay_line<S>(scenario: &Scenario<S>, file: Option<&str>) -> String {
-    let mut line = format!("{} --seed {}", command(), scenario.seed);
+pub fn replay_line<S: System>(
+    system: &S,
+    scenario: &Scenario<S::Settings>,
+    file: Option<&str>,
+) -> String {
+    let mut line = format!("{} --seed {}", command(system), scenario.seed);
     if let Some(file) = file {
         line.push_str(&format!(" --scenario {}", quoted(file)));
     }
@@ -117,13 +131,12 @@ pub fn replay_line<S>(scenario: &Scenario<S>, file: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::System;
     use crate::testing::TestSystem;
 
     #[test]
     fn replay_line_can_be_pasted_whatever_the_path() {
         let scenario = TestSystem.generate(7, 1500);
-        let line = replay_line(&scenario, Some("my runs/it's.toml"));
+        let line = replay_line(&TestSystem, &scenario, Some("my runs/it's.toml"));
         let words = shlex::split(&line).expect("the line is valid shell syntax");
         let end = "--seed|7|--scenario|my runs/it's.toml|--intensity|1.5";
         assert!(words.join("|").ends_with(end), "{line}");

@@ -3,7 +3,6 @@
 use crate::plan::PlannedFault;
 use gamekeeper_reports::rundir::{Cluster, Phases};
 use serde::{Deserialize, Serialize};
-use std::fmt;
 
 pub const INTENSITY_NORMAL: u32 = 1000;
 /// A hundred times the normal intensity.
@@ -27,16 +26,6 @@ pub struct Scenario<S> {
     pub phases: Phases,
     /// Faults, sorted by time.
     pub plan: Vec<PlannedFault>,
-}
-
-/// The settings of a system that has no settings of its own.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct NoSettings {}
-
-impl fmt::Display for NoSettings {
-    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
-        Ok(())
-    }
 }
 
 /// Latencies and buffers of connections.

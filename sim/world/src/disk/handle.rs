@@ -1,7 +1,7 @@
 //! A process's handle to its simulated disk.
 
 use crate::state::Process;
-use gamekeeper_io::{DiskDone, DiskError, DiskOp, DiskRequest, DiskValue};
+use gamekeeper_io::{DiskDone, DiskRequest};
 use gamekeeper_runtime::Disk;
 use std::task::{Context, Poll};
 
@@ -12,18 +12,6 @@ pub struct SimDisk {
     pub(crate) process: Process,
     pub(crate) index: usize,
     pub(crate) session: u64,
-}
-
-impl SimDisk {
-    /// Performs an operation synchronously, in zero virtual time. This is for processes that use
-    /// blocking I/O.
-    pub fn perform(&mut self, op: &DiskOp) -> Result<DiskValue, DiskError> {
-        let index = self.index;
-        let done = self
-            .process
-            .act(|state, env| state.directories[index].perform_now(env, op));
-        done.unwrap_or(Err(DiskError::Io))
-    }
 }
 
 impl Disk for SimDisk {

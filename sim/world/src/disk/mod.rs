@@ -274,20 +274,6 @@ impl Directory {
         }
     }
 
-    /// Performs an operation synchronously, bypassing the queues.
-    pub(super) fn perform_now(
-        &mut self,
-        env: &mut Env<'_>,
-        op: &DiskOp,
-    ) -> Result<DiskValue, DiskError> {
-        self.complete_due(env);
-        self.operations += 1;
-        let result = self.perform(op, self.key.and(self.operations).and(7));
-        let numbers = [0, self.operations, result.is_err().into()];
-        (env.trace).numbers(env.now_ns, self.host.0, TraceKind::Disk, numbers);
-        result.map_err(disk_error)
-    }
-
     fn perform(&mut self, op: &DiskOp, key: Key) -> Result<DiskValue, Error> {
         match op {
             DiskOp::Create { file } => self.create(file),

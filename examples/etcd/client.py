@@ -1,0 +1,51 @@
+"""Reads, writes and compares-and-sets two keys through etcd's JSON gateway, on random servers."""
+
+import base64
+import http.client
+import itertools
+import json
+import os
+import random
+import time
+import urllib.request
+
+SERVERS = os.environ["SIM_SERVERS"].split(",")
+
+
+def record(type, operation, **more):
+    print(json.dumps({"type": type, **operation, **more}), flush=True)
+
+
+def encode(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def call(method, request):
+    url = f"http://{random.choice(SERVERS)}:2379/v3/kv/{method}"
+    with urllib.request.urlopen(url, json.dumps(request).encode(), timeout=1) as response:
+        return json.load(response)
+
+
+last_read = {}
+for number in itertools.count():
+    key, new = random.choice("xy"), f"{os.environ['SIM_HOST']}-{number}"
+    old = last_read.get(key) or "none"
+    f, value = random.choice([("read", None), ("write", new), ("cas", [old, new])])
+    operation = {"f": f, "key": key, "value": value}
+    put = {"key": encode(key), "value": encode(new)}
+    record("invoke", operation)
+    try:
+        if f == "read":
+            found = call("range", {"key": encode(key)}).get("kvs")
+            last_read[key] = found and base64.b64decode(found[0]["value"]).decode()
+            record("ok", operation, value=last_read[key])
+        elif f == "write":
+            call("put", put)
+            record("ok", operation)
+        else:
+            compare = {"key": encode(key), "target": "VALUE", "value": encode(old)}
+            response = call("txn", {"compare": [compare], "success": [{"request_put": put}]})
+            record("ok" if response.get("succeeded") else "fail", operation)
+    except (OSError, http.client.HTTPException) as error:
+        record("info", operation, error=str(error))
+    time.sleep(0.2)

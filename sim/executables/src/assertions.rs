@@ -1,0 +1,105 @@
+//! Assertions in the local output format of the Antithesis SDKs
+//! (`ANTITHESIS_SDK_LOCAL_OUTPUT`): one JSON object per line.
+
+use crate::history::shortened;
+use gamekeeper_reports::rundir::{Outcome, Verdict};
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+#[derive(Deserialize)]
+struct Line {
+    antithesis_assert: Assertion,
+}
+
+#[derive(Deserialize)]
+struct Assertion {
+    assert_type: AssertType,
+    message: String,
+    #[serde(default)]
+    condition: bool,
+    /// False for a line that only declares the assertion.
+    #[serde(default = "yes")]
+    hit: bool,
+    /// False for `AlwaysOrUnreachable` and `Unreachable`.
+    #[serde(default = "yes")]
+    must_hit: bool,
+    #[serde(default)]
+    location: Value,
+    #[serde(default)]
+    details: Value,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum AssertType {
+    Always,
+    Sometimes,
+    Reachability,
+}
+
+fn yes() -> bool {
+    true
+}
+
+/// How often each assertion has held that must hold in some run of a sweep, by message.
+#[derive(Default)]
+pub struct Assertions(BTreeMap<String, u64>);
+
+impl Assertions {
+    /// Records a line. Returns false if it is no assertion, and a verdict if an assertion fails.
+    /// `origin` is the first record of that verdict.
+    pub fn record(&mut self, line: &str, origin: impl FnOnce() -> String) -> Result<bool, Verdict> {
+        if !line.contains("\"antithesis_assert\"") {
+            return Ok(false);
+        }
+        let assertion = match serde_json::from_str::<Line>(line) {
+            Ok(line) => line.antithesis_assert,
+            Err(error) => {
+                return Err(Verdict::invalid(
+                    "malformed assertion",
+                    vec![error.to_string(), shortened(line)],
+                ));
+            }
+        };
+        let Assertion {
+            assert_type,
+            message,
+            condition,
+            hit,
+            must_hit,
+            location,
+            details,
+        } = assertion;
+        let (holds, fails) = match assert_type {
+            AssertType::Always => (condition, !condition),
+            AssertType::Sometimes => (condition, false),
+            AssertType::Reachability => (must_hit, !must_hit),
+        };
+        if hit && fails {
+            let place = location["file"]
+                .as_str()
+                .map(|file| format!("at {file}:{}", location["begin_line"]));
+            let details = (!details.is_null()).then(|| shortened(&format!("details: {details}")));
+            let records = [Some(origin()), place, details]
+                .into_iter()
+                .flatten()
+                .collect();
+            return Err(Verdict::invalid(format!("assertion `{message}`"), records));
+        }
+        if must_hit {
+            *self.0.entry(message).or_default() += u64::from(hit && holds);
+        }
+        Ok(true)
+    }
+
+    pub fn add_to(&self, outcome: &mut Outcome) {
+        for (message, count) in self.0.clone() {
+            if count == 0 {
+                outcome.unmet_assertions.push(message);
+            } else {
+                outcome.probes.insert(message, count);
+            }
+        }
+    }
+}

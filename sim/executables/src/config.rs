@@ -1,0 +1,349 @@
+//! The system file.
+
+use crate::fs::DiskModel;
+use gamekeeper_linearizability::formats::ModelName;
+use regex_lite::Regex;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+const SERVERS_MAX: usize = 9;
+const CLIENTS_MAX: usize = 100;
+/// One day.
+const PHASE_MS_MAX: u64 = 86_400_000;
+
+/// The kinds of faults that are generated unless the file skips them.
+const DEFAULT_FAULTS: [&str; 24] = [
+    "partition-halves",
+    "partition-ring",
+    "partition-bridge",
+    "isolate",
+    "depose",
+    "cut-link",
+    "cut-clients",
+    "latency-spike",
+    "clog",
+    "break-connections",
+    "half-open",
+    "refuse-connects",
+    "kill",
+    "terminate",
+    "kill-all",
+    "crash-loop",
+    "kill-at",
+    "pause",
+    "write-error",
+    "disk-full",
+    "slow-disk",
+    "stuck-disk",
+    "wall-jump",
+    "drift",
+];
+/// The kinds that few systems are designed to survive. They are generated only on request.
+const OPTIONAL_FAULTS: [&str; 3] = ["fsync-error", "corrupt-bytes", "replace-disk"];
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    /// The absolute path of the file.
+    #[serde(skip)]
+    pub path: PathBuf,
+    #[serde(default, rename = "server")]
+    servers: Vec<Node>,
+    #[serde(default, rename = "client")]
+    clients: Vec<Node>,
+    pub check: Option<Node>,
+    /// Real files and directories that appear read-only in the working directory of every machine.
+    #[serde(default)]
+    pub copy: Vec<PathBuf>,
+    /// The name of the model that the history is checked against.
+    pub model: Option<String>,
+    /// The initial value of every object of the model.
+    pub initial_value: Option<serde_json::Value>,
+    #[serde(default)]
+    pub disk_model: DiskModel,
+    #[serde(default)]
+    skip_faults: Vec<String>,
+    #[serde(default)]
+    extra_faults: Vec<String>,
+    #[serde(default)]
+    pub phases: Phases,
+    /// Unix time at the start of a run, in seconds.
+    pub start_time: Option<u32>,
+    /// The real CPU time that a thread may use between two system calls.
+    #[serde(default = "default_compute_limit_s")]
+    pub compute_limit_s: u16,
+}
+
+fn default_compute_limit_s() -> u16 {
+    10
+}
+
+/// Durations in virtual time.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Phases {
+    pub warmup_ms: u64,
+    pub faults_ms: u64,
+    /// How long every server must keep running after the faults.
+    pub recovery_ms: u64,
+    /// The limit for the clients that are waited for, and again for the check.
+    pub finish_ms: u64,
+}
+
+impl Default for Phases {
+    fn default() -> Phases {
+        Phases {
+            warmup_ms: 2_000,
+            faults_ms: 20_000,
+            recovery_ms: 5_000,
+            finish_ms: 60_000,
+        }
+    }
+}
+
+/// A group of machines that run the same command.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Node {
+    #[serde(default = "one")]
+    count: usize,
+    pub command: String,
+    #[serde(default)]
+    pub env: BTreeMap<String, String>,
+    /// The contents of files, by path.
+    #[serde(default)]
+    pub files: BTreeMap<String, String>,
+    /// The directories on the simulated disk. The first is the working directory.
+    #[serde(default = "default_data")]
+    pub data: Vec<String>,
+    /// For a server: a regular expression for the line that it prints when it becomes the leader.
+    leader: Option<String>,
+    /// For a client: whether it must exit before the check starts.
+    #[serde(default)]
+    pub wait: bool,
+}
+
+fn one() -> usize {
+    1
+}
+
+fn default_data() -> Vec<String> {
+    vec!["/data".into()]
+}
+
+impl Node {
+    pub fn leader_pattern(&self) -> Result<Option<Regex>, regex_lite::Error> {
+        self.leader.as_deref().map(Regex::new).transpose()
+    }
+
+    /// Replaces each `{name}` with its value. `${name}` is left to the shell.
+    pub fn expand(&self, values: &[(&str, String)]) -> Node {
+        let expand = |text: &String| {
+            let replace = |text: String, (name, value): &(&str, String)| {
+                let (own, shell) = (format!("{{{name}}}"), format!("${{{name}}}"));
+                let parts: Vec<String> = text
+                    .split(&shell)
+                    .map(|part| part.replace(&own, value))
+                    .collect();
+                parts.join(&shell)
+            };
+            values.iter().fold(text.clone(), replace)
+        };
+        let expand_all = |map: &BTreeMap<String, String>| {
+            map.iter()
+                .map(|(key, value)| (expand(key), expand(value)))
+                .collect()
+        };
+        Node {
+            command: expand(&self.command),
+            env: expand_all(&self.env),
+            files: expand_all(&self.files),
+            data: self.data.iter().map(expand).collect(),
+            leader: self.leader.as_ref().map(expand),
+            ..self.clone()
+        }
+    }
+
+    fn validate(&self, section: &str, directory: &Path) -> Result<(), String> {
+        let is_plain = |path: &str| {
+            let mut parts = Path::new(path).components();
+            Path::new(path).file_name().is_some() && parts.all(|part| part != Component::ParentDir)
+        };
+        let pattern = self
+            .expand(&[
+                ("id", "1".into()),
+                ("host", "s1".into()),
+                ("ip", "1".into()),
+            ])
+            .leader_pattern();
+        let is_nested = |path: &&String| {
+            self.data
+                .iter()
+                .filter(|other| Path::new(path).starts_with(other))
+                .count()
+                > 1
+        };
+        let problem = if self.count == 0 {
+            "`count` must be at least 1".into()
+        } else if self.command.trim().is_empty() {
+            "`command` is empty".into()
+        } else if self.data.is_empty() {
+            "`data` must name at least one directory".into()
+        } else if let Some(path) = self
+            .data
+            .iter()
+            .find(|path| !path.starts_with('/') || !is_plain(path))
+        {
+            format!("`data`: `{path}` must be an absolute path such as /data")
+        } else if let Some(path) = self.data.iter().find(is_nested) {
+            format!("`data`: `{path}` is within another data directory; remove it")
+        } else if let Some(path) = self.data.iter().find(|path| directory.starts_with(path)) {
+            format!("`data`: `{path}` would hide the directory of this file; choose another path")
+        } else if let Some(path) = self.files.keys().find(|path| !is_plain(path)) {
+            format!("`files`: `{path}` must name a file, without `..`")
+        } else if let Err(error) = pattern {
+            format!("`leader` is not a regular expression: {error}")
+        } else if self.leader.is_some() && section != "[[server]]" {
+            "`leader` applies only to servers".into()
+        } else if self.wait && section != "[[client]]" {
+            "`wait` applies only to clients".into()
+        } else if self.count > 1 && section == "[check]" {
+            "the check runs on one machine; remove `count`".into()
+        } else {
+            return Ok(());
+        };
+        Err(format!("{section}: {problem}"))
+    }
+}
+
+fn machines(groups: &[Node]) -> impl Iterator<Item = &Node> {
+    groups
+        .iter()
+        .flat_map(|group| std::iter::repeat_n(group, group.count))
+}
+
+impl Config {
+    /// Reads and validates a system file. An error is one line that starts with the path.
+    pub fn read(path: &Path) -> Result<Config, String> {
+        let read = || {
+            let text = fs::read_to_string(path).map_err(|error| error.to_string())?;
+            let mut config: Config =
+                toml::from_str(&text).map_err(|error| describe(&text, &error))?;
+            config.path = fs::canonicalize(path).map_err(|error| error.to_string())?;
+            config.validate().map(|()| config)
+        };
+        read().map_err(|problem| format!("{}: {problem}", path.display()))
+    }
+
+    /// The directory of the system file.
+    pub fn directory(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
+    /// One entry for each server machine.
+    pub fn servers(&self) -> impl Iterator<Item = &Node> {
+        machines(&self.servers)
+    }
+
+    pub fn clients(&self) -> impl Iterator<Item = &Node> {
+        machines(&self.clients)
+    }
+
+    /// True if faults of this kind are generated.
+    pub fn generates(&self, kind: &str) -> bool {
+        let is_in = |list: &[String]| list.iter().any(|listed| listed == kind);
+        (DEFAULT_FAULTS.contains(&kind) || is_in(&self.extra_faults)) && !is_in(&self.skip_faults)
+    }
+
+    /// True if faults of this kind can be injected.
+    pub fn supports(kind: &str) -> bool {
+        DEFAULT_FAULTS.contains(&kind) || OPTIONAL_FAULTS.contains(&kind)
+    }
+
+    fn validate(&self) -> Result<(), String> {
+        if !(1..=SERVERS_MAX).contains(&self.servers().take(SERVERS_MAX + 1).count()) {
+            return Err(format!(
+                "there must be 1 to {SERVERS_MAX} servers; each [[server]] section adds `count` of them"
+            ));
+        }
+        if self.clients().nth(CLIENTS_MAX).is_some() {
+            return Err(format!("there must be at most {CLIENTS_MAX} clients"));
+        }
+        for (section, nodes) in [
+            ("[[server]]", &self.servers[..]),
+            ("[[client]]", &self.clients),
+            ("[check]", self.check.as_slice()),
+        ] {
+            nodes
+                .iter()
+                .try_for_each(|node| node.validate(section, self.directory()))?;
+        }
+        for path in &self.copy {
+            let found = fs::metadata(self.directory().join(path));
+            found.map_err(|error| {
+                format!(
+                    "`copy`: {}: {error}; the path is relative to this file",
+                    path.display()
+                )
+            })?;
+            path.file_name()
+                .ok_or_else(|| format!("`copy`: {} must end with a name", path.display()))?;
+        }
+        for (key, kinds, known) in [
+            ("skip_faults", &self.skip_faults, &DEFAULT_FAULTS[..]),
+            ("extra_faults", &self.extra_faults, &OPTIONAL_FAULTS),
+        ] {
+            if let Some(kind) = kinds.iter().find(|kind| !known.contains(&kind.as_str())) {
+                return Err(format!(
+                    "`{key}`: `{kind}` is not one of {}",
+                    known.join(", ")
+                ));
+            }
+        }
+        if let Some(model) = self
+            .model
+            .as_ref()
+            .filter(|name| ModelName::of_name(name).is_none())
+        {
+            return Err(format!(
+                "`model`: `{model}` is not one of {}",
+                ModelName::ALL.map(ModelName::name).join(", ")
+            ));
+        }
+        let Phases {
+            warmup_ms,
+            faults_ms,
+            recovery_ms,
+            finish_ms,
+        } = self.phases;
+        if [warmup_ms, faults_ms, recovery_ms, finish_ms]
+            .iter()
+            .any(|ms| !(1..=PHASE_MS_MAX).contains(ms))
+        {
+            return Err(format!(
+                "[phases]: each duration must be 1 to {PHASE_MS_MAX} ms"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Formats a parse error as one line.
+fn describe(text: &str, error: &toml::de::Error) -> String {
+    let line = text[..error.span().map_or(0, |span| span.start)]
+        .matches('\n')
+        .count()
+        + 1;
+    let hint = match error.message() {
+        message if message.contains("map, expected a sequence") => {
+            "; write [[server]] and [[client]] with double brackets"
+        }
+        message if message.starts_with("unknown field") && message.contains("`command`") => {
+            "; keys of the whole system must come before the first section"
+        }
+        _ => "",
+    };
+    format!("line {line}: {}{hint}", error.message().replace('\n', " "))
+}

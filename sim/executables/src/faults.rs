@@ -1,0 +1,199 @@
+//! Applies the faults of the nemesis to machines. Faults of the network and of clocks go to the
+//! world, as for any other system.
+
+use crate::machine::Machine;
+use gamekeeper_reports::rundir::seconds;
+use gamekeeper_runner::nemesis::{
+    Adjustment, Condition, Corruption, Endpoint, FaultInjector, ServerFaults, WorldFaultInjector,
+};
+use gamekeeper_runner::plan::{CrashPoint, KillMode};
+use gamekeeper_world::{HostId, World};
+use std::rc::Rc;
+
+/// The most that files can still grow when a disk becomes full.
+const SPARE_BYTES_MAX: u64 = 2048;
+
+struct Servers(Vec<Rc<Machine>>);
+
+impl Servers {
+    fn get(&self, server: u16) -> &Machine {
+        &self.0[usize::from(server) - 1]
+    }
+}
+
+impl ServerFaults for Servers {
+    const LOG_PREFIX: &'static str = "";
+
+    fn arm(&mut self, server: u16, point: Option<CrashPoint>) {
+        self.get(server).arm(point);
+    }
+}
+
+pub struct Injector {
+    world: WorldFaultInjector<Servers>,
+    servers: Servers,
+}
+
+impl Injector {
+    /// `drifts` are the initial drifts of the servers' clocks.
+    pub fn new(
+        world: &World,
+        servers: &[Rc<Machine>],
+        clients: Vec<HostId>,
+        drifts: Vec<i64>,
+    ) -> Injector {
+        let hosts = servers.iter().map(|machine| machine.host).collect();
+        Injector {
+            world: WorldFaultInjector::new(
+                world.clone(),
+                Servers(servers.to_vec()),
+                hosts,
+                clients,
+                drifts,
+            ),
+            servers: Servers(servers.to_vec()),
+        }
+    }
+
+    /// Ends the remaining faults, such as a write error that no write has hit yet.
+    pub fn heal(&mut self) {
+        self.world.heal();
+        for machine in &self.servers.0 {
+            *machine.disk_faults() = Default::default();
+        }
+    }
+
+    fn reconsider_waits(&self, server: u16) {
+        self.servers
+            .get(server)
+            .kernel()
+            .inspect(|kernel| kernel.reconsider_waits());
+    }
+}
+
+impl FaultInjector for Injector {
+    fn log_fault(&mut self, server: u16, what: &str) {
+        self.world.log_fault(server, what);
+    }
+
+    fn set(&mut self, condition: Condition, on: bool) {
+        match condition {
+            Condition::DiskFull(server) => {
+                let machine = self.servers.get(server);
+                let spare_bytes = on.then(|| machine.timing().below(SPARE_BYTES_MAX));
+                machine.disk_faults().spare_bytes = spare_bytes;
+                self.log_fault(
+                    server,
+                    if on {
+                        "the disk is full"
+                    } else {
+                        "the disk has free space again"
+                    },
+                );
+            }
+            Condition::DiskStuck(server) => {
+                self.servers.get(server).disk_faults().is_stuck = on;
+                self.reconsider_waits(server);
+                self.log_fault(
+                    server,
+                    if on {
+                        "syncs hang"
+                    } else {
+                        "syncs complete again"
+                    },
+                );
+            }
+            Condition::Paused(server) => {
+                self.world.set(condition, on);
+                self.servers
+                    .get(server)
+                    .kernel()
+                    .inspect(|kernel| kernel.set_paused(on));
+            }
+            _ => self.world.set(condition, on),
+        }
+    }
+
+    fn adjust(&mut self, adjustment: Adjustment, to: i64) {
+        let Adjustment::DiskLatency(server) = adjustment else {
+            self.world.adjust(adjustment, to);
+            return self.reconsider_waits(adjustment.server());
+        };
+        let extra_ns = to.max(0) as u64 * 1000;
+        self.servers.get(server).disk_faults().extra_ns = extra_ns;
+        if extra_ns > 0 {
+            self.log_fault(
+                server,
+                &format!("each sync is delayed by up to {}", seconds(extra_ns)),
+            );
+        }
+    }
+
+    fn break_connections(&mut self, server: u16) {
+        self.world.break_connections(server);
+    }
+
+    fn half_open(&mut self, end: Endpoint, other: Endpoint) {
+        self.world.half_open(end, other);
+    }
+
+    fn kill(&mut self, server: u16, mode: KillMode, random: u64) {
+        // The world goes first, so that dropping the sockets does not close their connections.
+        self.world.kill(server, mode, random);
+        let machine = self.servers.get(server);
+        machine.stop();
+        if mode == KillMode::PowerLoss {
+            machine.lose_power();
+        }
+    }
+
+    fn terminate(&mut self, server: u16) -> bool {
+        let machine = self.servers.get(server);
+        machine.is_terminating.set(true);
+        machine.kernel().inspect(|kernel| kernel.terminate());
+        true
+    }
+
+    fn start(&mut self, server: u16) {
+        self.world.start(server);
+    }
+
+    fn fail_next_sync(&mut self, server: u16) {
+        self.servers.get(server).disk_faults().fails_next_sync = true;
+        self.log_fault(server, "the next sync of a file fails");
+    }
+
+    fn fail_next_write(&mut self, server: u16, random: u64) {
+        let written_permille = (random % 2000).saturating_sub(1000);
+        self.servers.get(server).disk_faults().fails_next_write = Some(written_permille);
+        let partly = if written_permille > 0 {
+            " after a partial write"
+        } else {
+            ""
+        };
+        self.log_fault(server, &format!("the next write to the disk fails{partly}"));
+    }
+
+    fn corrupt(&mut self, server: u16, corruption: Corruption, _random: u64) -> bool {
+        if corruption == Corruption::Replace {
+            self.servers.get(server).replace_disk();
+            self.log_fault(server, "the disk is replaced by an empty one");
+        }
+        corruption == Corruption::Replace
+    }
+
+    fn can_lose(&self, _server: u16, _is_corrupt: &dyn Fn(u16) -> bool) -> bool {
+        true
+    }
+
+    fn has_corruption(&self, _server: u16) -> bool {
+        false
+    }
+
+    fn jump_wall(&mut self, server: u16, by_ms: i64) {
+        self.world.jump_wall(server, by_ms);
+        self.reconsider_waits(server);
+    }
+
+    fn suspend_invariants(&mut self) {}
+}

@@ -1,0 +1,319 @@
+//! The simulated disk: which changes to directories are durable, and the effect of a power cut.
+
+use super::contents::biased;
+use super::{Inode, InodeId, Kind, Name, Volume};
+use gamekeeper_world::random::RandomStream;
+use serde::{Deserialize, Serialize};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::{fmt, fs, io};
+
+/// ext4 commits its journal at this interval.
+const COMMIT_INTERVAL_NS: u64 = 5_000_000_000;
+
+/// The guarantees that the file system gives for changes that were not synced.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DiskModel {
+    /// ext4 with its default options. Changes of metadata become durable in order, after any sync
+    /// or after five seconds. Appended data is written before the new length.
+    #[default]
+    Ext4,
+    /// Only what POSIX requires. A name is durable after a sync of its directory, and nothing
+    /// becomes durable by waiting.
+    Posix,
+}
+
+impl fmt::Display for DiskModel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The position of a change among all changes to a disk.
+#[derive(Clone, Copy)]
+pub(super) struct Stamp {
+    pub(super) sequence: u64,
+    pub(super) true_ns: u64,
+}
+
+/// The circumstances of a power cut that all files share.
+pub(super) struct PowerCut {
+    pub(super) stamp: Stamp,
+    /// The last change that the journal holds, or `None` if the model has no journal.
+    pub(super) committed: Option<u64>,
+}
+
+/// Sets or removes one directory entry.
+#[derive(Clone)]
+pub(super) struct Edit {
+    pub(super) directory: Rc<Inode>,
+    pub(super) name: Name,
+    pub(super) inode: Option<Rc<Inode>>,
+}
+
+/// A creation, removal or rename that is not durable yet.
+struct NameChange {
+    stamp: Stamp,
+    edits: Vec<Edit>,
+    description: String,
+}
+
+impl NameChange {
+    fn places(&self) -> impl Iterator<Item = (InodeId, Name)> {
+        self.edits
+            .iter()
+            .map(|edit| (edit.directory.id, edit.name.clone()))
+    }
+
+    fn persist(self) {
+        for edit in self.edits {
+            let directory = edit
+                .directory
+                .directory()
+                .expect("an edit is in a directory");
+            let durable = &mut directory.borrow_mut().durable;
+            match edit.inode {
+                Some(inode) => durable.insert(edit.name, inode),
+                None => durable.remove(&edit.name),
+            };
+        }
+    }
+}
+
+/// A disk, which outlives the processes and the power cuts of its machine.
+#[derive(Default)]
+pub struct Disk {
+    pub model: DiskModel,
+    /// The data directories, with the paths at which they are mounted.
+    pub roots: RefCell<Vec<(PathBuf, Rc<Inode>)>>,
+    pub(super) inodes: Cell<u64>,
+    /// The last inode number on the other volumes. It survives a power cut, because a data
+    /// directory may contain real files.
+    pub(super) other_inodes: Cell<u64>,
+    /// The number of the latest change.
+    sequence: Cell<u64>,
+    /// The latest change that the journal is known to hold.
+    committed: Cell<u64>,
+    /// The latest change at the start of the latest sync.
+    sync_began: Cell<u64>,
+    /// The changes since `committed`, at most one per millisecond.
+    recent: RefCell<Vec<Stamp>>,
+    name_changes: RefCell<Vec<NameChange>>,
+}
+
+impl Disk {
+    pub fn new(model: DiskModel) -> Disk {
+        Disk {
+            model,
+            // Inode numbers 0 and 1 are reserved, and 2 is that of a root.
+            inodes: Cell::new(1),
+            other_inodes: Cell::new(2),
+            ..Disk::default()
+        }
+    }
+
+    pub(super) fn stamp(&self, true_ns: u64) -> Stamp {
+        self.sequence.update(|sequence| sequence + 1);
+        let stamp = Stamp {
+            sequence: self.sequence.get(),
+            true_ns,
+        };
+        let mut recent = self.recent.borrow_mut();
+        recent.pop_if(|last| last.true_ns / 1_000_000 == true_ns / 1_000_000);
+        recent.push(stamp);
+        stamp
+    }
+
+    pub(super) fn record(&self, stamp: Stamp, edits: Vec<Edit>, description: String) {
+        (self.name_changes.borrow_mut()).push(NameChange {
+            stamp,
+            edits,
+            description,
+        });
+    }
+
+    /// True if something has changed since the latest sync began.
+    pub fn has_unsynced_changes(&self) -> bool {
+        self.sequence.get() > self.sync_began.get()
+    }
+
+    /// Every inode on the disk with its path, parents first.
+    fn walk(&self) -> Vec<(PathBuf, Rc<Inode>)> {
+        let (mut all, mut next) = (self.roots.borrow().clone(), 0);
+        while let Some((path, inode)) = all.get(next).cloned() {
+            if let Ok(directory) = inode.directory() {
+                let entries = &directory.borrow().entries;
+                let own = entries
+                    .iter()
+                    .filter(|(_, inode)| inode.volume() == Volume::Disk);
+                all.extend(
+                    own.map(|(name, inode)| (path.join(OsStr::from_bytes(name)), inode.clone())),
+                );
+            }
+            next += 1;
+        }
+        all
+    }
+
+    /// Returns `inode`, or all inodes for `None`.
+    fn select(&self, inode: Option<&Rc<Inode>>) -> Vec<Rc<Inode>> {
+        let all = || self.walk().into_iter().map(|(_, inode)| inode).collect();
+        inode.map_or_else(all, |inode| vec![inode.clone()])
+    }
+
+    /// Begins to sync one inode, or the whole disk for `None`. Returns the argument for
+    /// [`Disk::finish_sync`].
+    pub fn begin_sync(&self, inode: Option<&Rc<Inode>>, true_ns: u64) -> u64 {
+        let stamp = self.stamp(true_ns);
+        for inode in self.select(inode) {
+            if let Kind::File(contents) = &inode.kind {
+                contents.borrow_mut().absorb_mapped_writes(Some(stamp));
+            }
+        }
+        self.sync_began.set(stamp.sequence);
+        stamp.sequence
+    }
+
+    /// Makes durable what had changed when the sync began.
+    pub fn finish_sync(&self, inode: Option<&Rc<Inode>>, sequence: u64) {
+        for inode in self.select(inode) {
+            if let Kind::File(contents) = &inode.kind {
+                contents.borrow_mut().sync(sequence);
+            }
+        }
+        self.committed.update(|committed| committed.max(sequence));
+        self.recent
+            .borrow_mut()
+            .retain(|stamp| stamp.sequence > sequence);
+        let only = inode.filter(|_| self.model == DiskModel::Posix);
+        let mut changes = self.name_changes.take();
+        // A change also needs the earlier changes to the same names.
+        let (mut needed, mut synced) = (BTreeSet::new(), Vec::new());
+        for index in (0..changes.len()).rev() {
+            let is_covered = |place: (InodeId, Name)| {
+                only.is_none_or(|inode| inode.id == place.0) || needed.contains(&place)
+            };
+            if changes[index].stamp.sequence <= sequence && changes[index].places().any(is_covered)
+            {
+                needed.extend(changes[index].places());
+                synced.push(changes.remove(index));
+            }
+        }
+        synced.into_iter().rev().for_each(NameChange::persist);
+        self.name_changes.replace(changes);
+    }
+
+    /// Performs the periodic writeback of the ext4 model.
+    pub fn write_back(&self, true_ns: u64) {
+        for inode in self.select(None) {
+            if let (Kind::File(contents), DiskModel::Ext4) = (&inode.kind, self.model) {
+                contents
+                    .borrow_mut()
+                    .write_back(true_ns, || self.stamp(true_ns));
+            }
+        }
+    }
+
+    /// Ends a sync of a file with an error.
+    pub fn fail_sync(&self, inode: &Inode) {
+        if let Kind::File(contents) = &inode.kind {
+            contents.borrow_mut().drop_dirty_pages();
+        }
+    }
+
+    /// Simulates a power cut, after which everything on the disk is durable. Returns a description
+    /// of each loss.
+    pub fn lose_power(&self, true_ns: u64, rng: &mut RandomStream) -> Vec<String> {
+        let is_old = |stamp: &&Stamp| stamp.true_ns + COMMIT_INTERVAL_NS <= true_ns;
+        let old = self
+            .recent
+            .take()
+            .iter()
+            .rfind(is_old)
+            .map(|stamp| stamp.sequence);
+        let least = old.unwrap_or(0).max(self.committed.get());
+        let committed = biased(rng, least, self.sequence.get());
+        let cut = PowerCut {
+            stamp: self.stamp(true_ns),
+            committed: (self.model == DiskModel::Ext4).then_some(committed),
+        };
+        let (mut losses, mut blocked) = (Vec::new(), BTreeSet::new());
+        let keep_permille = rng.pick(&[0, 500, 900]);
+        for change in self.name_changes.take() {
+            let survives = match cut.committed {
+                Some(committed) => change.stamp.sequence <= committed,
+                None => {
+                    rng.chance(keep_permille) && !change.places().any(|at| blocked.contains(&at))
+                }
+            };
+            if survives {
+                change.persist();
+            } else {
+                blocked.extend(change.places());
+                losses.push(change.description);
+            }
+        }
+        let mut seen = BTreeSet::new();
+        for (_, root) in self.roots.borrow().iter() {
+            restore_entries(root, &mut seen);
+        }
+        for (path, inode) in self.walk() {
+            if let Kind::File(contents) = &inode.kind
+                && let Some(loss) = contents.borrow_mut().lose_power(&cut, rng)
+            {
+                losses.push(format!("`{}`: {loss}", path.display()));
+            }
+        }
+        self.committed.set(cut.stamp.sequence);
+        self.sync_began.set(cut.stamp.sequence);
+        losses
+    }
+
+    /// Copies the directories, files and symbolic links to the real directory `to`, under their
+    /// absolute paths.
+    pub fn export(&self, to: &Path) -> io::Result<()> {
+        for (path, inode) in self.walk() {
+            let path = to.join(path.strip_prefix("/").unwrap_or(&path));
+            match &inode.kind {
+                Kind::Directory(_) => fs::create_dir_all(path)?,
+                Kind::File(contents) => contents.borrow().copy_to(&fs::File::create_new(path)?)?,
+                Kind::Symlink(target) => {
+                    std::os::unix::fs::symlink(OsStr::from_bytes(target), path)?
+                }
+                Kind::HostFile { .. } | Kind::Device(_) | Kind::Socket | Kind::Fifo => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Replaces the entries below `inode` with the durable ones. If partly lost renames have left a
+/// directory with two names, the second is dropped, as `fsck` would do.
+fn restore_entries(inode: &Rc<Inode>, seen: &mut BTreeSet<InodeId>) {
+    let Ok(directory) = inode.directory() else {
+        return;
+    };
+    let durable = {
+        let mut directory = directory.borrow_mut();
+        directory.entries.clear();
+        directory.durable.retain(|_, child| {
+            let is_first = seen.insert(child.id);
+            if is_first {
+                child.links.set(0);
+            }
+            is_first || !child.is_directory()
+        });
+        directory.durable.clone()
+    };
+    for (name, child) in durable {
+        inode.set_entry(&name, Some(child.clone()));
+        if child.volume() == Volume::Disk {
+            restore_entries(&child, seen);
+        }
+    }
+}

@@ -1,0 +1,574 @@
+//! The file system of a simulated machine.
+//!
+//! It is one tree of inodes on three volumes. The real machine's files are visible read-only, and
+//! become inodes when they are first looked up. Directories such as `/tmp` are in memory. The data
+//! directories are on the simulated [`Disk`]. Paths and symbolic links are resolved here and never
+//! by the real kernel, so no path leads to a real file that could be changed.
+
+mod contents;
+mod disk;
+mod sectors;
+#[cfg(test)]
+mod tests;
+
+pub use contents::Contents;
+pub use disk::{Disk, DiskModel};
+
+use disk::{Edit, Stamp};
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+use std::{fs, io};
+
+type Result<T> = std::result::Result<T, Errno>;
+
+/// The name of a directory entry.
+pub type Name = Vec<u8>;
+
+const NAME_BYTES_MAX: usize = 255;
+/// Limits the depth of the tree, which is traversed recursively.
+const DIRECTORY_PATH_BYTES_MAX: usize = 4096;
+const SYMLINKS_MAX: u32 = 40;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Volume {
+    /// The read-only files of the real machine.
+    Host = 1,
+    /// Lost in a power cut.
+    Memory,
+    Disk,
+}
+
+/// Identifies an inode within one machine.
+pub type InodeId = (Volume, u64);
+
+pub struct Inode {
+    pub id: InodeId,
+    pub permissions: Cell<u32>,
+    pub links: Cell<u32>,
+    /// Unix time in nanoseconds.
+    pub modified_ns: Cell<u64>,
+    /// Reading does not update this time, as with the mount option `noatime`.
+    pub accessed_ns: Cell<u64>,
+    /// The time of the last change to the data or the metadata.
+    pub changed_ns: Cell<u64>,
+    pub kind: Kind,
+}
+
+pub enum Kind {
+    Directory(RefCell<Directory>),
+    File(RefCell<Contents>),
+    HostFile { path: PathBuf, len: u64 },
+    Symlink(Vec<u8>),
+    Device(Device),
+    Socket,
+    Fifo,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Device {
+    Null,
+    Zero,
+    Random,
+    /// Receives the JSON lines of the Antithesis SDKs.
+    Assertions,
+    /// A descriptor of the calling process, such as `/dev/stdout`.
+    Descriptor(i32),
+    /// The file `comm` of a thread in `/proc`.
+    ThreadName(i32),
+}
+
+#[derive(Default)]
+pub struct Directory {
+    entries: BTreeMap<Name, Rc<Inode>>,
+    /// The entries that survive a power cut.
+    durable: BTreeMap<Name, Rc<Inode>>,
+    parent: Weak<Inode>,
+    name: Name,
+    /// The real directory that supplies further entries.
+    host: Option<PathBuf>,
+}
+
+impl Kind {
+    pub fn directory() -> Kind {
+        Kind::Directory(RefCell::default())
+    }
+
+    pub fn file() -> Kind {
+        Kind::File(RefCell::default())
+    }
+}
+
+impl Inode {
+    pub fn volume(&self) -> Volume {
+        self.id.0
+    }
+
+    fn touch(&self, wall_ns: u64) {
+        self.modified_ns.set(wall_ns);
+        self.changed_ns.set(wall_ns);
+    }
+
+    pub fn is_directory(&self) -> bool {
+        matches!(self.kind, Kind::Directory(_))
+    }
+
+    fn directory(&self) -> Result<&RefCell<Directory>> {
+        match &self.kind {
+            Kind::Directory(directory) => Ok(directory),
+            _ => Err(Errno::ENOTDIR),
+        }
+    }
+
+    /// The `S_IFMT` bits of the mode.
+    pub fn file_type(&self) -> u32 {
+        match self.kind {
+            Kind::Directory(_) => libc::S_IFDIR,
+            Kind::File(_) | Kind::HostFile { .. } => libc::S_IFREG,
+            Kind::Symlink(_) | Kind::Device(Device::Descriptor(_)) => libc::S_IFLNK,
+            Kind::Device(Device::ThreadName(_)) => libc::S_IFREG,
+            Kind::Device(_) => libc::S_IFCHR,
+            Kind::Socket => libc::S_IFSOCK,
+            Kind::Fifo => libc::S_IFIFO,
+        }
+    }
+
+    pub fn size(&self) -> u64 {
+        match &self.kind {
+            Kind::Directory(_) => 4096,
+            Kind::File(contents) => contents.borrow().size(),
+            Kind::HostFile { len, .. } => *len,
+            Kind::Symlink(target) => target.len() as u64,
+            Kind::Device(_) | Kind::Socket | Kind::Fifo => 0,
+        }
+    }
+
+    /// The real file or directory that this inode shows.
+    pub fn host_path(&self) -> Option<PathBuf> {
+        match &self.kind {
+            Kind::HostFile { path, .. } => Some(path.clone()),
+            Kind::Directory(directory) => directory.borrow().host.clone(),
+            _ => None,
+        }
+    }
+
+    /// The directory that contains this directory. The root contains itself.
+    fn parent(self: &Rc<Self>) -> Rc<Inode> {
+        let directory = self.directory().ok();
+        let parent = directory.and_then(|directory| directory.borrow().parent.upgrade());
+        parent.unwrap_or_else(|| self.clone())
+    }
+
+    /// The absolute path of this directory, with a trailing slash.
+    pub fn directory_path(&self) -> Vec<u8> {
+        let Ok(directory) = self.directory().map(RefCell::borrow) else {
+            return Vec::new();
+        };
+        let parent = directory.parent.upgrade();
+        let parent = parent.map(|parent| parent.directory_path());
+        [&parent.unwrap_or_default(), &directory.name, &b"/"[..]].concat()
+    }
+
+    /// Sets or removes an entry of this directory, without recording the change for the disk.
+    pub fn set_entry(self: &Rc<Self>, name: &[u8], inode: Option<Rc<Inode>>) {
+        let Ok(directory) = self.directory() else {
+            return;
+        };
+        let replaced = match inode {
+            Some(inode) => {
+                inode.links.update(|links| links + 1);
+                if let Ok(child) = inode.directory() {
+                    let mut child = child.borrow_mut();
+                    (child.parent, child.name) = (Rc::downgrade(self), name.to_vec());
+                }
+                directory.borrow_mut().entries.insert(name.to_vec(), inode)
+            }
+            None => directory.borrow_mut().entries.remove(name),
+        };
+        replaced.inspect(|inode| inode.links.update(|links| links.saturating_sub(1)));
+    }
+}
+
+/// The result of resolving a path: a place in a directory, which may be vacant.
+#[derive(Clone)]
+pub struct Entry {
+    pub parent: Rc<Inode>,
+    pub name: Name,
+    pub inode: Option<Rc<Inode>>,
+}
+
+impl Entry {
+    pub fn existing(&self) -> Result<Rc<Inode>> {
+        self.inode.clone().ok_or(Errno::ENOENT)
+    }
+
+    pub fn path(&self) -> Vec<u8> {
+        match &self.inode {
+            Some(inode) if inode.is_directory() => without_trailing_slash(inode.directory_path()),
+            _ => [self.parent.directory_path(), self.name.clone()].concat(),
+        }
+    }
+
+    fn describe(&self) -> String {
+        format!("`{}`", self.path().escape_ascii())
+    }
+
+    /// Checks that the entry can be created, replaced or removed.
+    fn check_changeable(&self) -> Result<()> {
+        let is_mount =
+            |inode: &Rc<Inode>| inode.is_directory() && inode.volume() != self.parent.volume();
+        if self.parent.volume() == Volume::Host {
+            Err(Errno::EROFS)
+        } else if matches!(&self.name[..], b"." | b"..") {
+            Err(Errno::EINVAL)
+        } else if self.parent.directory_path().len() > DIRECTORY_PATH_BYTES_MAX {
+            Err(Errno::ENAMETOOLONG)
+        } else if self.parent.links.get() == 0 {
+            Err(Errno::ENOENT)
+        } else if self.inode.as_ref().is_some_and(is_mount) {
+            Err(Errno::EBUSY)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn edit(&self, inode: Option<Rc<Inode>>) -> Edit {
+        Edit {
+            directory: self.parent.clone(),
+            name: self.name.clone(),
+            inode,
+        }
+    }
+}
+
+pub fn without_trailing_slash(mut path: Vec<u8>) -> Vec<u8> {
+    path.truncate(path.len().saturating_sub(1).max(1));
+    path
+}
+
+/// The time of a change.
+#[derive(Clone, Copy, Default)]
+pub struct Time {
+    pub true_ns: u64,
+    /// Unix time on the machine's clock.
+    pub wall_ns: u64,
+}
+
+/// The file system of a machine between two power cuts.
+pub struct FileSystem {
+    pub root: Rc<Inode>,
+    pub disk: Rc<Disk>,
+    /// The caller sets this before it changes anything.
+    pub now: Cell<Time>,
+}
+
+impl FileSystem {
+    /// Creates a file system that shows the real machine's root directory.
+    pub fn new(disk: Rc<Disk>, now: Time) -> FileSystem {
+        let root = Directory {
+            host: Some("/".into()),
+            ..Directory::default()
+        };
+        FileSystem {
+            root: Rc::new(Inode {
+                id: (Volume::Host, 2),
+                permissions: Cell::new(0o755),
+                links: Cell::new(1),
+                modified_ns: Cell::new(0),
+                accessed_ns: Cell::new(0),
+                changed_ns: Cell::new(0),
+                kind: Kind::Directory(RefCell::new(root)),
+            }),
+            disk,
+            now: Cell::new(now),
+        }
+    }
+
+    /// Creates an inode without a name.
+    pub fn inode(&self, volume: Volume, kind: Kind, permissions: u32) -> Rc<Inode> {
+        let counter = match volume {
+            Volume::Disk => &self.disk.inodes,
+            Volume::Host | Volume::Memory => &self.disk.other_inodes,
+        };
+        counter.update(|count| count + 1);
+        Rc::new(Inode {
+            id: (volume, counter.get()),
+            permissions: Cell::new(permissions & 0o7777),
+            links: Cell::new(0),
+            modified_ns: Cell::new(self.now.get().wall_ns),
+            accessed_ns: Cell::new(self.now.get().wall_ns),
+            changed_ns: Cell::new(self.now.get().wall_ns),
+            kind,
+        })
+    }
+
+    /// Creates an inode for a real file, directory or symbolic link. Real devices, sockets and
+    /// named pipes are hidden.
+    pub fn host_inode(&self, path: &Path) -> Option<Rc<Inode>> {
+        let metadata = fs::symlink_metadata(path).ok()?;
+        let (path, len) = (path.to_path_buf(), metadata.len());
+        let kind = if metadata.is_dir() {
+            Kind::Directory(RefCell::new(Directory {
+                host: Some(path),
+                ..Directory::default()
+            }))
+        } else if metadata.is_symlink() {
+            Kind::Symlink(fs::read_link(path).ok()?.into_os_string().into_vec())
+        } else {
+            metadata.is_file().then_some(Kind::HostFile { path, len })?
+        };
+        let inode = self.inode(Volume::Host, kind, metadata.mode());
+        // Python validates its bytecode cache with the time of a file. The time of a directory
+        // changes for reasons that have nothing to do with the run.
+        let seconds = if metadata.is_file() {
+            metadata.mtime()
+        } else {
+            0
+        };
+        inode.touch((seconds.max(0) as u64).saturating_mul(1_000_000_000));
+        Some(inode)
+    }
+
+    fn lookup(&self, parent: &Rc<Inode>, name: &[u8]) -> Result<Option<Rc<Inode>>> {
+        let directory = parent.directory()?;
+        match name {
+            b"." => return Ok(Some(parent.clone())),
+            b".." => return Ok(Some(parent.parent())),
+            _ if name.len() > NAME_BYTES_MAX => return Err(Errno::ENAMETOOLONG),
+            _ => {}
+        }
+        if let Some(inode) = directory.borrow().entries.get(name) {
+            return Ok(Some(inode.clone()));
+        }
+        let path = parent
+            .host_path()
+            .map(|host| host.join(OsStr::from_bytes(name)));
+        let inode = path.and_then(|path| self.host_inode(&path));
+        Ok(inode.inspect(|inode| parent.set_entry(name, Some(inode.clone()))))
+    }
+
+    /// Resolves `path`, relative to `start` unless it is absolute. A symbolic link in the last
+    /// component is followed if `follows` is true.
+    pub fn resolve(&self, start: &Rc<Inode>, path: &[u8], follows: bool) -> Result<Entry> {
+        self.walk(start, path, follows, &mut 0)
+    }
+
+    fn walk(
+        &self,
+        start: &Rc<Inode>,
+        path: &[u8],
+        follows: bool,
+        links: &mut u32,
+    ) -> Result<Entry> {
+        let start = match path.first() {
+            None => return Err(Errno::ENOENT),
+            Some(b'/') => &self.root,
+            Some(_) => start,
+        };
+        let mut entry = Entry {
+            parent: start.clone(),
+            name: b".".to_vec(),
+            inode: Some(start.clone()),
+        };
+        let must_be_directory = path.ends_with(b"/");
+        let names = path.split(|byte| *byte == b'/');
+        let mut names = names.filter(|name| !name.is_empty()).peekable();
+        while let Some(name) = names.next() {
+            let parent = entry.existing()?;
+            let (inode, name) = (self.lookup(&parent, name)?, name.to_vec());
+            entry = Entry {
+                parent,
+                name,
+                inode,
+            };
+            if let Some(inode) = entry.inode.clone()
+                && let Kind::Symlink(target) = &inode.kind
+                && (follows || must_be_directory || names.peek().is_some())
+            {
+                *links += 1;
+                if *links > SYMLINKS_MAX {
+                    return Err(Errno::ELOOP);
+                }
+                entry = self.walk(&entry.parent, target, true, links)?;
+            }
+        }
+        if must_be_directory && let Some(inode) = &entry.inode {
+            inode.directory()?;
+        }
+        Ok(entry)
+    }
+
+    /// Returns the entries of a directory, sorted by name and starting with `.` and `..`.
+    pub fn list(&self, inode: &Rc<Inode>) -> Result<Vec<(Name, Rc<Inode>)>> {
+        if let Some(host) = inode.host_path() {
+            for name in host_names(&host).map_err(|_| Errno::EACCES)? {
+                self.lookup(inode, &name)?;
+            }
+        }
+        let dots = [
+            (b".".to_vec(), inode.clone()),
+            (b"..".to_vec(), inode.parent()),
+        ];
+        let entries = inode.directory()?.borrow().entries.clone();
+        Ok(dots.into_iter().chain(entries).collect())
+    }
+
+    /// Puts an inode at a path, even in a read-only directory, and creates missing parents. `make`
+    /// receives the volume of the parent. This is for setting up a machine.
+    pub fn install(
+        &self,
+        path: &Path,
+        make: impl FnOnce(Volume) -> Rc<Inode>,
+    ) -> Result<Rc<Inode>> {
+        let (above, name) = path.parent().zip(path.file_name()).ok_or(Errno::EINVAL)?;
+        let parent = self.resolve(&self.root, above.as_os_str().as_bytes(), true);
+        let parent = match parent.and_then(|entry| entry.existing()) {
+            Ok(parent) => parent,
+            Err(_) => self.install_directory(above)?,
+        };
+        parent.directory()?;
+        let (inode, name) = (make(parent.volume()), name.as_bytes().to_vec());
+        let entry = Entry {
+            parent,
+            name,
+            inode: None,
+        };
+        self.change(vec![entry.edit(Some(inode.clone()))], String::new);
+        Ok(inode)
+    }
+
+    fn install_directory(&self, path: &Path) -> Result<Rc<Inode>> {
+        self.install(path, |volume| self.inode(volume, Kind::directory(), 0o755))
+    }
+
+    /// Creates an inode at a vacant entry.
+    pub fn create(&self, entry: &Entry, kind: Kind, permissions: u32) -> Result<Rc<Inode>> {
+        let inode = self.inode(entry.parent.volume(), kind, permissions);
+        self.link(entry, &inode).map(|()| inode)
+    }
+
+    /// Gives an inode a name.
+    pub fn link(&self, entry: &Entry, inode: &Rc<Inode>) -> Result<()> {
+        if entry.inode.is_some() {
+            return Err(Errno::EEXIST);
+        }
+        entry.check_changeable()?;
+        if inode.volume() != entry.parent.volume() {
+            return Err(Errno::EXDEV);
+        }
+        let describe = || format!("the creation of {}", entry.describe());
+        self.change(vec![entry.edit(Some(inode.clone()))], describe);
+        Ok(())
+    }
+
+    /// Removes a file, or an empty directory if `is_directory` is true.
+    pub fn remove(&self, entry: &Entry, is_directory: bool) -> Result<()> {
+        let inode = entry.existing()?;
+        entry.check_changeable()?;
+        check_removable(&inode, is_directory)?;
+        self.change(vec![entry.edit(None)], || {
+            format!("the removal of {}", entry.describe())
+        });
+        Ok(())
+    }
+
+    pub fn rename(&self, from: &Entry, to: &Entry) -> Result<()> {
+        if from.parent.volume() != to.parent.volume() {
+            return Err(Errno::EXDEV);
+        }
+        let inode = from.existing()?;
+        from.check_changeable().and(to.check_changeable())?;
+        if inode.is_directory()
+            && to
+                .parent
+                .directory_path()
+                .starts_with(&inode.directory_path())
+        {
+            return Err(Errno::EINVAL);
+        }
+        if let Some(replaced) = &to.inode {
+            if Rc::ptr_eq(replaced, &inode) {
+                return Ok(());
+            }
+            check_removable(replaced, inode.is_directory())?;
+            self.flush_before_commit(&inode);
+        }
+        let describe = || format!("the rename of {} to {}", from.describe(), to.describe());
+        self.change(vec![from.edit(None), to.edit(Some(inode))], describe);
+        Ok(())
+    }
+
+    /// Applies edits that reach the disk atomically.
+    fn change(&self, edits: Vec<Edit>, describe: impl FnOnce() -> String) {
+        if let Some(stamp) = self.stamp(&edits[0].directory) {
+            self.disk.record(stamp, edits.clone(), describe());
+        }
+        for edit in edits {
+            edit.directory.touch(self.now.get().wall_ns);
+            edit.directory.set_entry(&edit.name, edit.inode);
+        }
+    }
+
+    /// Numbers a change of `inode`, if the inode is on the disk.
+    fn stamp(&self, inode: &Inode) -> Option<Stamp> {
+        (inode.volume() == Volume::Disk).then(|| self.disk.stamp(self.now.get().true_ns))
+    }
+
+    fn modify(&self, inode: &Inode, change: impl FnOnce(&mut Contents, Option<Stamp>)) {
+        if let Kind::File(contents) = &inode.kind {
+            inode.touch(self.now.get().wall_ns);
+            change(&mut contents.borrow_mut(), self.stamp(inode));
+        }
+    }
+
+    pub fn write(&self, inode: &Inode, offset: u64, data: Vec<u8>) {
+        self.modify(inode, |contents, stamp| contents.write(offset, data, stamp));
+    }
+
+    pub fn resize(&self, inode: &Inode, len: u64) {
+        self.modify(inode, |contents, stamp| contents.resize(len, stamp));
+    }
+
+    /// Records that ext4 writes the file's data before it commits any later change of metadata.
+    /// ext4 does so when a file replaces another by a rename or by truncation (`auto_da_alloc`).
+    pub fn flush_before_commit(&self, inode: &Inode) {
+        if let (Kind::File(contents), DiskModel::Ext4) = (&inode.kind, self.disk.model) {
+            contents.borrow_mut().flush_before_commit(self.stamp(inode));
+        }
+    }
+}
+
+/// Returns the sorted names in a real directory, without the directories to which the simulator
+/// writes. Python lists the directory of its script, so those would otherwise change the run.
+pub fn host_names(directory: &Path) -> io::Result<Vec<Name>> {
+    // A new `--out` directory is empty until its run has ended.
+    let is_output = |path: &Path| {
+        path.ends_with("runs")
+            || ["outcome.json", "results.jsonl"]
+                .iter()
+                .any(|name| path.join(name).exists())
+            || fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+    };
+    let is_shown = |entry: &fs::DirEntry| {
+        let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
+        !is_directory || directory.starts_with("/usr") || !is_output(&entry.path())
+    };
+    let entries = fs::read_dir(directory)?.flatten().filter(is_shown);
+    let mut names: Vec<Name> = entries.map(|entry| entry.file_name().into_vec()).collect();
+    names.sort();
+    Ok(names)
+}
+
+fn check_removable(inode: &Inode, is_directory: bool) -> Result<()> {
+    match inode.directory() {
+        Ok(_) if !is_directory => Err(Errno::EISDIR),
+        Ok(directory) if !directory.borrow().entries.is_empty() => Err(Errno::ENOTEMPTY),
+        Err(errno) if is_directory => Err(errno),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}

@@ -1,0 +1,261 @@
+//! What each disk model guarantees after a power cut, and what it may lose.
+
+use super::*;
+use gamekeeper_world::random::fork;
+use std::collections::BTreeSet;
+
+use DiskModel::{Ext4, Posix};
+
+/// A disk with the data directory `/d`.
+struct Machine(FileSystem);
+
+impl Machine {
+    fn entry(&self, name: &str) -> Entry {
+        let path = format!("/d/{name}");
+        self.0.resolve(&self.0.root, path.as_bytes(), true).unwrap()
+    }
+
+    fn write(&self, name: &str, offset: u64, data: &[u8]) -> &Machine {
+        let entry = self.entry(name);
+        let inode = entry
+            .existing()
+            .or_else(|_| self.0.create(&entry, Kind::file(), 0o644));
+        self.0.write(&inode.unwrap(), offset, data.to_vec());
+        self
+    }
+
+    fn sync(&self, name: &str) -> &Machine {
+        let (disk, inode) = (&self.0.disk, self.entry(name).inode);
+        disk.finish_sync(inode.as_ref(), disk.begin_sync(inode.as_ref(), 0));
+        self
+    }
+
+    fn rename(&self, from: &str, to: &str) -> &Machine {
+        self.0.rename(&self.entry(from), &self.entry(to)).unwrap();
+        self
+    }
+
+    fn read(&self, name: &str) -> Option<Vec<u8>> {
+        let path = format!("/d/{name}");
+        match &self
+            .0
+            .resolve(&self.0.root, path.as_bytes(), true)
+            .ok()?
+            .inode?
+            .kind
+        {
+            Kind::File(contents) => Some(contents.borrow().read(0, u64::MAX)),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the distinct results of `observe` after `act` and a power cut `after_s` later.
+fn outcomes<T: Ord>(
+    model: DiskModel,
+    after_s: u64,
+    act: impl Fn(&Machine),
+    observe: impl Fn(&Machine) -> T,
+) -> BTreeSet<T> {
+    let outcome = |seed| {
+        let fs = FileSystem::new(Rc::new(Disk::new(model)), Time::default());
+        let root = fs.install(Path::new("/d"), |_| {
+            fs.inode(Volume::Disk, Kind::directory(), 0o755)
+        });
+        fs.disk.roots.replace(vec![("/d".into(), root.unwrap())]);
+        let machine = Machine(fs);
+        act(&machine);
+        machine
+            .0
+            .disk
+            .lose_power(after_s * 1_000_000_000, &mut fork(seed, "test"));
+        observe(&machine)
+    };
+    (0..400).map(outcome).collect()
+}
+
+fn text(contents: &str) -> Option<Vec<u8>> {
+    Some(contents.into())
+}
+
+#[test]
+fn synced_file_needs_a_directory_sync_only_under_posix() {
+    let (create, read) = (
+        |it: &Machine| _ = it.write("a", 0, b"x").sync("a"),
+        |it: &Machine| it.read("a"),
+    );
+    assert_eq!(outcomes(Ext4, 0, create, read), [text("x")].into());
+    assert_eq!(outcomes(Posix, 0, create, read), [None, text("x")].into());
+    let complete = |it: &Machine| _ = it.write("a", 0, b"x").sync("a").sync(".");
+    assert_eq!(outcomes(Posix, 0, complete, read), [text("x")].into());
+}
+
+#[test]
+fn directory_sync_covers_only_that_directory_under_posix() {
+    let act = |it: &Machine| {
+        it.0.create(&it.entry("sub"), Kind::directory(), 0o755)
+            .unwrap();
+        it.sync(".").write("sub/a", 0, b"x").sync("sub/a").sync(".");
+    };
+    assert_eq!(
+        outcomes(Posix, 0, act, |it| it.read("sub/a")),
+        [None, text("x")].into()
+    );
+}
+
+#[test]
+fn replacing_rename_without_a_sync_exposes_an_empty_file_only_under_posix() {
+    let act = |it: &Machine| {
+        _ = it
+            .write("a", 0, b"old")
+            .sync("a")
+            .sync(".")
+            .write("new", 0, b"new")
+            .rename("new", "a")
+    };
+    assert_eq!(
+        outcomes(Ext4, 0, act, |it| it.read("a")),
+        [text("new"), text("old")].into()
+    );
+    assert!(outcomes(Posix, 0, act, |it| it.read("a")).contains(&text("")));
+}
+
+#[test]
+fn rename_to_a_new_name_can_expose_an_empty_file_under_ext4() {
+    let act = |it: &Machine| _ = it.write("new", 0, b"x").rename("new", "a");
+    assert_eq!(
+        outcomes(Ext4, 0, act, |it| it.read("a")),
+        [None, text(""), text("x")].into()
+    );
+}
+
+#[test]
+fn names_survive_in_order_only_under_ext4() {
+    let act = |it: &Machine| _ = it.write("a", 0, b"").write("b", 0, b"");
+    let is_reordered = |it: &Machine| it.read("a").is_none() && it.read("b").is_some();
+    assert_eq!(outcomes(Ext4, 0, act, is_reordered), [false].into());
+    assert_eq!(outcomes(Posix, 0, act, is_reordered), [false, true].into());
+}
+
+#[test]
+fn appended_data_survives_as_a_prefix_only_under_ext4() {
+    let act = |it: &Machine| {
+        _ = it
+            .write("a", 0, &[1; 100])
+            .sync("a")
+            .sync(".")
+            .write("a", 100, &[1; 9000])
+            .write("a", 9100, &[1; 10])
+    };
+    let lengths = outcomes(Ext4, 0, act, |it| it.read("a").unwrap().len());
+    assert_eq!(lengths, [100, 4096, 8192, 9100, 9110].into());
+    let is_prefix = |it: &Machine| it.read("a").unwrap().iter().all(|byte| *byte == 1);
+    assert_eq!(outcomes(Ext4, 0, act, is_prefix), [true].into());
+    assert_eq!(outcomes(Posix, 0, act, is_prefix), [false, true].into());
+    assert_eq!(
+        outcomes(Posix, 0, act, |it| it
+            .read("a")
+            .unwrap()
+            .starts_with(&[1; 100])),
+        [true].into()
+    );
+}
+
+#[test]
+fn overwrites_are_reordered_between_sectors_but_not_within_one() {
+    let act = |it: &Machine| {
+        _ = it
+            .write("a", 0, &[0; 1024])
+            .sync("a")
+            .sync(".")
+            .write("a", 0, &[1])
+            .write("a", 1, &[1])
+            .write("a", 512, &[1])
+    };
+    for model in [Ext4, Posix] {
+        let seen = outcomes(model, 0, act, |it| {
+            [0, 1, 512].map(|at| it.read("a").unwrap()[at])
+        });
+        assert_eq!(
+            seen,
+            [
+                [0, 0, 0],
+                [0, 0, 1],
+                [1, 0, 0],
+                [1, 0, 1],
+                [1, 1, 0],
+                [1, 1, 1]
+            ]
+            .into()
+        );
+    }
+}
+
+#[test]
+fn waiting_makes_changes_durable_only_under_ext4() {
+    let (act, read) = (
+        |it: &Machine| _ = it.write("a", 0, b"x"),
+        |it: &Machine| it.read("a"),
+    );
+    assert_eq!(outcomes(Ext4, 6, act, read), [text(""), text("x")].into());
+    assert_eq!(outcomes(Ext4, 36, act, read), [text("x")].into());
+    assert!(outcomes(Posix, 36, act, read).contains(&None));
+}
+
+#[test]
+fn write_after_a_truncation_never_lands_in_the_old_contents() {
+    let act = |it: &Machine| {
+        it.write("a", 0, b"old old").sync("a").sync(".");
+        it.0.resize(&it.entry("a").existing().unwrap(), 0);
+        it.write("a", 0, b"new");
+    };
+    assert_eq!(
+        outcomes(Ext4, 0, act, |it| it.read("a")),
+        [text(""), text("new"), text("old old")].into()
+    );
+}
+
+#[test]
+fn sync_does_not_cover_a_write_that_follows_its_start() {
+    let act = |it: &Machine| {
+        let inode = it.write("a", 0, b"x").entry("a").inode;
+        let sequence = it.0.disk.begin_sync(inode.as_ref(), 0);
+        it.write("a", 1, b"y");
+        it.0.disk.finish_sync(inode.as_ref(), sequence);
+    };
+    assert_eq!(
+        outcomes(Ext4, 0, act, |it| it.read("a")),
+        [text("x"), text("xy")].into()
+    );
+}
+
+#[test]
+fn write_through_a_mapping_is_durable_only_after_a_sync() {
+    use std::os::unix::fs::FileExt;
+    let store = |it: &Machine| {
+        let inode = it
+            .write("a", 0, b"old")
+            .sync("a")
+            .entry("a")
+            .existing()
+            .unwrap();
+        let Kind::File(contents) = &inode.kind else {
+            unreachable!()
+        };
+        let mirror = contents.borrow_mut().mirror(true).unwrap();
+        mirror.write_all_at(b"new", 0).unwrap();
+        assert_eq!(it.read("a"), text("new"));
+    };
+    assert_eq!(
+        outcomes(Ext4, 0, store, |it| it.read("a")),
+        [text("new"), text("old")].into()
+    );
+    let store_and_sync = |it: &Machine| {
+        store(it);
+        it.sync("a");
+    };
+    assert_eq!(
+        outcomes(Ext4, 0, store_and_sync, |it| it.read("a")),
+        [text("new")].into()
+    );
+}

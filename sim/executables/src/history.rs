@@ -1,0 +1,329 @@
+//! The history: the operations that programs print as JSON lines, in Jepsen's terms.
+
+use crate::config::Config;
+use gamekeeper_linearizability::formats::{self, Format, ModelName};
+use gamekeeper_linearizability::{Budget, Verdict as Checked};
+use gamekeeper_reports::rundir::{Error, File, Ops, Verdict};
+use gamekeeper_reports::system::{
+    ClientRecord, Completion, Generic, Interpreter, Meaning, RecordKind,
+};
+use gamekeeper_reports::timeline::seconds;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+const CONFIGURATIONS_MAX: u64 = 20_000_000;
+/// Longer texts are shortened in verdicts and timelines.
+const SHOWN_CHARS_MAX: usize = 240;
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Type {
+    Invoke,
+    Ok,
+    Fail,
+    Info,
+}
+
+/// One line of the history. Programs omit `time` and `host`, and may omit `process`.
+#[derive(Serialize, Deserialize)]
+struct Event {
+    #[serde(default)]
+    process: Value,
+    r#type: Type,
+    f: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<Value>,
+    #[serde(default)]
+    value: Value,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    error: Option<Value>,
+    #[serde(default)]
+    time: Value,
+    #[serde(default)]
+    host: Value,
+}
+
+impl Event {
+    fn record(&self) -> ClientRecord {
+        let completed = |completion| RecordKind::Complete { id: 0, completion };
+        let (word, kind) = match self.r#type {
+            Type::Invoke => (
+                "invoke",
+                RecordKind::Invoke {
+                    id: 0,
+                    name: self.f.clone(),
+                    class: "operations".into(),
+                },
+            ),
+            Type::Ok => ("ok", completed(Completion::Ok)),
+            Type::Fail => ("fail", completed(Completion::Failed)),
+            Type::Info => ("info", completed(Completion::Unknown)),
+        };
+        let key = self
+            .key
+            .as_ref()
+            .map_or(String::new(), |key| format!(" key {key}"));
+        let error = self
+            .error
+            .as_ref()
+            .map_or(String::new(), |error| format!(": {error}"));
+        // A null value is information only as a result.
+        let value = if self.value.is_null() && self.r#type != Type::Ok {
+            String::new()
+        } else {
+            format!(" {}", self.value)
+        };
+        ClientRecord {
+            process: self.process.as_u64().unwrap_or_default() as u32,
+            time: self.time.as_u64().unwrap_or_default(),
+            server: None,
+            kind,
+            text: shortened(&format!("{word} {}{key}{value}{error}", self.f)),
+        }
+    }
+}
+
+/// Keeps both ends of a long text.
+pub fn shortened(text: &str) -> String {
+    let chars: Vec<char> = text.chars().collect();
+    let (head, tail) = (SHOWN_CHARS_MAX * 2 / 3, SHOWN_CHARS_MAX / 3);
+    if chars.len() <= SHOWN_CHARS_MAX {
+        return text.into();
+    }
+    chars[..head]
+        .iter()
+        .chain(&['…'])
+        .chain(&chars[chars.len() - tail..])
+        .collect()
+}
+
+#[derive(Default)]
+pub struct History {
+    events: Vec<Event>,
+    /// The number of each process, by its machine, the start of that machine, and its own name.
+    processes: BTreeMap<(String, u64, String), usize>,
+    /// The processes with an operation in flight.
+    pending: BTreeSet<usize>,
+}
+
+impl History {
+    /// Records the operations among `lines`, which a machine has printed with one write. Returns the
+    /// other lines.
+    ///
+    /// # Errors
+    ///
+    /// If the operations do not form a history whose times can be trusted.
+    pub fn record(
+        &mut self,
+        host: &str,
+        start: u64,
+        time_ns: u64,
+        lines: Vec<String>,
+    ) -> Result<Vec<String>, Verdict> {
+        let malformed = |what: &str, line: &str| {
+            Verdict::invalid(
+                "malformed history",
+                vec![format!("{host} {what}"), shortened(line)],
+            )
+        };
+        let (mut others, mut invoked) = (Vec::new(), BTreeSet::new());
+        for line in lines {
+            // Threads that print concurrently may put several objects on one line.
+            let events: Result<Vec<Event>, _> = serde_json::Deserializer::from_str(&line)
+                .into_iter()
+                .collect();
+            let events = match events {
+                Ok(events) if line.trim_start().starts_with('{') => events,
+                Err(error)
+                    if line.starts_with('{')
+                        && line.contains("\"invoke\"")
+                        && line.contains("\"f\"") =>
+                {
+                    return Err(malformed(
+                        &format!("printed an operation that cannot be parsed: {error}"),
+                        &line,
+                    ));
+                }
+                Ok(_) | Err(_) => {
+                    others.push(line);
+                    continue;
+                }
+            };
+            for mut event in events {
+                let (name, next) = (
+                    (host.to_string(), start, event.process.to_string()),
+                    self.processes.len(),
+                );
+                let process = *self.processes.entry(name).or_insert(next);
+                if event.r#type == Type::Invoke {
+                    invoked.insert(process);
+                    if !self.pending.insert(process) {
+                        let what = "invoked an operation while another was in flight; give each thread its own `process`, \
+                                    and print `info` after a timeout";
+                        return Err(malformed(what, &line));
+                    }
+                } else if !self.pending.remove(&process) {
+                    return Err(malformed(
+                        "completed an operation that it had not invoked",
+                        &line,
+                    ));
+                } else if invoked.contains(&process) {
+                    let what = "printed an invocation together with its completion; print and flush the invocation \
+                                before the operation starts";
+                    return Err(malformed(what, &line));
+                }
+                (event.process, event.time, event.host) =
+                    (process.into(), time_ns.into(), host.into());
+                self.events.push(event);
+            }
+        }
+        Ok(others)
+    }
+
+    pub fn to_json_lines(&self) -> Vec<u8> {
+        let line = |event| serde_json::to_string(event).expect("an event always serializes") + "\n";
+        self.events
+            .iter()
+            .map(line)
+            .collect::<String>()
+            .into_bytes()
+    }
+
+    pub fn ops(&self) -> Ops {
+        let count = |wanted| {
+            self.events
+                .iter()
+                .filter(|event| event.r#type == wanted)
+                .count() as u64
+        };
+        let (ok, failed) = (count(Type::Ok), count(Type::Fail));
+        Ops {
+            ok,
+            failed,
+            unknown: count(Type::Invoke) - ok - failed,
+        }
+    }
+
+    /// Checks the history for linearizability. An empty history is valid unless a model is set.
+    pub fn check(&self, config: &Config) -> Verdict {
+        if self.events.is_empty() && config.model.is_none() {
+            return Verdict::Valid;
+        }
+        if self.ops().ok == 0 {
+            let why = "no operation succeeded; see the output of the clients in the report".into();
+            return Verdict::Vacuous { why };
+        }
+        let settings = formats::Settings {
+            format: Some(Format::Json),
+            model: config.model.as_deref().and_then(ModelName::of_name),
+            start: Some(
+                config
+                    .initial_value
+                    .as_ref()
+                    .map_or("nil".into(), Value::to_string),
+            ),
+            ignore_zxid: false,
+            budget: Budget {
+                configurations: CONFIGURATIONS_MAX,
+                ..Budget::default()
+            },
+        };
+        let report = match formats::check(&self.to_json_lines(), &settings) {
+            Ok(report) => report,
+            Err(error) => {
+                return Verdict::invalid(
+                    "malformed history",
+                    vec![format!("history.jsonl: {error}")],
+                );
+            }
+        };
+        match report.verdict {
+            Checked::Valid(_) => Verdict::Valid,
+            Checked::Unknown(why) | Checked::Malformed { reason: why, .. } => {
+                Verdict::Unknown { why }
+            }
+            Checked::Invalid(violation) => {
+                // After a search, the other operations are merely in flight. Every `info` before the
+                // violation is such an operation.
+                let writer = violation.preceding_writer();
+                let is_involved = (violation.with.iter())
+                    .map(|(other, _)| violation.returned.is_none() || Some(*other) == writer);
+                let mut cited: Vec<usize> = (report.records.iter())
+                    .zip([true].into_iter().chain(is_involved))
+                    .filter(|(_, is_involved)| *is_involved)
+                    .filter_map(|((line, _), _)| self.completion_of(*line))
+                    .collect();
+                cited.sort_unstable();
+                let cite = |index: usize| {
+                    let record = self.events[index].record();
+                    format!(
+                        "process {} at {} s: {}",
+                        record.process,
+                        seconds(record.time),
+                        record.text
+                    )
+                };
+                let first = format!("no order of the operations is valid for a {}", report.model);
+                let records = [first, shortened(&violation.reason)]
+                    .into_iter()
+                    .chain(cited.into_iter().map(cite));
+                Verdict::invalid("linearizability", records.collect())
+            }
+        }
+    }
+
+    /// The index of the completion of the invocation on a line, or that of the invocation itself.
+    fn completion_of(&self, line: u32) -> Option<usize> {
+        let index = (line as usize).checked_sub(1)?;
+        let is_same = |later: &usize| self.events[*later].process == self.events[index].process;
+        Some(
+            (index + 1..self.events.len())
+                .find(is_same)
+                .unwrap_or(index),
+        )
+    }
+}
+
+/// Interprets the run directories of executables for reports.
+pub struct JsonHistory;
+
+impl Interpreter for JsonHistory {
+    fn history(&self, file: &File) -> Result<Vec<ClientRecord>, Error> {
+        file.parse_lines(|line| {
+            Ok(serde_json::from_str::<Event>(line)
+                .map_err(|error| error.to_string())?
+                .record())
+        })
+    }
+
+    fn meaning(&self, property: &str) -> Option<Meaning> {
+        let (requires, usual_cause) = match property {
+            "linearizability" => (
+                "every operation appears to take effect at one instant between its invocation and its completion",
+                "a response that was sent before the data was durable or replicated, or a client that prints `fail` for an operation whose outcome is unknown",
+            ),
+            "server cannot start" => (
+                "every server keeps running while there are no faults",
+                "a wrong command, or recovery code that rejects the files that a crash has left",
+            ),
+            "server crashed" => (
+                "no server dies from a signal, or fails before the first fault",
+                "a failed assertion or a memory error",
+            ),
+            "endless computation" => (
+                "every thread makes a system call from time to time",
+                "an infinite loop, or a spin loop that counts its iterations while it waits for another thread",
+            ),
+            "determinism" => (
+                "a scenario always produces the same run",
+                "a program that uses `rdrand` or `cpuid` directly, or a real file that has changed",
+            ),
+            _ => return Generic.meaning(property),
+        };
+        Some(Meaning {
+            requires,
+            usual_cause: Some(usual_cause),
+        })
+    }
+}

@@ -1,0 +1,226 @@
+//! The files that a machine has when it is powered on.
+
+use crate::config::{Config, Node};
+use crate::fs::{Device, Disk, FileSystem, Inode, Kind, Time, Volume};
+use crate::kernel::{CPUS, MEMORY_BYTES, USER};
+use nix::errno::Errno;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+/// The path to which an Antithesis SDK writes.
+pub const ASSERTIONS: &str = "/dev/assertions";
+/// Writable directories in memory. They hide the real directories of the same names.
+const TEMPORARY: [&str; 4] = ["/tmp", "/var/tmp", "/run", "/dev/shm"];
+
+type Result<T> = std::result::Result<T, String>;
+
+/// Describes the initial files of one machine.
+pub struct Image {
+    name: String,
+    /// The contents of `/etc/hosts`.
+    hosts: String,
+    node: Node,
+    /// Real files, with the paths at which they appear.
+    real: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Image {
+    pub fn new(config: &Config, name: &str, node: &Node, hosts: &str) -> Image {
+        let mut real: Vec<(PathBuf, PathBuf)> = Vec::from_iter(
+            hidden_inputs(config, node)
+                .into_iter()
+                .map(|path| (path.clone(), path)),
+        );
+        for path in &config.copy {
+            let at = Path::new(&node.data[0]).join(path.file_name().unwrap_or_default());
+            real.push((config.directory().join(path), at));
+        }
+        Image {
+            name: name.into(),
+            hosts: hosts.into(),
+            node: node.clone(),
+            real,
+        }
+    }
+
+    /// Builds the file system around `disk`. An empty disk receives its initial files.
+    pub fn mount(&self, disk: &Rc<Disk>, now: Time) -> Result<FileSystem> {
+        let fs = FileSystem::new(disk.clone(), now);
+        let is_new = disk.roots.borrow().is_empty();
+        self.install_system_files(&fs)?;
+        let is_on_disk = |path: &Path| self.node.data.iter().any(|data| path.starts_with(data));
+        let (copies, others): (Vec<_>, Vec<_>) =
+            self.real.iter().partition(|(_, at)| is_on_disk(at));
+        others
+            .into_iter()
+            .try_for_each(|(real, at)| install_real(&fs, real, at))?;
+        if is_new {
+            let root = |path: &String| {
+                (
+                    path.into(),
+                    fs.inode(Volume::Disk, Kind::directory(), 0o700),
+                )
+            };
+            disk.roots
+                .replace(self.node.data.iter().map(root).collect());
+        }
+        for (path, root) in disk.roots.borrow().iter() {
+            install(&fs, path, |_| root.clone())?;
+        }
+        for (path, text) in &self.node.files {
+            let path = Path::new(&self.node.data[0]).join(path);
+            if is_new || !is_on_disk(&path) {
+                install_text(&fs, &path, text.as_bytes())?;
+            }
+        }
+        if is_new {
+            copies
+                .into_iter()
+                .try_for_each(|(real, at)| install_real(&fs, real, at))?;
+            disk.finish_sync(None, disk.begin_sync(None, now.true_ns));
+        }
+        Ok(fs)
+    }
+
+    /// Replaces everything that describes the real machine.
+    fn install_system_files(&self, fs: &FileSystem) -> Result<()> {
+        let add = |path: &str, volume, kind, mode| {
+            install(fs, Path::new(path), |_| fs.inode(volume, kind, mode))
+        };
+        for path in ["/proc", "/sys", "/dev"] {
+            add(path, Volume::Host, Kind::directory(), 0o755)?;
+        }
+        for path in TEMPORARY {
+            add(path, Volume::Memory, Kind::directory(), 0o1777)?;
+        }
+        for (path, device) in [
+            ("/dev/null", Device::Null),
+            ("/dev/zero", Device::Zero),
+            ("/dev/random", Device::Random),
+            ("/dev/urandom", Device::Random),
+            ("/dev/stdin", Device::Descriptor(0)),
+            ("/dev/stdout", Device::Descriptor(1)),
+            ("/dev/stderr", Device::Descriptor(2)),
+            (ASSERTIONS, Device::Assertions),
+        ] {
+            add(path, Volume::Memory, Kind::Device(device), 0o666)?;
+        }
+        for (path, target) in [
+            ("/dev/fd", "/proc/self/fd"),
+            ("/etc/localtime", "/usr/share/zoneinfo/UTC"),
+        ] {
+            add(path, Volume::Host, Kind::Symlink(target.into()), 0o777)?;
+        }
+        let (name, kilobytes, last_cpu) = (&self.name, MEMORY_BYTES / 1024, CPUS - 1);
+        let free = kilobytes / 4 * 3;
+        let each_cpu = |line: fn(u32) -> String| (0..CPUS).map(line).collect::<String>();
+        let cpu_times = each_cpu(|cpu| format!("cpu{cpu} 0 0 0 0 0 0 0 0 0 0\n"));
+        for (path, text) in [
+            ("/etc/hosts", self.hosts.clone()),
+            ("/etc/hostname", format!("{name}\n")),
+            (
+                "/etc/machine-id",
+                format!("{:032x}\n", crc32fast::hash(name.as_bytes())),
+            ),
+            ("/etc/resolv.conf", String::new()),
+            (
+                "/etc/nsswitch.conf",
+                "passwd: files\ngroup: files\nhosts: files\n".into(),
+            ),
+            (
+                "/etc/passwd",
+                format!("root:x:0:0::/root:/bin/sh\nsim:x:{USER}:{USER}::/tmp:/bin/sh\n"),
+            ),
+            ("/etc/group", format!("root:x:0:\nsim:x:{USER}:\n")),
+            ("/etc/timezone", "Etc/UTC\n".into()),
+            (
+                "/proc/cpuinfo",
+                each_cpu(|cpu| format!("processor\t: {cpu}\nmodel name\t: simulated\n\n")),
+            ),
+            (
+                "/proc/meminfo",
+                format!("MemTotal: {kilobytes} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\n"),
+            ),
+            (
+                "/proc/stat",
+                format!("cpu  0 0 0 0 0 0 0 0 0 0\n{cpu_times}btime 0\n"),
+            ),
+            ("/proc/loadavg", "0.00 0.00 0.00 1/1 1\n".into()),
+            ("/proc/mounts", "/dev/sda1 / ext4 rw 0 0\n".into()),
+            ("/proc/sys/kernel/hostname", format!("{name}\n")),
+            ("/proc/sys/net/core/somaxconn", "4096\n".into()),
+            ("/proc/sys/vm/max_map_count", "262144\n".into()),
+            ("/proc/sys/vm/overcommit_memory", "1\n".into()),
+            ("/sys/devices/system/cpu/online", format!("0-{last_cpu}\n")),
+            (
+                "/sys/devices/system/cpu/possible",
+                format!("0-{last_cpu}\n"),
+            ),
+        ] {
+            install_text(fs, Path::new(path), text.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
+fn install(
+    fs: &FileSystem,
+    path: &Path,
+    make: impl FnOnce(Volume) -> Rc<Inode>,
+) -> Result<Rc<Inode>> {
+    fs.install(path, make)
+        .map_err(|errno| format!("cannot create {}: {errno}", path.display()))
+}
+
+/// Installs a file, which is executable if it is a script.
+pub fn install_text(fs: &FileSystem, path: &Path, text: &[u8]) -> Result<()> {
+    let mode = if text.starts_with(b"#!") {
+        0o755
+    } else {
+        0o644
+    };
+    let inode = install(fs, path, |volume| fs.inode(volume, Kind::file(), mode))?;
+    fs.write(&inode, 0, text.to_vec());
+    Ok(())
+}
+
+fn install_real(fs: &FileSystem, real: &Path, at: &Path) -> Result<()> {
+    let inode = real
+        .canonicalize()
+        .ok()
+        .and_then(|real| fs.host_inode(&real));
+    let inode =
+        inode.ok_or_else(|| format!("cannot read {}: {}", real.display(), Errno::ENOENT))?;
+    install(fs, at, |_| inode).map(drop)
+}
+
+/// Finds the real entries of the temporary directories that the machine needs: those that contain
+/// the system file, a file that the command or the environment names, or a directory of a search
+/// path such as `PATH`.
+fn hidden_inputs(config: &Config, node: &Node) -> BTreeSet<PathBuf> {
+    let texts = [&node.command]
+        .into_iter()
+        .chain(node.env.values())
+        .chain(node.files.values());
+    let words =
+        texts.flat_map(|text| text.split(|c: char| c.is_whitespace() || "=:;'\"".contains(c)));
+    let files = words
+        .map(Path::new)
+        .filter(|path| path.is_absolute() && path.is_file());
+    let search_paths = node.env.iter().filter(|(name, _)| name.ends_with("PATH"));
+    let directories = search_paths
+        .flat_map(|(_, value)| value.split(':'))
+        .map(Path::new);
+    let needed = files
+        .chain(directories.filter(|path| path.is_dir()))
+        .chain([config.path.as_path()]);
+    let is_hidden = |path: &&Path| {
+        path.parent()
+            .is_some_and(|parent| TEMPORARY.iter().any(|it| parent == Path::new(it)))
+    };
+    needed
+        .filter_map(|path| path.ancestors().find(is_hidden))
+        .map(PathBuf::from)
+        .collect()
+}

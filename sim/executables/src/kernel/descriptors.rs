@@ -1,0 +1,556 @@
+//! Descriptors, and the calls that apply to every kind of open file.
+
+use super::files::NodeFile;
+use super::messages::Envelope;
+use super::pipe::PipeEnd;
+use super::poll::Epoll;
+use super::sigio::Owner;
+use super::socket::Socket;
+use super::task::{TRANSFER_BYTES_MAX, Task, Wait, integer, pair};
+use super::time::{Alarm, Deadline};
+use super::{Event, Failure, Kernel, Result, check_flags, fail};
+use libc::*;
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+/// The flags that `F_SETFL` can change.
+const CHANGEABLE: i32 = O_APPEND | O_NONBLOCK | O_DIRECT | O_NOATIME;
+const F_GETOWN_EX: i32 = 16;
+const F_OWNER_PID: u32 = 1;
+const F_OWNER_PGRP: u32 = 2;
+pub(super) const COUNTER_MAX: u64 = u64::MAX - 1;
+/// A longer line of output is split.
+const LINE_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Clone)]
+pub(super) struct Descriptor {
+    pub(super) file: Rc<OpenFile>,
+    pub(super) closes_on_exec: bool,
+}
+
+/// An open file description, which several descriptors may share.
+pub(super) struct OpenFile {
+    pub(super) object: Object,
+    pub(super) flags: Cell<i32>,
+    pub(super) owner: Owner,
+}
+
+pub(super) enum Object {
+    /// A file, a directory or a device.
+    Node(NodeFile),
+    Pipe(PipeEnd),
+    Socket(Rc<Socket>),
+    Epoll(Epoll),
+    /// An eventfd.
+    Counter(Counter),
+    /// A timerfd.
+    Timer(Rc<Counter>, Rc<Alarm>),
+    /// A signalfd, with its set of signals.
+    Signals(Cell<u64>),
+    Output(Output),
+}
+
+#[derive(Default)]
+pub(super) struct Counter {
+    pub(super) value: Cell<u64>,
+    is_semaphore: bool,
+    /// Count the events for a reader and for a writer, for edge-triggered epoll.
+    pub(super) additions: Cell<u64>,
+    pub(super) reads: Cell<u64>,
+}
+
+/// A stream of lines that the conductor receives.
+#[derive(Default)]
+pub(super) struct Output {
+    is_for_assertions: bool,
+    incomplete: RefCell<Vec<u8>>,
+}
+
+/// The memory that a call reads into or writes from.
+pub(super) enum Buffers {
+    /// Addresses and lengths.
+    Process(Vec<[u64; 2]>),
+    /// Data that the kernel has read, for `sendfile`.
+    Kernel(Vec<u8>),
+}
+
+impl OpenFile {
+    pub(super) fn new(object: Object, flags: i32) -> Rc<OpenFile> {
+        let flags = Cell::new(flags & !(O_CLOEXEC | O_CREAT | O_EXCL | O_NOCTTY));
+        Rc::new(OpenFile {
+            object,
+            flags,
+            owner: Owner::default(),
+        })
+    }
+
+    pub(super) fn has_flag(&self, flag: i32) -> bool {
+        self.flags.get() & flag != 0
+    }
+
+    pub(super) fn is_readable(&self) -> bool {
+        self.flags.get() & O_ACCMODE != O_WRONLY && !self.has_flag(O_PATH)
+    }
+
+    pub(super) fn is_writable(&self) -> bool {
+        self.flags.get() & O_ACCMODE != O_RDONLY && !self.has_flag(O_PATH)
+    }
+
+    pub(super) fn deadline(&self) -> Deadline {
+        if self.has_flag(O_NONBLOCK) {
+            Deadline::Now
+        } else {
+            Deadline::Never
+        }
+    }
+
+    pub(super) fn node(&self) -> Result<&NodeFile> {
+        match &self.object {
+            Object::Node(node) => Ok(node),
+            _ => fail(Errno::EINVAL),
+        }
+    }
+}
+
+impl Counter {
+    pub(super) fn add(&self, kernel: &Kernel, amount: u64) {
+        self.value.update(|value| value.saturating_add(amount));
+        self.additions.update(|count| count + 1);
+        kernel.bell.ring();
+    }
+}
+
+impl Output {
+    pub(super) fn for_assertions() -> Output {
+        Output {
+            is_for_assertions: true,
+            ..Output::default()
+        }
+    }
+
+    fn write(&self, kernel: &Kernel, data: &[u8]) {
+        let mut buffer = self.incomplete.borrow_mut();
+        buffer.extend(data);
+        let end = match data.iter().rposition(|byte| *byte == b'\n') {
+            Some(at) => buffer.len() - data.len() + at + 1,
+            None if buffer.len() > LINE_BYTES_MAX => buffer.len(),
+            None => return,
+        };
+        let lines = String::from_utf8_lossy(&buffer[..end])
+            .lines()
+            .map(String::from)
+            .collect();
+        buffer.drain(..end);
+        let event = if self.is_for_assertions {
+            Event::Assertions
+        } else {
+            Event::Output
+        };
+        kernel.machine.report(event(lines));
+    }
+
+    /// Ends a line that has no newline yet.
+    pub(super) fn finish_line(&self, kernel: &Kernel) {
+        if !self.incomplete.borrow().is_empty() {
+            self.write(kernel, b"\n");
+        }
+    }
+}
+
+impl Buffers {
+    pub(super) fn one(address: u64, len: u64) -> Buffers {
+        Buffers::Process(vec![[address, len]])
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        let len = match self {
+            Buffers::Process(parts) => parts
+                .iter()
+                .fold(0, |sum, [_, len]| len.saturating_add(sum)),
+            Buffers::Kernel(data) => data.len() as u64,
+        };
+        len.min(TRANSFER_BYTES_MAX)
+    }
+}
+
+/// Returns the parts of `parts` that hold `len` bytes, after skipping `skip` bytes.
+fn window(parts: &[[u64; 2]], mut skip: u64, mut len: u64) -> impl Iterator<Item = [u64; 2]> {
+    parts.iter().filter_map(move |[address, size]| {
+        let skipped = skip.min(*size);
+        let taken = len.min(size - skipped);
+        (skip, len) = (skip - skipped, len - taken);
+        (taken > 0).then_some([address.wrapping_add(skipped), taken])
+    })
+}
+
+impl Task {
+    /// Reads an array of `iovec`.
+    pub(super) fn buffers(&self, address: u64, count: u64) -> Result<Buffers> {
+        if count > UIO_MAXIOV as u64 {
+            return fail(Errno::EINVAL);
+        }
+        let bytes = self.read_bytes(address, 16 * count)?;
+        let parts = bytes
+            .chunks(16)
+            .map(|part| [integer(part), integer(&part[8..])]);
+        Ok(Buffers::Process(parts.collect()))
+    }
+
+    /// Returns up to `len` bytes that the process writes, starting at `skip`. They become part of
+    /// the fingerprint.
+    pub(super) fn gather(&self, from: &Buffers, skip: u64, len: u64) -> Result<Vec<u8>> {
+        let len = len.min(from.len() - skip);
+        let parts = match from {
+            Buffers::Kernel(data) => return Ok(data[skip as usize..][..len as usize].to_vec()),
+            Buffers::Process(parts) => parts,
+        };
+        let mut data = Vec::new();
+        for [address, len] in window(parts, skip, len) {
+            let part = self.read_bytes(address, len)?;
+            self.decode_buffer(address, &part);
+            data.extend(part);
+        }
+        self.kernel.machine.record_data(&data);
+        Ok(data)
+    }
+
+    /// Copies data to the process, starting at `skip`. Returns the number of bytes that fit.
+    pub(super) fn scatter(&self, into: &Buffers, skip: u64, data: &[u8]) -> Result {
+        let Buffers::Process(parts) = into else {
+            unreachable!("kernel buffers are only written from");
+        };
+        let mut done = 0;
+        for [address, len] in window(parts, skip, data.len() as u64) {
+            let part = &data[done as usize..][..len as usize];
+            self.write_bytes(address, part)?;
+            self.decode_buffer(address, part);
+            done += len;
+        }
+        Ok(done)
+    }
+
+    pub(super) fn file(&self, fd: i32) -> Result<Rc<OpenFile>> {
+        let descriptors = self.process.descriptors.borrow();
+        Ok(descriptors.get(&fd).ok_or(Errno::EBADF)?.file.clone())
+    }
+
+    /// Like `file`, for the calls that reject a descriptor that was opened with `O_PATH`.
+    pub(super) fn file_for_io(&self, fd: i32) -> Result<Rc<OpenFile>> {
+        let file = Some(self.file(fd)?).filter(|file| !file.has_flag(O_PATH));
+        Ok(file.ok_or(Errno::EBADF)?)
+    }
+
+    /// Returns the lowest free descriptor from `first` on.
+    pub(super) fn free_descriptor(&self, first: i32) -> Result<i32> {
+        let descriptors = self.process.descriptors.borrow();
+        let used = descriptors.range(first..).map(|(fd, _)| *fd);
+        let fd = first
+            + used
+                .zip(first..)
+                .take_while(|(used, fd)| used == fd)
+                .count() as i32;
+        if fd as u64 >= self.limit(RLIMIT_NOFILE)[0] {
+            return fail(Errno::EMFILE);
+        }
+        Ok(fd)
+    }
+
+    /// Gives a file the lowest free descriptor from `first` on. `flags` may have `O_CLOEXEC`.
+    pub(super) fn add_file(&self, file: Rc<OpenFile>, first: i32, flags: i32) -> Result {
+        let (fd, closes_on_exec) = (self.free_descriptor(first)?, flags & O_CLOEXEC != 0);
+        self.process.descriptors.borrow_mut().insert(
+            fd,
+            Descriptor {
+                file,
+                closes_on_exec,
+            },
+        );
+        Ok(fd as u64)
+    }
+
+    pub(super) fn add_object(&self, object: Object, flags: i32) -> Result {
+        self.add_file(OpenFile::new(object, flags), 0, flags)
+    }
+
+    pub(super) fn close_where(&self, matches: impl Fn(i32, &Descriptor) -> bool) {
+        let mut descriptors = self.process.descriptors.borrow_mut();
+        for (_, closed) in descriptors.extract_if(.., |fd, it| matches(*fd, it)) {
+            self.kernel.closing(self.process.id, &closed.file);
+        }
+    }
+
+    pub(super) fn sys_close(&self, fd: i32) -> Result {
+        let closed = self.process.descriptors.borrow_mut().remove(&fd);
+        let file = closed.ok_or(Errno::EBADF)?.file;
+        self.kernel.closing(self.process.id, &file);
+        Ok(0)
+    }
+
+    pub(super) fn sys_close_range(&self, first: u32, last: u32, flags: u32) -> Result {
+        let is_in_range = |fd: i32| (first..=last).contains(&(fd as u32));
+        if flags & CLOSE_RANGE_CLOEXEC == 0 {
+            self.close_where(|fd, _| is_in_range(fd));
+        }
+        for (fd, descriptor) in self.process.descriptors.borrow_mut().iter_mut() {
+            descriptor.closes_on_exec |= is_in_range(*fd);
+        }
+        Ok(0)
+    }
+
+    pub(super) fn sys_dup3(&self, old: i32, new: i32, flags: i32) -> Result {
+        check_flags(flags, O_CLOEXEC)?;
+        let file = self.file(old)?;
+        if new < 0 || new as u64 >= self.limit(RLIMIT_NOFILE)[0] {
+            return fail(Errno::EBADF);
+        }
+        if old == new {
+            return fail(Errno::EINVAL);
+        }
+        let _ = self.sys_close(new);
+        self.add_file(file, new, flags)
+    }
+
+    fn set_close_on_exec(&self, fd: i32, closes_on_exec: bool) -> Result {
+        let mut descriptors = self.process.descriptors.borrow_mut();
+        descriptors.get_mut(&fd).ok_or(Errno::EBADF)?.closes_on_exec = closes_on_exec;
+        Ok(0)
+    }
+
+    pub(super) async fn sys_fcntl(&self, fd: i32, command: i32, argument: u64) -> Result {
+        let (file, value) = (self.file(fd)?, argument as i32);
+        match (command, &file.object) {
+            (F_DUPFD | F_DUPFD_CLOEXEC, _) if value as u64 >= self.limit(RLIMIT_NOFILE)[0] => {
+                fail(Errno::EINVAL)
+            }
+            (F_DUPFD, _) => self.add_file(file.clone(), value, 0),
+            (F_DUPFD_CLOEXEC, _) => self.add_file(file.clone(), value, O_CLOEXEC),
+            (F_GETFD, _) => Ok(self.process.descriptors.borrow()[&fd].closes_on_exec.into()),
+            (F_SETFD, _) => self.set_close_on_exec(fd, value & FD_CLOEXEC != 0),
+            (F_GETFL, _) => Ok((file.flags.get() & !O_TRUNC) as u64),
+            (F_GETOWN, _) => Ok(file.owner.id.get() as u64),
+            (F_SETOWN, _) => self.set_owner(&file, value),
+            (F_GETOWN_EX, _) => {
+                let id = file.owner.id.get();
+                let kind = if id < 0 { F_OWNER_PGRP } else { F_OWNER_PID };
+                self.write_words(argument, &[pair(kind, id.unsigned_abs())])
+            }
+            (F_SETFL, _) => {
+                file.flags
+                    .update(|flags| flags & !CHANGEABLE | value & CHANGEABLE);
+                self.set_signal_driven(&file, value & O_ASYNC != 0)
+            }
+            (F_GETLK | F_SETLK | F_SETLKW | F_OFD_GETLK | F_OFD_SETLK | F_OFD_SETLKW, _) => {
+                self.lock_range(&self.file_for_io(fd)?, command, argument)
+                    .await
+            }
+            (F_GETPIPE_SZ, Object::Pipe(end)) => Ok(end.pipe.capacity()),
+            (F_SETPIPE_SZ, Object::Pipe(end)) => {
+                let capacity = argument.clamp(4096, 1 << 20).next_power_of_two();
+                if capacity < end.pipe.len() {
+                    return fail(Errno::EBUSY);
+                }
+                end.pipe.set_capacity(capacity);
+                Ok(end.pipe.capacity())
+            }
+            // Linux returns this for commands that it does not know.
+            _ => fail(Errno::EINVAL),
+        }
+    }
+
+    pub(super) fn sys_ioctl(&self, fd: i32, request: u32, argument: u64) -> Result {
+        let file = self.file(fd)?;
+        match (request.into(), &file.object) {
+            (FIOCLEX, _) => self.set_close_on_exec(fd, true),
+            (FIONCLEX, _) => self.set_close_on_exec(fd, false),
+            (FIOASYNC, _) => self.set_signal_driven(&file, self.read_u32(argument)? != 0),
+            (FIONBIO, _) => {
+                let flag = if self.read_u32(argument)? != 0 {
+                    O_NONBLOCK
+                } else {
+                    0
+                };
+                file.flags.update(|flags| flags & !O_NONBLOCK | flag);
+                Ok(0)
+            }
+            (FIONREAD, Object::Pipe(end)) => self.write_u32(argument, end.pipe.len() as u32),
+            (FIONREAD, Object::Node(node)) => self.write_u32(
+                argument,
+                node.inode.size().saturating_sub(node.position.get()) as u32,
+            ),
+            (request, Object::Socket(socket)) => self.socket_ioctl(socket, request, argument),
+            // No descriptor is a terminal, and the file system has no special operations.
+            _ => fail(Errno::ENOTTY),
+        }
+    }
+
+    /// Reads at `offset`, or at the file's position for `None`.
+    pub(super) async fn sys_read(&self, fd: i32, into: &Buffers, offset: Option<u64>) -> Result {
+        let file = self.file(fd)?;
+        if !file.is_readable() {
+            return fail(Errno::EBADF);
+        }
+        let attempt = || match &file.object {
+            Object::Node(node) => {
+                let at = offset.unwrap_or(node.position.get());
+                let count = self.scatter(into, 0, &self.read_node(node, at, into.len())?)?;
+                if offset.is_none() {
+                    node.position.set(at + count);
+                }
+                Ok(count)
+            }
+            _ if offset.is_some() => fail(Errno::ESPIPE),
+            Object::Pipe(end) => {
+                let count = self.scatter(into, 0, &end.pipe.take_bytes(into.len(), true)?.0)?;
+                end.pipe.discard(count as usize);
+                Ok(count)
+            }
+            Object::Counter(counter) => self.read_counter(counter, into),
+            Object::Timer(counter, _) => self.read_counter(counter, into),
+            Object::Signals(set) => self.read_signalfd(set.get(), into),
+            Object::Socket(_) | Object::Epoll(_) | Object::Output(_) => fail(Errno::EINVAL),
+        };
+        match file.object {
+            Object::Socket(_) if offset.is_none() => Ok(self.receive(&file, into, 0).await?.count),
+            _ => self.wait(Wait::Io, file.deadline(), attempt).await,
+        }
+    }
+
+    fn read_counter(&self, counter: &Counter, into: &Buffers) -> Result {
+        let value = match counter.value.get() {
+            _ if into.len() < 8 => return fail(Errno::EINVAL),
+            0 => return fail(Errno::EAGAIN),
+            _ if counter.is_semaphore => 1,
+            value => value,
+        };
+        counter.value.update(|left| left - value);
+        counter.reads.update(|count| count + 1);
+        self.kernel.bell.ring();
+        self.scatter(into, 0, &value.to_le_bytes())
+    }
+
+    /// Writes at `offset`, or at the file's position for `None`.
+    pub(super) async fn sys_write(&self, fd: i32, from: &Buffers, offset: Option<u64>) -> Result {
+        let file = self.file(fd)?;
+        match &file.object {
+            _ if offset.is_some_and(|at| (at as i64) < 0) => fail(Errno::EINVAL),
+            _ if !file.is_writable() => fail(Errno::EBADF),
+            Object::Node(node) => self.write_node(&file, node, from, offset).await,
+            Object::Output(output) => {
+                output.write(&self.kernel, &self.gather(from, 0, u64::MAX)?);
+                Ok(from.len())
+            }
+            _ if offset.is_some() => fail(Errno::ESPIPE),
+            Object::Socket(_) => self.send(&file, from, Envelope::default(), 0).await,
+            Object::Pipe(end) => {
+                let put = |done| self.write_pipe(&end.pipe, from, done);
+                let written = self.write_stream(file.deadline(), from, true, put).await?;
+                if written < from.len() && end.pipe.is_read_closed.get() {
+                    self.raise(SIGPIPE);
+                }
+                Ok(written)
+            }
+            Object::Counter(counter) if from.len() >= 8 => {
+                let amount = integer(&self.gather(from, 0, 8)?);
+                let attempt = || match COUNTER_MAX.checked_sub(amount) {
+                    None => fail(Errno::EINVAL),
+                    Some(most) if counter.value.get() > most => fail(Errno::EAGAIN),
+                    Some(_) => {
+                        counter.add(&self.kernel, amount);
+                        Ok(8)
+                    }
+                };
+                self.wait(Wait::Io, file.deadline(), attempt).await
+            }
+            Object::Counter(_) | Object::Timer(..) | Object::Signals(_) | Object::Epoll(_) => {
+                fail(Errno::EINVAL)
+            }
+        }
+    }
+
+    /// Calls `put` with the number of bytes written so far until all are written. `put` returns how
+    /// many more it has written.
+    pub(super) async fn write_stream(
+        &self,
+        deadline: Deadline,
+        from: &Buffers,
+        raises_sigpipe: bool,
+        mut put: impl FnMut(u64) -> Result,
+    ) -> Result {
+        let mut done = 0;
+        let attempt = || {
+            done += put(done)?;
+            if done < from.len() {
+                fail(Errno::EAGAIN)
+            } else {
+                Ok(done)
+            }
+        };
+        match self.wait(Wait::Io, deadline, attempt).await {
+            Err(Failure::Errno(_) | Failure::Interrupted) if done > 0 => Ok(done),
+            Err(Failure::Errno(Errno::EPIPE)) if raises_sigpipe => {
+                self.raise(SIGPIPE);
+                fail(Errno::EPIPE)
+            }
+            result => result,
+        }
+    }
+
+    pub(super) async fn sys_sendfile(
+        &self,
+        to: i32,
+        from: i32,
+        offset_address: u64,
+        len: u64,
+    ) -> Result {
+        const BYTES_MAX: u64 = 1 << 20;
+        let source = self.file(from)?;
+        if !source.is_readable() {
+            return fail(Errno::EBADF);
+        }
+        let node = source.node()?;
+        let offset = match offset_address {
+            0 => node.position.get(),
+            address => self.read_words::<1>(address)?[0],
+        };
+        let data = self.read_node(node, offset, len.min(BYTES_MAX))?;
+        let written = self.sys_write(to, &Buffers::Kernel(data), None).await?;
+        if offset_address == 0 {
+            node.position.set(offset + written);
+        }
+        self.write_words(offset_address, &[offset + written])?;
+        Ok(written)
+    }
+
+    pub(super) fn sys_eventfd(&self, value: u32, flags: i32) -> Result {
+        check_flags(flags, EFD_CLOEXEC | EFD_NONBLOCK | EFD_SEMAPHORE)?;
+        let counter = Counter {
+            value: Cell::new(value.into()),
+            is_semaphore: flags & EFD_SEMAPHORE != 0,
+            ..Counter::default()
+        };
+        self.add_object(Object::Counter(counter), O_RDWR | flags & !EFD_SEMAPHORE)
+    }
+}
+
+impl Kernel {
+    /// Performs the side effects of a process closing a descriptor.
+    pub(super) fn closing(&self, process: i32, file: &Rc<OpenFile>) {
+        let is_last = Rc::strong_count(file) == 1;
+        match &file.object {
+            Object::Node(node) if !file.has_flag(O_PATH) => {
+                self.release_process_locks(process, node.inode.id);
+                if is_last && node.has_replaced_contents.get() {
+                    self.fs().flush_before_commit(&node.inode);
+                }
+            }
+            // A fault may have stopped the process in the middle of a line.
+            Object::Output(output) if is_last && !self.machine.is_stopping() => {
+                output.finish_line(self)
+            }
+            _ => {}
+        }
+        // A lock of the open file may be released with it.
+        self.bell.ring();
+    }
+}

@@ -1,0 +1,283 @@
+//! The table of system calls. A call is simulated, fails as on a kernel without the feature, or ends
+//! the run. No call is silently ignored, except for hints that a kernel is free to ignore.
+
+use super::descriptors::{Buffers, Object};
+use super::paths::At;
+use super::task::Task;
+use super::time::{TIMESPEC, TIMEVAL, fields};
+use super::{CPUS, Result, USER, fail, unsupported};
+use libc::{
+    AT_EMPTY_PATH, AT_REMOVEDIR, AT_SYMLINK_NOFOLLOW, CLOCK_MONOTONIC, CLONE_VFORK, CLONE_VM,
+    O_CREAT, O_RDWR, O_TRUNC, O_WRONLY,
+};
+use nix::errno::Errno;
+use syscalls::Sysno::{self, *};
+
+/// Answers a call that is not in the table.
+pub(super) fn dispatch_unknown(number: u64) -> Result {
+    match number {
+        // The simulated kernel is Linux 6.1, whose last call has the number 450.
+        451..1024 => fail(Errno::ENOSYS),
+        _ => unsupported("it is not simulated"),
+    }
+}
+
+impl Task {
+    /// Answers a system call. In the table, `a` to `f` are its arguments, and `ia` to `ie` the same
+    /// arguments as C `int`.
+    #[rustfmt::skip]
+    pub(super) async fn dispatch(&self, call: Sysno, args: [u64; 6]) -> Result {
+        let [a, b, c, d, e, f] = args;
+        let [ia, ib, ic, id, ie, _] = args.map(|arg| arg as i32);
+        let (kernel, process, thread) = (&self.kernel, &self.process, &self.thread);
+        match call {
+            // Descriptors.
+            read => self.sys_read(ia, &Buffers::one(b, c), None).await,
+            pread64 => self.sys_read(ia, &Buffers::one(b, c), Some(d)).await,
+            readv => self.sys_read(ia, &self.buffers(b, c)?, None).await,
+            write => self.sys_write(ia, &Buffers::one(b, c), None).await,
+            pwrite64 => self.sys_write(ia, &Buffers::one(b, c), Some(d)).await,
+            writev => self.sys_write(ia, &self.buffers(b, c)?, None).await,
+            preadv2 | pwritev2 if f as u32 != 0 => fail(Errno::EOPNOTSUPP),
+            preadv => self.sys_read(ia, &self.buffers(b, c)?, Some(d)).await,
+            pwritev => self.sys_write(ia, &self.buffers(b, c)?, Some(d)).await,
+            preadv2 => self.sys_read(ia, &self.buffers(b, c)?, (d != u64::MAX).then_some(d)).await,
+            pwritev2 => self.sys_write(ia, &self.buffers(b, c)?, (d != u64::MAX).then_some(d)).await,
+            sendfile => self.sys_sendfile(ia, ib, c, d).await,
+            close => self.sys_close(ia),
+            close_range => self.sys_close_range(a as u32, b as u32, c as u32),
+            dup => self.add_file(self.file(ia)?, 0, 0),
+            dup2 if ia == ib => self.file(ia).map(|_| ia as u64),
+            dup2 => self.sys_dup3(ia, ib, 0),
+            dup3 => self.sys_dup3(ia, ib, ic),
+            fcntl => self.sys_fcntl(ia, ib, c).await,
+            ioctl => self.sys_ioctl(ia, b as u32, c),
+            flock => self.sys_flock(ia, ib).await,
+            pipe => self.sys_pipe(a, 0),
+            pipe2 => self.sys_pipe(a, ib),
+            eventfd => self.sys_eventfd(a as u32, 0),
+            eventfd2 => self.sys_eventfd(a as u32, ib),
+            memfd_create => self.sys_memfd_create(b as u32),
+
+            // Open files.
+            lseek => self.sys_lseek(ia, b as i64, ic),
+            fstat => self.sys_fstat(ia, b),
+            fsync | fdatasync => self.sys_fsync(ia).await,
+            sync | syncfs => self.sync(None).await,
+            ftruncate => self.sys_ftruncate(ia, b).await,
+            fallocate => self.sys_fallocate(ia, ib, c, d).await,
+            getdents64 => self.sys_getdents(ia, b, c as u32),
+            // `sync_file_range` starts writeback, but guarantees no durability.
+            fadvise64 | readahead | sync_file_range => self.file(ia).map(|_| 0),
+
+            // Paths.
+            open => self.sys_openat(At::cwd(a), ib, c as u32).await,
+            creat => self.sys_openat(At::cwd(a), O_CREAT | O_WRONLY | O_TRUNC, b as u32).await,
+            openat => self.sys_openat(At::new(a, b), ic, d as u32).await,
+            stat => self.sys_fstatat(At::cwd(a), b, 0),
+            lstat => self.sys_fstatat(At::cwd(a), b, AT_SYMLINK_NOFOLLOW),
+            newfstatat => self.sys_fstatat(At::new(a, b), c, id),
+            statfs => self.write_volume_status(b, self.inode_at(At::cwd(a), 0)?.volume()),
+            fstatfs => self.write_volume_status(b, self.inode_at(At::descriptor(a), AT_EMPTY_PATH)?.volume()),
+            access => self.sys_faccessat(At::cwd(a), ib, 0),
+            faccessat => self.sys_faccessat(At::new(a, b), ic, 0),
+            faccessat2 => self.sys_faccessat(At::new(a, b), ic, id),
+            readlink => self.sys_readlinkat(At::cwd(a), b, c),
+            readlinkat => self.sys_readlinkat(At::new(a, b), c, d),
+            truncate => self.resize(&*self.inode_at(At::cwd(a), 0)?, b).await,
+            mkdir => self.sys_mkdirat(At::cwd(a), b as u32).await,
+            mkdirat => self.sys_mkdirat(At::new(a, b), c as u32).await,
+            mknod => self.sys_mknodat(At::cwd(a), b as u32).await,
+            mknodat => self.sys_mknodat(At::new(a, b), c as u32).await,
+            symlink => self.sys_symlinkat(a, At::cwd(b)).await,
+            symlinkat => self.sys_symlinkat(a, At::new(b, c)).await,
+            link => self.sys_linkat(At::cwd(a), At::cwd(b), 0).await,
+            linkat => self.sys_linkat(At::new(a, b), At::new(c, d), ie).await,
+            unlink => self.sys_unlinkat(At::cwd(a), 0).await,
+            rmdir => self.sys_unlinkat(At::cwd(a), AT_REMOVEDIR).await,
+            unlinkat => self.sys_unlinkat(At::new(a, b), ic).await,
+            rename => self.sys_renameat(At::cwd(a), At::cwd(b), 0).await,
+            renameat => self.sys_renameat(At::new(a, b), At::new(c, d), 0).await,
+            renameat2 => self.sys_renameat(At::new(a, b), At::new(c, d), e as u32).await,
+            chmod => self.sys_fchmodat(At::cwd(a), b as u32, 0),
+            fchmod => self.sys_fchmodat(At::descriptor(a), b as u32, AT_EMPTY_PATH),
+            fchmodat => self.sys_fchmodat(At::new(a, b), c as u32, 0),
+            chown => self.sys_fchownat(At::cwd(a), b as u32, c as u32, 0),
+            lchown => self.sys_fchownat(At::cwd(a), b as u32, c as u32, AT_SYMLINK_NOFOLLOW),
+            fchown => self.sys_fchownat(At::descriptor(a), b as u32, c as u32, AT_EMPTY_PATH),
+            fchownat => self.sys_fchownat(At::new(a, b), c as u32, d as u32, ie),
+            utimes => self.sys_utimensat(At::cwd(a), b, TIMEVAL, 0),
+            utimensat => self.sys_utimensat(At::new(a, b), c, TIMESPEC, id),
+            chdir => self.sys_chdir(At::cwd(a), 0),
+            fchdir => self.sys_chdir(At::descriptor(a), AT_EMPTY_PATH),
+            getcwd => self.sys_getcwd(a, b),
+            umask => Ok(std::mem::replace(&mut process.state.borrow_mut().umask, a as u32 & 0o777).into()),
+
+            // Waiting for descriptors.
+            poll => self.sys_poll(a, b as u32 as u64, self.deadline_after_ms(ic)).await,
+            ppoll => {
+                self.use_temporary_mask(d)?;
+                self.sys_poll(a, b as u32 as u64, self.deadline_after(c)?).await
+            }
+            select => self.sys_select(ia, [b, c, d], e, TIMEVAL).await,
+            pselect6 => {
+                self.use_temporary_mask(if f == 0 { 0 } else { self.read_words::<1>(f)?[0] })?;
+                self.sys_select(ia, [b, c, d], e, TIMESPEC).await
+            }
+            epoll_create if ia <= 0 => fail(Errno::EINVAL),
+            epoll_create1 if ia & !libc::O_CLOEXEC != 0 => fail(Errno::EINVAL),
+            epoll_create => self.add_object(Object::Epoll(Default::default()), O_RDWR),
+            epoll_create1 => self.add_object(Object::Epoll(Default::default()), O_RDWR | ia),
+            epoll_ctl => self.sys_epoll_ctl(ia, ib, ic, d),
+            epoll_wait | epoll_pwait | epoll_pwait2 => {
+                self.use_temporary_mask(if call == epoll_wait { 0 } else { e })?;
+                let deadline = if call == epoll_pwait2 { self.deadline_after(d)? } else { self.deadline_after_ms(id) };
+                self.sys_epoll_wait(ia, b, ic, deadline).await
+            }
+
+            // Sockets.
+            socket => self.sys_socket(ia, ib, ic),
+            socketpair => self.sys_socketpair(ia, ib, d),
+            bind => self.sys_bind(ia, b, c as u32),
+            listen => self.sys_listen(ia, b as u32),
+            accept => self.sys_accept(ia, b, c, 0).await,
+            accept4 => self.sys_accept(ia, b, c, id).await,
+            connect => self.sys_connect(ia, b, c as u32).await,
+            shutdown => self.sys_shutdown(ia, ib),
+            getsockname => self.sys_getsockname(ia, b, c),
+            getpeername => self.sys_getpeername(ia, b, c),
+            setsockopt => self.sys_setsockopt(ia, ib, ic, d, e as u32),
+            getsockopt => self.sys_getsockopt(ia, ib, ic, d, e),
+            sendto => self.sys_sendto(ia, &Buffers::one(b, c), id, e, f as u32).await,
+            recvfrom => self.sys_recvfrom(ia, &Buffers::one(b, c), id, e, f).await,
+            sendmsg => self.sys_sendmsg(ia, b, ic).await,
+            recvmsg => self.sys_recvmsg(ia, b, ic).await,
+            sendmmsg => self.for_each_message(b, c as u32, id, async |at, flags| self.sys_sendmsg(ia, at, flags).await).await,
+            recvmmsg if e != 0 => unsupported("its timeout is not simulated"),
+            recvmmsg => self.for_each_message(b, c as u32, id, async |at, flags| self.sys_recvmsg(ia, at, flags).await).await,
+
+            // Memory. Private anonymous mappings, `mprotect` and `brk` do not stop the thread.
+            mmap => self.sys_mmap(args),
+            munmap => self.sys_munmap(a, b),
+            mremap => self.sys_mremap(a, b, c),
+            madvise => self.sys_madvise(ic),
+            msync => self.sys_msync(a, b, ic).await,
+            mincore => self.sys_mincore(a, b, c),
+            shmget => self.sys_shmget(ia, b, ic),
+            shmat => self.sys_shmat(ia, b, ic),
+            shmdt => self.sys_shmdt(a),
+            shmctl => self.sys_shmctl(ia, ib, c),
+            // A simulated machine never swaps.
+            mlock | mlock2 | munlock | mlockall | munlockall => Ok(0),
+
+            // Processes and threads.
+            clone => self.sys_clone(ia, b, [c, d, e]).await,
+            fork => self.sys_clone(0, 0, [0; 3]).await,
+            vfork => self.sys_clone(CLONE_VM | CLONE_VFORK, 0, [0; 3]).await,
+            execve => self.sys_execveat(At::cwd(a), b, c, 0),
+            execveat => self.sys_execveat(At::new(a, b), c, d, ie),
+            exit => self.sys_exit(a as u8),
+            exit_group => self.sys_exit_group(a as u8),
+            wait4 => self.sys_wait4(ia, b, ic, d).await,
+            waitid => self.sys_waitid(a as u32, ib, c, id).await,
+            futex => self.sys_futex(args).await,
+            getpid => Ok(process.id as u64),
+            getppid => Ok(process.parent.get() as u64),
+            gettid => Ok(thread.id.get() as u64),
+            getpgrp => Ok(process.state.borrow().group as u64),
+            getpgid => Ok(self.process_or_self(ia)?.state.borrow().group as u64),
+            getsid => Ok(self.process_or_self(ia)?.state.borrow().session as u64),
+            setpgid => self.sys_setpgid(ia, ib),
+            setsid => self.sys_setsid(),
+            set_tid_address => {
+                thread.clear_on_exit.set(a);
+                Ok(thread.id.get() as u64)
+            }
+            set_robust_list => {
+                thread.robust_list.set(a);
+                Ok(0)
+            }
+            prctl => self.sys_prctl(ia, b),
+
+            // Signals.
+            rt_sigaction => self.sys_rt_sigaction(ia, b, c),
+            rt_sigprocmask => self.sys_rt_sigprocmask(ia, b, c),
+            rt_sigreturn => self.sys_rt_sigreturn(),
+            rt_sigpending => self.write_words(a, &[self.pending_signals() & thread.mask.get()]),
+            rt_sigsuspend => self.sys_rt_sigsuspend(a).await,
+            pause => self.sys_rt_sigsuspend(0).await,
+            rt_sigtimedwait => self.sys_rt_sigtimedwait(a, b, c).await,
+            kill => self.sys_kill(ia, ib, 0),
+            rt_sigqueueinfo => self.sys_kill(ia, ib, c),
+            tkill => self.sys_tkill(None, ia, ib, 0),
+            tgkill => self.sys_tkill(Some(ia), ib, ic, 0),
+            rt_tgsigqueueinfo => self.sys_tkill(Some(ia), ib, ic, d),
+            signalfd => self.sys_signalfd(ia, b, 0),
+            signalfd4 => self.sys_signalfd(ia, b, id),
+
+            // Time.
+            clock_gettime => self.write_words(b, &fields(self.clock_ns(ia)?, TIMESPEC)),
+            clock_getres => self.clock_ns(ia).and_then(|_| self.write_words(b, &[0, 1])),
+            gettimeofday => self.write_words(a, &fields(kernel.wall_ns(), TIMEVAL)).and(self.write_words(b, &[0])),
+            time => {
+                let [seconds, _] = fields(kernel.wall_ns(), TIMESPEC);
+                self.write_words(a, &[seconds]).map(|_| seconds)
+            }
+            nanosleep => self.sys_clock_nanosleep(CLOCK_MONOTONIC, 0, a, b).await,
+            clock_nanosleep => self.sys_clock_nanosleep(ia, ib, c, d).await,
+            alarm => self.sys_alarm(a as u32),
+            getitimer => self.sys_setitimer(ia, 0, b),
+            setitimer => self.sys_setitimer(ia, b, c),
+            timer_create => self.sys_timer_create(ia, b, c),
+            timer_settime => self.sys_timer_settime(ia, ib, c, d),
+            timer_gettime => self.sys_timer_settime(ia, 0, 0, b),
+            timer_getoverrun => self.sys_timer_getoverrun(ia),
+            timer_delete => self.sys_timer_delete(ia),
+            timerfd_create => self.sys_timerfd_create(ia, ib),
+            timerfd_settime => self.sys_timerfd_settime(ia, ib, c, d),
+            timerfd_gettime => self.sys_timerfd_settime(ia, 0, 0, b),
+
+            // The machine and its user.
+            uname => self.sys_uname(a),
+            sysinfo => self.sys_sysinfo(a),
+            getrandom => self.sys_getrandom(a, b),
+            getrlimit => self.sys_prlimit(0, a as u32, 0, b),
+            setrlimit => self.sys_prlimit(0, a as u32, b, 0),
+            prlimit64 => self.sys_prlimit(ia, b as u32, c, d),
+            getrusage => self.sys_getrusage(ia, b),
+            times => self.sys_times(a),
+            getuid | geteuid | getgid | getegid => Ok(USER.into()),
+            getresuid | getresgid => [a, b, c].into_iter().try_fold(0, |_, at| self.write_u32(at, USER)),
+            getgroups => Ok(0),
+            setuid | setgid => self.set_ids(&[a]),
+            setreuid | setregid => self.set_ids(&[a, b]),
+            setresuid | setresgid => self.set_ids(&[a, b, c]),
+            capget if b != 0 => self.write_words(b, &[0; 3]),
+            capget => Ok(0),
+
+            // The seed decides the schedule, so priorities and affinities are only hints.
+            sched_yield | sched_setaffinity | sched_setscheduler | sched_setparam | setpriority | ioprio_set => Ok(0),
+            sched_getscheduler | sched_get_priority_min | sched_get_priority_max | ioprio_get => Ok(0),
+            sched_getparam => self.write_u32(b, 0),
+            sched_getaffinity => self.write_words(c, &[(1 << CPUS) - 1]).map(|_| 8),
+            getcpu => self.write_u32(a, 0).and(self.write_u32(b, 0)),
+            getpriority => Ok(20),
+
+            // The user is unprivileged.
+            setgroups | capset | chroot | mount | umount2 | unshare | setns | sethostname | settimeofday
+            | clock_settime | reboot | ptrace | bpf | perf_event_open => fail(Errno::EPERM),
+            // The file system has no extended attributes.
+            getxattr | lgetxattr | fgetxattr | setxattr | lsetxattr | fsetxattr | listxattr | llistxattr
+            | flistxattr | removexattr | lremovexattr | fremovexattr => fail(Errno::EOPNOTSUPP),
+            // Splicing is optional for each kind of file.
+            splice | tee | vmsplice | arch_prctl => fail(Errno::EINVAL),
+            // Features that are optional, or that older kernels lack. Programs fall back to other
+            // calls, or report that they need them.
+            io_uring_setup | io_uring_enter | io_uring_register | io_setup | inotify_init | inotify_init1
+            | clone3 | statx | openat2 | copy_file_range | pidfd_open | pidfd_send_signal | rseq
+            | membarrier | get_mempolicy | set_mempolicy | mbind | userfaultfd | seccomp | pkey_alloc
+            | landlock_create_ruleset | futex_waitv | sched_getattr | sched_setattr => fail(Errno::ENOSYS),
+            _ => dispatch_unknown(call.id() as u64),
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! `execve`, and the start of a machine's first process.
+//!
+//! All state of a process except its memory is in the simulator. `execve` therefore starts a new
+//! real process and kills the old one.
+
+use super::descriptors::{Descriptor, Object, OpenFile, Output};
+use super::paths::At;
+use super::process::{INIT, Inherited, ThreadState};
+use super::task::Task;
+use super::{Failure, Kernel, Result, USER, fail, unsupported};
+use crate::fs::{Entry, Inode, Kind};
+use gamekeeper_tracee::{Program, Thread};
+use nix::errno::Errno;
+use std::collections::BTreeMap;
+use std::os::unix::fs::FileExt;
+use std::rc::Rc;
+
+/// The first bytes of a 64-bit little-endian ELF file, and its machine type at offset 18.
+const ELF_64: &[u8] = b"\x7fELF\x02\x01";
+const ELF_X86_64: [u8; 2] = [62, 0];
+/// How many scripts can be chained through their interpreters.
+const SCRIPTS_MAX: usize = 4;
+const ARGUMENT_BYTES_MAX: usize = 128 << 10;
+
+type Strings = Vec<Vec<u8>>;
+
+/// A program that has been started.
+struct Started {
+    thread: Thread,
+    executable: Vec<u8>,
+    args: Strings,
+}
+
+impl Kernel {
+    /// Runs `command` with `/bin/sh` in `directory`. Returns a one-line error if the shell cannot
+    /// be started.
+    pub fn start(
+        self: &Rc<Self>,
+        command: &str,
+        env: &[String],
+        directory: &str,
+    ) -> std::result::Result<(), String> {
+        self.executor.spawn_background(self.clone().write_back());
+        self.start_shell(command, env, directory)
+            .map_err(|failure| match failure {
+                Failure::Errno(errno) => format!("/bin/sh cannot be started: {errno}"),
+                other => format!("/bin/sh cannot be started: {other:?}"),
+            })
+    }
+
+    fn start_shell(self: &Rc<Self>, command: &str, env: &[String], directory: &str) -> Result<()> {
+        let resolve = |path: &str| self.fs.resolve(&self.fs.root, path.as_bytes(), true);
+        let directory = resolve(directory)?.existing()?;
+        let args = ["sh", "-c", command].map(|arg| arg.into()).to_vec();
+        let env: Strings = env.iter().map(|entry| entry.clone().into_bytes()).collect();
+        let started = self.load(
+            &directory,
+            resolve("/bin/sh")?,
+            b"/bin/sh".to_vec(),
+            args,
+            &env,
+        )?;
+        let state = Inherited {
+            group: INIT,
+            session: INIT,
+            directory,
+            umask: 0o022,
+            executable: started.executable,
+            args: started.args,
+            limits: BTreeMap::new(),
+            actions: BTreeMap::new(),
+            mappings: Vec::new(),
+        };
+        let process = self.add_process(self.next_id(), None, &started.thread, state);
+        let input = self.open_inode(
+            resolve("/dev/null")?.existing()?,
+            b"/dev/null".to_vec(),
+            libc::O_RDONLY,
+        )?;
+        let output = || OpenFile::new(Object::Output(Output::default()), libc::O_WRONLY);
+        let descriptors = (0..).zip([input, output(), output()]);
+        let descriptors = descriptors.map(|(fd, file)| {
+            (
+                fd,
+                Descriptor {
+                    file,
+                    closes_on_exec: false,
+                },
+            )
+        });
+        process.descriptors.replace(descriptors.collect());
+        let thread = ThreadState::new(process.id);
+        Task::spawn(self, process, thread, started.thread);
+        Ok(())
+    }
+
+    /// Starts an executable, or the interpreter of a script. `path` is the name by which the caller
+    /// refers to `entry`.
+    fn load(
+        &self,
+        directory: &Rc<Inode>,
+        mut entry: Entry,
+        mut path: Vec<u8>,
+        mut args: Strings,
+        env: &Strings,
+    ) -> Result<Started> {
+        let requested = path.clone();
+        for _ in 0..=SCRIPTS_MAX {
+            let inode = entry.existing()?;
+            let file = match &inode.kind {
+                _ if inode.permissions.get() & 0o111 == 0 => return fail(Errno::EACCES),
+                Kind::HostFile { path, .. } => self.open_host_file(path)?,
+                Kind::File(contents) => contents.borrow_mut().mirror(false)?,
+                _ => return fail(Errno::EACCES),
+            };
+            let mut head = vec![0; inode.size().min(256) as usize];
+            file.read_exact_at(&mut head, 0).map_err(|_| Errno::EIO)?;
+            if let Some((interpreter, argument)) = interpreter_of(&head) {
+                let script = std::mem::replace(&mut path, interpreter.clone());
+                let first = [Some(interpreter), argument, Some(script)]
+                    .into_iter()
+                    .flatten();
+                args = first.chain(args.into_iter().skip(1)).collect();
+                entry = self.fs.resolve(directory, &path, true)?;
+                continue;
+            }
+            if !head.starts_with(ELF_64) || head.get(18..20) != Some(&ELF_X86_64) {
+                return fail(Errno::ENOEXEC);
+            }
+            let random = self.machine.random_bytes(16);
+            let program = Program {
+                file: &file,
+                path: &requested,
+                args: &args,
+                env,
+                random: std::array::from_fn(|index| random[index]),
+                user: USER,
+            };
+            let executable = entry.path();
+            return match self.machine.tracer().spawn(&program) {
+                Ok(thread) => Ok(Started {
+                    thread,
+                    executable,
+                    args,
+                }),
+                Err(errno @ (Errno::ENOENT | Errno::E2BIG | Errno::EACCES | Errno::ENOEXEC)) => {
+                    fail(errno)
+                }
+                Err(errno) => unsupported(format!("the real kernel returned {errno}")),
+            };
+        }
+        fail(Errno::ELOOP)
+    }
+}
+
+/// Parses the first line of a script into the interpreter and its optional argument.
+fn interpreter_of(head: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
+    let line = head
+        .strip_prefix(b"#!")?
+        .split(|byte| *byte == b'\n')
+        .next()?;
+    let mut words = line.trim_ascii().splitn(2, u8::is_ascii_whitespace);
+    let interpreter = words.next().filter(|word| !word.is_empty())?;
+    Some((
+        interpreter.to_vec(),
+        words.next().map(|rest| rest.trim_ascii().to_vec()),
+    ))
+}
+
+impl Task {
+    pub(super) fn sys_execveat(&self, at: At, args: u64, env: u64, flags: i32) -> Result {
+        let (kernel, process) = (&self.kernel, &self.process);
+        let (entry, path) = (self.resolve_with(at, flags)?, self.read_path(at.path)?);
+        let (strings, env) = (self.read_strings(args)?, self.read_strings(env)?);
+        self.decode(args, || {
+            format!(
+                "{:?}",
+                Vec::from_iter(strings.iter().map(|it| String::from_utf8_lossy(it)))
+            )
+        });
+        let directory = process.state.borrow().directory.clone();
+        let name = path.rsplit(|byte| *byte == b'/').next().map(Vec::from);
+        let started = kernel.load(&directory, entry, path, strings, &env)?;
+
+        let threads = process.threads.borrow().clone();
+        for other in threads
+            .iter()
+            .filter(|other| !Rc::ptr_eq(other, &self.thread))
+        {
+            kernel.end_thread(process, other);
+        }
+        kernel.release_robust_futexes(process, &self.thread);
+        self.thread.id.set(process.id);
+        self.thread.clear_on_exit.set(0);
+        self.thread.name.replace(name.unwrap_or_default());
+        process
+            .tracee
+            .replace(started.thread.process().clone())
+            .kill();
+        self.tracee.replace(started.thread);
+        {
+            let mut state = process.state.borrow_mut();
+            (state.executable, state.args) = (started.executable, started.args);
+            state.mappings.clear();
+            state.actions.retain(|_, action| action.is_ignore());
+        }
+        process.timers.borrow_mut().created.clear();
+        self.close_where(|_, descriptor| descriptor.closes_on_exec);
+        process.holds_parent.set(false);
+        kernel.bell.ring();
+        Err(Failure::NoReturn)
+    }
+
+    /// Reads an array of pointers to strings that ends with a null pointer.
+    fn read_strings(&self, array: u64) -> Result<Strings> {
+        let mut strings = Vec::new();
+        while array != 0
+            && let pointer @ 1.. = self.read_words::<1>(array + 8 * strings.len() as u64)?[0]
+        {
+            match self.read_string(pointer, ARGUMENT_BYTES_MAX) {
+                Err(Failure::Errno(Errno::ENAMETOOLONG)) => return fail(Errno::E2BIG),
+                string => strings.push(string?),
+            }
+        }
+        Ok(strings)
+    }
+}

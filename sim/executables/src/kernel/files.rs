@@ -1,0 +1,425 @@
+//! Open files and directories: reading, writing and syncing, with the faults of the disk.
+
+use super::descriptors::{Buffers, Object, OpenFile};
+use super::task::{Task, Wait, bytes_of, pair};
+use super::time::{Deadline, TIMESPEC, fields};
+use super::{Kernel, Result, USER, fail, unsupported};
+use crate::fs::{Device, Inode, Kind, Name, Volume};
+use gamekeeper_runtime::Runtime;
+use libc::*;
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::rc::Rc;
+
+/// The data of a file is kept in memory, so a larger file ends the run.
+const STORED_BYTES_MAX: u64 = 1 << 30;
+/// The size limit of ext4.
+const FILE_BYTES_MAX: u64 = 1 << 44;
+const WRITEBACK_INTERVAL_NS: u64 = 5_000_000_000;
+const DISK_BYTES: u64 = 100 << 30;
+
+/// An open file, directory or device.
+pub(super) struct NodeFile {
+    pub(super) inode: Rc<Inode>,
+    /// The absolute path at which it was opened.
+    pub(super) path: Vec<u8>,
+    /// For a directory, an index into `listing`.
+    pub(super) position: Cell<u64>,
+    /// The real file, opened for reading.
+    pub(super) host: Option<Rc<File>>,
+    /// Whether the file had data and was truncated to nothing through this description.
+    pub(super) has_replaced_contents: Cell<bool>,
+    /// The entries of a directory at the time when it was read from the start.
+    listing: RefCell<Vec<(Name, Rc<Inode>)>>,
+}
+
+impl Kernel {
+    pub(super) async fn write_back(self: Rc<Self>) {
+        loop {
+            self.fs.disk.write_back(self.runtime.true_ns());
+            self.sleep_ns(WRITEBACK_INTERVAL_NS).await;
+        }
+    }
+
+    pub(super) fn open_host_file(&self, path: &Path) -> Result<Rc<File>> {
+        let file = File::open(path)
+            .map_err(|error| error.raw_os_error().map_or(Errno::EIO, Errno::from_raw))?;
+        self.machine.record_input(path);
+        Ok(Rc::new(file))
+    }
+
+    pub(super) fn open_inode(
+        &self,
+        inode: Rc<Inode>,
+        path: Vec<u8>,
+        flags: i32,
+    ) -> Result<Rc<OpenFile>> {
+        let host = match &inode.kind {
+            Kind::HostFile { path, .. } if flags & O_PATH == 0 => Some(self.open_host_file(path)?),
+            _ => None,
+        };
+        let (position, has_replaced_contents, listing) = Default::default();
+        let node = NodeFile {
+            inode,
+            path,
+            position,
+            host,
+            has_replaced_contents,
+            listing,
+        };
+        Ok(OpenFile::new(Object::Node(node), flags))
+    }
+}
+
+impl Task {
+    /// Reads up to `len` bytes at an offset.
+    pub(super) fn read_node(&self, node: &NodeFile, at: u64, len: u64) -> Result<Vec<u8>> {
+        let data = match (&node.inode.kind, &node.host) {
+            _ if (at as i64) < 0 => return fail(Errno::EINVAL),
+            (_, Some(host)) => {
+                let mut data = vec![0; len.min(node.inode.size().saturating_sub(at)) as usize];
+                host.read_exact_at(&mut data, at).map_err(|_| Errno::EIO)?;
+                data
+            }
+            (Kind::File(contents), _) => contents.borrow().read(at, len),
+            (Kind::Directory(_), _) => return fail(Errno::EISDIR),
+            (Kind::Device(Device::ThreadName(id)), _) => {
+                let line = self
+                    .name_of(&*self.find_thread(*id)?)
+                    .into_iter()
+                    .chain([b'\n']);
+                line.skip(at as usize).take(len as usize).collect()
+            }
+            (Kind::Device(Device::Zero), _) => vec![0; len as usize],
+            (Kind::Device(Device::Random), _) => self.kernel.machine.random_bytes(len as usize),
+            _ => Vec::new(),
+        };
+
+        Ok(data)
+    }
+
+    pub(super) async fn write_node(
+        &self,
+        file: &OpenFile,
+        node: &NodeFile,
+        from: &Buffers,
+        offset: Option<u64>,
+    ) -> Result {
+        let (inode, machine) = (&node.inode, &self.kernel.machine);
+        if let Kind::Device(Device::ThreadName(id)) = inode.kind {
+            self.find_thread(id)?
+                .name
+                .replace(self.gather(from, 0, 15)?);
+        }
+        let Kind::File(contents) = &inode.kind else {
+            return Ok(from.len());
+        };
+        if from.len() == 0 {
+            return Ok(0);
+        }
+        self.before_change(inode).await;
+        let at = if file.has_flag(O_APPEND) {
+            inode.size()
+        } else {
+            offset.unwrap_or(node.position.get())
+        };
+        check_size(at.saturating_add(from.len()))?;
+        if contents.borrow().stored_bytes() > STORED_BYTES_MAX {
+            return unsupported(format!(
+                "`{}` has more than 1 GiB of data and unsynced changes",
+                node.path.escape_ascii()
+            ));
+        }
+        let len = match inode.volume() {
+            Volume::Disk => machine
+                .disk_faults()
+                .admit_write(from.len(), allocated_len(inode).saturating_sub(at))?,
+            Volume::Host | Volume::Memory => from.len(),
+        };
+        self.kernel
+            .fs()
+            .write(inode, at, self.gather(from, 0, len)?);
+        if offset.is_none() {
+            node.position.set(at + len);
+        }
+        // `O_SYNC` includes this bit.
+        if file.has_flag(O_DSYNC) {
+            self.sync(Some(inode)).await?;
+        }
+        Ok(len)
+    }
+
+    /// Lets the conductor kill the machine here if a crash point is due. This precedes every change
+    /// to an inode and every sync.
+    pub(super) async fn before_change(&self, inode: &Inode) {
+        if inode.volume() == Volume::Disk && self.kernel.machine.count_disk_operation() {
+            self.kernel.sleep_ns(1).await;
+        }
+    }
+
+    /// Syncs an inode, or the whole disk for `None`.
+    pub(super) async fn sync(&self, inode: Option<&Rc<Inode>>) -> Result {
+        let (kernel, machine) = (&self.kernel, &self.kernel.machine);
+        match inode {
+            Some(inode) if inode.volume() != Volume::Disk => return Ok(0),
+            Some(inode) => self.before_change(inode).await,
+            None => {}
+        }
+        let disk = &kernel.fs.disk;
+        let sequence = disk.begin_sync(inode, kernel.runtime.true_ns());
+        let done_ns = kernel.runtime.now().mono.0 + machine.sync_latency_ns();
+        let _ = self
+            .wait(Wait::Uninterruptible, Deadline::Monotonic(done_ns), || {
+                fail::<()>(Errno::EAGAIN)
+            })
+            .await;
+        let responds = || {
+            if machine.disk_faults().is_stuck {
+                fail(Errno::EAGAIN)
+            } else {
+                Ok(())
+            }
+        };
+        self.wait(Wait::Uninterruptible, Deadline::Never, responds)
+            .await?;
+        if let Some(file) = inode.filter(|inode| !inode.is_directory())
+            && std::mem::take(&mut machine.disk_faults().fails_next_sync)
+        {
+            disk.fail_sync(file);
+            return fail(Errno::EIO);
+        }
+        disk.finish_sync(inode, sequence);
+        Ok(0)
+    }
+
+    pub(super) async fn sys_fsync(&self, fd: i32) -> Result {
+        let file = self.file_for_io(fd)?;
+        let inode = &file.node()?.inode;
+        if matches!(inode.kind, Kind::Device(_)) {
+            return fail(Errno::EINVAL);
+        }
+        self.sync(Some(inode)).await
+    }
+
+    pub(super) fn sys_lseek(&self, fd: i32, offset: i64, whence: i32) -> Result {
+        let file = self.file_for_io(fd)?;
+        let node = file.node().or(fail(Errno::ESPIPE))?;
+        let size = node.inode.size();
+        let position = match whence {
+            _ if matches!(node.inode.kind, Kind::Device(Device::Null | Device::Zero)) => Some(0),
+            SEEK_SET => Some(offset),
+            SEEK_CUR => offset.checked_add(node.position.get() as i64),
+            SEEK_END => offset.checked_add(size as i64),
+            // A file system may treat a whole file as data.
+            SEEK_DATA | SEEK_HOLE if offset as u64 >= size => return fail(Errno::ENXIO),
+            SEEK_DATA => Some(offset),
+            SEEK_HOLE => Some(size as i64),
+            _ => None,
+        };
+        node.position
+            .set(position.filter(|at| *at >= 0).ok_or(Errno::EINVAL)? as u64);
+        Ok(node.position.get())
+    }
+
+    pub(super) async fn resize(&self, inode: &Inode, len: u64) -> Result {
+        match inode.kind {
+            Kind::Directory(_) => return fail(Errno::EISDIR),
+            _ if inode.volume() == Volume::Host => return fail(Errno::EROFS),
+            Kind::File(_) => check_size(len)?,
+            _ => return fail(Errno::EINVAL),
+        }
+        self.before_change(inode).await;
+        self.kernel.fs().resize(inode, len);
+        Ok(0)
+    }
+
+    pub(super) async fn truncate_open(&self, node: &NodeFile, len: u64) -> Result {
+        let is_replaced = len == 0 && node.inode.size() > 0;
+        node.has_replaced_contents
+            .update(|before| before || is_replaced);
+        self.resize(&node.inode, len).await
+    }
+
+    pub(super) async fn sys_ftruncate(&self, fd: i32, len: u64) -> Result {
+        let file = self.file_for_io(fd)?;
+        match &file.object {
+            // An Antithesis SDK truncates the file to which it writes.
+            Object::Output(_) => Ok(0),
+            Object::Node(node) if file.is_writable() => self.truncate_open(node, len).await,
+            _ => fail(Errno::EINVAL),
+        }
+    }
+
+    pub(super) async fn sys_fallocate(&self, fd: i32, mode: i32, offset: u64, len: u64) -> Result {
+        let file = self.file(fd)?;
+        let (inode, end) = (&file.node()?.inode, offset.saturating_add(len));
+        let growth = end.saturating_sub(inode.size());
+        match mode {
+            _ if !file.is_writable() => fail(Errno::EBADF),
+            _ if len == 0 => fail(Errno::EINVAL),
+            0 | FALLOC_FL_KEEP_SIZE => {
+                if inode.volume() == Volume::Disk {
+                    self.kernel
+                        .machine
+                        .disk_faults()
+                        .allocate(end.saturating_sub(allocated_len(inode)))?;
+                }
+                if let Kind::File(contents) = &inode.kind {
+                    let reserved = end.max(allocated_len(inode));
+                    contents.borrow_mut().reserved = reserved;
+                }
+                if mode == 0 && growth > 0 {
+                    self.resize(inode, end).await
+                } else {
+                    Ok(0)
+                }
+            }
+            // As on a file system that cannot punch holes.
+            _ => fail(Errno::EOPNOTSUPP),
+        }
+    }
+
+    /// `getdents64`.
+    pub(super) fn sys_getdents(&self, fd: i32, address: u64, capacity: u32) -> Result {
+        let file = self.file(fd)?;
+        let node = file.node().or(fail(Errno::ENOTDIR))?;
+        if node.position.get() == 0 {
+            node.listing.replace(self.kernel.fs.list(&node.inode)?);
+            node.inode
+                .host_path()
+                .inspect(|path| self.kernel.machine.record_input(path));
+        }
+        let mut records = Vec::new();
+        for (name, inode) in node
+            .listing
+            .borrow()
+            .iter()
+            .skip(node.position.get() as usize)
+        {
+            let len = (19 + name.len() + 1).next_multiple_of(8);
+            if records.len() + len > capacity as usize {
+                if records.is_empty() {
+                    return fail(Errno::EINVAL);
+                }
+                break;
+            }
+            node.position.update(|index| index + 1);
+            let mut record = bytes_of(&[inode.id.1, node.position.get()]);
+            record.extend((len as u16).to_le_bytes());
+            record.push((inode.file_type() >> 12) as u8);
+            record.extend(name);
+            record.resize(len, 0);
+            records.extend(record);
+        }
+        self.write_bytes(address, &records)?;
+        Ok(records.len() as u64)
+    }
+
+    pub(super) fn sys_fstat(&self, fd: i32, address: u64) -> Result {
+        let (mode, number) = match &self.file(fd)?.object {
+            Object::Node(node) => return self.write_status(address, &node.inode),
+            Object::Pipe(end) => match end.pipe.fifo.get() {
+                Some(inode) => return self.write_status(address, inode),
+                None => (S_IFIFO | 0o600, end.pipe.number),
+            },
+            Object::Output(_) => (S_IFIFO | 0o600, fd as u64 + 1),
+            Object::Socket(socket) => (S_IFSOCK | 0o777, socket.incoming.number),
+            Object::Epoll(_) | Object::Counter(_) | Object::Timer(..) | Object::Signals(_) => {
+                (0o600, 1)
+            }
+        };
+        let mut words = [0; 18];
+        words[..8].copy_from_slice(&[9, number, 1, pair(mode, USER), USER.into(), 0, 0, 4096]);
+        self.write_words(address, &words)
+    }
+
+    /// Writes a `struct stat`.
+    pub(super) fn write_status(&self, address: u64, inode: &Inode) -> Result {
+        let (volume, number) = inode.id;
+        let owner = if volume == Volume::Host { 0 } else { USER };
+        let mode = inode.file_type() | inode.permissions.get();
+        let device = match inode.kind {
+            Kind::Device(Device::Null) => makedev(1, 3),
+            Kind::Device(Device::Zero) => makedev(1, 5),
+            Kind::Device(Device::Random) => makedev(1, 9),
+            _ => 0,
+        };
+        let size = inode.size();
+        let times = [&inode.accessed_ns, &inode.modified_ns, &inode.changed_ns];
+        let times = times.map(|ns| fields(ns.get(), TIMESPEC)).concat();
+        let identity = [
+            volume as u64,
+            number,
+            inode.links.get().into(),
+            pair(mode, owner),
+            owner.into(),
+            device,
+        ];
+        let sizes = [size, 4096, size.div_ceil(4096) * 8];
+        self.write_words(address, &[&identity[..], &sizes, &times, &[0; 3]].concat())
+    }
+
+    /// Writes a `struct statfs`.
+    pub(super) fn write_volume_status(&self, address: u64, volume: Volume) -> Result {
+        let (kind, free_bytes) = match volume {
+            Volume::Memory => (TMPFS_MAGIC, None),
+            Volume::Disk => (
+                EXT4_SUPER_MAGIC,
+                self.kernel.machine.disk_faults().spare_bytes,
+            ),
+            Volume::Host => (EXT4_SUPER_MAGIC, None),
+        };
+        let (blocks, free) = (
+            DISK_BYTES / 4096,
+            free_bytes.unwrap_or(DISK_BYTES / 10 * 9) / 4096,
+        );
+        let words = [
+            kind as u64,
+            4096,
+            blocks,
+            free,
+            free,
+            1 << 22,
+            1 << 21,
+            volume as u64,
+            255,
+            4096,
+        ];
+        self.write_words(address, &[&words[..], &[0; 5]].concat())
+    }
+
+    pub(super) fn sys_memfd_create(&self, flags: u32) -> Result {
+        let inode = self.kernel.fs().inode(Volume::Memory, Kind::file(), 0o777);
+        let file = self
+            .kernel
+            .open_inode(inode, b"/memfd: (deleted)".to_vec(), O_RDWR)?;
+        self.add_file(
+            file,
+            0,
+            if flags & MFD_CLOEXEC != 0 {
+                O_CLOEXEC
+            } else {
+                0
+            },
+        )
+    }
+}
+
+/// The offset up to which a write needs no new space.
+fn allocated_len(inode: &Inode) -> u64 {
+    match &inode.kind {
+        Kind::File(contents) => inode.size().max(contents.borrow().reserved),
+        _ => 0,
+    }
+}
+
+fn check_size(len: u64) -> Result<()> {
+    match len {
+        ..=FILE_BYTES_MAX => Ok(()),
+        _ if (len as i64) < 0 => fail(Errno::EINVAL),
+        _ => fail(Errno::EFBIG),
+    }
+}

@@ -1,0 +1,226 @@
+//! Futexes, and the robust futexes that a thread releases when it dies.
+
+use super::process::{Process, ThreadState};
+use super::task::{Task, Wait, integer, without_restart};
+use super::time::Deadline;
+use super::{Failure, Kernel, Result, fail, unsupported};
+use crate::fs::InodeId;
+use libc::*;
+use nix::errno::Errno;
+use std::cell::Cell;
+use std::rc::Rc;
+
+const ANY: u32 = u32::MAX;
+/// Linux stops following a robust list after this many entries.
+const ROBUST_ENTRIES_MAX: usize = 2048;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Key {
+    /// With `FUTEX_PRIVATE_FLAG`. Such a futex never matches an operation without the flag.
+    Local {
+        process: i32,
+        address: u64,
+    },
+    Private {
+        process: i32,
+        address: u64,
+    },
+    Shared {
+        inode: InodeId,
+        offset: u64,
+    },
+}
+
+pub(super) struct Waiter {
+    /// `None` after the waiter has been woken.
+    key: Cell<Option<Key>>,
+    bits: u32,
+    thread: Rc<ThreadState>,
+}
+
+fn key_of(process: &Process, address: u64) -> Key {
+    match process.shared_location(address) {
+        Some((inode, offset)) => Key::Shared {
+            inode: inode.id,
+            offset,
+        },
+        None => Key::Private {
+            process: process.id,
+            address,
+        },
+    }
+}
+
+impl Kernel {
+    /// Returns up to `count` waiters on a futex, oldest first.
+    fn futex_waiters(&self, key: Key, bits: u32, count: u32) -> Vec<Rc<Waiter>> {
+        let mut all = self.futexes.borrow_mut();
+        all.retain(|waiter| waiter.strong_count() > 0);
+        let waiters = all.iter().filter_map(|waiter| waiter.upgrade());
+        let matching = waiters.filter(|it| it.key.get() == Some(key) && it.bits & bits != 0);
+        matching.take(count as usize).collect()
+    }
+
+    fn wake_futex(&self, key: Key, bits: u32, count: u32) -> u64 {
+        let waiters = self.futex_waiters(key, bits, count);
+        for waiter in &waiters {
+            waiter.key.set(None);
+            self.wake(&waiter.thread);
+        }
+        waiters.len() as u64
+    }
+
+    /// Wakes one waiter.
+    pub(super) fn wake_futex_at(&self, process: &Process, address: u64) {
+        self.wake_futex(key_of(process, address), ANY, 1);
+    }
+
+    /// Marks the robust mutexes that a dying thread holds, and wakes a waiter on each.
+    pub(super) fn release_robust_futexes(
+        &self,
+        process: &Process,
+        thread: &ThreadState,
+    ) -> Option<()> {
+        let head = Some(thread.robust_list.take()).filter(|head| *head != 0)?;
+        let memory = process.tracee.borrow().clone();
+        let read = |address: u64, len| memory.read(address, len).ok().map(|bytes| integer(&bytes));
+        let next = |entry: &u64| {
+            read(*entry, 8)
+                .map(|next| next & !1)
+                .filter(|next| *next != head)
+        };
+        let held = std::iter::successors(next(&head), next).take(ROBUST_ENTRIES_MAX);
+        let (offset, in_progress) = (read(head + 8, 8)?, read(head + 16, 8)?);
+        for entry in held.chain((in_progress != 0).then_some(in_progress)) {
+            let address = entry.wrapping_add(offset);
+            let word = read(address, 4)? as u32;
+            if word & FUTEX_TID_MASK == thread.id.get() as u32 {
+                let word = word & FUTEX_WAITERS | FUTEX_OWNER_DIED;
+                memory.write(address, &word.to_le_bytes()).ok()?;
+                self.wake_futex_at(process, address);
+            }
+        }
+        Some(())
+    }
+}
+
+impl Task {
+    pub(super) async fn sys_futex(
+        &self,
+        [address, op, value, timeout, other, extra]: [u64; 6],
+    ) -> Result {
+        let (kernel, op, value, extra) = (&self.kernel, op as i32, value as u32, extra as u32);
+        let key_at = |address| match op & FUTEX_PRIVATE_FLAG {
+            0 => key_of(&self.process, address),
+            _ => Key::Local {
+                process: self.process.id,
+                address,
+            },
+        };
+        let key = key_at(address);
+        match op & FUTEX_CMD_MASK {
+            _ if address % 4 != 0 => fail(Errno::EINVAL),
+            FUTEX_WAIT_BITSET | FUTEX_WAKE_BITSET if extra == 0 => fail(Errno::EINVAL),
+            FUTEX_WAIT => {
+                self.wait_on_futex(key, address, value, ANY, self.deadline_after(timeout)?)
+                    .await
+            }
+            FUTEX_WAIT_BITSET => {
+                let clock = if op & FUTEX_CLOCK_REALTIME != 0 {
+                    CLOCK_REALTIME
+                } else {
+                    CLOCK_MONOTONIC
+                };
+                self.wait_on_futex(
+                    key,
+                    address,
+                    value,
+                    extra,
+                    self.deadline_at(clock, timeout)?,
+                )
+                .await
+            }
+            FUTEX_WAKE => Ok(kernel.wake_futex(key, ANY, value.max(1))),
+            FUTEX_WAKE_BITSET => Ok(kernel.wake_futex(key, extra, value.max(1))),
+            FUTEX_CMP_REQUEUE if self.read_u32(address)? != extra => fail(Errno::EAGAIN),
+            FUTEX_REQUEUE | FUTEX_CMP_REQUEUE => {
+                let woken = kernel.wake_futex(key, ANY, value);
+                let moved = kernel.futex_waiters(key, ANY, timeout as u32);
+                let target = Some(key_at(other));
+                moved.iter().for_each(|waiter| waiter.key.set(target));
+                Ok(woken + moved.len() as u64)
+            }
+            FUTEX_WAKE_OP => {
+                let wakes_other = self.modify_futex(other, extra)?;
+                let count = if wakes_other {
+                    (timeout as u32).max(1)
+                } else {
+                    0
+                };
+                let woken = kernel.wake_futex(key, ANY, value.max(1));
+                Ok(woken + kernel.wake_futex(key_at(other), ANY, count))
+            }
+            // As in a kernel that was built without priority inheritance.
+            FUTEX_LOCK_PI | FUTEX_UNLOCK_PI | FUTEX_TRYLOCK_PI => fail(Errno::ENOSYS),
+            other => unsupported(format!("operation {other} is not simulated")),
+        }
+    }
+
+    /// Applies the encoded operation of `FUTEX_WAKE_OP`, and returns the result of its comparison.
+    fn modify_futex(&self, address: u64, encoded: u32) -> Result<bool> {
+        let (operation, comparison) = ((encoded >> 28) as i32, (encoded >> 24 & 15) as i32);
+        let (mut operand, bound) = ((encoded as i32) << 8 >> 20, (encoded as i32) << 20 >> 20);
+        if operation & FUTEX_OP_OPARG_SHIFT != 0 {
+            operand = 1 << (operand & 31);
+        }
+        let old = self.read_u32(address)? as i32;
+        let new = match operation & !FUTEX_OP_OPARG_SHIFT {
+            FUTEX_OP_SET => operand,
+            FUTEX_OP_ADD => old.wrapping_add(operand),
+            FUTEX_OP_OR => old | operand,
+            FUTEX_OP_ANDN => old & !operand,
+            FUTEX_OP_XOR => old ^ operand,
+            _ => return fail(Errno::ENOSYS),
+        };
+        self.write_u32(address, new as u32)?;
+        match comparison {
+            FUTEX_OP_CMP_EQ => Ok(old == bound),
+            FUTEX_OP_CMP_NE => Ok(old != bound),
+            FUTEX_OP_CMP_LT => Ok(old < bound),
+            FUTEX_OP_CMP_LE => Ok(old <= bound),
+            FUTEX_OP_CMP_GT => Ok(old > bound),
+            FUTEX_OP_CMP_GE => Ok(old >= bound),
+            _ => fail(Errno::ENOSYS),
+        }
+    }
+
+    async fn wait_on_futex(
+        &self,
+        key: Key,
+        address: u64,
+        expected: u32,
+        bits: u32,
+        deadline: Deadline,
+    ) -> Result {
+        if self.read_u32(address)? != expected {
+            return fail(Errno::EAGAIN);
+        }
+        let key = Cell::new(Some(key));
+        let waiter = Rc::new(Waiter {
+            key,
+            bits,
+            thread: self.thread.clone(),
+        });
+        {
+            let mut all = self.kernel.futexes.borrow_mut();
+            all.retain(|waiter| waiter.strong_count() > 0);
+            all.push(Rc::downgrade(&waiter));
+        }
+        let is_woken = || waiter.key.get().map_or(Ok(0), |_| fail(Errno::EAGAIN));
+        match self.wait(Wait::Sleep, deadline, is_woken).await {
+            Err(Failure::Errno(Errno::EAGAIN)) => fail(Errno::ETIMEDOUT),
+            result if deadline == Deadline::Never => result,
+            result => without_restart(result),
+        }
+    }
+}

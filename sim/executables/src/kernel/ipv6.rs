@@ -1,0 +1,66 @@
+//! IPv6 sockets, as on a machine whose interfaces have no IPv6 address (`disable_ipv6`).
+//!
+//! Such a socket can bind to `::`, and exchanges IPv4 traffic through IPv4-mapped addresses. It is
+//! therefore modelled as an IPv4 socket whose addresses are translated at the system call.
+
+use super::socket::{Address, Endpoint, Socket};
+use super::{Result, fail, unsupported};
+use libc::*;
+use nix::errno::Errno;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+
+/// What an address is passed to the kernel for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AddressUse {
+    Local,
+    Destination,
+}
+
+impl Socket {
+    pub(super) fn is_ipv6_only(&self) -> bool {
+        self.option(IPPROTO_IPV6, IPV6_V6ONLY) != 0
+    }
+
+    /// Returns what binding to `address` occupies. `::` occupies the port in both families.
+    pub(super) fn endpoints(&self, address: SocketAddrV4) -> Vec<Endpoint> {
+        let ipv4 = (!self.is_ipv6_only()).then_some(Endpoint::Inet(self.kind, address));
+        let ipv6 = (self.is_ipv6.get() && address.ip().is_unspecified())
+            .then_some(Endpoint::Inet6(self.kind, address.port()));
+        ipv4.into_iter().chain(ipv6).collect()
+    }
+
+    /// Translates a `sockaddr_in6`, given without its family.
+    pub(super) fn decode_ipv6(&self, bytes: &[u8], purpose: AddressUse) -> Result<Address> {
+        let octets = bytes.get(6..).and_then(<[u8]>::first_chunk::<16>);
+        let ip = Ipv6Addr::from(*octets.ok_or(Errno::EINVAL)?);
+        let is_local = purpose == AddressUse::Local;
+        let ip = match ip.to_ipv4_mapped() {
+            Some(_) if self.is_ipv6_only() && is_local => return fail(Errno::EINVAL),
+            Some(_) if self.is_ipv6_only() => return fail(Errno::ENETUNREACH),
+            Some(Ipv4Addr::UNSPECIFIED) if is_local => {
+                return unsupported("binding to ::ffff:0.0.0.0 is not simulated");
+            }
+            Some(mapped) => mapped,
+            None if is_local && ip.is_unspecified() => Ipv4Addr::UNSPECIFIED,
+            None if is_local || ip.is_unspecified() || ip.is_loopback() => {
+                return fail(Errno::EADDRNOTAVAIL);
+            }
+            None => return fail(Errno::ENETUNREACH),
+        };
+        let port = u16::from_be_bytes([bytes[0], bytes[1]]);
+        Ok(Address::Inet(SocketAddrV4::new(ip, port)))
+    }
+
+    /// Returns the `sockaddr` with which this socket reports an address.
+    pub(super) fn encode(&self, address: &Address) -> Vec<u8> {
+        let (Address::Inet(inet), true) = (address, self.is_ipv6.get()) else {
+            return address.encode();
+        };
+        let ip = match *inet.ip() {
+            Ipv4Addr::UNSPECIFIED => Ipv6Addr::UNSPECIFIED,
+            ip => ip.to_ipv6_mapped(),
+        };
+        let (family, port) = ((AF_INET6 as u16).to_le_bytes(), inet.port().to_be_bytes());
+        [&family[..], &port, &[0; 4], &ip.octets(), &[0; 4]].concat()
+    }
+}

@@ -1,0 +1,243 @@
+//! Advisory file locks: `flock`, and the record locks of `fcntl`.
+
+use super::descriptors::OpenFile;
+use super::task::{Task, Wait};
+use super::time::Deadline;
+use super::{Kernel, Result, fail};
+use crate::fs::InodeId;
+use libc::*;
+use nix::errno::Errno;
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+
+const END: u64 = 1 << 63;
+/// Linux follows a chain of waiting processes only this far.
+const DEADLOCK_STEPS_MAX: usize = 10;
+
+#[derive(Clone)]
+pub(super) struct Lock {
+    inode: InodeId,
+    owner: Owner,
+    /// Locks of `flock` and of `fcntl` do not conflict with each other.
+    is_flock: bool,
+    range: Range<u64>,
+    /// `F_RDLCK`, `F_WRLCK`, or `F_UNLCK` in a request.
+    kind: i32,
+}
+
+#[derive(Clone)]
+enum Owner {
+    Process(i32),
+    /// The lock ends when the open file is dropped.
+    File(Weak<OpenFile>),
+}
+
+impl Lock {
+    fn overlaps(&self, other: &Lock) -> bool {
+        (self.inode, self.is_flock) == (other.inode, other.is_flock)
+            && self.range.start < other.range.end
+            && other.range.start < self.range.end
+    }
+
+    fn has_owner_of(&self, other: &Lock) -> bool {
+        match (&self.owner, &other.owner) {
+            (Owner::Process(a), Owner::Process(b)) => a == b,
+            (Owner::File(a), Owner::File(b)) => a.ptr_eq(b),
+            _ => false,
+        }
+    }
+}
+
+impl Kernel {
+    /// Releases the record locks of a process on an inode.
+    pub(super) fn release_process_locks(&self, process: i32, inode: InodeId) {
+        self.locks.borrow_mut().retain(|lock| {
+            let is_own = matches!(lock.owner, Owner::Process(owner) if owner == process);
+            !is_own || inode != lock.inode
+        });
+    }
+
+    fn conflicting_lock(&self, request: &Lock) -> Option<Lock> {
+        let mut locks = self.locks.borrow_mut();
+        locks.retain(|lock| !matches!(&lock.owner, Owner::File(file) if file.strong_count() == 0));
+        let conflicts = |held: &&Lock| {
+            let is_exclusive =
+                request.kind != F_UNLCK && [held.kind, request.kind].contains(&F_WRLCK);
+            is_exclusive && held.overlaps(request) && !held.has_owner_of(request)
+        };
+        locks
+            .iter()
+            .filter(conflicts)
+            .min_by_key(|held| held.range.start)
+            .cloned()
+    }
+
+    /// True if a process would wait for a process that waits for it, directly or through others.
+    fn would_deadlock(&self, request: &Lock) -> bool {
+        let requests = self.lock_requests.borrow();
+        let next = |holder: &Lock| {
+            let mut waiting = requests.iter().filter_map(Weak::upgrade);
+            self.conflicting_lock(&*waiting.find(|wanted| wanted.has_owner_of(holder))?)
+        };
+        let holders = std::iter::successors(self.conflicting_lock(request), next);
+        holders
+            .take(DEADLOCK_STEPS_MAX)
+            .any(|holder| holder.has_owner_of(request))
+    }
+
+    /// Replaces the owner's locks in the range of the request.
+    fn try_lock(&self, request: &Lock) -> Result {
+        if self.conflicting_lock(request).is_some() {
+            return fail(Errno::EAGAIN);
+        }
+        let mut locks = self.locks.borrow_mut();
+        let is_replaced = |held: &mut Lock| held.overlaps(request) && held.has_owner_of(request);
+        for held in Vec::from_iter(locks.extract_if(.., is_replaced)) {
+            let rest = [
+                held.range.start..request.range.start,
+                request.range.end..held.range.end,
+            ];
+            let rest = rest.into_iter().filter(|range| !range.is_empty());
+            locks.extend(rest.map(|range| Lock {
+                range,
+                ..held.clone()
+            }));
+        }
+        // Adjacent locks of one owner and kind become one lock.
+        let (mut merged, Range { start, end }) = (request.clone(), request.range.clone());
+        let is_adjacent = |held: &mut Lock| {
+            (held.inode, held.is_flock, held.kind)
+                == (request.inode, request.is_flock, request.kind)
+                && held.has_owner_of(request)
+                && (held.range.end == start || held.range.start == end)
+        };
+        for held in locks.extract_if(.., is_adjacent) {
+            merged.range =
+                merged.range.start.min(held.range.start)..merged.range.end.max(held.range.end);
+        }
+        locks.extend((request.kind != F_UNLCK).then_some(merged));
+        self.bell.ring();
+        Ok(0)
+    }
+}
+
+impl Task {
+    async fn acquire(&self, request: &Lock, blocks: bool) -> Result {
+        let deadline = if blocks {
+            Deadline::Never
+        } else {
+            Deadline::Now
+        };
+        let (kernel, request) = (&self.kernel, Rc::new(request.clone()));
+        let detects_deadlock = blocks && matches!(request.owner, Owner::Process(_));
+        if detects_deadlock {
+            let mut requests = kernel.lock_requests.borrow_mut();
+            requests.retain(|request| request.strong_count() > 0);
+            requests.push(Rc::downgrade(&request));
+        }
+        let attempt = || {
+            if detects_deadlock && kernel.would_deadlock(&request) {
+                fail(Errno::EDEADLK)
+            } else {
+                kernel.try_lock(&request)
+            }
+        };
+        self.wait(Wait::Io, deadline, attempt).await
+    }
+
+    pub(super) async fn sys_flock(&self, fd: i32, operation: i32) -> Result {
+        let file = self.file_for_io(fd)?;
+        let kind = match operation & !LOCK_NB {
+            LOCK_SH => F_RDLCK,
+            LOCK_EX => F_WRLCK,
+            LOCK_UN => F_UNLCK,
+            _ => return fail(Errno::EINVAL),
+        };
+        let (inode, owner) = (file.node()?.inode.id, Owner::File(Rc::downgrade(&file)));
+        let request = Lock {
+            inode,
+            owner,
+            is_flock: true,
+            range: 0..END,
+            kind,
+        };
+        // Converting a lock is not atomic: the old lock is released first.
+        self.kernel.try_lock(&Lock {
+            kind: F_UNLCK,
+            ..request.clone()
+        })?;
+        self.acquire(&request, operation & LOCK_NB == 0).await
+    }
+
+    /// Executes a locking command of `fcntl` with the `struct flock` at `address`.
+    pub(super) async fn lock_range(
+        &self,
+        file: &Rc<OpenFile>,
+        command: i32,
+        address: u64,
+    ) -> Result {
+        let (node, [head, start, len, process]) = (file.node()?, self.read_words(address)?);
+        let (kind, len) = (i32::from(head as i16), len as i64);
+        let base = match i32::from((head >> 16) as i16) {
+            SEEK_SET => 0,
+            SEEK_CUR => node.position.get(),
+            SEEK_END => node.inode.size(),
+            _ => return fail(Errno::EINVAL),
+        };
+        let start = base.wrapping_add(start);
+        let other_end = if len == 0 {
+            END
+        } else {
+            start.wrapping_add_signed(len)
+        };
+        let range = start.min(other_end)..start.max(other_end);
+        if start < END && len > 0 && range.end > END {
+            return fail(Errno::EOVERFLOW);
+        }
+        let is_known = matches!(kind, F_RDLCK | F_WRLCK) || kind == F_UNLCK && command != F_GETLK;
+        if start >= END || range.end > END || !is_known {
+            return fail(Errno::EINVAL);
+        }
+        let owner = match command {
+            F_GETLK | F_SETLK | F_SETLKW => Owner::Process(self.process.id),
+            _ if process as u32 != 0 => return fail(Errno::EINVAL),
+            _ => Owner::File(Rc::downgrade(file)),
+        };
+        let request = Lock {
+            inode: node.inode.id,
+            owner,
+            is_flock: false,
+            range,
+            kind,
+        };
+        if matches!(command, F_GETLK | F_OFD_GETLK) {
+            return self.write_conflict(address, self.kernel.conflicting_lock(&request));
+        }
+        if kind == F_RDLCK && !file.is_readable() || kind == F_WRLCK && !file.is_writable() {
+            return fail(Errno::EBADF);
+        }
+        self.acquire(&request, matches!(command, F_SETLKW | F_OFD_SETLKW))
+            .await
+    }
+
+    fn write_conflict(&self, address: u64, conflict: Option<Lock>) -> Result {
+        let Some(Lock {
+            owner, range, kind, ..
+        }) = conflict
+        else {
+            return self
+                .write_bytes(address, &(F_UNLCK as i16).to_le_bytes())
+                .map(|()| 0);
+        };
+        let process = match owner {
+            Owner::Process(process) => process,
+            Owner::File(_) => -1,
+        };
+        let len = if range.end == END {
+            0
+        } else {
+            range.end - range.start
+        };
+        self.write_words(address, &[kind as u64, range.start, len, process as u64])
+    }
+}

@@ -1,0 +1,232 @@
+//! Memory mappings. The real kernel manages the memory. The simulator supplies the files, and
+//! tracks shared mappings for `msync` and for futexes between processes.
+
+use super::process::Process;
+use super::task::Task;
+use super::{Result, check_flags, fail};
+use crate::fs::{Device, Inode, Kind, Volume};
+use gamekeeper_tracee::MapRequest;
+use libc::*;
+use nix::errno::Errno;
+use std::ops::Range;
+use std::rc::Rc;
+
+const PAGE_BYTES: u64 = 4096;
+
+/// A shared mapping. Anonymous memory has an inode that only serves as its identity.
+#[derive(Clone)]
+pub(super) struct Mapping {
+    addresses: Range<u64>,
+    inode: Rc<Inode>,
+    offset: u64,
+}
+
+fn pages(address: u64, len: u64) -> Range<u64> {
+    address..address.saturating_add(len.div_ceil(PAGE_BYTES).saturating_mul(PAGE_BYTES))
+}
+
+impl Process {
+    /// Returns the inode and the offset that an address in a shared mapping refers to.
+    pub(super) fn shared_location(&self, address: u64) -> Option<(Rc<Inode>, u64)> {
+        let state = self.state.borrow();
+        let mapping = state
+            .mappings
+            .iter()
+            .find(|it| it.addresses.contains(&address))?;
+        Some((
+            mapping.inode.clone(),
+            mapping.offset + address - mapping.addresses.start,
+        ))
+    }
+
+    pub(super) fn mappings_of(&self, inode: &Inode) -> usize {
+        let mappings = &self.state.borrow().mappings;
+        mappings.iter().filter(|it| it.inode.id == inode.id).count()
+    }
+
+    /// Records that `addresses` now refer to `shared`, or to no shared memory.
+    fn remap(&self, addresses: Range<u64>, shared: Option<(Rc<Inode>, u64)>) {
+        let mappings = &mut self.state.borrow_mut().mappings;
+        for old in std::mem::take(mappings) {
+            let Range { start, end } = old.addresses;
+            for part in [
+                start..end.min(addresses.start),
+                start.max(addresses.end)..end,
+            ] {
+                if !part.is_empty() {
+                    let (inode, offset) = (old.inode.clone(), old.offset + part.start - start);
+                    mappings.push(Mapping {
+                        addresses: part,
+                        inode,
+                        offset,
+                    });
+                }
+            }
+        }
+        mappings.extend(shared.map(|(inode, offset)| Mapping {
+            addresses,
+            inode,
+            offset,
+        }));
+    }
+}
+
+impl Task {
+    /// Lets the real kernel execute the current call.
+    fn execute(&self) -> Result {
+        Ok(self.tracee.borrow_mut().execute()?)
+    }
+
+    pub(super) fn sys_mmap(
+        &self,
+        [address, len, protection, flags, fd, offset]: [u64; 6],
+    ) -> Result {
+        let (protection, flags) = (protection as i32, flags as i32);
+        let is_shared = flags & MAP_TYPE != MAP_PRIVATE;
+        let (address, inode) = if flags & MAP_ANONYMOUS != 0 {
+            (
+                self.execute()?,
+                self.kernel.fs.inode(Volume::Memory, Kind::file(), 0),
+            )
+        } else {
+            let file = self.file(fd as i32)?;
+            let node = file.node().or(fail(Errno::ENODEV))?;
+            let is_writable = is_shared && file.is_writable();
+            if !file.is_readable() || is_shared && protection & PROT_WRITE != 0 && !is_writable {
+                return fail(Errno::EACCES);
+            }
+            let mut inode = node.inode.clone();
+            let real = match (&node.inode.kind, &node.host) {
+                (_, Some(host)) => host.clone(),
+                (Kind::File(contents), _) => contents.borrow_mut().mirror(is_writable)?,
+                (Kind::Device(Device::Zero), _) => {
+                    // Each mapping of this device is new memory.
+                    inode = self.kernel.fs.inode(Volume::Memory, Kind::file(), 0);
+                    self.kernel
+                        .fs
+                        .resize(&inode, pages(offset, len).end.min(1 << 47));
+                    let Kind::File(contents) = &inode.kind else {
+                        unreachable!("the inode is a file")
+                    };
+                    contents.borrow_mut().mirror(is_writable)?
+                }
+                _ => return fail(Errno::ENODEV),
+            };
+            let request = MapRequest {
+                address,
+                len,
+                protection,
+                flags,
+                offset,
+                is_writable,
+            };
+            (self.tracee.borrow_mut().map_file(&real, &request)?, inode)
+        };
+        self.process
+            .remap(pages(address, len), is_shared.then_some((inode, offset)));
+        Ok(address)
+    }
+
+    /// Creates a shared mapping of a whole file, at a free `address` or anywhere for 0.
+    pub(super) fn map_whole(&self, inode: &Rc<Inode>, address: u64, is_writable: bool) -> Result {
+        let Kind::File(contents) = &inode.kind else {
+            return fail(Errno::ENODEV);
+        };
+        let request = MapRequest {
+            address,
+            len: inode.size(),
+            protection: PROT_READ | if is_writable { PROT_WRITE } else { 0 },
+            flags: MAP_SHARED | if address == 0 { 0 } else { MAP_FIXED_NOREPLACE },
+            offset: 0,
+            is_writable,
+        };
+        let real = contents.borrow_mut().mirror(is_writable)?;
+        let address = self.tracee.borrow_mut().map_file(&real, &request)?;
+        (self.process).remap(pages(address, request.len), Some((inode.clone(), 0)));
+        Ok(address)
+    }
+
+    /// Removes mappings during another call than `munmap`.
+    pub(super) fn unmap(&self, address: u64, len: u64) -> Result {
+        self.tracee.borrow_mut().unmap(address, len)?;
+        self.process.remap(pages(address, len), None);
+        Ok(0)
+    }
+
+    pub(super) fn sys_munmap(&self, address: u64, len: u64) -> Result {
+        self.execute()
+            .inspect(|_| self.process.remap(pages(address, len), None))
+    }
+
+    pub(super) fn sys_mremap(&self, old: u64, old_len: u64, new_len: u64) -> Result {
+        let (shared, new) = (self.process.shared_location(old), self.execute()?);
+        self.process.remap(pages(old, old_len), None);
+        self.process.remap(pages(new, new_len), shared);
+        Ok(new)
+    }
+
+    pub(super) fn sys_madvise(&self, advice: i32) -> Result {
+        match advice {
+            MADV_DONTFORK | MADV_DOFORK | MADV_WIPEONFORK | MADV_KEEPONFORK => self.execute(),
+            // Hints that a kernel may ignore. When `MADV_FREE` takes effect is not deterministic.
+            MADV_NORMAL | MADV_RANDOM | MADV_SEQUENTIAL | MADV_WILLNEED | MADV_FREE
+            | MADV_HUGEPAGE | MADV_NOHUGEPAGE | MADV_DONTDUMP | MADV_DODUMP | MADV_COLD
+            | MADV_PAGEOUT => Ok(0),
+            _ => fail(Errno::EINVAL),
+        }
+    }
+
+    /// Syncs the whole of each file that is mapped in the range.
+    pub(super) async fn sys_msync(&self, address: u64, len: u64, flags: i32) -> Result {
+        check_flags(flags, MS_SYNC | MS_ASYNC | MS_INVALIDATE)?;
+        if !address.is_multiple_of(PAGE_BYTES) || flags & MS_SYNC != 0 && flags & MS_ASYNC != 0 {
+            return fail(Errno::EINVAL);
+        }
+        self.check_mapped(address, len)?;
+        let (range, mappings) = (
+            pages(address, len),
+            self.process.state.borrow().mappings.clone(),
+        );
+        for Mapping {
+            addresses, inode, ..
+        } in mappings
+        {
+            if flags & MS_SYNC != 0 && addresses.start < range.end && range.start < addresses.end {
+                self.sync(Some(&inode)).await?;
+            }
+        }
+        Ok(0)
+    }
+
+    /// Reports every mapped page as resident.
+    pub(super) fn sys_mincore(&self, address: u64, len: u64, vector: u64) -> Result {
+        self.check_mapped(address, len)?;
+        self.write_bytes(vector, &vec![1; len.div_ceil(PAGE_BYTES) as usize])?;
+        Ok(0)
+    }
+
+    /// Fails with `ENOMEM` unless the whole range is mapped.
+    fn check_mapped(&self, address: u64, len: u64) -> Result<()> {
+        let Range { mut start, end } = pages(address, len);
+        let state = self.process.state.borrow();
+        let covers = |it: &Mapping| it.addresses.start <= start && end <= it.addresses.end;
+        if state.mappings.iter().any(covers) {
+            return Ok(());
+        }
+        for line in self.process.tracee.borrow().maps()?.lines() {
+            let mut ends = line
+                .split(['-', ' '])
+                .map_while(|text| u64::from_str_radix(text, 16).ok());
+            if let (Some(low), Some(high)) = (ends.next(), ends.next())
+                && (low..high).contains(&start)
+            {
+                start = high;
+            }
+        }
+        if start < end {
+            fail(Errno::ENOMEM)
+        } else {
+            Ok(())
+        }
+    }
+}

@@ -1,0 +1,461 @@
+//! Sending and receiving on sockets, and UDP between machines.
+
+use super::descriptors::{Buffers, OpenFile};
+use super::ipv6::AddressUse;
+use super::socket::{Address, Endpoint, Socket, State};
+use super::task::{Task, Wait, bytes_of, integer, pair, without_restart};
+use super::time::Deadline;
+use super::{Failure, Kernel, Result, fail, unsupported};
+use libc::*;
+use nix::errno::Errno;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::rc::{Rc, Weak};
+
+const UDP_BYTES_MAX: u64 = 65_507;
+const CONTROL_HEADER_BYTES: usize = 16;
+/// The sizes of a `msghdr` and of an `mmsghdr`.
+const HEADER_BYTES: u64 = 56;
+const MULTI_HEADER_BYTES: u64 = 64;
+
+/// What accompanies the data of a message.
+#[derive(Clone, Default)]
+pub(super) struct Envelope {
+    /// The destination of a message that is being sent, or the source of one that has arrived.
+    address: Option<Address>,
+    /// The descriptors of `SCM_RIGHTS`.
+    pub(super) files: Vec<Rc<OpenFile>>,
+}
+
+impl Envelope {
+    pub(super) fn sent_by(source: Address) -> Envelope {
+        Envelope {
+            address: Some(source),
+            ..Envelope::default()
+        }
+    }
+
+    /// The `sockaddr` of the source, which is empty for a stream.
+    fn source_for(&self, socket: &Socket) -> Vec<u8> {
+        let address = self.address.as_ref().map(|it| socket.encode(it));
+        address.unwrap_or_default()
+    }
+}
+
+pub(super) struct Received {
+    /// The result of the call.
+    pub(super) count: u64,
+    is_truncated: bool,
+    envelope: Envelope,
+}
+
+impl Kernel {
+    /// Hands a datagram to the socket that is bound to `to`. Returns false if there is none.
+    fn deliver_datagram(&self, from: SocketAddrV4, to: SocketAddrV4, data: Vec<u8>) -> bool {
+        let address = Some(Address::Inet(from));
+        let accepts = |socket: &&Rc<Socket>| {
+            socket.peer.borrow().is_none() || *socket.peer.borrow() == address
+        };
+        let bound = self.bound_to(&Endpoint::Inet(SOCK_DGRAM, to));
+        let socket = bound.iter().find(accepts);
+        if let Some(socket) = socket.filter(|socket| socket.incoming.free() >= data.len() as u64) {
+            socket.incoming.push(
+                data,
+                Envelope {
+                    address,
+                    files: Vec::new(),
+                },
+            );
+        }
+        socket.is_some()
+    }
+
+    /// Sends a datagram. It is lost if the route is blocked or the receiver's buffer is full.
+    fn send_datagram(
+        &self,
+        sender: &Rc<Socket>,
+        from: SocketAddrV4,
+        to: SocketAddrV4,
+        data: Vec<u8>,
+    ) {
+        // Only a connected socket learns that the port is closed.
+        let connected = if sender.peer.borrow().is_some() {
+            Rc::downgrade(sender)
+        } else {
+            Weak::new()
+        };
+        let deliver = move |kernel: &Kernel| {
+            if !kernel.deliver_datagram(from, to, data)
+                && let Some(sender) = connected.upgrade()
+            {
+                sender.incoming.set_error(Errno::ECONNREFUSED);
+            }
+        };
+        if self.is_local(*to.ip()) {
+            return deliver(self);
+        }
+        self.machine.note_message_sent();
+        if let Some((there, latency_ns)) = self.machine.datagram_route(*to.ip()) {
+            let kernel = there.clone();
+            there.executor.spawn_background(async move {
+                kernel.sleep_ns(latency_ns).await;
+                deliver(&kernel);
+            });
+        }
+    }
+}
+
+impl Task {
+    /// Fails for an address outside the simulated network.
+    pub(super) fn check_route(&self, to: Ipv4Addr) -> Result<()> {
+        let exists = self.kernel.is_local(to) || self.kernel.machine.has_neighbour(to);
+        if exists {
+            Ok(())
+        } else {
+            fail(Errno::ENETUNREACH)
+        }
+    }
+
+    pub(super) async fn send(
+        &self,
+        file: &OpenFile,
+        from: &Buffers,
+        mut envelope: Envelope,
+        flags: i32,
+    ) -> Result {
+        if flags & (MSG_OOB | MSG_FASTOPEN) != 0 {
+            return unsupported("MSG_OOB and MSG_FASTOPEN are not simulated");
+        }
+        let (socket, deadline) = (
+            file.socket()?,
+            self.socket_deadline(file, SO_SNDTIMEO, flags)?,
+        );
+        if flags & MSG_MORE != 0 && (socket.family, socket.kind) == (AF_INET, SOCK_DGRAM) {
+            return unsupported("MSG_MORE is not simulated for UDP");
+        }
+        let put = |done: u64| match socket.incoming.error.get() {
+            Some(_) if done > 0 => fail(Errno::EPIPE),
+            Some(_) => fail(socket.incoming.error.take().unwrap_or(Errno::EPIPE)),
+            None if socket.kind == SOCK_STREAM => {
+                self.send_bytes(socket, from, done, &mut envelope)
+            }
+            None if socket.is_write_shut.get() => fail(Errno::EPIPE),
+            None => self.send_message(socket, from, &envelope),
+        };
+        let raises_sigpipe = flags & MSG_NOSIGNAL == 0 && socket.kind == SOCK_STREAM;
+        let result = self.write_stream(deadline, from, raises_sigpipe, put).await;
+        if deadline == Deadline::Never {
+            result
+        } else {
+            without_restart(result)
+        }
+    }
+
+    fn send_bytes(
+        &self,
+        socket: &Socket,
+        from: &Buffers,
+        done: u64,
+        envelope: &mut Envelope,
+    ) -> Result {
+        let pipe = socket.outgoing();
+        match socket.state.get() {
+            State::Connected if !pipe.is_write_closed.get() => {}
+            State::Connecting => return fail(Errno::EAGAIN),
+            State::Idle if socket.family == AF_UNIX => return fail(Errno::ENOTCONN),
+            _ => return fail(Errno::EPIPE),
+        }
+        if from.len() == 0 {
+            return Ok(0);
+        }
+        if pipe.is_read_closed.get() {
+            if socket.family == AF_UNIX {
+                return fail(Errno::EPIPE);
+            }
+            // TCP accepts the data, and learns from the reset that the peer has closed.
+            socket.set_broken(Errno::EPIPE);
+            return Ok(from.len() - done);
+        }
+        if pipe.free() == 0 {
+            return fail(Errno::EAGAIN);
+        }
+        let data = self.gather(from, done, pipe.free())?;
+        let (count, files) = (data.len() as u64, std::mem::take(&mut envelope.files));
+        pipe.push(
+            data,
+            Envelope {
+                address: None,
+                files,
+            },
+        );
+        Ok(count)
+    }
+
+    fn send_message(&self, socket: &Rc<Socket>, from: &Buffers, envelope: &Envelope) -> Result {
+        let pipe = match (&envelope.address, socket.peer.borrow().as_ref()) {
+            (Some(Address::Inet(to)), _) | (None, Some(Address::Inet(to))) => {
+                if to.port() == 0 {
+                    return fail(Errno::EINVAL);
+                }
+                if from.len() > UDP_BYTES_MAX {
+                    return fail(Errno::EMSGSIZE);
+                }
+                self.check_route(*to.ip())?;
+                let source = self.kernel.source_address(socket, *to.ip())?;
+                self.kernel
+                    .send_datagram(socket, source, *to, self.gather(from, 0, u64::MAX)?);
+                return Ok(from.len());
+            }
+            _ if socket.family == AF_NETLINK => {
+                self.send_netlink(socket, &self.gather(from, 0, u64::MAX)?)?;
+                return Ok(from.len());
+            }
+            (Some(Address::Unix(name)), _) => self.unix_peer(name, SOCK_DGRAM)?.incoming.clone(),
+            (None, Some(Address::Unix(_))) => socket.outgoing(),
+            (None, None) if socket.family == AF_INET => return fail(Errno::EDESTADDRREQ),
+            _ => return fail(Errno::ENOTCONN),
+        };
+        match from.len() {
+            _ if pipe.is_read_closed.get() && socket.kind == SOCK_DGRAM => {
+                socket.peer.take();
+                socket.state.set(State::Idle);
+                fail(Errno::ECONNREFUSED)
+            }
+            _ if pipe.is_read_closed.get() || pipe.is_write_closed.get() => fail(Errno::EPIPE),
+            len if len > pipe.capacity() => fail(Errno::EMSGSIZE),
+            _ if !pipe.is_writable() => fail(Errno::EAGAIN),
+            len => {
+                let local = Some(socket.local.borrow().clone());
+                let address = local.filter(|name| *name != Address::Unix(Vec::new()));
+                let files = envelope.files.clone();
+                pipe.push(self.gather(from, 0, len)?, Envelope { address, files });
+                Ok(len)
+            }
+        }
+    }
+
+    pub(super) async fn receive(
+        &self,
+        file: &OpenFile,
+        into: &Buffers,
+        flags: i32,
+    ) -> Result<Received> {
+        let (socket, deadline) = (
+            file.socket()?,
+            self.socket_deadline(file, SO_RCVTIMEO, flags)?,
+        );
+        let has = |flag: i32| flags & flag != 0;
+        let is_unconnected = matches!(socket.state.get(), State::Idle | State::Listening { .. });
+        match socket.kind {
+            _ if has(MSG_OOB) => return fail(Errno::EINVAL),
+            _ if has(MSG_ERRQUEUE) => return fail(Errno::EAGAIN),
+            SOCK_STREAM if is_unconnected && socket.family == AF_UNIX => {
+                return fail(Errno::EINVAL);
+            }
+            SOCK_STREAM | SOCK_SEQPACKET if is_unconnected => return fail(Errno::ENOTCONN),
+            _ => {}
+        }
+        let mut received = Received {
+            count: 0,
+            is_truncated: false,
+            envelope: Envelope::default(),
+        };
+        let is_inet = socket.family == AF_INET;
+        let attempt = || {
+            let incoming = &socket.incoming;
+            let has_ended = socket.is_read_shut.get()
+                && (socket.kind == SOCK_STREAM || deadline != Deadline::Now);
+            if has_ended && incoming.is_empty() && incoming.error.get().is_none() {
+                return Ok(());
+            }
+            if socket.kind != SOCK_STREAM {
+                // A pending error comes before the queued messages.
+                if let Some(errno) = incoming.error.take() {
+                    return fail(errno);
+                }
+                let (data, envelope) = socket.incoming.take_message(has(MSG_PEEK))?;
+                let (copied, len) = (self.scatter(into, 0, &data)?, data.len() as u64);
+                let count = if has(MSG_TRUNC) { len } else { copied };
+                received = Received {
+                    count,
+                    is_truncated: copied < len,
+                    envelope,
+                };
+                return Ok(());
+            }
+            if has(MSG_PEEK) {
+                received.count = 0;
+            }
+            loop {
+                if received.count > 0
+                    && socket.incoming.is_empty()
+                    && socket.incoming.error.get().is_some()
+                {
+                    return Ok(());
+                }
+                let (data, envelope) = socket
+                    .incoming
+                    .take_bytes(into.len() - received.count, has(MSG_PEEK))?;
+                received.count += if is_inet && has(MSG_TRUNC) {
+                    data.len() as u64
+                } else {
+                    self.scatter(into, received.count, &data)?
+                };
+                received.envelope.files.extend(envelope.files);
+                let is_complete = received.count == into.len()
+                    || data.is_empty()
+                    || !received.envelope.files.is_empty();
+                if !has(MSG_WAITALL) || is_complete || has_ended {
+                    return Ok(());
+                }
+                if has(MSG_PEEK) {
+                    let may_grow = is_inet && !incoming.is_write_closed.get();
+                    return if may_grow {
+                        fail(Errno::EAGAIN)
+                    } else {
+                        Ok(())
+                    };
+                }
+            }
+        };
+        match self.wait(Wait::Io, deadline, attempt).await {
+            Err(Failure::Interrupted) if received.count == 0 && deadline != Deadline::Never => {
+                fail(Errno::EINTR)
+            }
+            Err(failure) if received.count == 0 => Err(failure),
+            Ok(()) | Err(_) => Ok(received),
+        }
+    }
+
+    fn destination(&self, file: &OpenFile, at: u64, len: u32) -> Result<Option<Address>> {
+        let socket = file.socket()?;
+        if at == 0 || len == 0 || socket.kind != SOCK_DGRAM {
+            return Ok(None);
+        }
+        self.read_address(socket, at, len, AddressUse::Destination)
+    }
+
+    pub(super) async fn sys_sendto(
+        &self,
+        fd: i32,
+        from: &Buffers,
+        flags: i32,
+        at: u64,
+        len: u32,
+    ) -> Result {
+        let file = self.file(fd)?;
+        let envelope = Envelope {
+            address: self.destination(&file, at, len)?,
+            files: Vec::new(),
+        };
+        self.send(&file, from, envelope, flags).await
+    }
+
+    pub(super) async fn sys_recvfrom(
+        &self,
+        fd: i32,
+        into: &Buffers,
+        flags: i32,
+        at: u64,
+        len_at: u64,
+    ) -> Result {
+        let file = self.file(fd)?;
+        let received = self.receive(&file, into, flags).await?;
+        self.write_sized(at, len_at, &received.envelope.source_for(file.socket()?))?;
+        Ok(received.count)
+    }
+
+    pub(super) async fn sys_sendmsg(&self, fd: i32, header: u64, flags: i32) -> Result {
+        let file = self.file(fd)?;
+        let [name, name_len, parts, count, control, control_len] = self.read_words(header)?;
+        let address = self.destination(&file, name, name_len as u32)?;
+        let files = self.read_rights(&self.read_bytes(control, control_len)?)?;
+        self.send(
+            &file,
+            &self.buffers(parts, count)?,
+            Envelope { address, files },
+            flags,
+        )
+        .await
+    }
+
+    /// Parses control messages, and returns the files that they pass.
+    fn read_rights(&self, mut control: &[u8]) -> Result<Vec<Rc<OpenFile>>> {
+        let mut files = Vec::new();
+        while control.len() >= CONTROL_HEADER_BYTES {
+            let (len, kind) = (integer(control) as usize, integer(&control[8..]));
+            let data = control
+                .get(CONTROL_HEADER_BYTES..len)
+                .ok_or(Errno::EINVAL)?;
+            if kind != pair(SOL_SOCKET as u32, SCM_RIGHTS as u32) {
+                return unsupported("the only control message that is simulated is SCM_RIGHTS");
+            }
+            for fd in data.chunks_exact(4) {
+                files.push(self.file(integer(fd) as i32)?);
+            }
+            control = control.get(len.next_multiple_of(8)..).unwrap_or_default();
+        }
+        Ok(files)
+    }
+
+    pub(super) async fn sys_recvmsg(&self, fd: i32, header: u64, flags: i32) -> Result {
+        let [name, _, parts, count, control, capacity] = self.read_words(header)?;
+        let file = self.file(fd)?;
+        let received = self
+            .receive(&file, &self.buffers(parts, count)?, flags)
+            .await?;
+        let source = received.envelope.source_for(file.socket()?);
+        self.write_sized(name, header + 8, &source)?;
+        let files = received.envelope.files;
+        let fitting = (capacity as usize).saturating_sub(CONTROL_HEADER_BYTES) / 4;
+        let mut result_flags = if received.is_truncated { MSG_TRUNC } else { 0 };
+        result_flags |= flags & MSG_CMSG_CLOEXEC;
+        result_flags |= if files.len() > fitting { MSG_CTRUNC } else { 0 };
+        let (mut fds, on_exec) = (
+            Vec::new(),
+            if flags & MSG_CMSG_CLOEXEC != 0 {
+                O_CLOEXEC
+            } else {
+                0
+            },
+        );
+        for file in files.into_iter().take(fitting) {
+            fds.extend((self.add_file(file, 0, on_exec)? as u32).to_le_bytes());
+        }
+        let len = if fds.is_empty() {
+            0
+        } else {
+            (CONTROL_HEADER_BYTES + fds.len()) as u64
+        };
+        if len > 0 {
+            let kind = pair(SOL_SOCKET as u32, SCM_RIGHTS as u32);
+            self.write_bytes(control, &[bytes_of(&[len, kind]), fds].concat())?;
+        }
+        self.write_words(header + 40, &[len.next_multiple_of(8).min(capacity)])?;
+        self.write_u32(header + 48, result_flags as u32)?;
+        Ok(received.count)
+    }
+
+    /// `sendmmsg` and `recvmmsg`: calls `transfer` with the address of each header and its flags.
+    pub(super) async fn for_each_message(
+        &self,
+        headers: u64,
+        count: u32,
+        mut flags: i32,
+        transfer: impl AsyncFn(u64, i32) -> Result,
+    ) -> Result {
+        for index in 0..count.into() {
+            let header = headers + index * MULTI_HEADER_BYTES;
+            match transfer(header, flags).await {
+                Ok(len) => self.write_u32(header + HEADER_BYTES, len as u32)?,
+                Err(Failure::Errno(_) | Failure::Interrupted) if index > 0 => return Ok(index),
+                Err(failure) => return Err(failure),
+            };
+            flags |= if flags & MSG_WAITFORONE != 0 {
+                MSG_DONTWAIT
+            } else {
+                0
+            };
+        }
+        Ok(count.into())
+    }
+}

@@ -1,0 +1,222 @@
+//! A model of the Linux kernel, which answers the system calls of the processes on one machine.
+//!
+//! Each thread of a program is served by one [`task::Task`]. The task runs its thread until the
+//! next system call, answers the call, and lets a random amount of virtual time pass. Only one
+//! thread runs at a time, and the seed decides the order. Process ids, descriptors, signals, files
+//! and sockets exist only here; the real kernel manages nothing but memory and registers.
+//!
+//! `dispatch` lists every system call. The other modules implement one family of calls each.
+
+mod descriptors;
+mod dispatch;
+mod exec;
+mod executor;
+mod files;
+mod futex;
+mod ipv6;
+mod locks;
+mod memory;
+mod messages;
+mod netlink;
+mod paths;
+mod pipe;
+mod poll;
+mod process;
+mod procfs;
+mod segments;
+mod sigio;
+mod signal;
+mod socket;
+mod sockopt;
+mod strace;
+mod system;
+mod task;
+mod tcp;
+mod time;
+
+pub use process::Status;
+pub use segments::Segments;
+pub use strace::SyscallFilter;
+pub use system::{CPUS, MEMORY_BYTES, USER};
+
+use crate::fs::{FileSystem, InodeId, Time};
+use crate::machine::Machine;
+use executor::{Bell, Executor};
+use gamekeeper_runtime::Runtime;
+use gamekeeper_world::SimRuntime;
+use nix::errno::Errno;
+use process::Process;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::{Rc, Weak};
+use std::task::Waker;
+
+/// Why a system call does not return a value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Failure {
+    Errno(Errno),
+    /// A signal has interrupted a call that is restarted if the handler has `SA_RESTART`.
+    Interrupted,
+    /// The thread has exited, or continues somewhere else.
+    NoReturn,
+    /// The simulator cannot do what the call asks for. This ends the run.
+    Unsupported(String),
+}
+
+impl From<Errno> for Failure {
+    fn from(errno: Errno) -> Failure {
+        Failure::Errno(errno)
+    }
+}
+
+type Result<T = u64> = std::result::Result<T, Failure>;
+
+fn fail<T>(errno: Errno) -> Result<T> {
+    Err(Failure::Errno(errno))
+}
+
+/// Fails with `EINVAL` if `flags` has a bit that is not in `known`.
+fn check_flags(flags: i32, known: i32) -> Result<()> {
+    if flags & !known == 0 {
+        Ok(())
+    } else {
+        fail(Errno::EINVAL)
+    }
+}
+
+fn unsupported<T>(what: impl Into<String>) -> Result<T> {
+    Err(Failure::Unsupported(what.into()))
+}
+
+/// What a kernel reports to the conductor.
+pub enum Event {
+    /// Complete lines on standard output or standard error, from one write.
+    Output(Vec<String>),
+    /// Complete lines on the device for assertions.
+    Assertions(Vec<String>),
+    Exited {
+        /// The name and the id of the process.
+        process: String,
+        status: Status,
+        /// Whether this is the process that the machine's command started.
+        is_main: bool,
+        is_last: bool,
+    },
+    /// The machine has reached its crash point, and is to be killed after this many nanoseconds.
+    CrashPoint(u64),
+    /// A program has done something that cannot be simulated. The text names the process.
+    Unsupported(String),
+    /// A thread has run for too long without a system call. The text names the thread.
+    Computing(String),
+}
+
+/// The state of a machine from one start of its command until it is stopped.
+pub struct Kernel {
+    machine: Rc<Machine>,
+    runtime: SimRuntime,
+    fs: Rc<FileSystem>,
+    executor: Executor,
+    /// Rings whenever a descriptor, a lock or a child process may have become ready.
+    bell: Rc<Bell>,
+    processes: RefCell<BTreeMap<i32, Rc<Process>>>,
+    /// The last id of a process or thread.
+    last_id: Cell<i32>,
+    /// The latest monotonic time that a thread has read. It may be slightly ahead of the world.
+    shown_ns: Cell<u64>,
+    /// Counts the signals, for edge-triggered epoll on a signalfd.
+    signals_sent: Cell<u64>,
+    futexes: RefCell<Vec<Weak<futex::Waiter>>>,
+    locks: RefCell<Vec<locks::Lock>>,
+    /// The locks that threads are waiting for.
+    lock_requests: RefCell<Vec<Weak<locks::Lock>>>,
+    /// The number of buffers that have been created for pipes and sockets.
+    pipes: Cell<u64>,
+    bindings: RefCell<Vec<(socket::Endpoint, Weak<socket::Socket>)>>,
+    last_port: Cell<u16>,
+    fifos: RefCell<BTreeMap<InodeId, Weak<pipe::Pipe>>>,
+}
+
+impl Kernel {
+    /// Creates a kernel without processes. It wakes `conductor` whenever it has work to do.
+    pub fn new(
+        machine: Rc<Machine>,
+        fs: Rc<FileSystem>,
+        runtime: SimRuntime,
+        conductor: Waker,
+    ) -> Rc<Kernel> {
+        // Process ids and ports differ between starts, as they do on a real machine.
+        let starts = machine.starts();
+        Rc::new(Kernel {
+            fs,
+            machine,
+            runtime,
+            executor: Executor::new(conductor),
+            bell: Rc::default(),
+            processes: RefCell::default(),
+            last_id: Cell::new((starts % 1000 * 1000) as i32 - 1),
+            shown_ns: Cell::new(0),
+            signals_sent: Cell::new(0),
+            futexes: RefCell::default(),
+            locks: RefCell::default(),
+            lock_requests: RefCell::default(),
+            pipes: Cell::new(0),
+            bindings: RefCell::default(),
+            last_port: Cell::new(40_000 + (starts % 40 * 500) as u16),
+            fifos: RefCell::default(),
+        })
+    }
+
+    /// Runs one task. Returns false if none is ready.
+    pub fn run_next(&self) -> bool {
+        self.executor.run_next()
+    }
+
+    /// Pauses or resumes all threads. Connections continue to receive data.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.executor.set_paused(is_paused);
+    }
+
+    /// Makes all waits evaluate their deadlines again, after a change to the machine's clocks or
+    /// disk.
+    pub fn reconsider_waits(&self) {
+        self.executor.wake_all();
+    }
+
+    /// Kills all processes immediately.
+    pub fn shut_down(&self) {
+        self.executor.clear();
+        for process in self.processes.take().values() {
+            self.release(process);
+        }
+    }
+
+    /// Returns the monotonic time in nanoseconds, and the offset of the wall clock from it.
+    fn clocks(&self) -> (u64, u64) {
+        let now = self.runtime.now();
+        let offset_ms =
+            now.wall_ms + self.machine.wall_offset_ms() - (now.mono.0 / 1_000_000) as i64;
+        let offset_ns = offset_ms.saturating_mul(1_000_000) as u64;
+        (now.mono.0.max(self.shown_ns.get()), offset_ns)
+    }
+
+    fn monotonic_ns(&self) -> u64 {
+        self.clocks().0
+    }
+
+    fn wall_ns(&self) -> u64 {
+        let (monotonic_ns, offset_ns) = self.clocks();
+        monotonic_ns.wrapping_add(offset_ns)
+    }
+
+    /// Returns the file system, with its time set to now.
+    fn fs(&self) -> &FileSystem {
+        let (true_ns, wall_ns) = (self.runtime.true_ns(), self.wall_ns());
+        self.fs.now.set(Time { true_ns, wall_ns });
+        &self.fs
+    }
+
+    fn next_id(&self) -> i32 {
+        self.last_id.update(|id| id + 1);
+        self.last_id.get()
+    }
+}

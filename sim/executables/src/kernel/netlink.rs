@@ -1,0 +1,229 @@
+//! The network interfaces of a machine, and the routing sockets (`NETLINK_ROUTE`) that list them.
+//! The interfaces never change, so a multicast group has no messages.
+
+use super::messages::Envelope;
+use super::socket::{Address, Endpoint, Socket};
+use super::task::{Task, integer};
+use super::{Failure, Kernel, Result, fail, unsupported};
+use libc::*;
+use nix::errno::Errno;
+use std::net::Ipv4Addr;
+use std::rc::Rc;
+
+pub(super) const MTU: u32 = 1_500;
+const PREFIX_BITS: u8 = 8;
+pub(super) const NETMASK: Ipv4Addr = Ipv4Addr::from_bits(!(u32::MAX >> PREFIX_BITS));
+/// The sizes of an `nlmsghdr` and of an `ifinfomsg`.
+const HEADER_BYTES: usize = 16;
+const LINK_BYTES: usize = 16;
+
+pub(super) struct Interface {
+    pub(super) index: u32,
+    pub(super) name: &'static [u8],
+    pub(super) ip: Ipv4Addr,
+}
+
+/// The type of a message, and what follows its header.
+struct Message(u16, Vec<u8>);
+
+impl Message {
+    fn new(kind: u16, fixed: &[&[u8]], attributes: &[(u16, &[u8])]) -> Message {
+        let mut body = fixed.concat();
+        for (name, value) in attributes {
+            let len = 4 + value.len() as u16;
+            body.extend([&len.to_le_bytes(), &name.to_le_bytes(), *value].concat());
+            body.resize(body.len().next_multiple_of(4), 0);
+        }
+        Message(kind, body)
+    }
+}
+
+impl Interface {
+    pub(super) fn flags(&self) -> u32 {
+        let loopback = if self.ip.is_loopback() {
+            IFF_LOOPBACK
+        } else {
+            0
+        };
+        (IFF_UP | IFF_RUNNING | loopback) as u32
+    }
+
+    /// The type and the address of the hardware.
+    pub(super) fn hardware(&self) -> (u16, [u8; 6]) {
+        match self.ip.octets() {
+            _ if self.ip.is_loopback() => (ARPHRD_LOOPBACK, [0; 6]),
+            [a, b, c, d] => (ARPHRD_ETHER, [2, 0, a, b, c, d]),
+        }
+    }
+
+    fn terminated_name(&self) -> Vec<u8> {
+        [self.name, &[0]].concat()
+    }
+
+    fn link(&self) -> Message {
+        let (kind, address) = self.hardware();
+        let words = [self.index, self.flags() | IFF_LOWER_UP as u32, 0].map(u32::to_le_bytes);
+        Message::new(
+            RTM_NEWLINK,
+            &[&[0, 0], &kind.to_le_bytes(), &words.concat()],
+            &[
+                (IFLA_IFNAME, &self.terminated_name()),
+                (IFLA_MTU, &MTU.to_le_bytes()),
+                (IFLA_TXQLEN, &1_000u32.to_le_bytes()),
+                (IFLA_ADDRESS, &address),
+            ],
+        )
+    }
+
+    fn address(&self) -> Message {
+        let scope = if self.ip.is_loopback() {
+            RT_SCOPE_HOST
+        } else {
+            RT_SCOPE_UNIVERSE
+        };
+        let first = [AF_INET as u8, PREFIX_BITS, IFA_F_PERMANENT as u8, scope];
+        Message::new(
+            RTM_NEWADDR,
+            &[&first, &self.index.to_le_bytes()],
+            &[
+                (IFA_ADDRESS, &self.ip.octets()),
+                (IFA_LOCAL, &self.ip.octets()),
+                (IFA_LABEL, &self.terminated_name()),
+            ],
+        )
+    }
+
+    fn route(&self) -> Message {
+        let kind = [RT_TABLE_MAIN, RTPROT_KERNEL, RT_SCOPE_LINK, RTN_UNICAST];
+        Message::new(
+            RTM_NEWROUTE,
+            &[&[AF_INET as u8, PREFIX_BITS, 0, 0], &kind, &[0; 4]],
+            &[
+                (RTA_DST, &(self.ip & NETMASK).octets()),
+                (RTA_PREFSRC, &self.ip.octets()),
+                (RTA_OIF, &self.index.to_le_bytes()),
+            ],
+        )
+    }
+}
+
+/// Finds an attribute in a list of them.
+fn attribute(mut list: &[u8], name: u16) -> Option<&[u8]> {
+    loop {
+        let len = integer(list.get(..2)?) as usize;
+        let value = list.get(4..len)?;
+        if integer(&list[2..4]) == u64::from(name) {
+            return Some(value);
+        }
+        list = list.get(len.next_multiple_of(4)..)?;
+    }
+}
+
+impl Kernel {
+    pub(super) fn interfaces(&self) -> [Interface; 2] {
+        [
+            (1, &b"lo"[..], Ipv4Addr::LOCALHOST),
+            (2, b"eth0", self.machine.ip),
+        ]
+        .map(|(index, name, ip)| Interface { index, name, ip })
+    }
+
+    /// Returns the messages that answer a request.
+    fn answer_netlink(&self, kind: u16, is_dump: bool, body: &[u8]) -> Result<Vec<Message>> {
+        let interfaces = self.interfaces();
+        let wants_ipv4 = matches!(
+            body.first().map(|it| i32::from(*it)),
+            Some(AF_UNSPEC | AF_INET)
+        );
+        let with_address = interfaces.iter().filter(|_| wants_ipv4);
+        match (kind, is_dump) {
+            (RTM_GETLINK, true) => Ok(interfaces.iter().map(Interface::link).collect()),
+            (RTM_GETADDR, true) => Ok(with_address.map(Interface::address).collect()),
+            (RTM_GETROUTE, true) => {
+                let routed = with_address.filter(|it| !it.ip.is_loopback());
+                Ok(routed.map(Interface::route).collect())
+            }
+            (RTM_GETLINK, false) => {
+                let name = attribute(body.get(LINK_BYTES..).ok_or(Errno::EINVAL)?, IFLA_IFNAME);
+                let found = interfaces.iter().find(|it| {
+                    integer(&body[4..8]) == u64::from(it.index)
+                        || name == Some(&it.terminated_name())
+                });
+                Ok(vec![found.ok_or(Errno::ENODEV)?.link()])
+            }
+            // Each kind of object has four types of requests, and all but one need privileges.
+            _ if kind % 4 != RTM_GETLINK % 4 => fail(Errno::EPERM),
+            _ => unsupported(format!("the netlink request {kind} is not simulated")),
+        }
+    }
+}
+
+impl Task {
+    /// Binds a socket to a port id, or to a free one for 0. Returns the port id.
+    pub(super) fn bind_netlink(&self, socket: &Rc<Socket>, wanted: u32) -> Result<u32> {
+        if let Address::Netlink(bound @ 1..) = *socket.local.borrow() {
+            let is_same = wanted == 0 || wanted == bound;
+            return if is_same {
+                Ok(bound)
+            } else {
+                fail(Errno::EINVAL)
+            };
+        }
+        let is_free = |port: &u32| self.kernel.bound_to(&Endpoint::Netlink(*port)).is_empty();
+        let mut automatic = (i32::MIN..-4096).rev().map(|port| port as u32);
+        let port = match wanted {
+            0 => (Some(self.process.id as u32).filter(is_free)).or_else(|| automatic.find(is_free)),
+            _ => Some(wanted).filter(is_free),
+        };
+        let port = port.ok_or(Errno::EADDRINUSE)?;
+        let binding = (Endpoint::Netlink(port), Rc::downgrade(socket));
+        self.kernel.bindings.borrow_mut().push(binding);
+        socket.local.replace(Address::Netlink(port));
+        Ok(port)
+    }
+
+    /// Handles the requests in a datagram for the kernel, and queues the responses.
+    pub(super) fn send_netlink(&self, socket: &Rc<Socket>, mut requests: &[u8]) -> Result<()> {
+        let port = self.bind_netlink(socket, 0)?;
+        while let Some(header) = requests.get(..HEADER_BYTES)
+            && let len = integer(&header[..4]) as usize
+            && let Some(body) = requests.get(HEADER_BYTES..len)
+        {
+            let has = |flag: i32| integer(&header[6..8]) as i32 & flag != 0;
+            let respond = |flags: i32, messages: &[Message]| {
+                let encode = |Message(kind, body): &Message| {
+                    let len = ((HEADER_BYTES + body.len()) as u32).to_le_bytes();
+                    let kind = [*kind, flags as u16].map(u16::to_le_bytes).concat();
+                    [&len[..], &kind, &header[8..12], &port.to_le_bytes(), body].concat()
+                };
+                if !messages.is_empty() {
+                    let data = messages.iter().flat_map(encode).collect();
+                    socket
+                        .incoming
+                        .push(data, Envelope::sent_by(Address::Netlink(0)));
+                }
+            };
+            let acknowledge = |error: i32, quoted: &[u8]| {
+                let fixed = [&error.to_le_bytes(), header, quoted];
+                respond(0, &[Message::new(NLMSG_ERROR as u16, &fixed, &[])]);
+            };
+            let (kind, is_dump) = (integer(&header[4..6]) as u16, has(NLM_F_DUMP));
+            match self.kernel.answer_netlink(kind, is_dump, body) {
+                Ok(messages) if is_dump => {
+                    respond(NLM_F_MULTI, &messages);
+                    respond(NLM_F_MULTI, &[Message(NLMSG_DONE as u16, vec![0; 4])]);
+                }
+                Ok(messages) => {
+                    respond(0, &messages);
+                    if has(NLM_F_ACK) {
+                        acknowledge(0, &[]);
+                    }
+                }
+                Err(Failure::Errno(errno)) => acknowledge(-(errno as i32), body),
+                Err(failure) => return Err(failure),
+            }
+            requests = requests.get(len.next_multiple_of(4)..).unwrap_or_default();
+        }
+        Ok(())
+    }
+}

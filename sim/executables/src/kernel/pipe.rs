@@ -1,0 +1,338 @@
+//! The buffer behind pipes and sockets, and pipes themselves.
+
+use super::descriptors::{Buffers, Object, OpenFile};
+use super::executor::Bell;
+use super::messages::Envelope;
+use super::poll::Readiness;
+use super::task::{Task, Wait, pair};
+use super::time::Deadline;
+use super::{Kernel, Result, fail};
+use crate::fs::Inode;
+use libc::*;
+use nix::errno::Errno;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
+
+const PIPE_BYTES: u64 = 64 << 10;
+/// A write of up to this size is atomic. A buffer is writable if it has this much free space.
+const ATOMIC_BYTES: u64 = 4096;
+
+/// The lower inode numbers belong to standard output and standard error.
+const FIRST_NUMBER: u64 = 1 << 20;
+
+/// One direction of a pipe or a socket.
+pub(super) struct Pipe {
+    /// The inode number of the pipe or the socket.
+    pub(super) number: u64,
+    /// The inode of a named pipe.
+    pub(super) fifo: OnceCell<Rc<Inode>>,
+    kernel_bell: Rc<Bell>,
+    /// Rings at every change, for the task that connects a socket to the network.
+    pub(super) bell: Bell,
+    capacity: Cell<u64>,
+    len: Cell<u64>,
+    messages: RefCell<VecDeque<(VecDeque<u8>, Envelope)>>,
+    /// No more data will arrive.
+    pub(super) is_write_closed: Cell<bool>,
+    /// No more data will be read.
+    pub(super) is_read_closed: Cell<bool>,
+    /// The pending error of the socket that reads from this buffer.
+    pub(super) error: Cell<Option<Errno>>,
+    /// Count the events for the reader and for the writer, for edge-triggered epoll.
+    pub(super) arrivals: Cell<u64>,
+    pub(super) drains: Cell<u64>,
+    /// For a pipe, the open ends for reading and for writing.
+    ends: [Cell<u32>; 2],
+    /// How many such ends have ever been opened.
+    opens: [Cell<u64>; 2],
+}
+
+impl Pipe {
+    pub(super) fn new(kernel: &Kernel, capacity: u64) -> Rc<Pipe> {
+        kernel.pipes.update(|count| count + 1);
+        Rc::new(Pipe {
+            number: FIRST_NUMBER + kernel.pipes.get(),
+            fifo: OnceCell::new(),
+            kernel_bell: kernel.bell.clone(),
+            bell: Bell::default(),
+            capacity: Cell::new(capacity),
+            len: Cell::new(0),
+            messages: RefCell::default(),
+            is_write_closed: Cell::new(false),
+            is_read_closed: Cell::new(false),
+            error: Cell::new(None),
+            arrivals: Cell::new(0),
+            drains: Cell::new(0),
+            ends: Default::default(),
+            opens: Default::default(),
+        })
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.len.get()
+    }
+
+    /// False if there is a message, even an empty one.
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.borrow().is_empty()
+    }
+
+    pub(super) fn capacity(&self) -> u64 {
+        self.capacity.get()
+    }
+
+    pub(super) fn set_capacity(&self, bytes: u64) {
+        self.capacity.set(bytes.max(ATOMIC_BYTES));
+        self.notify(&self.drains);
+    }
+
+    pub(super) fn free(&self) -> u64 {
+        self.capacity().saturating_sub(self.len())
+    }
+
+    pub(super) fn is_writable(&self) -> bool {
+        self.free() >= ATOMIC_BYTES
+    }
+
+    /// Counts an event in `arrivals` or `drains`, and wakes all waiters.
+    pub(super) fn notify(&self, counter: &Cell<u64>) {
+        counter.update(|count| count + 1);
+        self.bell.ring();
+        self.kernel_bell.ring();
+    }
+
+    pub(super) fn close_write(&self) {
+        self.is_write_closed.set(true);
+        self.notify(&self.arrivals);
+    }
+
+    pub(super) fn close_read(&self) {
+        self.is_read_closed.set(true);
+        self.notify(&self.drains);
+    }
+
+    pub(super) fn set_error(&self, errno: Errno) {
+        self.error.set(Some(errno));
+        self.notify(&self.arrivals);
+    }
+
+    /// Appends a message, regardless of the capacity.
+    pub(super) fn push(&self, data: Vec<u8>, envelope: Envelope) {
+        self.len.update(|len| len + data.len() as u64);
+        self.messages
+            .borrow_mut()
+            .push_back((data.into(), envelope));
+        self.notify(&self.arrivals);
+    }
+
+    fn consumed(&self, bytes: usize) {
+        // A writer of a large message may be waiting even if the buffer counts as writable.
+        let was_filling = self.free() < (self.capacity() / 2).max(ATOMIC_BYTES);
+        self.len.update(|len| len - bytes as u64);
+        if was_filling {
+            self.notify(&self.drains);
+        }
+    }
+
+    /// The result of reading from an empty buffer.
+    fn nothing(&self) -> Result<(Vec<u8>, Envelope)> {
+        // This error is for the next write. It follows the end of the stream.
+        if self.error.get() == Some(Errno::EPIPE) {
+            return Ok(Default::default());
+        }
+        match self.error.take() {
+            Some(errno) => fail(errno),
+            None if self.is_write_closed.get() => Ok(Default::default()),
+            None => fail(Errno::EAGAIN),
+        }
+    }
+
+    /// Returns up to `len` bytes of a stream, or none at its end. The bytes end with a message that
+    /// carries descriptors.
+    pub(super) fn take_bytes(&self, len: u64, keeps: bool) -> Result<(Vec<u8>, Envelope)> {
+        if self.is_empty() && len > 0 {
+            return self.nothing();
+        }
+        let (mut data, mut envelope) = (Vec::new(), Envelope::default());
+        for (bytes, attached) in self.messages.borrow().iter() {
+            if data.len() as u64 == len || !envelope.files.is_empty() {
+                break;
+            }
+            let wanted = len as usize - data.len();
+            let (head, tail) = bytes.as_slices();
+            data.extend_from_slice(&head[..wanted.min(head.len())]);
+            data.extend_from_slice(&tail[..wanted.saturating_sub(head.len()).min(tail.len())]);
+            envelope = attached.clone();
+        }
+        if !keeps {
+            self.discard(data.len());
+        }
+        Ok((data, envelope))
+    }
+
+    /// Removes bytes from the front of a stream.
+    pub(super) fn discard(&self, count: usize) {
+        let mut left = count;
+        while left > 0 {
+            let front = self.messages.borrow_mut().pop_front();
+            let (mut bytes, _) = front.expect("the bytes are in the buffer");
+            left -= bytes.drain(..left.min(bytes.len())).len();
+            if !bytes.is_empty() {
+                self.messages
+                    .borrow_mut()
+                    .push_front((bytes, Envelope::default()));
+            }
+        }
+        self.consumed(count);
+    }
+
+    /// Drops all messages, and closes the descriptors that they carry.
+    pub(super) fn clear(&self) {
+        self.len.set(0);
+        drop(self.messages.take());
+    }
+
+    /// Returns the next message.
+    pub(super) fn take_message(&self, keeps: bool) -> Result<(Vec<u8>, Envelope)> {
+        let Some((bytes, envelope)) = self.messages.borrow().front().cloned() else {
+            return self.nothing();
+        };
+        if !keeps {
+            self.messages.borrow_mut().pop_front();
+            self.consumed(bytes.len());
+        }
+        Ok((bytes.into(), envelope))
+    }
+}
+
+/// An open end of a pipe. A named pipe can be open for both reading and writing.
+pub(super) struct PipeEnd {
+    pub(super) pipe: Rc<Pipe>,
+    /// Whether the end reads, and whether it writes.
+    directions: [bool; 2],
+    /// If no writer was open when this end was opened, the number of earlier writers. Only a later
+    /// writer can hang up.
+    earlier_writers: Option<u64>,
+}
+
+impl PipeEnd {
+    pub(super) fn open(pipe: &Rc<Pipe>, flags: i32) -> Rc<OpenFile> {
+        let earlier_writers = (pipe.ends[1].get() == 0).then(|| pipe.opens[1].get());
+        let directions = [O_WRONLY, O_RDONLY].map(|other| flags & O_ACCMODE != other);
+        let closed = [&pipe.is_read_closed, &pipe.is_write_closed];
+        for index in (0..2).filter(|index| directions[*index]) {
+            pipe.ends[index].update(|count| count + 1);
+            pipe.opens[index].update(|count| count + 1);
+            closed[index].set(false);
+        }
+        pipe.kernel_bell.ring();
+        OpenFile::new(
+            Object::Pipe(PipeEnd {
+                pipe: pipe.clone(),
+                directions,
+                earlier_writers,
+            }),
+            flags,
+        )
+    }
+
+    pub(super) fn readiness(&self) -> Readiness {
+        let (pipe, [reads, writes]) = (&self.pipe, self.directions);
+        let had_writer = self.earlier_writers != Some(pipe.opens[1].get());
+        let events = [
+            (EPOLLIN, reads && !pipe.is_empty()),
+            (EPOLLHUP, reads && had_writer && pipe.is_write_closed.get()),
+            (EPOLLOUT, writes && pipe.is_writable()),
+            (EPOLLERR, writes && pipe.is_read_closed.get()),
+        ];
+        Readiness::new(&events, pipe.arrivals.get(), pipe.drains.get())
+    }
+}
+
+impl Drop for PipeEnd {
+    fn drop(&mut self) {
+        for (index, close) in [Pipe::close_read, Pipe::close_write]
+            .into_iter()
+            .enumerate()
+        {
+            let count = &self.pipe.ends[index];
+            if self.directions[index] && count.replace(count.get() - 1) == 1 {
+                close(&self.pipe);
+            }
+        }
+    }
+}
+
+impl Task {
+    pub(super) fn sys_pipe(&self, address: u64, flags: i32) -> Result {
+        if flags & !(O_CLOEXEC | O_NONBLOCK) != 0 {
+            return fail(Errno::EINVAL);
+        }
+        let pipe = Pipe::new(&self.kernel, PIPE_BYTES);
+        self.add_pair(
+            [O_RDONLY, O_WRONLY].map(|access| PipeEnd::open(&pipe, access | flags)),
+            address,
+            flags,
+        )
+    }
+
+    /// Gives two files descriptors, and writes them to the array at `address`.
+    pub(super) fn add_pair(
+        &self,
+        [first, second]: [Rc<OpenFile>; 2],
+        address: u64,
+        flags: i32,
+    ) -> Result {
+        let first = self.add_file(first, 0, flags)? as u32;
+        let second = self
+            .add_file(second, 0, flags)
+            .inspect_err(|_| drop(self.sys_close(first as i32)))?;
+        self.decode(address, || format!("[{first}, {second}]"));
+        self.write_words(address, &[pair(first, second as u32)])
+    }
+
+    pub(super) async fn open_fifo(&self, inode: &Rc<Inode>, flags: i32) -> Result<Rc<OpenFile>> {
+        let fifos = &self.kernel.fifos;
+        let known = fifos.borrow().get(&inode.id).and_then(Weak::upgrade);
+        let pipe = known.unwrap_or_else(|| Pipe::new(&self.kernel, PIPE_BYTES));
+        if pipe.fifo.set(inode.clone()).is_ok() {
+            pipe.is_write_closed.set(true);
+            fifos.borrow_mut().insert(inode.id, Rc::downgrade(&pipe));
+        }
+        let (only_writes, blocks) = (flags & O_ACCMODE == O_WRONLY, flags & O_NONBLOCK == 0);
+        let other = usize::from(!only_writes);
+        if only_writes && !blocks && pipe.ends[other].get() == 0 {
+            return fail(Errno::ENXIO);
+        }
+        let file = PipeEnd::open(&pipe, flags);
+        let opens = pipe.opens[other].get();
+        // The other end may have been opened and closed again while this thread was waiting.
+        let attempt = || {
+            if blocks && pipe.ends[other].get() == 0 && pipe.opens[other].get() == opens {
+                fail(Errno::EAGAIN)
+            } else {
+                Ok(())
+            }
+        };
+        self.wait(Wait::Io, Deadline::Never, attempt).await?;
+        Ok(file)
+    }
+
+    /// Writes as much as fits, after skipping `done` bytes.
+    pub(super) fn write_pipe(&self, pipe: &Pipe, from: &Buffers, done: u64) -> Result {
+        if from.len() == 0 {
+            return Ok(0);
+        }
+        if pipe.is_read_closed.get() {
+            return fail(Errno::EPIPE);
+        }
+        if pipe.free() < (from.len() - done).min(ATOMIC_BYTES) {
+            return fail(Errno::EAGAIN);
+        }
+        let data = self.gather(from, done, pipe.free())?;
+        let count = data.len() as u64;
+        pipe.push(data, Envelope::default());
+        Ok(count)
+    }
+}

@@ -1,0 +1,318 @@
+//! Waiting for several descriptors: `poll`, `select` and epoll.
+
+use super::descriptors::{COUNTER_MAX, Object, OpenFile};
+use super::task::{Task, Wait, integer, zero_at_deadline};
+use super::time::{Deadline, TIMEVAL, fields, nanoseconds};
+use super::{Failure, Result, fail};
+use libc::*;
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
+
+/// The events that are reported even if they were not requested.
+const ALWAYS: i32 = EPOLLERR | EPOLLHUP;
+const EVENT_BYTES: u64 = 12;
+const DESCRIPTORS_MAX: u64 = 1 << 20;
+
+/// The state of an open file.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Readiness {
+    /// `EPOLLIN` and so on, which have the same values as `POLLIN` and so on.
+    events: i32,
+    /// Grow with each event for a reader and for a writer.
+    arrivals: u64,
+    drains: u64,
+}
+
+impl Readiness {
+    pub(super) fn new(events: &[(i32, bool)], arrivals: u64, drains: u64) -> Readiness {
+        let mut events = events
+            .iter()
+            .filter(|(_, is_set)| *is_set)
+            .fold(0, |all, (bit, _)| all | bit);
+        for (event, alias) in [(EPOLLIN, EPOLLRDNORM), (EPOLLOUT, EPOLLWRNORM)] {
+            events |= if events & event != 0 { alias } else { 0 };
+        }
+        Readiness {
+            events,
+            arrivals,
+            drains,
+        }
+    }
+}
+
+/// An epoll instance. The order of its interests is the order in which they are reported.
+#[derive(Default)]
+pub(super) struct Epoll {
+    interests: RefCell<Vec<Interest>>,
+    /// Counts the changes to the interests, for an edge-triggered instance that watches this one.
+    changes: Cell<u64>,
+}
+
+struct Interest {
+    fd: i32,
+    /// The interest ends when the open file is dropped.
+    file: Weak<OpenFile>,
+    /// `None` after a report with `EPOLLONESHOT`.
+    events: Option<i32>,
+    data: u64,
+    /// The state at the last report, for `EPOLLET`.
+    reported: Option<Readiness>,
+}
+
+impl Epoll {
+    /// True if `file` is this instance, or one that this instance watches.
+    fn reaches(&self, file: &Epoll) -> bool {
+        let is_below = |interest: &Interest| match interest.file.upgrade().as_deref() {
+            Some(OpenFile {
+                object: Object::Epoll(inner),
+                ..
+            }) => inner.reaches(file),
+            _ => false,
+        };
+        std::ptr::eq(self, file) || self.interests.borrow().iter().any(is_below)
+    }
+}
+
+impl Task {
+    fn readiness(&self, file: &OpenFile) -> Readiness {
+        match &file.object {
+            Object::Node(_) => Readiness::new(&[(EPOLLIN | EPOLLOUT, true)], 0, 0),
+            Object::Output(_) => Readiness::new(&[(EPOLLOUT, true)], 0, 0),
+            Object::Pipe(end) => end.readiness(),
+            Object::Socket(socket) => socket.readiness(),
+            Object::Counter(counter) => {
+                let value = counter.value.get();
+                let events = [(EPOLLIN, value > 0), (EPOLLOUT, value < COUNTER_MAX)];
+                Readiness::new(&events, counter.additions.get(), counter.reads.get())
+            }
+            Object::Timer(counter, _) => Readiness::new(
+                &[(EPOLLIN, counter.value.get() > 0)],
+                counter.additions.get(),
+                0,
+            ),
+            Object::Signals(set) => {
+                let events = [(EPOLLIN, self.pending_signals() & set.get() != 0)];
+                Readiness::new(&events, self.kernel.signals_sent.get(), 0)
+            }
+            Object::Epoll(epoll) => {
+                let interests = epoll.interests.borrow();
+                let is_ready = interests
+                    .iter()
+                    .any(|interest| self.report(interest).is_some());
+                let files = interests
+                    .iter()
+                    .filter_map(|interest| interest.file.upgrade());
+                let edges = files
+                    .map(|file| self.readiness(&file))
+                    .map(|it| it.arrivals.wrapping_add(it.drains));
+                let edges = edges.fold(epoll.changes.get() << 32, u64::wrapping_add);
+                Readiness::new(&[(EPOLLIN, is_ready)], edges, 0)
+            }
+        }
+    }
+
+    /// Returns the events to report for an interest, if there are any.
+    fn report(&self, interest: &Interest) -> Option<Readiness> {
+        let (wanted, mut now) = (interest.events?, self.readiness(&*interest.file.upgrade()?));
+        now.events &= wanted | ALWAYS;
+        let is_new = interest.reported.is_none_or(|before| {
+            now.arrivals != before.arrivals && now.events & !(EPOLLOUT | EPOLLWRNORM) != 0
+                || now.drains != before.drains && now.events & (EPOLLOUT | ALWAYS) != 0
+        });
+        (now.events != 0 && (is_new || wanted & EPOLLET == 0)).then_some(now)
+    }
+
+    /// The requested events that a descriptor has, for `poll` and `select`.
+    fn events_of(&self, fd: i32, wanted: i32) -> i32 {
+        match self.file_for_io(fd) {
+            _ if fd < 0 => 0,
+            Ok(file) => self.readiness(&file).events & (wanted | ALWAYS),
+            Err(_) => POLLNVAL.into(),
+        }
+    }
+
+    /// The result of one attempt of `poll` or `select`. A signal interrupts them even without a
+    /// timeout to wait for.
+    fn ready_count(&self, ready: u64) -> Result {
+        match ready {
+            0 if self.has_signal() => Err(Failure::Interrupted),
+            0 => fail(Errno::EAGAIN),
+            _ => Ok(ready),
+        }
+    }
+
+    pub(super) async fn sys_poll(&self, address: u64, count: u64, deadline: Deadline) -> Result {
+        if count > DESCRIPTORS_MAX {
+            return fail(Errno::EINVAL);
+        }
+        let mut entries = self.read_bytes(address, 8 * count)?;
+        let attempt = || {
+            let mut ready = 0;
+            for entry in entries.chunks_mut(8) {
+                let events =
+                    self.events_of(integer(&entry[..4]) as i32, integer(&entry[4..6]) as i32);
+                entry[6..].copy_from_slice(&(events as u16).to_le_bytes());
+                ready += u64::from(events != 0);
+            }
+            self.ready_count(ready)
+        };
+        let ready = zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await)?;
+        self.write_bytes(address, &entries)?;
+        Ok(ready)
+    }
+
+    /// `sets` are the addresses of the sets for reading, writing and exceptions. `timeout` is the
+    /// address of a structure with the given unit, which receives the remaining time.
+    pub(super) async fn sys_select(
+        &self,
+        count: i32,
+        sets: [u64; 3],
+        timeout: u64,
+        unit: u64,
+    ) -> Result {
+        const WANTED: [i32; 3] = [EPOLLIN | ALWAYS, EPOLLOUT | EPOLLERR, EPOLLPRI];
+        if count as u64 > DESCRIPTORS_MAX {
+            return fail(Errno::EINVAL);
+        }
+        let deadline = match timeout {
+            0 => Deadline::Never,
+            _ => {
+                let [mut seconds, mut fraction] = self.read_words(timeout)?;
+                // Only `select` accepts a fraction of more than a second.
+                if unit == TIMEVAL && fraction as i64 > 0 {
+                    (seconds, fraction) = (
+                        seconds.saturating_add(fraction / 1_000_000),
+                        fraction % 1_000_000,
+                    );
+                }
+                self.kernel
+                    .deadline_in(nanoseconds([seconds, fraction], unit)?)
+            }
+        };
+        let read = |set: u64| {
+            self.read_bytes(
+                set,
+                if set == 0 {
+                    0
+                } else {
+                    (count as u64).div_ceil(64) * 8
+                },
+            )
+        };
+        let requested = [read(sets[0])?, read(sets[1])?, read(sets[2])?];
+        let mut results = requested.clone();
+        let attempt = || {
+            let mut ready = 0;
+            for ((requested, result), wanted) in requested.iter().zip(&mut results).zip(WANTED) {
+                result.fill(0);
+                for fd in 0..(count as usize).min(requested.len() * 8) {
+                    let bit = requested[fd / 8] & 1 << (fd % 8);
+                    if bit != 0 && self.readiness(&*self.file(fd as i32)?).events & wanted != 0 {
+                        result[fd / 8] |= bit;
+                        ready += 1;
+                    }
+                }
+            }
+            self.ready_count(ready)
+        };
+        let ready = zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await);
+        self.write_words(timeout, &fields(deadline.remaining_ns(&self.kernel), unit))?;
+        let ready = ready?;
+        (sets.iter().zip(&results)).try_for_each(|(set, result)| self.write_bytes(*set, result))?;
+        Ok(ready)
+    }
+
+    pub(super) fn sys_epoll_ctl(
+        &self,
+        epoll_fd: i32,
+        operation: i32,
+        fd: i32,
+        event: u64,
+    ) -> Result {
+        let (instance, file) = (self.file(epoll_fd)?, self.file(fd)?);
+        let epoll = match (&instance.object, &file.object) {
+            (_, Object::Node(_)) => return fail(Errno::EPERM),
+            _ if Rc::ptr_eq(&instance, &file) => return fail(Errno::EINVAL),
+            (Object::Epoll(outer), Object::Epoll(inner)) if inner.reaches(outer) => {
+                return fail(Errno::ELOOP);
+            }
+            (Object::Epoll(epoll), _) => epoll,
+            _ => return fail(Errno::EINVAL),
+        };
+        let file = Rc::downgrade(&file);
+        let mut interests = epoll.interests.borrow_mut();
+        interests.retain(|interest| interest.file.strong_count() > 0);
+        let index = interests
+            .iter()
+            .position(|it| it.fd == fd && it.file.ptr_eq(&file));
+        let new = || -> Result<Interest> {
+            let bytes = self.read_bytes(event, EVENT_BYTES)?;
+            let (events, data) = (Some(integer(&bytes[..4]) as i32), integer(&bytes[4..]));
+            if operation == EPOLL_CTL_MOD && integer(&bytes[..4]) as i32 & EPOLLEXCLUSIVE != 0 {
+                return fail(Errno::EINVAL);
+            }
+            Ok(Interest {
+                fd,
+                file,
+                events,
+                data,
+                reported: None,
+            })
+        };
+        match (operation, index) {
+            (EPOLL_CTL_ADD, None) => interests.push(new()?),
+            (EPOLL_CTL_ADD, Some(_)) => return fail(Errno::EEXIST),
+            (EPOLL_CTL_MOD, Some(index)) => interests[index] = new()?,
+            (EPOLL_CTL_DEL, Some(index)) => drop(interests.remove(index)),
+            (EPOLL_CTL_MOD | EPOLL_CTL_DEL, None) => return fail(Errno::ENOENT),
+            _ => return fail(Errno::EINVAL),
+        }
+        epoll
+            .changes
+            .update(|count| count + u64::from(operation != EPOLL_CTL_DEL));
+        self.kernel.bell.ring();
+        Ok(0)
+    }
+
+    pub(super) async fn sys_epoll_wait(
+        &self,
+        fd: i32,
+        address: u64,
+        capacity: i32,
+        deadline: Deadline,
+    ) -> Result {
+        let file = self.file(fd)?;
+        let (Object::Epoll(epoll), 1..) = (&file.object, capacity) else {
+            return fail(Errno::EINVAL);
+        };
+        let attempt = || {
+            let (mut interests, mut events, mut examined) =
+                (epoll.interests.borrow_mut(), Vec::new(), 0);
+            for interest in interests.iter_mut() {
+                if events.len() as u64 == capacity as u64 * EVENT_BYTES {
+                    break;
+                }
+                examined += 1;
+                let Some(readiness) = self.report(interest) else {
+                    continue;
+                };
+                events.extend(readiness.events.to_le_bytes());
+                events.extend(interest.data.to_le_bytes());
+                interest.reported = Some(readiness);
+                interest
+                    .events
+                    .take_if(|events| *events & EPOLLONESHOT != 0);
+            }
+            // The interests that were not examined come first next time.
+            interests.rotate_left(examined);
+            self.write_bytes(address, &events)?;
+            if events.is_empty() {
+                fail(Errno::EAGAIN)
+            } else {
+                Ok(events.len() as u64 / EVENT_BYTES)
+            }
+        };
+        zero_at_deadline(self.wait(Wait::Io, deadline, attempt).await)
+    }
+}

@@ -1,0 +1,461 @@
+//! Processes and threads: `clone`, `exit` and `wait`.
+
+use super::descriptors::Descriptor;
+use super::executor::TaskId;
+use super::memory::Mapping;
+use super::signal::{Action, SignalInfo};
+use super::task::{Task, Wait};
+use super::time::{Deadline, ProcessTimers};
+use super::{Event, Failure, Kernel, Result, check_flags, fail, unsupported};
+use crate::fs::Inode;
+use gamekeeper_tracee::{self as tracee, CloneRequest};
+use libc::*;
+use nix::errno::Errno;
+use nix::sys::signal::Signal;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+
+/// The parent of the first process and of orphans. It reaps them immediately.
+pub(super) const INIT: i32 = 1;
+/// The options that `wait4` and `waitid` have in common.
+const WAIT_OPTIONS: i32 = WNOHANG | WUNTRACED | WCONTINUED | __WNOTHREAD | __WCLONE | __WALL;
+/// Limits the real processes and threads that one machine can create.
+const THREADS_MAX: usize = 2_000;
+
+/// How a process has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Status {
+    Code(u8),
+    Signal(i32),
+}
+
+impl Status {
+    /// True for the signals that indicate a bug in the process.
+    pub fn is_crash(self) -> bool {
+        matches!(
+            self,
+            Status::Signal(SIGSEGV | SIGABRT | SIGBUS | SIGILL | SIGFPE | SIGTRAP | SIGSYS)
+        )
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Status::Code(code) => write!(f, "exited with code {code}"),
+            Status::Signal(number) => match Signal::try_from(*number) {
+                Ok(signal) => write!(f, "was killed by {signal}"),
+                Err(_) => write!(f, "was killed by signal {number}"),
+            },
+        }
+    }
+}
+
+/// The state of a process that a child inherits.
+#[derive(Clone)]
+pub(super) struct Inherited {
+    pub(super) group: i32,
+    pub(super) session: i32,
+    pub(super) directory: Rc<Inode>,
+    pub(super) umask: u32,
+    /// The path of the executable.
+    pub(super) executable: Vec<u8>,
+    pub(super) args: Vec<Vec<u8>>,
+    /// The resource limits that the process has set, as soft and hard limit.
+    pub(super) limits: BTreeMap<u32, [u64; 2]>,
+    /// The signal actions that the process has set.
+    pub(super) actions: BTreeMap<i32, Action>,
+    /// The shared memory mappings.
+    pub(super) mappings: Vec<Mapping>,
+}
+
+pub(super) struct Process {
+    pub(super) id: i32,
+    pub(super) parent: Cell<i32>,
+    pub(super) is_main: bool,
+    pub(super) tracee: RefCell<Rc<tracee::Process>>,
+    pub(super) state: RefCell<Inherited>,
+    pub(super) descriptors: RefCell<BTreeMap<i32, Descriptor>>,
+    /// The threads that have not exited, oldest first.
+    pub(super) threads: RefCell<Vec<Rc<ThreadState>>>,
+    /// Signals that any thread may handle.
+    pub(super) pending: RefCell<Vec<SignalInfo>>,
+    pub(super) timers: RefCell<ProcessTimers>,
+    pub(super) parent_death_signal: Cell<i32>,
+    /// Virtual CPU time.
+    pub(super) cpu_ns: Cell<u64>,
+    /// The virtual CPU time of the children that have been reaped, and of their children.
+    pub(super) children_cpu_ns: Cell<u64>,
+    /// Whether the parent waits in `vfork` for this process to execute a program or exit.
+    pub(super) holds_parent: Cell<bool>,
+    /// Set when the process has ended.
+    pub(super) status: Cell<Option<Status>>,
+}
+
+#[derive(Default)]
+pub(super) struct ThreadState {
+    pub(super) id: Cell<i32>,
+    pub(super) task: Cell<Option<TaskId>>,
+    pub(super) has_exited: Cell<bool>,
+    pub(super) name: RefCell<Vec<u8>>,
+    /// The blocked signals; bit 0 is signal 1.
+    pub(super) mask: Cell<u64>,
+    /// The mask to restore after a call with a temporary mask, such as `ppoll`.
+    pub(super) saved_mask: Cell<Option<u64>>,
+    pub(super) pending: RefCell<Vec<SignalInfo>>,
+    /// The futex to clear and wake when the thread exits.
+    pub(super) clear_on_exit: Cell<u64>,
+    pub(super) robust_list: Cell<u64>,
+    pub(super) cpu_ns: Cell<u64>,
+}
+
+impl ThreadState {
+    pub(super) fn new(id: i32) -> Rc<ThreadState> {
+        let id = Cell::new(id);
+        Rc::new(ThreadState {
+            id,
+            ..ThreadState::default()
+        })
+    }
+}
+
+impl Process {
+    /// The file name of the executable.
+    pub(super) fn name(&self) -> String {
+        let state = self.state.borrow();
+        let name = state.executable.rsplit(|byte| *byte == b'/').next();
+        String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
+    }
+
+    pub(super) fn describe(&self) -> String {
+        format!("{} (pid {})", self.name(), self.id)
+    }
+
+    /// The signal that the parent receives after the process has ended.
+    fn child_signal(&self) -> Option<SignalInfo> {
+        let (code, status) = match self.status.get()? {
+            Status::Code(code) => (CLD_EXITED, code.into()),
+            Status::Signal(signal) => (CLD_KILLED, signal as u64),
+        };
+        Some(SignalInfo::new(SIGCHLD, code, self.id, status))
+    }
+}
+
+impl Kernel {
+    pub(super) fn add_process(
+        &self,
+        id: i32,
+        parent: Option<i32>,
+        tracee: &tracee::Thread,
+        state: Inherited,
+    ) -> Rc<Process> {
+        let process = Rc::new(Process {
+            id,
+            parent: Cell::new(parent.unwrap_or(INIT)),
+            is_main: parent.is_none(),
+            tracee: RefCell::new(tracee.process().clone()),
+            state: RefCell::new(state),
+            descriptors: RefCell::default(),
+            threads: RefCell::default(),
+            pending: RefCell::default(),
+            timers: RefCell::default(),
+            parent_death_signal: Cell::new(0),
+            cpu_ns: Cell::new(0),
+            children_cpu_ns: Cell::new(0),
+            holds_parent: Cell::new(false),
+            status: Cell::new(None),
+        });
+        self.processes.borrow_mut().insert(id, process.clone());
+        process
+    }
+
+    /// Returns the processes that match, including those that have ended and are not reaped yet.
+    pub(super) fn processes_where(&self, matches: impl Fn(&Process) -> bool) -> Vec<Rc<Process>> {
+        let all = self.processes.borrow();
+        all.values().filter(|it| matches(it)).cloned().collect()
+    }
+
+    pub(super) fn process(&self, id: i32) -> Result<Rc<Process>> {
+        let process = self.processes.borrow().get(&id).cloned();
+        Ok(process.ok_or(Errno::ESRCH)?)
+    }
+
+    pub(super) fn wake(&self, thread: &ThreadState) {
+        thread.task.get().inspect(|task| self.executor.wake(*task));
+    }
+
+    /// Stops serving a thread, and releases the futexes that it owns.
+    pub(super) fn end_thread(&self, process: &Process, thread: &Rc<ThreadState>) {
+        thread.has_exited.set(true);
+        (process.threads.borrow_mut()).retain(|other| !Rc::ptr_eq(other, thread));
+        self.release_robust_futexes(process, thread);
+        thread
+            .task
+            .take()
+            .inspect(|task| self.executor.cancel(*task));
+    }
+
+    /// Kills the real process and closes its descriptors.
+    pub(super) fn release(&self, process: &Process) {
+        process.tracee.borrow().kill();
+        for descriptor in process.descriptors.take().into_values() {
+            self.closing(process.id, &descriptor.file);
+        }
+        process.timers.take();
+        process.state.borrow_mut().mappings.clear();
+        process.holds_parent.set(false);
+    }
+
+    pub(super) fn end_process(&self, process: &Rc<Process>, status: Status) {
+        for thread in process.threads.take() {
+            self.end_thread(process, &thread);
+        }
+        self.release(process);
+        process.status.set(Some(status));
+        self.remove_proc_directory(process.id);
+        for child in self.processes_where(|other| other.parent.get() == process.id) {
+            child.parent.set(INIT);
+            let signal = child.parent_death_signal.get();
+            self.signal_process(&child, SignalInfo::new(signal, SI_USER, process.id, 0));
+        }
+        if let (Ok(parent), Some(signal)) =
+            (self.process(process.parent.get()), process.child_signal())
+        {
+            if !parent.action(SIGCHLD).is_ignore() {
+                self.signal_process(&parent, signal);
+            }
+            if parent.action(SIGCHLD).discards_children() {
+                process.parent.set(INIT);
+            }
+        }
+        let mut all = self.processes.borrow_mut();
+        all.retain(|_, other| other.status.get().is_none() || other.parent.get() != INIT);
+        self.bell.ring();
+        self.machine.report(Event::Exited {
+            process: process.describe(),
+            status,
+            is_main: process.is_main,
+            is_last: all.is_empty(),
+        });
+    }
+}
+
+impl Task {
+    pub(super) async fn sys_clone(
+        &self,
+        flags: i32,
+        stack: u64,
+        [parent_tid, child_tid, tls]: [u64; 3],
+    ) -> Result {
+        const THREAD: i32 = CLONE_THREAD | CLONE_VM | CLONE_SIGHAND | CLONE_FILES | CLONE_FS;
+        const OPTIONS: i32 = CLONE_SETTLS
+            | CLONE_PARENT_SETTID
+            | CLONE_CHILD_SETTID
+            | CLONE_CHILD_CLEARTID
+            | CLONE_SYSVSEM
+            | CLONE_DETACHED
+            | CSIGNAL;
+        const VFORK: i32 = CLONE_VM | CLONE_VFORK;
+        if !matches!(flags & !OPTIONS, 0 | THREAD | VFORK | CLONE_VFORK) {
+            return unsupported(format!("the flags {flags:#x} are not simulated"));
+        }
+        let (kernel, has) = (&self.kernel, |flag: i32| flags & flag != 0);
+        let threads = |process: &Rc<Process>| process.threads.borrow().len();
+        if kernel
+            .processes
+            .borrow()
+            .values()
+            .map(threads)
+            .sum::<usize>()
+            >= THREADS_MAX
+        {
+            return fail(Errno::EAGAIN);
+        }
+        let request = CloneRequest {
+            is_thread: has(CLONE_THREAD),
+            shares_memory: has(CLONE_VM),
+            stack,
+            tls: has(CLONE_SETTLS).then_some(tls),
+        };
+        let child = self.tracee.borrow_mut().create_child(&request);
+        let child =
+            child.or_else(|errno| unsupported(format!("the real kernel returned {errno}")))?;
+        let id = kernel.next_id();
+        let thread = ThreadState::new(id);
+        thread.mask.set(self.thread.mask.get());
+        thread.name.replace(self.thread.name.borrow().clone());
+        // Like Linux, ignore invalid addresses.
+        if has(CLONE_PARENT_SETTID) {
+            let _ = self.write_u32(parent_tid, id as u32);
+        }
+        if has(CLONE_CHILD_SETTID) {
+            let _ = child.process().write(child_tid, &id.to_le_bytes());
+        }
+        if has(CLONE_CHILD_CLEARTID) {
+            thread.clear_on_exit.set(child_tid);
+        }
+        if request.is_thread {
+            Task::spawn(kernel, self.process.clone(), thread, child);
+            return Ok(id as u64);
+        }
+        let state = self.process.state.borrow().clone();
+        let process = kernel.add_process(id, Some(self.process.id), &child, state);
+        process
+            .descriptors
+            .replace(self.process.descriptors.borrow().clone());
+        process.holds_parent.set(has(CLONE_VFORK));
+        Task::spawn(kernel, process.clone(), thread, child);
+        let is_released = || {
+            if process.holds_parent.get() {
+                fail(Errno::EAGAIN)
+            } else {
+                Ok(id as u64)
+            }
+        };
+        self.wait(Wait::Uninterruptible, Deadline::Never, is_released)
+            .await
+    }
+
+    pub(super) fn sys_exit(&self, code: u8) -> Result {
+        if self.process.threads.borrow().len() == 1 {
+            return self.sys_exit_group(code);
+        }
+        self.kernel.end_thread(&self.process, &self.thread);
+        self.tracee.borrow_mut().exit();
+        let address = self.thread.clear_on_exit.get();
+        if address != 0 && self.write_u32(address, 0).is_ok() {
+            self.kernel.wake_futex_at(&self.process, address);
+        }
+        // Another thread may now be the one to handle a pending signal.
+        self.kernel.wake_for_signals(&self.process);
+        Err(Failure::NoReturn)
+    }
+
+    pub(super) fn sys_exit_group(&self, code: u8) -> Result {
+        self.exit_process(Status::Code(code));
+        Err(Failure::NoReturn)
+    }
+
+    /// Waits for a child. `selector` has the meaning of the first argument of `waitpid`. Returns
+    /// `None` if `WNOHANG` is set and no child has ended.
+    async fn wait_for_child(&self, selector: i32, options: i32) -> Result<Option<Rc<Process>>> {
+        let attempt = || {
+            let children = self.kernel.processes_where(|other| {
+                let is_wanted = options & WEXITED != 0 || other.status.get().is_none();
+                is_wanted && other.parent.get() == self.process.id && self.selects(selector, other)
+            });
+            let errno = if children.is_empty() {
+                Errno::ECHILD
+            } else {
+                Errno::EAGAIN
+            };
+            let ended = children
+                .into_iter()
+                .find(|child| child.status.get().is_some());
+            Ok(ended.ok_or(errno)?)
+        };
+        let deadline = if options & WNOHANG != 0 {
+            Deadline::Now
+        } else {
+            Deadline::Never
+        };
+        let child = match self.wait(Wait::Io, deadline, attempt).await {
+            Err(Failure::Errno(Errno::EAGAIN)) => return Ok(None),
+            other => other?,
+        };
+        if options & WNOWAIT == 0 {
+            self.kernel.processes.borrow_mut().remove(&child.id);
+            self.process
+                .children_cpu_ns
+                .update(|ns| ns + child.cpu_ns.get() + child.children_cpu_ns.get());
+        }
+        Ok(Some(child))
+    }
+
+    /// True if `selector`, the first argument of `kill` or `waitpid`, refers to `other`.
+    pub(super) fn selects(&self, selector: i32, other: &Process) -> bool {
+        let group = other.state.borrow().group;
+        match selector {
+            -1 => other.id != self.process.id,
+            0 => group == self.process.state.borrow().group,
+            ..0 => group == selector.wrapping_neg(),
+            _ => other.id == selector,
+        }
+    }
+
+    pub(super) async fn sys_wait4(
+        &self,
+        selector: i32,
+        status: u64,
+        options: i32,
+        usage: u64,
+    ) -> Result {
+        check_flags(options, WAIT_OPTIONS)?;
+        let Some(child) = self.wait_for_child(selector, options | WEXITED).await? else {
+            return Ok(0);
+        };
+        let word = match child.status.get() {
+            Some(Status::Signal(signal)) => signal as u32,
+            Some(Status::Code(code)) => u32::from(code) << 8,
+            None => 0,
+        };
+        self.write_u32(status, word)?;
+        self.write_usage(usage, child.cpu_ns.get())?;
+        Ok(child.id as u64)
+    }
+
+    pub(super) async fn sys_waitid(&self, kind: u32, id: i32, info: u64, options: i32) -> Result {
+        check_flags(options, WAIT_OPTIONS | WEXITED | WNOWAIT)?;
+        let selector = match kind {
+            _ if options & (WEXITED | WSTOPPED | WCONTINUED) == 0 => return fail(Errno::EINVAL),
+            P_ALL => -1,
+            P_PID => id,
+            P_PGID => id.wrapping_neg(),
+            _ => return fail(Errno::EINVAL),
+        };
+        let child = self.wait_for_child(selector, options).await?;
+        let signal = child.and_then(|child| child.child_signal());
+        self.write_words(info, &signal.unwrap_or_default().words())
+    }
+
+    /// Returns the process with this id, or the caller for 0.
+    pub(super) fn process_or_self(&self, id: i32) -> Result<Rc<Process>> {
+        self.kernel
+            .process(if id == 0 { self.process.id } else { id })
+    }
+
+    pub(super) fn sys_setpgid(&self, id: i32, group: i32) -> Result {
+        let process = self.process_or_self(id)?;
+        let (session, group) = (
+            process.state.borrow().session,
+            if group == 0 { process.id } else { group },
+        );
+        let is_member = |other: &Process| {
+            let state = other.state.borrow();
+            (state.group, state.session) == (group, session)
+        };
+        if group < 0 {
+            return fail(Errno::EINVAL);
+        }
+        if ![process.id, process.parent.get()].contains(&self.process.id) {
+            return fail(Errno::ESRCH);
+        }
+        let exists = group == process.id || !self.kernel.processes_where(is_member).is_empty();
+        if !exists || session == process.id || session != self.process.state.borrow().session {
+            return fail(Errno::EPERM);
+        }
+        process.state.borrow_mut().group = group;
+        Ok(0)
+    }
+
+    pub(super) fn sys_setsid(&self) -> Result {
+        let (mut state, id) = (self.process.state.borrow_mut(), self.process.id);
+        if state.group == id {
+            return fail(Errno::EPERM);
+        }
+        (state.group, state.session) = (id, id);
+        Ok(id as u64)
+    }
+}

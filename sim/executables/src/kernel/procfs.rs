@@ -1,0 +1,190 @@
+//! The directories of processes in `/proc`. The directory of a process is generated again whenever
+//! a path into it is resolved.
+
+use super::process::Process;
+use super::task::Task;
+use super::{Kernel, USER};
+use crate::fs::{Device, Inode, Kind, Volume, without_trailing_slash};
+use std::path::Path;
+use std::rc::Rc;
+
+/// The memory use that every process reports, in pages.
+const RESIDENT_PAGES: u64 = 8_192;
+
+impl Kernel {
+    fn proc_root(&self) -> Option<Rc<Inode>> {
+        self.fs.resolve(&self.fs.root, b"/proc", true).ok()?.inode
+    }
+
+    /// Generates `/proc/{name}` if it is a file of the machine whose contents are not constant.
+    fn refresh_machine_file(&self, name: &str) -> Option<()> {
+        let (fs, path) = (self.fs(), format!("/proc/{name}"));
+        let find = || fs.resolve(&fs.root, path.as_bytes(), true).ok()?.inode;
+        let text = match name {
+            "uptime" => {
+                let ticks = self.monotonic_ns() / 10_000_000;
+                format!("{}.{:02} 0.00\n", ticks / 100, ticks % 100)
+            }
+            "sys/kernel/random/boot_id" if find().is_none() => self.generate_uuid(),
+            "sys/kernel/random/uuid" => self.generate_uuid(),
+            _ => return None,
+        };
+        let inode = fs.inode(Volume::Memory, Kind::file(), 0o444);
+        fs.write(&inode, 0, text.into_bytes());
+        fs.install(Path::new(&path), |_| inode).ok().map(drop)
+    }
+
+    /// Returns a line with a random UUID of version 4.
+    fn generate_uuid(&self) -> String {
+        let mut bytes = self.machine.random_bytes(16);
+        (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
+        let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        let groups = [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &digits[range]);
+        groups.join("-") + "\n"
+    }
+
+    pub(super) fn remove_proc_directory(&self, process: i32) {
+        self.proc_root()
+            .inspect(|root| root.set_entry(process.to_string().as_bytes(), None));
+    }
+}
+
+impl Task {
+    /// Generates the file or the directory of a process that `path` refers to, if there is one.
+    pub(super) fn refresh_proc(&self, path: &[u8]) -> Option<()> {
+        let rest = path
+            .strip_prefix(b"/proc/")
+            .or(path.starts_with(b"/dev/fd").then_some(b"self/fd"))?;
+        let rest = std::str::from_utf8(rest).ok()?;
+        self.kernel.refresh_machine_file(rest);
+        let (name, rest) = rest.split_once('/').unwrap_or((rest, ""));
+        let process = match name {
+            "self" | "thread-self" => self.process.clone(),
+            _ => self.kernel.process(name.parse().ok()?).ok()?,
+        };
+        let (fs, root) = (self.kernel.fs(), self.kernel.proc_root()?);
+        let add = |parent: &Rc<Inode>, name: &str, kind: Kind| {
+            let inode = fs.inode(Volume::Memory, kind, 0o755);
+            parent.set_entry(name.as_bytes(), Some(inode.clone()));
+            inode
+        };
+        let directory = add(&root, &process.id.to_string(), Kind::directory());
+        for name in ["self", "thread-self"] {
+            add(
+                &root,
+                name,
+                Kind::Symlink(self.process.id.to_string().into_bytes()),
+            );
+        }
+        let state = process.state.borrow();
+        add(&directory, "exe", Kind::Symlink(state.executable.clone()));
+        add(
+            &directory,
+            "cwd",
+            Kind::Symlink(without_trailing_slash(state.directory.directory_path())),
+        );
+        add(&directory, "root", Kind::Symlink(b"/".to_vec()));
+        let (descriptors, tasks) = (
+            add(&directory, "fd", Kind::directory()),
+            add(&directory, "task", Kind::directory()),
+        );
+        if rest.starts_with("fd") && process.id == self.process.id {
+            for fd in process.descriptors.borrow().keys() {
+                add(
+                    &descriptors,
+                    &fd.to_string(),
+                    Kind::Device(Device::Descriptor(*fd)),
+                );
+            }
+        }
+        if rest.starts_with("task") {
+            for thread in process.threads.borrow().iter() {
+                add(
+                    &tasks,
+                    &thread.id.get().to_string(),
+                    Kind::Symlink(b"..".to_vec()),
+                );
+            }
+        }
+        let file = rest.rsplit('/').next()?;
+        if let Some(thread) = rest
+            .strip_prefix("task/")
+            .and_then(|it| it.strip_suffix("/comm"))
+        {
+            add(
+                &directory,
+                file,
+                Kind::Device(Device::ThreadName(thread.parse().ok()?)),
+            );
+            return Some(());
+        }
+        let text = self.proc_file(&process, file)?;
+        fs.write(&add(&directory, file, Kind::file()), 0, text);
+        Some(())
+    }
+
+    fn proc_file(&self, process: &Process, name: &str) -> Option<Vec<u8>> {
+        let (id, parent, comm) = (process.id, process.parent.get(), process.name());
+        let (state, threads) = (process.state.borrow(), process.threads.borrow().len());
+        let (pages, kilobytes) = (RESIDENT_PAGES, RESIDENT_PAGES * 4);
+        let text = match name {
+            "cmdline" => {
+                return Some(
+                    state
+                        .args
+                        .iter()
+                        .flat_map(|arg| [&arg[..], &[0]].concat())
+                        .collect(),
+                );
+            }
+            "comm" => format!("{comm}\n"),
+            "maps" => without_file_identities(&process.tracee.borrow().maps().ok()?),
+            "mountinfo" => "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n".into(),
+            "mounts" => "/dev/sda1 / ext4 rw 0 0\n".into(),
+            "statm" => format!("{pages} {pages} 0 0 0 {pages} 0\n"),
+            "stat" => {
+                let (group, session, ticks) = (
+                    state.group,
+                    state.session,
+                    process.cpu_ns.get() / 10_000_000,
+                );
+                let (bytes, stack) = (pages * 4096, process.tracee.borrow().stack_start());
+                let first = format!(
+                    "{id} ({comm}) R {parent} {group} {session} 0 -1 0 0 0 0 0 {ticks} 0 0 0"
+                );
+                format!(
+                    "{first} 20 0 {threads} 0 1 {bytes} {pages} 0 0 0 {stack}{}\n",
+                    " 0".repeat(24)
+                )
+            }
+            "status" => format!(
+                "Name:\t{comm}\nState:\tR (running)\nTgid:\t{id}\nPid:\t{id}\nPPid:\t{parent}\n\
+                 TracerPid:\t0\nUid:\t{USER}\t{USER}\t{USER}\t{USER}\nGid:\t{USER}\t{USER}\t{USER}\t{USER}\n\
+                 VmSize:\t{kilobytes} kB\nVmHWM:\t{kilobytes} kB\nVmRSS:\t{kilobytes} kB\nThreads:\t{threads}\n"
+            ),
+            "limits" => {
+                let [soft, hard] = self.limit(libc::RLIMIT_NOFILE);
+                format!(
+                    "{:<26}{:<21}{:<21}Units\n{:<26}{soft:<21}{hard:<21}files\n",
+                    "Limit", "Soft Limit", "Hard Limit", "Max open files"
+                )
+            }
+            _ => return None,
+        };
+        Some(text.into_bytes())
+    }
+}
+
+/// Replaces the real device and inode numbers in `/proc/PID/maps`, which differ between runs.
+fn without_file_identities(maps: &str) -> String {
+    let line = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let inode = u8::from(fields[4] != "0");
+        format!(
+            "{} 00:00 {inode} {}\n",
+            fields[..3].join(" "),
+            fields[5..].join(" ")
+        )
+    };
+    maps.lines().map(line).collect()
+}

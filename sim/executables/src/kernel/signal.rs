@@ -1,0 +1,523 @@
+//! Signals: masks, actions, sending and delivery.
+
+use super::descriptors::{Buffers, Object};
+use super::process::{Process, Status, ThreadState};
+use super::task::{Task, Wait, bytes_of, integer, pair, without_restart};
+use super::time::Deadline;
+use super::{Event, Failure, Kernel, Result, USER, check_flags, fail};
+use gamekeeper_tracee::Handler;
+use libc::*;
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+const SIGNAL_MAX: i32 = 64;
+/// Signals from this number on are queued. A lower signal is pending at most once.
+const FIRST_REAL_TIME: i32 = 32;
+const UNBLOCKABLE: u64 = bit(SIGKILL) | bit(SIGSTOP);
+const SIGNALFD_INFO_BYTES: u64 = 128;
+
+const fn bit(signal: i32) -> u64 {
+    1 << (signal - 1)
+}
+
+/// The fields of a `siginfo_t` that the simulator uses.
+#[derive(Clone, Copy, Default)]
+pub(super) struct SignalInfo {
+    pub(super) signal: i32,
+    code: i32,
+    /// The sender's process id and user id, or the address of a fault.
+    origin: u64,
+    /// The status of a child, or the value of a timer.
+    value: u64,
+}
+
+impl SignalInfo {
+    pub(super) fn new(signal: i32, code: i32, sender: i32, value: u64) -> SignalInfo {
+        // For a timer, the second field is the number of overruns.
+        let origin = pair(sender as u32, if code == SI_TIMER { 0 } else { USER });
+        SignalInfo {
+            signal,
+            code,
+            origin,
+            value,
+        }
+    }
+
+    /// Adds expirations of a timer for which no signal is sent.
+    pub(super) fn with_overruns(mut self, count: u64) -> SignalInfo {
+        let overruns = (self.origin >> 32)
+            .saturating_add(count)
+            .min(i32::MAX as u64);
+        if self.timer().is_some() {
+            self.origin = pair(self.origin as u32, overruns as u32);
+        }
+        self
+    }
+
+    /// The id of the timer that has sent the signal.
+    fn timer(self) -> Option<i32> {
+        (self.code == SI_TIMER).then_some(self.origin as i32)
+    }
+
+    fn parse(bytes: &[u8]) -> SignalInfo {
+        let word = |at: usize| integer(&bytes[at..]);
+        let (signal, code) = (word(0) as i32, word(8) as i32);
+        SignalInfo {
+            signal,
+            code,
+            origin: word(16),
+            value: word(24),
+        }
+    }
+
+    /// The signal as a `signalfd_siginfo`.
+    fn signalfd_words(self) -> [u64; 16] {
+        let (code, value, mut words) = (self.code as u32, self.value as u32, [0; 16]);
+        let (first, second) = (self.origin as u32, (self.origin >> 32) as u32);
+        words[0] = self.signal as u64;
+        words[1..3].copy_from_slice(&[pair(code, first), second.into()]);
+        if self.timer().is_some() {
+            words[1..5].copy_from_slice(&[code.into(), 0, first.into(), second.into()]);
+        }
+        if self.signal == SIGCHLD && self.code > 0 {
+            words[5] = value.into();
+        } else {
+            (words[5], words[6]) = (pair(0, value), self.value);
+        }
+        words
+    }
+
+    /// The structure as a program sees it.
+    pub(super) fn words(self) -> [u64; 16] {
+        let mut words = [0; 16];
+        words[..4].copy_from_slice(&[
+            self.signal as u64,
+            pair(self.code as u32, 0),
+            self.origin,
+            self.value,
+        ]);
+        words
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Action {
+    handler: Handler,
+    mask: u64,
+}
+
+impl Action {
+    pub(super) fn is_ignore(self) -> bool {
+        self.handler.address == SIG_IGN as u64
+    }
+
+    fn is_default(self) -> bool {
+        self.handler.address == SIG_DFL as u64
+    }
+
+    fn has_flag(self, flag: i32) -> bool {
+        self.handler.flags & u64::from(flag as u32) != 0
+    }
+
+    /// For the action of `SIGCHLD`: true if children do not become zombies.
+    pub(super) fn discards_children(self) -> bool {
+        self.is_ignore() || self.has_flag(SA_NOCLDWAIT)
+    }
+}
+
+impl Process {
+    pub(super) fn action(&self, signal: i32) -> Action {
+        self.state
+            .borrow()
+            .actions
+            .get(&signal)
+            .copied()
+            .unwrap_or_default()
+    }
+
+    fn ignores(&self, signal: i32) -> bool {
+        let action = self.action(signal);
+        action.is_ignore()
+            || action.is_default() && matches!(signal, SIGCHLD | SIGURG | SIGWINCH | SIGCONT)
+    }
+}
+
+fn enqueue(pending: &RefCell<Vec<SignalInfo>>, info: SignalInfo) {
+    let mut pending = pending.borrow_mut();
+    if info.timer().is_some()
+        && let Some(queued) = pending
+            .iter_mut()
+            .find(|it| (it.signal, it.timer()) == (info.signal, info.timer()))
+    {
+        *queued = queued.with_overruns(1 + (info.origin >> 32));
+        return;
+    }
+    let is_merged =
+        info.signal < FIRST_REAL_TIME && pending.iter().any(|it| it.signal == info.signal);
+    if info.signal != 0 && !is_merged {
+        pending.push(info);
+    }
+}
+
+/// Removes the lowest signal in `set`.
+fn dequeue(pending: &RefCell<Vec<SignalInfo>>, set: u64) -> Option<SignalInfo> {
+    let mut pending = pending.borrow_mut();
+    let wanted = (0..pending.len()).filter(|index| set & bit(pending[*index].signal) != 0);
+    let index = wanted.min_by_key(|index| pending[*index].signal)?;
+    Some(pending.remove(index))
+}
+
+fn set_of(pending: &RefCell<Vec<SignalInfo>>) -> u64 {
+    pending
+        .borrow()
+        .iter()
+        .fold(0, |set, info| set | bit(info.signal))
+}
+
+impl Kernel {
+    /// Sends `SIGTERM` to every process, as a service manager does.
+    pub fn terminate(&self) {
+        for process in self.processes_where(|_| true) {
+            self.signal_process(&process, SignalInfo::new(SIGTERM, SI_USER, 1, 0));
+        }
+    }
+
+    /// Sends a signal to a process. Signal 0 has no effect.
+    pub(super) fn signal_process(&self, process: &Process, info: SignalInfo) {
+        enqueue(&process.pending, info);
+        self.signals_sent.update(|count| count + 1);
+        self.wake_for_signals(process);
+    }
+
+    pub(super) fn signal_thread(&self, thread: &ThreadState, info: SignalInfo) {
+        enqueue(&thread.pending, info);
+        self.signals_sent.update(|count| count + 1);
+        self.wake(thread);
+    }
+
+    pub(super) fn wake_for_signals(&self, process: &Process) {
+        if !process.pending.borrow().is_empty() {
+            (process.threads.borrow().iter()).for_each(|thread| self.wake(thread));
+        }
+    }
+}
+
+impl Task {
+    pub(super) fn pending_signals(&self) -> u64 {
+        set_of(&self.thread.pending) | set_of(&self.process.pending)
+    }
+
+    /// Discards the pending signals that are ignored. Returns the signals that this thread may take
+    /// from its own queue and from that of the process. Like Linux, the oldest thread that does not
+    /// block a signal handles it.
+    fn deliverable(&self) -> (u64, u64) {
+        let own = !self.thread.mask.get();
+        let threads = self.process.threads.borrow();
+        let older = threads
+            .iter()
+            .take_while(|other| !Rc::ptr_eq(other, &self.thread));
+        let shared = older.fold(own, |set, other| set & other.mask.get()) | bit(SIGKILL);
+        for (pending, set) in [(&self.thread.pending, own), (&self.process.pending, shared)] {
+            let is_kept = |info: &SignalInfo| {
+                set & bit(info.signal) == 0 || !self.process.ignores(info.signal)
+            };
+            pending.borrow_mut().retain(is_kept);
+        }
+        (own, shared)
+    }
+
+    pub(super) fn has_signal(&self) -> bool {
+        if self.pending_signals() == 0 {
+            return false;
+        }
+        let (own, shared) = self.deliverable();
+        set_of(&self.thread.pending) & own | set_of(&self.process.pending) & shared != 0
+    }
+
+    /// Acts on the pending signals that are not blocked. `interrupted` is the number of a call that
+    /// has just been interrupted and can be restarted.
+    pub(super) fn deliver_signals(&self, mut interrupted: Option<u64>) {
+        loop {
+            while !self.thread.has_exited.get() && self.has_signal() {
+                let (own, shared) = self.deliverable();
+                let info = dequeue(&self.thread.pending, own);
+                let info = info.or_else(|| dequeue(&self.process.pending, shared));
+                let info = info.expect("a signal is deliverable");
+                let restarts = self.process.action(info.signal).has_flag(SA_RESTART);
+                if let Some(number) = interrupted.take().filter(|_| restarts) {
+                    self.tracee.borrow_mut().restart(number);
+                }
+                self.deliver(info);
+            }
+            match self.thread.saved_mask.take() {
+                Some(mask) => self.set_mask(mask),
+                None => return,
+            }
+        }
+    }
+
+    /// Ends a temporary mask. A signal that only this mask has unblocked stays pending.
+    pub(super) fn restore_mask(&self) {
+        if let Some(mask) = self.thread.saved_mask.take() {
+            self.set_mask(mask);
+        }
+    }
+
+    /// Records the overruns of a timer whose signal the process receives.
+    fn note_overruns(&self, info: SignalInfo) {
+        let timers = self.process.timers.borrow();
+        if let Some(alarm) = info.timer().and_then(|id| timers.created.get(&id)) {
+            alarm.overruns.set(info.origin >> 32);
+        }
+    }
+
+    fn deliver(&self, info: SignalInfo) {
+        self.note_overruns(info);
+        let (signal, action) = (info.signal, self.process.action(info.signal));
+        self.print_line(|| format!("--- signal {signal} ---"));
+        if action.is_default() {
+            if matches!(signal, SIGSTOP | SIGTSTP | SIGTTIN | SIGTTOU) {
+                let what = "was stopped by a signal, but job control is not simulated";
+                (self.kernel.machine)
+                    .report(Event::Unsupported(format!("{} {what}", self.describe())));
+            }
+            return self.exit_process(Status::Signal(signal));
+        }
+        let mask = self.thread.mask.get();
+        let saved = self.thread.saved_mask.take().unwrap_or(mask);
+        let bytes = bytes_of(&info.words())
+            .try_into()
+            .expect("the sizes are equal");
+        let entered = self
+            .tracee
+            .borrow_mut()
+            .enter_handler(action.handler, &bytes, saved);
+        if entered.is_err() {
+            return self.exit_process(Status::Signal(SIGSEGV));
+        }
+        let own = if action.has_flag(SA_NODEFER) {
+            0
+        } else {
+            bit(signal)
+        };
+        self.set_mask(mask | action.mask | own);
+        if action.has_flag(SA_RESETHAND) {
+            self.process.state.borrow_mut().actions.remove(&signal);
+        }
+    }
+
+    /// Handles a signal that an instruction has raised. It cannot be blocked or ignored.
+    pub(super) fn raise_fault(&self, bytes: gamekeeper_tracee::SignalInfo) {
+        let info = SignalInfo::parse(&bytes);
+        let action = self.process.action(info.signal);
+        let is_blocked = self.thread.mask.get() & bit(info.signal) != 0;
+        if is_blocked || action.is_ignore() || action.is_default() {
+            let (process, position) = (self.describe(), self.describe_position());
+            self.kernel
+                .machine
+                .log(format_args!("{process} faults {position}"));
+            return self.exit_process(Status::Signal(info.signal));
+        }
+        self.deliver(info);
+    }
+
+    /// Sends a signal to this thread.
+    pub(super) fn raise(&self, signal: i32) {
+        enqueue(
+            &self.thread.pending,
+            SignalInfo::new(signal, SI_USER, self.process.id, 0),
+        );
+    }
+
+    fn set_mask(&self, mask: u64) {
+        self.thread.mask.set(mask & !UNBLOCKABLE);
+        self.kernel.wake_for_signals(&self.process);
+    }
+
+    /// Replaces the mask until the current call returns, unless `address` is null.
+    pub(super) fn use_temporary_mask(&self, address: u64) -> Result<()> {
+        if address != 0 {
+            let [mask] = self.read_words(address)?;
+            self.thread.saved_mask.set(Some(self.thread.mask.get()));
+            self.set_mask(mask);
+        }
+        Ok(())
+    }
+
+    pub(super) fn sys_rt_sigaction(&self, signal: i32, new: u64, old: u64) -> Result {
+        if !(1..=SIGNAL_MAX).contains(&signal) || new != 0 && bit(signal) & UNBLOCKABLE != 0 {
+            return fail(Errno::EINVAL);
+        }
+        let before = self.process.action(signal);
+        if new != 0 {
+            let [address, flags, restorer, mask] = self.read_words(new)?;
+            let handler = Handler {
+                address,
+                flags,
+                restorer,
+            };
+            (self.process.state.borrow_mut().actions).insert(signal, Action { handler, mask });
+            if self.process.ignores(signal) {
+                let threads = self.process.threads.borrow();
+                for pending in threads
+                    .iter()
+                    .map(|it| &it.pending)
+                    .chain([&self.process.pending])
+                {
+                    pending.borrow_mut().retain(|info| info.signal != signal);
+                }
+            }
+        }
+        let Handler {
+            address,
+            flags,
+            restorer,
+        } = before.handler;
+        self.write_words(old, &[address, flags, restorer, before.mask])
+    }
+
+    pub(super) fn sys_rt_sigprocmask(&self, how: i32, new: u64, old: u64) -> Result {
+        let before = self.thread.mask.get();
+        if new != 0 {
+            let [set] = self.read_words(new)?;
+            self.set_mask(match how {
+                SIG_BLOCK => before | set,
+                SIG_UNBLOCK => before & !set,
+                SIG_SETMASK => set,
+                _ => return fail(Errno::EINVAL),
+            });
+        }
+        self.write_words(old, &[before])
+    }
+
+    pub(super) fn sys_rt_sigreturn(&self) -> Result {
+        let mask = self.tracee.borrow_mut().return_from_handler();
+        match mask {
+            Ok(mask) => self.set_mask(mask),
+            Err(_) => self.exit_process(Status::Signal(SIGSEGV)),
+        }
+        Err(Failure::NoReturn)
+    }
+
+    /// `rt_sigsuspend`, or `pause` if `mask` is null.
+    pub(super) async fn sys_rt_sigsuspend(&self, mask: u64) -> Result {
+        self.use_temporary_mask(mask)?;
+        without_restart(
+            self.wait(Wait::Sleep, Deadline::Never, || fail(Errno::EAGAIN))
+                .await,
+        )
+    }
+
+    fn take_signal(&self, set: u64) -> Result<SignalInfo> {
+        let set = set & !UNBLOCKABLE;
+        let info =
+            dequeue(&self.thread.pending, set).or_else(|| dequeue(&self.process.pending, set));
+        Ok(info
+            .inspect(|info| self.note_overruns(*info))
+            .ok_or(Errno::EAGAIN)?)
+    }
+
+    pub(super) async fn sys_rt_sigtimedwait(&self, set: u64, info: u64, timeout: u64) -> Result {
+        let ([set], deadline) = (self.read_words(set)?, self.deadline_after(timeout)?);
+        let taken = without_restart(
+            self.wait(Wait::Sleep, deadline, || self.take_signal(set))
+                .await,
+        )?;
+        self.write_words(info, &taken.words())?;
+        Ok(taken.signal as u64)
+    }
+
+    /// Builds the signal that this process sends. `info` is the address of a `siginfo_t`, or null.
+    fn outgoing(&self, signal: i32, code: i32, info: u64) -> Result<SignalInfo> {
+        if !(0..=SIGNAL_MAX).contains(&signal) {
+            return fail(Errno::EINVAL);
+        }
+        if info == 0 {
+            return Ok(SignalInfo::new(signal, code, self.process.id, 0));
+        }
+        Ok(SignalInfo {
+            signal,
+            ..SignalInfo::parse(&self.read_bytes(info, 32)?)
+        })
+    }
+
+    pub(super) fn sys_kill(&self, selector: i32, signal: i32, info: u64) -> Result {
+        let info = self.outgoing(signal, SI_USER, info)?;
+        let targets = self
+            .kernel
+            .processes_where(|other| self.selects(selector, other));
+        targets
+            .iter()
+            .for_each(|target| self.kernel.signal_process(target, info));
+        if targets.is_empty() {
+            fail(Errno::ESRCH)
+        } else {
+            Ok(0)
+        }
+    }
+
+    pub(super) fn find_thread(&self, id: i32) -> Result<Rc<ThreadState>> {
+        let processes = self.kernel.processes.borrow();
+        let mut threads = processes
+            .values()
+            .flat_map(|process| process.threads.borrow().clone());
+        Ok(threads
+            .find(|thread| thread.id.get() == id)
+            .ok_or(Errno::ESRCH)?)
+    }
+
+    /// Sends a signal to a thread, which must belong to `process` if that is given.
+    pub(super) fn sys_tkill(
+        &self,
+        process: Option<i32>,
+        id: i32,
+        signal: i32,
+        info: u64,
+    ) -> Result {
+        if id <= 0 || process.is_some_and(|process| process <= 0) {
+            return fail(Errno::EINVAL);
+        }
+        if let Some(process) = process
+            && !self
+                .kernel
+                .process(process)?
+                .threads
+                .borrow()
+                .iter()
+                .any(|thread| thread.id.get() == id)
+        {
+            return fail(Errno::ESRCH);
+        }
+        let info = self.outgoing(signal, SI_TKILL, info)?;
+        self.kernel.signal_thread(&*self.find_thread(id)?, info);
+        Ok(0)
+    }
+
+    pub(super) fn sys_signalfd(&self, fd: i32, set: u64, flags: i32) -> Result {
+        check_flags(flags, SFD_CLOEXEC | SFD_NONBLOCK)?;
+        let [set] = self.read_words(set)?;
+        if fd == -1 {
+            return self.add_object(Object::Signals(Cell::new(set)), O_RDWR | flags);
+        }
+        let Object::Signals(old) = &self.file(fd)?.object else {
+            return fail(Errno::EINVAL);
+        };
+        old.set(set);
+        Ok(fd as u64)
+    }
+
+    pub(super) fn read_signalfd(&self, set: u64, into: &Buffers) -> Result {
+        if into.len() < SIGNALFD_INFO_BYTES {
+            return fail(Errno::EINVAL);
+        }
+        let first = self.take_signal(set)?;
+        let all = [first]
+            .into_iter()
+            .chain(std::iter::from_fn(|| self.take_signal(set).ok()));
+        let records = all
+            .take((into.len() / SIGNALFD_INFO_BYTES) as usize)
+            .flat_map(SignalInfo::signalfd_words);
+        self.scatter(into, 0, &bytes_of(&Vec::from_iter(records)))
+    }
+}

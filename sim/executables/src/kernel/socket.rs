@@ -1,0 +1,751 @@
+//! Sockets: addresses, binding, connecting and accepting.
+//!
+//! A connection within one machine is a pair of buffers that both sockets share. A connection to
+//! another machine is carried by the simulated network; see `tcp`.
+
+use super::descriptors::{Object, OpenFile};
+use super::ipv6::AddressUse;
+use super::pipe::Pipe;
+use super::poll::Readiness;
+use super::task::{Task, Wait, integer, without_restart};
+use super::time::Deadline;
+use super::{Failure, Kernel, Result, check_flags, fail};
+use crate::fs::{InodeId, Kind};
+use gamekeeper_world::SimListener;
+use libc::*;
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::rc::{Rc, Weak};
+
+pub(super) const BUFFER_BYTES: u64 = 208 << 10;
+const EPHEMERAL_PORTS: (u16, u16) = (32_768, 60_999);
+const ADDRESS_BYTES_MAX: u32 = 128;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Address {
+    Inet(SocketAddrV4),
+    /// A path, an abstract name that starts with a zero byte, or nothing.
+    Unix(Vec<u8>),
+    /// A port id. That of the kernel is 0.
+    Netlink(u32),
+}
+
+/// What a socket is bound to.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Endpoint {
+    /// With the type of the socket, because TCP and UDP have separate ports.
+    Inet(i32, SocketAddrV4),
+    /// The type and the port of a socket that is bound to `::`.
+    Inet6(i32, u16),
+    Netlink(u32),
+    Path(InodeId),
+    Abstract(Vec<u8>),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Idle,
+    Connecting,
+    Connected,
+    /// The connection was reset or has timed out, or connecting has failed.
+    Broken,
+    Listening {
+        backlog: usize,
+    },
+}
+
+pub(super) struct Socket {
+    /// `AF_INET`, also for an IPv6 socket, `AF_UNIX` or `AF_NETLINK`.
+    pub(super) family: i32,
+    pub(super) is_ipv6: Cell<bool>,
+    /// `SOCK_STREAM`, `SOCK_DGRAM` or `SOCK_SEQPACKET`.
+    pub(super) kind: i32,
+    pub(super) state: Cell<State>,
+    pub(super) local: RefCell<Address>,
+    pub(super) peer: RefCell<Option<Address>>,
+    pub(super) incoming: Rc<Pipe>,
+    pub(super) outgoing: RefCell<Rc<Pipe>>,
+    /// The values that were set, by level and name.
+    pub(super) options: RefCell<BTreeMap<(i32, i32), Vec<u8>>>,
+    /// The connections that wait for `accept`.
+    pub(super) pending: RefCell<VecDeque<Rc<Socket>>>,
+    /// Receives the connections from other machines. Sockets with `SO_REUSEPORT` share it.
+    pub(super) listener: RefCell<Option<Rc<RefCell<SimListener>>>>,
+    /// The other end of a connection within the machine.
+    partner: RefCell<Weak<Socket>>,
+    /// Whether `connect` has started a connection and has not returned its outcome yet.
+    is_outcome_due: Cell<bool>,
+    /// The effects of `shutdown` that the peer does not notice.
+    pub(super) is_read_shut: Cell<bool>,
+    pub(super) is_write_shut: Cell<bool>,
+    /// The processes that have created this socket and its peer, for `SO_PEERCRED`.
+    owner: Cell<i32>,
+    pub(super) peer_owner: Cell<i32>,
+}
+
+impl Socket {
+    pub(super) fn new(kernel: &Kernel, family: i32, kind: i32) -> Rc<Socket> {
+        let local = match family {
+            AF_INET => Address::Inet(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 0)),
+            AF_NETLINK => Address::Netlink(0),
+            _ => Address::Unix(Vec::new()),
+        };
+        Rc::new(Socket {
+            family,
+            is_ipv6: Cell::new(false),
+            kind,
+            state: Cell::new(State::Idle),
+            local: RefCell::new(local),
+            peer: RefCell::default(),
+            incoming: Pipe::new(kernel, BUFFER_BYTES),
+            outgoing: RefCell::new(Pipe::new(kernel, BUFFER_BYTES)),
+            options: RefCell::default(),
+            pending: RefCell::default(),
+            listener: RefCell::default(),
+            partner: RefCell::default(),
+            is_outcome_due: Cell::new(false),
+            is_read_shut: Cell::new(false),
+            is_write_shut: Cell::new(false),
+            owner: Cell::new(0),
+            peer_owner: Cell::new(0),
+        })
+    }
+
+    pub(super) fn outgoing(&self) -> Rc<Pipe> {
+        self.outgoing.borrow().clone()
+    }
+
+    pub(super) fn is_listening(&self) -> bool {
+        matches!(self.state.get(), State::Listening { .. })
+    }
+
+    pub(super) fn set_connected(&self) {
+        self.state.set(State::Connected);
+        let outgoing = self.outgoing();
+        outgoing.notify(&outgoing.drains);
+    }
+
+    /// Connects two sockets of one machine.
+    fn join(self: &Rc<Self>, other: &Rc<Socket>) {
+        for (from, to) in [(self, other), (other, self)] {
+            // Edge-triggered epoll must see the count of events grow.
+            let before = from.outgoing.replace(to.incoming.clone());
+            to.incoming
+                .drains
+                .update(|count| count + before.drains.get());
+            from.peer.replace(Some(to.local.borrow().clone()));
+            from.partner.replace(Rc::downgrade(to));
+            from.peer_owner.set(to.owner.get());
+            from.set_connected();
+        }
+    }
+
+    /// Ends the connection with an error.
+    pub(super) fn set_broken(&self, errno: Errno) {
+        self.state.set(State::Broken);
+        self.incoming.set_error(errno);
+        self.incoming.close_write();
+        self.outgoing().close_read();
+    }
+
+    /// True if both sides of a TCP connection have ended their streams.
+    fn has_finished(&self) -> bool {
+        self.family == AF_INET
+            && self.incoming.is_write_closed.get()
+            && self.outgoing().is_write_closed.get()
+    }
+
+    /// Resets the connection.
+    fn abort(&self) {
+        if self.state.replace(State::Broken) != State::Connected {
+            return;
+        }
+        let outgoing = self.outgoing();
+        match self
+            .partner
+            .take()
+            .upgrade()
+            .filter(|_| self.family == AF_INET)
+        {
+            Some(_) if self.has_finished() => {}
+            // Linux reports a reset after the end of the stream as a broken pipe.
+            Some(partner) if outgoing.is_write_closed.get() => partner.set_broken(Errno::EPIPE),
+            Some(partner) => partner.set_broken(Errno::ECONNRESET),
+            None => outgoing.set_error(Errno::ECONNRESET),
+        }
+    }
+
+    /// Stops listening, and resets the connections that have not been accepted.
+    fn stop_listening(&self) {
+        self.listener.take();
+        self.pending.take().iter().for_each(|socket| socket.abort());
+    }
+
+    /// Creates the socket for a new connection to this listener, and queues it for `accept`.
+    pub(super) fn admit(&self, kernel: &Kernel, local: Address) -> Rc<Socket> {
+        let socket = Socket::new(kernel, self.family, self.kind);
+        socket.is_ipv6.set(self.is_ipv6.get());
+        if let Address::Inet(address) = local {
+            // The connection occupies the port even after the listener is closed.
+            kernel
+                .bindings
+                .borrow_mut()
+                .push((Endpoint::Inet(self.kind, address), Rc::downgrade(&socket)));
+        }
+        socket.owner.set(self.owner.get());
+        socket.local.replace(local);
+        socket.options.replace(self.options.borrow().clone());
+        self.pending.borrow_mut().push_back(socket.clone());
+        self.incoming.notify(&self.incoming.arrivals);
+        socket
+    }
+
+    pub(super) fn readiness(&self) -> Readiness {
+        let (incoming, outgoing, state) = (&self.incoming, self.outgoing(), self.state.get());
+        let has_ended = incoming.is_write_closed.get() || self.is_read_shut.get();
+        let is_peer_gone = self.family == AF_UNIX && outgoing.is_read_closed.get();
+        let cannot_send = outgoing.is_write_closed.get()
+            || self.is_write_shut.get()
+            || is_peer_gone
+            || state == State::Broken;
+        let is_unconnected = state == State::Idle && self.kind != SOCK_DGRAM;
+        let can_send = !matches!(state, State::Connecting | State::Listening { .. });
+        let events = [
+            (
+                EPOLLIN,
+                !incoming.is_empty() || has_ended || !self.pending.borrow().is_empty(),
+            ),
+            (EPOLLRDHUP, has_ended),
+            (
+                EPOLLOUT,
+                can_send && (outgoing.is_writable() || cannot_send),
+            ),
+            (EPOLLHUP, has_ended && cannot_send || is_unconnected),
+            (EPOLLERR, incoming.error.get().is_some()),
+        ];
+        Readiness::new(&events, incoming.arrivals.get(), outgoing.drains.get())
+    }
+
+    /// True if closing the socket resets its connection.
+    pub(super) fn resets_on_close(&self) -> bool {
+        let linger = self
+            .options
+            .borrow()
+            .get(&(SOL_SOCKET, SO_LINGER))
+            .map(|it| integer(it));
+        let is_abortive = linger.is_some_and(|linger| linger as u32 != 0 && linger >> 32 == 0);
+        !self.incoming.is_empty() || is_abortive && self.family == AF_INET
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        let outgoing = self.outgoing();
+        if self.kind != SOCK_DGRAM {
+            if self.resets_on_close() {
+                self.abort();
+            }
+            outgoing.close_write();
+        }
+        self.incoming.close_read();
+        self.incoming.clear();
+        self.stop_listening();
+    }
+}
+
+fn overlaps(a: &Endpoint, b: &Endpoint) -> bool {
+    match (a, b) {
+        (Endpoint::Inet(a_kind, a), Endpoint::Inet(b_kind, b)) => {
+            let is_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
+            (a_kind, a.port()) == (b_kind, b.port()) && (is_wildcard || a.ip() == b.ip())
+        }
+        _ => a == b,
+    }
+}
+
+impl Kernel {
+    /// The sockets whose endpoints overlap `endpoint`, oldest first.
+    pub(super) fn bound_to(&self, endpoint: &Endpoint) -> Vec<Rc<Socket>> {
+        let mut bindings = self.bindings.borrow_mut();
+        bindings.retain(|(_, socket)| socket.strong_count() > 0);
+        let matching = bindings
+            .iter()
+            .filter(|(bound, _)| overlaps(bound, endpoint));
+        matching
+            .filter_map(|(_, socket)| socket.upgrade())
+            .collect()
+    }
+
+    pub(super) fn is_local(&self, ip: Ipv4Addr) -> bool {
+        ip.is_loopback() || ip.is_unspecified() || ip == self.machine.ip
+    }
+
+    fn bind_inet(&self, socket: &Rc<Socket>, mut address: SocketAddrV4) -> Result {
+        if !self.is_local(*address.ip()) {
+            return fail(Errno::EADDRNOTAVAIL);
+        }
+        if address.port() == 0 {
+            let (low, high) = EPHEMERAL_PORTS;
+            let is_free = |port: &u16| {
+                let any = SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, *port);
+                (socket.endpoints(any).iter()).all(|it| self.bound_to(it).is_empty())
+            };
+            let free = (self.last_port.get() + 1..=high)
+                .chain(low..=high)
+                .find(is_free);
+            self.last_port.set(free.ok_or(Errno::EADDRINUSE)?);
+            address.set_port(self.last_port.get());
+        }
+        let endpoints = socket.endpoints(address);
+        let may_share = |other: &Rc<Socket>| {
+            let both = |name| {
+                [socket, other]
+                    .iter()
+                    .all(|it| it.option(SOL_SOCKET, name) != 0)
+            };
+            both(SO_REUSEPORT) || both(SO_REUSEADDR) && !other.is_listening()
+        };
+        if !(endpoints.iter()).all(|it| self.bound_to(it).iter().all(may_share)) {
+            return fail(Errno::EADDRINUSE);
+        }
+        let bindings = endpoints.into_iter().map(|it| (it, Rc::downgrade(socket)));
+        self.bindings.borrow_mut().extend(bindings);
+        socket.local.replace(Address::Inet(address));
+        Ok(0)
+    }
+
+    /// Gives an IP socket a port if it has none. Returns the source address for traffic to `to`.
+    pub(super) fn source_address(&self, socket: &Rc<Socket>, to: Ipv4Addr) -> Result<SocketAddrV4> {
+        let local = socket.local.borrow().clone();
+        let Address::Inet(mut local) = local else {
+            return fail(Errno::EAFNOSUPPORT);
+        };
+        if local.port() == 0 {
+            self.bind_inet(socket, local)?;
+            local.set_port(self.last_port.get());
+        }
+        if local.ip().is_unspecified() {
+            local.set_ip(if to.is_loopback() {
+                Ipv4Addr::LOCALHOST
+            } else {
+                self.machine.ip
+            });
+        }
+        Ok(local)
+    }
+}
+
+impl Address {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        match self {
+            Address::Inet(address) => {
+                let family = (AF_INET as u16).to_le_bytes();
+                [
+                    &family[..],
+                    &address.port().to_be_bytes(),
+                    &address.ip().octets(),
+                    &[0; 8],
+                ]
+                .concat()
+            }
+            Address::Netlink(port) => [AF_NETLINK as u32, *port, 0].map(u32::to_le_bytes).concat(),
+            Address::Unix(name) => {
+                let terminator: &[u8] = if matches!(name.first(), Some(1..)) {
+                    &[0]
+                } else {
+                    &[]
+                };
+                [&(AF_UNIX as u16).to_le_bytes()[..], name, terminator].concat()
+            }
+        }
+    }
+}
+
+impl OpenFile {
+    pub(super) fn socket(&self) -> Result<&Rc<Socket>> {
+        match &self.object {
+            Object::Socket(socket) => Ok(socket),
+            _ => fail(Errno::ENOTSOCK),
+        }
+    }
+}
+
+impl Task {
+    pub(super) fn socket(&self, fd: i32) -> Result<Rc<Socket>> {
+        self.file(fd)?.socket().cloned()
+    }
+
+    /// Reads a `sockaddr`. Returns `None` for the family `AF_UNSPEC`.
+    pub(super) fn read_address(
+        &self,
+        socket: &Socket,
+        at: u64,
+        len: u32,
+        purpose: AddressUse,
+    ) -> Result<Option<Address>> {
+        if !(2..=ADDRESS_BYTES_MAX).contains(&len) {
+            return fail(Errno::EINVAL);
+        }
+        let bytes = self.read_bytes(at, len.into())?;
+        let address = match (integer(&bytes[..2]) as i32, &bytes[2..]) {
+            (AF_UNSPEC, _) => return Ok(None),
+            (AF_INET6, bytes) if socket.is_ipv6.get() => socket.decode_ipv6(bytes, purpose)?,
+            // An IPv6 socket accepts an IPv4 address only as the destination of datagrams.
+            (AF_INET, _)
+                if socket.is_ipv6.get()
+                    && (purpose, socket.kind) != (AddressUse::Destination, SOCK_DGRAM) =>
+            {
+                return fail(Errno::EINVAL);
+            }
+            (AF_INET, _) if socket.is_ipv6_only() => return fail(Errno::ENETUNREACH),
+            (family, _) if family != socket.family => return fail(Errno::EAFNOSUPPORT),
+            (AF_INET, &[high, low, a, b, c, d, ..]) => Address::Inet(SocketAddrV4::new(
+                [a, b, c, d].into(),
+                u16::from_be_bytes([high, low]),
+            )),
+            (AF_NETLINK, rest) if rest.len() >= 10 => match integer(&rest[2..6]) as u32 {
+                // Only a privileged process can send to other processes.
+                1.. if purpose == AddressUse::Destination => return fail(Errno::EPERM),
+                port => Address::Netlink(port),
+            },
+            (AF_UNIX, name @ [0, ..]) => Address::Unix(name.to_vec()),
+            (AF_UNIX, path) => {
+                Address::Unix(path.iter().copied().take_while(|byte| *byte != 0).collect())
+            }
+            _ => return fail(Errno::EINVAL),
+        };
+        self.decode(at, || match &address {
+            Address::Inet(address) => address.to_string(),
+            Address::Netlink(port) => format!("netlink:{port}"),
+            Address::Unix(name) => format!("\"{}\"", name.escape_ascii()),
+        });
+        Ok(Some(address))
+    }
+
+    /// Writes a value to a buffer whose capacity is at `len_at`, and its whole length to `len_at`.
+    pub(super) fn write_sized(&self, at: u64, len_at: u64, value: &[u8]) -> Result {
+        if at == 0 {
+            return Ok(0);
+        }
+        let fitting = value.len().min(self.read_u32(len_at)? as usize);
+        self.write_bytes(at, &value[..fitting])?;
+        self.write_u32(len_at, value.len() as u32)
+    }
+
+    fn new_socket(&self, family: i32, flags: i32, protocol: i32) -> Result<Rc<OpenFile>> {
+        let (family, is_ipv6) = match family {
+            AF_INET6 => (AF_INET, true),
+            _ => (family, false),
+        };
+        let kind = match (family, flags & !(SOCK_NONBLOCK | SOCK_CLOEXEC)) {
+            (AF_NETLINK, SOCK_RAW) => SOCK_DGRAM,
+            (_, kind) => kind,
+        };
+        match (family, kind, protocol) {
+            (AF_INET, SOCK_STREAM, 0 | IPPROTO_TCP) | (AF_INET, SOCK_DGRAM, 0 | IPPROTO_UDP) => {}
+            (AF_UNIX, SOCK_STREAM | SOCK_DGRAM | SOCK_SEQPACKET, _) => {}
+            (AF_NETLINK, SOCK_DGRAM, NETLINK_ROUTE) => {}
+            (AF_INET, SOCK_RAW, _) => return fail(Errno::EPERM),
+            (AF_INET | AF_UNIX | AF_NETLINK, ..) => return fail(Errno::EPROTONOSUPPORT),
+            // As in a kernel without the other families.
+            _ => return fail(Errno::EAFNOSUPPORT),
+        }
+        let socket = Socket::new(&self.kernel, family, kind);
+        socket.owner.set(self.process.id);
+        socket.is_ipv6.set(is_ipv6);
+        Ok(OpenFile::new(
+            Object::Socket(socket),
+            O_RDWR | flags & SOCK_NONBLOCK,
+        ))
+    }
+
+    pub(super) fn sys_socket(&self, family: i32, flags: i32, protocol: i32) -> Result {
+        self.add_file(self.new_socket(family, flags, protocol)?, 0, flags)
+    }
+
+    pub(super) fn sys_socketpair(&self, family: i32, flags: i32, address: u64) -> Result {
+        if family != AF_UNIX {
+            return fail(Errno::EOPNOTSUPP);
+        }
+        let files = [
+            self.new_socket(family, flags, 0)?,
+            self.new_socket(family, flags, 0)?,
+        ];
+        files[0].socket()?.join(files[1].socket()?);
+        self.add_pair(files, address, flags)
+    }
+
+    pub(super) fn sys_bind(&self, fd: i32, at: u64, len: u32) -> Result {
+        let socket = self.socket(fd)?;
+        let address = self
+            .read_address(&socket, at, len, AddressUse::Local)?
+            .ok_or(Errno::EAFNOSUPPORT)?;
+        let local = socket.local.borrow().clone();
+        let name = match (local, address) {
+            (Address::Inet(old), Address::Inet(new)) if old.port() == 0 => {
+                return self.kernel.bind_inet(&socket, new);
+            }
+            (_, Address::Netlink(port)) => return self.bind_netlink(&socket, port).map(|_| 0),
+            (Address::Unix(old), Address::Unix(new)) if old.is_empty() && !new.is_empty() => new,
+            // Linux chooses an abstract name of five hexadecimal digits.
+            (Address::Unix(old), Address::Unix(_)) if old.is_empty() => {
+                format!("\0{:05x}", socket.incoming.number & 0xf_ffff).into_bytes()
+            }
+            _ => return fail(Errno::EINVAL),
+        };
+        let endpoint = if name[0] == 0 {
+            Endpoint::Abstract(name.clone())
+        } else {
+            let entry = self.resolve_path(AT_FDCWD, &name, false)?;
+            if entry.inode.is_some() {
+                return fail(Errno::EADDRINUSE);
+            }
+            Endpoint::Path(self.create(&entry, Kind::Socket, 0o777)?.id)
+        };
+        if !self.kernel.bound_to(&endpoint).is_empty() {
+            return fail(Errno::EADDRINUSE);
+        }
+        self.kernel
+            .bindings
+            .borrow_mut()
+            .push((endpoint, Rc::downgrade(&socket)));
+        socket.local.replace(Address::Unix(name));
+        Ok(0)
+    }
+
+    pub(super) fn sys_listen(&self, fd: i32, backlog: u32) -> Result {
+        let socket = self.socket(fd)?;
+        match socket.state.get() {
+            _ if socket.kind == SOCK_DGRAM => return fail(Errno::EOPNOTSUPP),
+            State::Idle if socket.family == AF_INET => self.kernel.listen_on_network(&socket)?,
+            State::Idle if *socket.local.borrow() == Address::Unix(Vec::new()) => {
+                return fail(Errno::EINVAL);
+            }
+            State::Idle | State::Listening { .. } => {}
+            State::Connecting | State::Connected | State::Broken => return fail(Errno::EINVAL),
+        }
+        socket.state.set(State::Listening {
+            backlog: backlog.min(4096) as usize + 1,
+        });
+        Ok(0)
+    }
+
+    pub(super) async fn sys_accept(&self, fd: i32, at: u64, len_at: u64, flags: i32) -> Result {
+        let file = self.file(fd)?;
+        let listener = file.socket()?;
+        check_flags(flags, SOCK_NONBLOCK | SOCK_CLOEXEC)?;
+        if listener.kind == SOCK_DGRAM {
+            return fail(Errno::EOPNOTSUPP);
+        }
+        // Without a free descriptor, the connection stays in the queue.
+        self.free_descriptor(0)?;
+        let attempt = || {
+            let errno = if listener.is_listening() {
+                Errno::EAGAIN
+            } else {
+                Errno::EINVAL
+            };
+            Ok(listener.pending.borrow_mut().pop_front().ok_or(errno)?)
+        };
+        let socket = self.wait_on_socket(&file, SO_RCVTIMEO, attempt).await?;
+        listener.incoming.notify(&listener.incoming.drains);
+        let peer = socket.peer.borrow().as_ref().map(|it| socket.encode(it));
+        self.write_sized(at, len_at, &peer.unwrap_or_default())?;
+        self.add_object(Object::Socket(socket), O_RDWR | flags)
+    }
+
+    /// Waits with the timeout `option`. A call with a timeout is not restarted after a signal.
+    async fn wait_on_socket<T>(
+        &self,
+        file: &OpenFile,
+        option: i32,
+        attempt: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        let deadline = self.socket_deadline(file, option, 0)?;
+        let result = self.wait(Wait::Io, deadline, attempt).await;
+        if deadline == Deadline::Never {
+            result
+        } else {
+            without_restart(result)
+        }
+    }
+
+    /// Finds the socket that is bound to a Unix address. It must be of the given type.
+    pub(super) fn unix_peer(&self, name: &[u8], kind: i32) -> Result<Rc<Socket>> {
+        let endpoint = match name {
+            [0, ..] => Endpoint::Abstract(name.to_vec()),
+            _ => Endpoint::Path(self.resolve_path(AT_FDCWD, name, true)?.existing()?.id),
+        };
+        match self.kernel.bound_to(&endpoint).pop() {
+            Some(peer) if peer.kind == kind => Ok(peer),
+            Some(_) => fail(Errno::EPROTOTYPE),
+            None => fail(Errno::ECONNREFUSED),
+        }
+    }
+
+    pub(super) async fn sys_connect(&self, fd: i32, at: u64, len: u32) -> Result {
+        let file = self.file(fd)?;
+        let socket = file.socket()?;
+        let address = self.read_address(socket, at, len, AddressUse::Destination)?;
+        match (socket.state.get(), address) {
+            (_, address) if socket.kind == SOCK_DGRAM => {
+                return self.connect_datagram(socket, address);
+            }
+            (State::Connecting, _) if file.has_flag(O_NONBLOCK) => return fail(Errno::EALREADY),
+            _ if socket.is_outcome_due.get() => {}
+            (State::Idle, None | Some(Address::Netlink(_))) => return fail(Errno::EAFNOSUPPORT),
+            (State::Idle, Some(Address::Unix(name))) => {
+                return self
+                    .wait_on_socket(&file, SO_SNDTIMEO, || self.connect_unix(socket, &name))
+                    .await;
+            }
+            (State::Idle, Some(Address::Inet(to))) => {
+                self.connect_stream(socket, to)?;
+                socket.is_outcome_due.set(true);
+                if file.has_flag(O_NONBLOCK) {
+                    return fail(Errno::EINPROGRESS);
+                }
+            }
+            _ => return fail(Errno::EISCONN),
+        }
+        let attempt = || {
+            socket
+                .is_outcome_due
+                .set(socket.state.get() == State::Connecting);
+            match socket.state.get() {
+                State::Connecting => fail(Errno::EAGAIN),
+                State::Broken => Err(reset_after_failure(socket)),
+                _ => Ok(0),
+            }
+        };
+        match self.wait_on_socket(&file, SO_SNDTIMEO, attempt).await {
+            Err(Failure::Errno(Errno::EAGAIN)) => fail(Errno::EINPROGRESS),
+            result => result,
+        }
+    }
+
+    fn connect_unix(&self, socket: &Rc<Socket>, name: &[u8]) -> Result {
+        let listener = self.unix_peer(name, socket.kind)?;
+        let State::Listening { backlog } = listener.state.get() else {
+            return fail(Errno::ECONNREFUSED);
+        };
+        if listener.pending.borrow().len() >= backlog {
+            return fail(Errno::EAGAIN);
+        }
+        socket.join(&listener.admit(&self.kernel, listener.local.borrow().clone()));
+        Ok(0)
+    }
+
+    fn connect_stream(&self, socket: &Rc<Socket>, mut to: SocketAddrV4) -> Result<()> {
+        let kernel = &self.kernel;
+        if to.ip().is_unspecified() {
+            to.set_ip(Ipv4Addr::LOCALHOST);
+        }
+        let from = kernel.source_address(socket, *to.ip())?;
+        socket.local.replace(Address::Inet(from));
+        if !kernel.is_local(*to.ip()) {
+            kernel.connect_over_network(socket, from.port(), to);
+            return Ok(());
+        }
+        let bound = kernel.bound_to(&Endpoint::Inet(SOCK_STREAM, to));
+        match bound.iter().find(|other| other.is_listening()) {
+            Some(listener) => socket.join(&listener.admit(kernel, Address::Inet(to))),
+            None => socket.set_broken(Errno::ECONNREFUSED),
+        }
+        Ok(())
+    }
+
+    fn connect_datagram(&self, socket: &Rc<Socket>, peer: Option<Address>) -> Result {
+        match &peer {
+            Some(Address::Inet(to)) => {
+                self.check_route(*to.ip())?;
+                socket
+                    .local
+                    .replace(Address::Inet(self.kernel.source_address(socket, *to.ip())?));
+            }
+            Some(Address::Unix(name)) => drop(
+                socket
+                    .outgoing
+                    .replace(self.unix_peer(name, SOCK_DGRAM)?.incoming.clone()),
+            ),
+            Some(Address::Netlink(_)) => drop(self.bind_netlink(socket, 0)?),
+            None => {}
+        }
+        socket.state.set(if peer.is_some() {
+            State::Connected
+        } else {
+            State::Idle
+        });
+        socket.peer.replace(peer);
+        Ok(0)
+    }
+
+    pub(super) fn sys_shutdown(&self, fd: i32, how: i32) -> Result {
+        let socket = self.socket(fd)?;
+        match socket.state.get() {
+            _ if !(SHUT_RD..=SHUT_RDWR).contains(&how) => return fail(Errno::EINVAL),
+            State::Listening { .. } if how != SHUT_WR => {
+                socket.state.set(State::Idle);
+                socket.stop_listening();
+            }
+            State::Listening { .. } => {}
+            _ if socket.kind == SOCK_DGRAM => {
+                socket
+                    .is_read_shut
+                    .update(|is_shut| is_shut || how != SHUT_WR);
+                socket
+                    .is_write_shut
+                    .update(|is_shut| is_shut || how != SHUT_RD);
+            }
+            State::Idle | State::Broken => return fail(Errno::ENOTCONN),
+            _ if socket.has_finished() => return fail(Errno::ENOTCONN),
+            State::Connecting | State::Connected => {
+                match socket.family {
+                    _ if how == SHUT_WR => {}
+                    AF_UNIX => socket.incoming.close_write(),
+                    // TCP continues to receive data.
+                    _ => socket.is_read_shut.set(true),
+                }
+                if how != SHUT_RD {
+                    socket.outgoing().close_write();
+                }
+            }
+        }
+        socket.incoming.notify(&socket.incoming.arrivals);
+        // An unconnected UDP socket reports an error, although the call has its effect.
+        if (socket.family, socket.kind, socket.state.get()) == (AF_INET, SOCK_DGRAM, State::Idle) {
+            return fail(Errno::ENOTCONN);
+        }
+        Ok(0)
+    }
+
+    pub(super) fn sys_getsockname(&self, fd: i32, at: u64, len_at: u64) -> Result {
+        let socket = self.socket(fd)?;
+        self.write_sized(at, len_at, &socket.encode(&socket.local.borrow()))
+    }
+
+    pub(super) fn sys_getpeername(&self, fd: i32, at: u64, len_at: u64) -> Result {
+        let socket = self.socket(fd)?;
+        let peer = socket
+            .peer
+            .borrow()
+            .clone()
+            .filter(|_| socket.state.get() == State::Connected && !socket.has_finished());
+        self.write_sized(at, len_at, &socket.encode(&peer.ok_or(Errno::ENOTCONN)?))
+    }
+}
+
+/// Returns the reason for which connecting has failed, and lets the socket connect again.
+fn reset_after_failure(socket: &Socket) -> Failure {
+    socket.state.set(State::Idle);
+    socket.incoming.is_write_closed.set(false);
+    socket.outgoing().is_read_closed.set(false);
+    socket
+        .incoming
+        .error
+        .take()
+        .unwrap_or(Errno::ECONNABORTED)
+        .into()
+}

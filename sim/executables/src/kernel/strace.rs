@@ -1,0 +1,138 @@
+//! Prints system calls, in a format like that of strace.
+
+use super::task::Task;
+use super::{Failure, Result};
+use gamekeeper_reports::timeline::seconds;
+use std::io::Write;
+use std::str::FromStr;
+use syscalls::Sysno;
+
+/// The number of bytes that are shown of a buffer.
+const SHOWN_BYTES: usize = 64;
+
+/// Selects the processes whose calls are printed: `s1` for all on a machine, or `s1:1002` for one.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SyscallFilter {
+    pub host: String,
+    pub process: Option<i32>,
+}
+
+impl FromStr for SyscallFilter {
+    type Err = String;
+
+    fn from_str(text: &str) -> std::result::Result<SyscallFilter, String> {
+        let (host, process) = text
+            .split_once(':')
+            .map_or((text, None), |(host, id)| (host, Some(id)));
+        let process = process.map(str::parse).transpose();
+        let process = process
+            .map_err(|_| format!("`{text}` is not a host or HOST:PID, such as s1 or s1:1002"))?;
+        Ok(SyscallFilter {
+            host: host.into(),
+            process,
+        })
+    }
+}
+
+impl Task {
+    /// Records how to show an argument of the current call that has the value `address`.
+    pub(super) fn decode(&self, address: u64, text: impl FnOnce() -> String) {
+        if let Some(decoded) = &self.decoded {
+            decoded.borrow_mut().push((address, text()));
+        }
+    }
+
+    pub(super) fn decode_buffer(&self, address: u64, data: &[u8]) {
+        let more = if data.len() > SHOWN_BYTES { "..." } else { "" };
+        self.decode(address, || {
+            format!(
+                "\"{}\"{more}",
+                data[..data.len().min(SHOWN_BYTES)].escape_ascii()
+            )
+        });
+    }
+
+    /// Prints a line with the current time and thread, if the calls of this process are printed.
+    pub(super) fn print_line(&self, text: impl FnOnce() -> String) {
+        if self.decoded.is_some() {
+            let (time, host) = (
+                seconds(self.kernel.runtime.true_ns()),
+                &self.kernel.machine.name,
+            );
+            let (process, thread) = (self.process.id, self.thread.id.get());
+            // The reader of a pipe, such as `head`, may close it early.
+            let _ = writeln!(
+                std::io::stdout(),
+                "{time:>10} {host} {process}/{thread} {}",
+                text()
+            );
+        }
+    }
+
+    /// Prints a call that has returned.
+    pub(super) fn print_call(&self, number: u64, args: [u64; 6], result: &Result, began_ns: u64) {
+        self.print_line(|| {
+            let mut decoded = self
+                .decoded
+                .as_ref()
+                .map(|it| it.take())
+                .unwrap_or_default();
+            let call = Sysno::new(number as usize);
+            let mut shown = Vec::new();
+            for arg in &args[..call.map_or(6, argument_count)] {
+                let text = decoded.iter().find(|(address, _)| address == arg);
+                shown.push(text.map_or_else(|| number_text(*arg), |(_, text)| text.clone()));
+                decoded.retain(|(address, _)| address != arg);
+            }
+            // The rest was reached through a pointer, such as the buffers of `writev`.
+            if matches!(
+                call,
+                Some(Sysno::readv | Sysno::writev | Sysno::sendmsg | Sysno::recvmsg)
+            ) {
+                shown.extend(decoded.into_iter().map(|(_, text)| text));
+            }
+            let result = match result {
+                Ok(value) => number_text(*value),
+                Err(Failure::Errno(errno)) => format!("-1 {errno:?}"),
+                Err(Failure::Interrupted) => "? (interrupted)".into(),
+                Err(Failure::NoReturn) => "?".into(),
+                Err(Failure::Unsupported(_)) => "? (not simulated)".into(),
+            };
+            let waited = match self.kernel.runtime.true_ns() - began_ns {
+                ..1_000 => String::new(),
+                ns => format!(" <{}>", seconds(ns)),
+            };
+            let name = call.map_or(format!("syscall_{number}"), |call| call.to_string());
+            format!("{name}({}) = {result}{waited}", shown.join(", "))
+        });
+    }
+}
+
+fn number_text(value: u64) -> String {
+    let is_int = value >> 32 == 0 || value as i64 >> 31 == -1;
+    match value as i32 {
+        libc::AT_FDCWD if is_int => "AT_FDCWD".into(),
+        small @ -4096..0x1_0000 if is_int => small.to_string(),
+        _ => format!("{value:#x}"),
+    }
+}
+
+/// The number of arguments of a common call. For the others, four are shown.
+fn argument_count(call: Sysno) -> usize {
+    use Sysno::*;
+    match call {
+        getpid | getppid | gettid | getuid | geteuid | getgid | getegid | sched_yield
+        | rt_sigreturn | vfork | sync => 0,
+        close | fsync | fdatasync | exit | exit_group | unlink | rmdir | chdir | dup | pipe
+        | uname | umask | epoll_create1 | set_tid_address | sysinfo | time => 1,
+        stat | lstat | fstat | access | rename | mkdir | ftruncate | flock | munmap | listen
+        | shutdown | kill | dup2 | pipe2 | nanosleep | clock_gettime | getcwd | eventfd2
+        | set_robust_list | link | symlink => 2,
+        read | write | readv | writev | open | lseek | poll | ioctl | fcntl | socket | bind
+        | connect | accept | sendmsg | recvmsg | execve | readlink | getdents64 | mkdirat
+        | unlinkat | madvise | msync | tgkill | getrandom | getsockname | getpeername => 3,
+        clone | setsockopt | getsockopt | select | renameat2 => 5,
+        mmap | sendto | recvfrom => 6,
+        _ => 4,
+    }
+}

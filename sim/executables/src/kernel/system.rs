@@ -1,0 +1,178 @@
+//! What a process can learn about its machine and its resources.
+
+use super::process::ThreadState;
+use super::task::{Task, pair};
+use super::time::{TIMEVAL, fields};
+use super::{Result, fail, unsupported};
+use libc::*;
+use nix::errno::Errno;
+
+/// The user id and group id of every process.
+pub const USER: u32 = 1000;
+/// The size that every machine reports.
+pub const CPUS: u32 = 2;
+pub const MEMORY_BYTES: u64 = 4 << 30;
+
+const NAME_BYTES: usize = 16;
+const PR_SET_VMA: i32 = 0x5356_4d41;
+
+impl Task {
+    /// The soft and the hard limit of a resource. Only the limit on descriptors is enforced.
+    pub(super) fn limit(&self, resource: u32) -> [u64; 2] {
+        let default = match resource {
+            RLIMIT_STACK => [8 << 20; 2],
+            RLIMIT_NOFILE => [65_536; 2],
+            RLIMIT_CORE => [0, RLIM_INFINITY],
+            _ => [RLIM_INFINITY; 2],
+        };
+        self.process
+            .state
+            .borrow()
+            .limits
+            .get(&resource)
+            .copied()
+            .unwrap_or(default)
+    }
+
+    pub(super) fn sys_prlimit(&self, process: i32, resource: u32, new: u64, old: u64) -> Result {
+        if process != 0 && process != self.process.id {
+            return fail(Errno::EPERM);
+        }
+        let before = self.limit(resource);
+        if new != 0 {
+            let [soft, hard] = self.read_words(new)?;
+            match resource {
+                _ if soft > hard => return fail(Errno::EINVAL),
+                _ if hard > before[1] => return fail(Errno::EPERM),
+                RLIMIT_FSIZE if soft != RLIM_INFINITY => {
+                    return unsupported("RLIMIT_FSIZE is not simulated");
+                }
+                _ => self
+                    .process
+                    .state
+                    .borrow_mut()
+                    .limits
+                    .insert(resource, [soft, hard]),
+            };
+        }
+        self.write_words(old, &before)
+    }
+
+    /// Writes a `struct rusage`.
+    pub(super) fn write_usage(&self, address: u64, cpu_ns: u64) -> Result {
+        self.write_words(address, &[&fields(cpu_ns, TIMEVAL)[..], &[0; 16]].concat())
+    }
+
+    pub(super) fn sys_times(&self, address: u64) -> Result {
+        const NS_PER_TICK: u64 = 10_000_000;
+        let times_ns = [
+            self.process.cpu_ns.get(),
+            0,
+            self.process.children_cpu_ns.get(),
+            0,
+        ];
+        self.write_words(address, &times_ns.map(|ns| ns / NS_PER_TICK))?;
+        Ok(self.kernel.monotonic_ns() / NS_PER_TICK)
+    }
+
+    pub(super) fn sys_uname(&self, address: u64) -> Result {
+        let fields = [
+            "Linux",
+            &self.kernel.machine.name,
+            "6.1.0",
+            "#1 SMP",
+            "x86_64",
+            "(none)",
+        ];
+        self.write_bytes(
+            address,
+            fields
+                .map(|field| format!("{field:\0<65}"))
+                .concat()
+                .as_bytes(),
+        )?;
+        Ok(0)
+    }
+
+    pub(super) fn sys_sysinfo(&self, address: u64) -> Result {
+        let (uptime, free) = (
+            self.kernel.monotonic_ns() / 1_000_000_000,
+            MEMORY_BYTES / 4 * 3,
+        );
+        self.write_words(
+            address,
+            &[
+                uptime,
+                0,
+                0,
+                0,
+                MEMORY_BYTES,
+                free,
+                0,
+                0,
+                0,
+                0,
+                1,
+                0,
+                0,
+                pair(1, 0),
+            ],
+        )
+    }
+
+    pub(super) fn sys_getrandom(&self, address: u64, len: u64) -> Result {
+        let bytes = self.kernel.machine.random_bytes(len.min(32 << 20) as usize);
+        self.write_bytes(address, &bytes)?;
+        Ok(bytes.len() as u64)
+    }
+
+    /// Implements the calls that change user or group ids. The only user is unprivileged.
+    pub(super) fn set_ids(&self, ids: &[u64]) -> Result {
+        let is_kept = ids.iter().all(|id| matches!(*id as u32, USER | u32::MAX));
+        if is_kept { Ok(0) } else { fail(Errno::EPERM) }
+    }
+
+    /// The name of a thread. The first thread of a machine has the name of its executable.
+    pub(super) fn name_of(&self, thread: &ThreadState) -> Vec<u8> {
+        let mut name = thread.name.borrow().clone();
+        if name.is_empty() {
+            name = self.process.name().into_bytes();
+        }
+        name.truncate(NAME_BYTES - 1);
+        name
+    }
+
+    pub(super) fn sys_getrusage(&self, who: i32, address: u64) -> Result {
+        let cpu_ns = match who {
+            RUSAGE_SELF => &self.process.cpu_ns,
+            RUSAGE_CHILDREN => &self.process.children_cpu_ns,
+            RUSAGE_THREAD => &self.thread.cpu_ns,
+            _ => return fail(Errno::EINVAL),
+        };
+        self.write_usage(address, cpu_ns.get())
+    }
+
+    pub(super) fn sys_prctl(&self, option: i32, argument: u64) -> Result {
+        match option {
+            PR_SET_NAME => drop(self.thread.name.replace(self.read_path(argument)?)),
+            PR_GET_NAME => {
+                let mut name = self.name_of(&self.thread);
+                name.resize(NAME_BYTES, 0);
+                self.write_bytes(argument, &name)?;
+            }
+            PR_SET_PDEATHSIG if argument <= 64 => {
+                self.process.parent_death_signal.set(argument as i32)
+            }
+            PR_GET_PDEATHSIG => {
+                return self.write_u32(argument, self.process.parent_death_signal.get() as u32);
+            }
+            PR_GET_DUMPABLE | PR_GET_NO_NEW_PRIVS | PR_GET_THP_DISABLE => return Ok(1),
+            // These settings have no effect that a simulated process could observe.
+            PR_SET_DUMPABLE | PR_SET_NO_NEW_PRIVS | PR_SET_THP_DISABLE | PR_SET_TIMERSLACK
+            | PR_SET_PTRACER | PR_SET_VMA | PR_CAPBSET_READ => {}
+            // Linux returns this for options that it does not know.
+            _ => return fail(Errno::EINVAL),
+        }
+        Ok(0)
+    }
+}

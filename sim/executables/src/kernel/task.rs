@@ -1,0 +1,357 @@
+//! The task that serves one thread: its main loop, its waits, and access to its memory.
+
+use super::dispatch::dispatch_unknown;
+use super::executor::TaskKind;
+use super::process::{Process, Status, ThreadState};
+use super::time::Deadline;
+use super::{Event, Failure, Kernel, Result, fail};
+use gamekeeper_io::Mono;
+use gamekeeper_runtime::{Runtime, Timer};
+use gamekeeper_tracee::{Stop, Thread};
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell};
+use std::future::{pending, poll_fn};
+use std::rc::Rc;
+use std::task::Poll;
+use syscalls::Sysno;
+
+/// The range of virtual time that a system call and the computation before it take.
+const CALL_NS: (u64, u64) = (500, 3_000);
+/// The probability that a thread is preempted after a call, in thousandths, and for how long.
+const PREEMPTION_PERMILLE: u64 = 4;
+const PREEMPTION_NS: (u64, u64) = (10_000, 2_000_000);
+/// A thread that has waited this long is not in a busy loop.
+const REST_NS: u64 = 50_000;
+/// Limits the memory that one call can make the simulator allocate.
+pub(super) const TRANSFER_BYTES_MAX: u64 = 1 << 30;
+const PATH_BYTES_MAX: usize = 4096;
+
+pub(super) struct Task {
+    pub(super) kernel: Rc<Kernel>,
+    pub(super) process: Rc<Process>,
+    pub(super) thread: Rc<ThreadState>,
+    pub(super) tracee: RefCell<Thread>,
+    /// While calls are printed: the strings and buffers of the current call, by address.
+    pub(super) decoded: Option<RefCell<Vec<(u64, String)>>>,
+    /// The number of stops since the thread last waited.
+    busy_stops: Cell<u64>,
+    /// The number of consecutive stops at which the thread only polled.
+    polling_stops: Cell<u64>,
+}
+
+/// What else ends a wait, apart from its condition and its deadline.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    /// The condition is checked when the kernel's bell rings. A signal ends the wait.
+    Io,
+    /// The condition is checked when the thread is woken. A signal ends the wait.
+    Sleep,
+    /// Like `Io`, but signals are deferred.
+    Uninterruptible,
+}
+
+impl Task {
+    /// Starts to serve a thread.
+    pub(super) fn spawn(
+        kernel: &Rc<Kernel>,
+        process: Rc<Process>,
+        thread: Rc<ThreadState>,
+        tracee: Thread,
+    ) {
+        process.threads.borrow_mut().push(thread.clone());
+        let task = Task {
+            decoded: kernel
+                .machine
+                .prints_calls_of(process.id)
+                .then(RefCell::default),
+            kernel: kernel.clone(),
+            process,
+            thread: thread.clone(),
+            tracee: RefCell::new(tracee),
+            busy_stops: Cell::new(0),
+            polling_stops: Cell::new(0),
+        };
+        let id = kernel
+            .executor
+            .spawn(TaskKind::Thread, Box::pin(task.serve()));
+        thread.task.set(Some(id));
+    }
+
+    async fn serve(self) {
+        let mut is_polling = false;
+        while !self.thread.has_exited.get() {
+            self.pass_time(is_polling).await;
+            self.deliver_signals(None);
+            if !self.thread.has_exited.get() {
+                is_polling = self.run_to_next_stop().await;
+            }
+        }
+    }
+
+    /// Runs the thread and handles its stop. Returns true if the thread has only polled.
+    async fn run_to_next_stop(&self) -> bool {
+        let (kernel, tracer) = (&self.kernel, self.kernel.machine.tracer());
+        let (monotonic_ns, wall_offset_ns) = kernel.clocks();
+        tracer.set_clock(monotonic_ns, wall_offset_ns);
+        let stop = self.tracee.borrow_mut().resume();
+        // The program can write to the clock page, so the value is not trusted.
+        kernel
+            .shown_ns
+            .set(tracer.clock_ns().clamp(monotonic_ns, monotonic_ns + 10_000));
+        match stop {
+            Ok(Stop::Syscall { number, args }) => return self.handle_call(number, args).await,
+            Ok(Stop::ReadTimestampCounter) => {}
+            // A spin loop is slow to single-step, so skip the shortest delays.
+            Ok(Stop::Spinning) => self.polling_stops.update(|stops| stops.max(120)),
+            Ok(Stop::Fault(info)) => self.raise_fault(info),
+            Ok(Stop::Computing) => {
+                let text = format!("{} {}", self.describe(), self.describe_position());
+                return self.end_run(Event::Computing(text)).await;
+            }
+            Err(_) => {
+                let what = "was killed by the real kernel: the real machine is out of memory, or \
+                            the program has made a 32-bit system call";
+                let text = format!("{} {what}", self.describe());
+                return self.end_run(Event::Unsupported(text)).await;
+            }
+        }
+        true
+    }
+
+    async fn handle_call(&self, number: u64, args: [u64; 6]) -> bool {
+        let machine = &self.kernel.machine;
+        let (call, began_ns) = (Sysno::new(number as usize), self.kernel.runtime.true_ns());
+        let result = match call {
+            Some(call) => self.dispatch(call, args).await,
+            None => dispatch_unknown(number),
+        };
+        self.print_call(number, args, &result, began_ns);
+        let value = match &result {
+            Ok(value) => *value as i64,
+            Err(Failure::Errno(errno)) => -(*errno as i64),
+            Err(Failure::Interrupted) => -(Errno::EINTR as i64),
+            Err(Failure::NoReturn) => 0,
+            Err(Failure::Unsupported(what)) => {
+                let name = call.map_or(format!("number {number}"), |call| format!("`{call}`"));
+                let text = format!("{} made the system call {name}: {what}", self.describe());
+                return self.end_run(Event::Unsupported(text)).await;
+            }
+        };
+        machine.record_call(self.thread.id.get(), number, value);
+        if result != Err(Failure::NoReturn) {
+            self.tracee.borrow_mut().answer(value);
+        }
+        if value != -(Errno::EINTR as i64) {
+            self.restore_mask();
+        }
+        self.deliver_signals((result == Err(Failure::Interrupted)).then_some(number));
+        if self.kernel.runtime.true_ns() - began_ns >= REST_NS {
+            self.busy_stops.set(0);
+            return false;
+        }
+        call.is_some_and(|call| is_poll(call, value))
+    }
+
+    /// Reports an event that ends the run.
+    async fn end_run<T>(&self, event: Event) -> T {
+        self.kernel.machine.report(event);
+        pending().await
+    }
+
+    /// Lets the virtual time of one step pass. Steps take longer the longer a thread has been busy,
+    /// because simulating a busy loop at full speed would cost several times its real CPU time.
+    async fn pass_time(&self, is_polling: bool) {
+        self.busy_stops.update(|stops| stops + 1);
+        self.polling_stops
+            .update(|stops| if is_polling { stops + 1 } else { 0 });
+        let polling_factor = match self.polling_stops.get() {
+            stops @ 0..1_000 => 1 << (stops.saturating_sub(32) / 16).min(9),
+            _ => 4_096,
+        };
+        let factor = (1 + self.busy_stops.get() / 1_000)
+            .min(200)
+            .max(polling_factor);
+        let (cost_ns, preempted_ns) = {
+            let mut rng = self.kernel.machine.timing();
+            let is_preempted = rng.chance(PREEMPTION_PERMILLE);
+            let preempted_ns =
+                is_preempted.then(|| rng.log_range(PREEMPTION_NS.0, PREEMPTION_NS.1));
+            (
+                rng.range(CALL_NS.0, CALL_NS.1) * factor,
+                preempted_ns.unwrap_or(0),
+            )
+        };
+        self.process.cpu_ns.update(|ns| ns + cost_ns);
+        self.thread.cpu_ns.update(|ns| ns + cost_ns);
+        self.kernel.sleep_ns(cost_ns + preempted_ns).await;
+    }
+
+    /// Waits until `attempt` returns something else than `EAGAIN`. Fails with `EAGAIN` at the
+    /// deadline, and with [`Failure::Interrupted`] if a signal arrives.
+    pub(super) async fn wait<T>(
+        &self,
+        kind: Wait,
+        deadline: Deadline,
+        mut attempt: impl FnMut() -> Result<T>,
+    ) -> Result<T> {
+        let kernel = &self.kernel;
+        let mut timer = None;
+        poll_fn(|cx| {
+            match attempt() {
+                Err(Failure::Errno(Errno::EAGAIN)) => {}
+                result => return Poll::Ready(result),
+            }
+            if deadline == Deadline::Now {
+                return Poll::Ready(fail(Errno::EAGAIN));
+            }
+            if kind != Wait::Uninterruptible && self.has_signal() {
+                return Poll::Ready(Err(Failure::Interrupted));
+            }
+            if let Some(at_ns) = deadline.monotonic_ns(kernel) {
+                // The deadline moves if the wall clock jumps.
+                timer.take_if(|(armed_ns, _)| *armed_ns != at_ns);
+                let (_, timer) = timer.get_or_insert_with(|| (at_ns, kernel.runtime.timer()));
+                timer.arm(Mono(at_ns));
+                if timer.poll_due(cx).is_ready() {
+                    return Poll::Ready(fail(Errno::EAGAIN));
+                }
+            }
+            if kind != Wait::Sleep {
+                kernel.bell.listen(cx.waker());
+            }
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// Names the process in reports: `redis-server (pid 1002)`.
+    pub(super) fn describe(&self) -> String {
+        self.process.describe()
+    }
+
+    /// Describes where the thread is: its addresses, and the file that holds the code.
+    pub(super) fn describe_position(&self) -> String {
+        let tracee = self.tracee.borrow();
+        let (code, stack) = (tracee.instruction_pointer(), tracee.stack_pointer());
+        let locate = |line: &str| {
+            let mut fields = line.split_whitespace();
+            let (start, end) = fields.next()?.split_once('-')?;
+            let numbers =
+                [start, end, fields.nth(1)?].map(|text| u64::from_str_radix(text, 16).ok());
+            let (start, end, offset) = (numbers[0]?, numbers[1]?, numbers[2]?);
+            let file = fields.nth(2).filter(|_| (start..end).contains(&code))?;
+            Some(format!(" (offset {:#x} of {file})", code - start + offset))
+        };
+        let maps = tracee.process().maps().unwrap_or_default();
+        let (thread, file) = (
+            self.thread.id.get(),
+            maps.lines().find_map(locate).unwrap_or_default(),
+        );
+        format!("in thread {thread} at address {code:#x}{file}, with the stack at {stack:#x}")
+    }
+
+    /// Ends the process of this thread.
+    pub(super) fn exit_process(&self, status: Status) {
+        self.kernel.end_process(&self.process, status);
+    }
+
+    pub(super) fn read_bytes(&self, address: u64, len: u64) -> Result<Vec<u8>> {
+        if len > TRANSFER_BYTES_MAX {
+            return fail(Errno::EFAULT);
+        }
+        Ok(self.process.tracee.borrow().read(address, len as usize)?)
+    }
+
+    pub(super) fn write_bytes(&self, address: u64, bytes: &[u8]) -> Result<()> {
+        Ok(self.process.tracee.borrow().write(address, bytes)?)
+    }
+
+    pub(super) fn read_words<const N: usize>(&self, address: u64) -> Result<[u64; N]> {
+        let bytes = self.read_bytes(address, 8 * N as u64)?;
+        Ok(std::array::from_fn(|index| {
+            integer(&bytes[8 * index..][..8])
+        }))
+    }
+
+    pub(super) fn read_u32(&self, address: u64) -> Result<u32> {
+        Ok(integer(&self.read_bytes(address, 4)?) as u32)
+    }
+
+    /// Writes 64-bit words, unless the address is null. Returns 0, the result of most such calls.
+    pub(super) fn write_words(&self, address: u64, words: &[u64]) -> Result {
+        if address != 0 {
+            self.write_bytes(address, &bytes_of(words))?;
+        }
+        Ok(0)
+    }
+
+    /// Writes a 32-bit word, unless the address is null. Returns 0.
+    pub(super) fn write_u32(&self, address: u64, value: u32) -> Result {
+        if address != 0 {
+            self.write_bytes(address, &value.to_le_bytes())?;
+        }
+        Ok(0)
+    }
+
+    /// Reads a string of at most `len_max` bytes that ends with a zero byte.
+    pub(super) fn read_string(&self, address: u64, len_max: usize) -> Result<Vec<u8>> {
+        // An aligned chunk never crosses into an unmapped page.
+        const CHUNK_BYTES: u64 = 256;
+        let mut text = Vec::new();
+        while text.len() < len_max {
+            let at = address.wrapping_add(text.len() as u64);
+            let chunk = self.read_bytes(at, CHUNK_BYTES - at % CHUNK_BYTES)?;
+            text.extend(chunk.iter().take_while(|byte| **byte != 0));
+            if chunk.contains(&0) {
+                self.decode(address, || format!("\"{}\"", text.escape_ascii()));
+                return Ok(text);
+            }
+        }
+        fail(Errno::ENAMETOOLONG)
+    }
+
+    pub(super) fn read_path(&self, address: u64) -> Result<Vec<u8>> {
+        self.read_string(address, PATH_BYTES_MAX)
+    }
+}
+
+/// True if a call with this result has only looked at the time or found nothing to do.
+fn is_poll(call: Sysno, result: i64) -> bool {
+    use Sysno::*;
+    match call {
+        clock_gettime | gettimeofday | time | times | getrusage | sched_yield => true,
+        nanosleep | clock_nanosleep | poll | ppoll | select | pselect6 | wait4 => result == 0,
+        epoll_wait | epoll_pwait | epoll_pwait2 => result == 0,
+        _ => result == -(Errno::EAGAIN as i64) || result == -(Errno::ETIMEDOUT as i64),
+    }
+}
+
+/// Decodes a little-endian integer of up to eight bytes.
+pub(super) fn integer(bytes: &[u8]) -> u64 {
+    (bytes.iter().take(8).rev()).fold(0, |value, byte| value << 8 | u64::from(*byte))
+}
+
+pub(super) fn bytes_of(words: &[u64]) -> Vec<u8> {
+    words.iter().flat_map(|word| word.to_le_bytes()).collect()
+}
+
+/// Packs two 32-bit fields of a C structure into one word.
+pub(super) fn pair(first: u32, second: u32) -> u64 {
+    u64::from(first) | u64::from(second) << 32
+}
+
+/// Adapts the result of a wait for a call that is never restarted after a signal handler.
+pub(super) fn without_restart<T>(result: Result<T>) -> Result<T> {
+    match result {
+        Err(Failure::Interrupted) => fail(Errno::EINTR),
+        other => other,
+    }
+}
+
+/// Adapts the result of a wait for a call that returns 0 at its deadline.
+pub(super) fn zero_at_deadline(result: Result) -> Result {
+    match result {
+        Err(Failure::Errno(Errno::EAGAIN)) => Ok(0),
+        other => without_restart(other),
+    }
+}

@@ -1,0 +1,274 @@
+//! TCP between machines. A background task moves the data of each connection between the buffers of
+//! its socket and the simulated network, even while the processes are paused.
+
+use super::messages::Envelope;
+use super::pipe::Pipe;
+use super::socket::{Address, Endpoint, Socket, State};
+use super::{Kernel, Result, fail};
+use gamekeeper_io::Mono;
+use gamekeeper_runtime::{Listener, Runtime, Timer};
+use gamekeeper_world::{PeerState, SimRead, SimTimer, SimWrite};
+use libc::*;
+use nix::errno::Errno;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::pin::{Pin, pin};
+use std::rc::{Rc, Weak};
+use std::task::{Context, Poll, Waker};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The most that is moved in one step.
+const CHUNK_BYTES: usize = 16 << 10;
+
+impl Kernel {
+    /// Makes a socket that starts to listen receive connections from other machines.
+    pub(super) fn listen_on_network(self: &Rc<Self>, socket: &Rc<Socket>) -> Result<()> {
+        let address = self.source_address(socket, Ipv4Addr::UNSPECIFIED)?;
+        let Address::Inet(bound) = socket.local.borrow().clone() else {
+            return fail(Errno::EAFNOSUPPORT);
+        };
+        let endpoint = Endpoint::Inet(SOCK_STREAM, bound);
+        let mut others = self.bound_to(&endpoint);
+        others
+            .retain(|other| other.is_listening() && other.is_ipv6_only() == socket.is_ipv6_only());
+        let shares = |socket: &Rc<Socket>| socket.option(SOL_SOCKET, SO_REUSEPORT) != 0;
+        if others.iter().any(|other| !shares(socket) || !shares(other)) {
+            return fail(Errno::EADDRINUSE);
+        }
+        if address.ip().is_loopback() || socket.is_ipv6_only() {
+            return Ok(());
+        }
+        let listening =
+            pin!(self.runtime.listen(address.into())).poll(&mut Context::from_waker(Waker::noop()));
+        let listener = match listening {
+            Poll::Ready(Ok(listener)) => Some(Rc::new(RefCell::new(listener))),
+            _ => others
+                .iter()
+                .find_map(|other| other.listener.borrow().clone()),
+        };
+        socket
+            .listener
+            .replace(Some(listener.ok_or(Errno::EADDRINUSE)?));
+        let (kernel, socket) = (self.clone(), Rc::downgrade(socket));
+        self.executor.spawn_background(poll_fn(move |cx| {
+            let accepting = socket
+                .upgrade()
+                .and_then(|socket| kernel.accept_from_network(&socket, address, cx));
+            if accepting.is_some() {
+                return Poll::Pending;
+            }
+            // The network wakes only one task, so a socket that shares the port has to take over.
+            for other in kernel.bound_to(&endpoint) {
+                other.incoming.bell.ring();
+            }
+            Poll::Ready(())
+        }));
+        Ok(())
+    }
+
+    /// Moves new connections to the socket's queue. Returns `None` if it no longer listens.
+    fn accept_from_network(
+        self: &Rc<Self>,
+        socket: &Socket,
+        local: SocketAddrV4,
+        cx: &mut Context<'_>,
+    ) -> Option<()> {
+        let State::Listening { backlog } = socket.state.get() else {
+            return None;
+        };
+        let listener = socket.listener.borrow().clone()?;
+        let mut listener = listener.borrow_mut();
+        while socket.pending.borrow().len() < backlog
+            && let Poll::Ready(Ok((read, write, SocketAddr::V4(peer)))) =
+                pin!(listener.accept()).poll(cx)
+        {
+            let accepted = socket.admit(self, Address::Inet(local));
+            accepted.peer.replace(Some(Address::Inet(peer)));
+            self.carry(&accepted, read, write);
+        }
+        socket.incoming.bell.listen(cx.waker());
+        Some(())
+    }
+
+    pub(super) fn connect_over_network(
+        self: &Rc<Self>,
+        socket: &Rc<Socket>,
+        port: u16,
+        to: SocketAddrV4,
+    ) {
+        socket.state.set(State::Connecting);
+        socket.peer.replace(Some(Address::Inet(to)));
+        let (kernel, socket) = (self.clone(), Rc::downgrade(socket));
+        self.executor.spawn_background(async move {
+            let connected = kernel.runtime.connect_from(port, to.into()).await;
+            let Some(socket) = socket.upgrade() else {
+                return;
+            };
+            match connected.map_err(|error| error.kind()) {
+                Ok((read, write)) => kernel.carry(&socket, read, write),
+                Err(ErrorKind::ConnectionRefused) => socket.set_broken(Errno::ECONNREFUSED),
+                Err(ErrorKind::TimedOut) => socket.set_broken(Errno::ETIMEDOUT),
+                Err(_) => socket.set_broken(Errno::ENETUNREACH),
+            }
+        });
+    }
+
+    fn carry(self: &Rc<Self>, socket: &Rc<Socket>, read: SimRead, write: SimWrite) {
+        socket.set_connected();
+        let mut connection = Connection {
+            kernel: self.clone(),
+            socket: Rc::downgrade(socket),
+            incoming: socket.incoming.clone(),
+            outgoing: socket.outgoing(),
+            read,
+            write,
+            buffer: vec![0; CHUNK_BYTES],
+            has_peer_closed: false,
+            heard_ns: self.monotonic_ns(),
+            failed_probes: 0,
+            unacknowledged_ns: None,
+            timer: self.runtime.timer(),
+        };
+        self.executor
+            .spawn_background(poll_fn(move |cx| connection.poll(cx)));
+    }
+}
+
+/// One end of a connection between machines. It outlives its socket until all data is sent.
+struct Connection {
+    kernel: Rc<Kernel>,
+    socket: Weak<Socket>,
+    incoming: Rc<Pipe>,
+    outgoing: Rc<Pipe>,
+    read: SimRead,
+    write: SimWrite,
+    buffer: Vec<u8>,
+    has_peer_closed: bool,
+    /// When the peer last sent data or answered a keepalive probe.
+    heard_ns: u64,
+    failed_probes: u64,
+    /// Since when data has been sent that cannot be acknowledged.
+    unacknowledged_ns: Option<u64>,
+    timer: SimTimer,
+}
+
+type Step = std::result::Result<(), Errno>;
+
+impl Connection {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let sent = self.send(cx);
+        let Some(socket) = self.socket.upgrade() else {
+            if self.outgoing.error.get().is_some() {
+                self.write.reset();
+            } else if sent.is_ok() && !self.outgoing.is_empty() {
+                return Poll::Pending;
+            }
+            return Poll::Ready(());
+        };
+        let received = self.receive(cx);
+        if let Err(errno) = sent.and(received).and_then(|()| self.watch(&socket, cx)) {
+            // Linux reports a reset after the end of the stream as a broken pipe.
+            socket.set_broken(if self.has_peer_closed {
+                Errno::EPIPE
+            } else {
+                errno
+            });
+            self.write.reset();
+            return Poll::Ready(());
+        }
+        self.incoming.bell.listen(cx.waker());
+        self.outgoing.bell.listen(cx.waker());
+        Poll::Pending
+    }
+
+    fn send(&mut self, cx: &mut Context<'_>) -> Step {
+        while !self.outgoing.is_empty() {
+            let (data, _) = self
+                .outgoing
+                .take_bytes(CHUNK_BYTES as u64, true)
+                .unwrap_or_default();
+            let Poll::Ready(written) = Pin::new(&mut self.write).poll_write(cx, &data) else {
+                return Ok(());
+            };
+            self.outgoing
+                .discard(written.map_err(|_| Errno::ECONNRESET)?);
+            self.kernel.machine.note_message_sent();
+            let since_ns = self.unacknowledged_ns.unwrap_or(self.kernel.monotonic_ns());
+            self.unacknowledged_ns =
+                (self.write.peer_state() != PeerState::Responds).then_some(since_ns);
+        }
+        // A socket that was closed abortively sends a reset instead.
+        if self.outgoing.is_write_closed.get() && self.outgoing.error.get().is_none() {
+            let _ = Pin::new(&mut self.write).poll_shutdown(cx);
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, cx: &mut Context<'_>) -> Step {
+        while !self.has_peer_closed {
+            let free = CHUNK_BYTES.min(self.incoming.free() as usize);
+            let mut into = ReadBuf::new(&mut self.buffer[..free]);
+            match Pin::new(&mut self.read).poll_read(cx, &mut into) {
+                Poll::Ready(Err(_)) => return Err(Errno::ECONNRESET),
+                Poll::Pending => return Ok(()),
+                Poll::Ready(Ok(())) if free == 0 => return Ok(()),
+                Poll::Ready(Ok(())) if into.filled().is_empty() => {
+                    self.has_peer_closed = true;
+                    self.incoming.close_write();
+                }
+                Poll::Ready(Ok(())) => self
+                    .incoming
+                    .push(into.filled().to_vec(), Envelope::default()),
+            }
+            (self.heard_ns, self.failed_probes) = (self.kernel.monotonic_ns(), 0);
+        }
+        // Reads no longer report a reset.
+        if self.write.poll_reset(cx).is_ready() {
+            Err(Errno::ECONNRESET)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Implements `SO_KEEPALIVE` and `TCP_USER_TIMEOUT`.
+    fn watch(&mut self, socket: &Socket, cx: &mut Context<'_>) -> Step {
+        let tcp = |name| socket.option(IPPROTO_TCP, name);
+        loop {
+            let probe_ns = (socket.option(SOL_SOCKET, SO_KEEPALIVE) != 0).then(|| {
+                let seconds = tcp(TCP_KEEPIDLE).max(1) + self.failed_probes * tcp(TCP_KEEPINTVL);
+                self.heard_ns
+                    .saturating_add(seconds.saturating_mul(1_000_000_000))
+            });
+            let timeout_ns = Some(tcp(TCP_USER_TIMEOUT) * 1_000_000).filter(|ns| *ns > 0);
+            let expiry_ns = self
+                .unacknowledged_ns
+                .zip(timeout_ns)
+                .map(|(since, ns)| since + ns);
+            let Some(due_ns) = probe_ns.into_iter().chain(expiry_ns).min() else {
+                return Ok(());
+            };
+            let now_ns = self.kernel.monotonic_ns();
+            if now_ns < due_ns {
+                self.timer.arm(Mono(due_ns));
+                if self.timer.poll_due(cx).is_pending() {
+                    return Ok(());
+                }
+                continue;
+            }
+            match self.write.peer_state() {
+                PeerState::Responds => {
+                    (self.heard_ns, self.failed_probes, self.unacknowledged_ns) = (now_ns, 0, None)
+                }
+                PeerState::Resets => return Err(Errno::ECONNRESET),
+                PeerState::Unreachable
+                    if Some(due_ns) == expiry_ns || self.failed_probes >= tcp(TCP_KEEPCNT) =>
+                {
+                    return Err(Errno::ETIMEDOUT);
+                }
+                PeerState::Unreachable => self.failed_probes += 1,
+            }
+        }
+    }
+}

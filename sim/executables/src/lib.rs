@@ -1,0 +1,37 @@
+//! Runs unmodified Linux executables in the deterministic simulator. `docs/EXECUTABLES.md` is the
+//! user's guide.
+//!
+//! A *system file* names the commands of servers and clients. Each command runs on its own
+//! simulated machine as real processes, whose system calls are answered by a model of the kernel.
+//!
+//! | module | role |
+//! |---|---|
+//! | `config` | parses the system file |
+//! | `system` | implements the runner's `System`, so that sweeps, replay and shrinking work |
+//! | `conductor` | runs the phases of one run, restarts servers, and decides the verdict |
+//! | `restarts` | generates faults that hit a server while it starts or stops |
+//! | `faults` | applies the faults of the nemesis to the machines |
+//! | `history`, `assertions`, `inputs` | interpret what the programs print and read |
+//! | `machine`, `image` | one machine and its initial files |
+//! | `kernel` | the system calls |
+//! | `fs` | the file system, the disk and its power cuts |
+//!
+//! The crate is empty on platforms other than x86-64 Linux.
+
+#![cfg(all(target_os = "linux", target_arch = "x86_64"))]
+
+mod assertions;
+mod conductor;
+mod config;
+mod faults;
+mod fs;
+mod history;
+mod image;
+mod inputs;
+mod kernel;
+mod machine;
+mod restarts;
+mod system;
+
+pub use history::JsonHistory;
+pub use system::{Executables, Settings};

@@ -1,0 +1,350 @@
+//! A simulated machine: the state that outlives its processes, and the services that its kernel
+//! needs from the rest of the run.
+
+use crate::fs::{Disk, DiskModel, FileSystem, Time};
+use crate::image::Image;
+use crate::kernel::{Event, Kernel, Segments, SyscallFilter};
+use gamekeeper_io::simulated::mix;
+use gamekeeper_runner::plan::CrashPoint;
+use gamekeeper_runner::scenario::Latency;
+use gamekeeper_runtime::Runtime;
+use gamekeeper_tracee::Tracer;
+use gamekeeper_world::random::{RandomStream, fork};
+use gamekeeper_world::{HostId, SimRuntime, World};
+use nix::errno::Errno;
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+use std::task::Waker;
+
+/// The most disk operations before [`CrashPoint::AmongDiskOperations`] is reached. Each limit is
+/// equally likely. The small ones cover a start or a shutdown, which has a few dozen operations.
+const OPERATIONS_MAX: [u64; 4] = [16, 32, 64, 500];
+/// The range of delays from [`CrashPoint::AfterUnsyncedMessage`] to the kill, in which the message
+/// can arrive.
+const AFTER_MESSAGE_NS: (u64, u64) = (1_000_000, 60_000_000);
+
+/// What all machines of a run share.
+pub struct Shared {
+    pub world: World,
+    pub tracer: Rc<Tracer>,
+    pub seed: u64,
+    pub disk_model: DiskModel,
+    pub sync_latency: Latency,
+    /// Added to the wall clocks of the world.
+    pub wall_offset_ms: i64,
+    pub printed_calls: Option<SyscallFilter>,
+    pub machines: RefCell<BTreeMap<Ipv4Addr, Weak<Machine>>>,
+    pub events: RefCell<VecDeque<(HostId, Event)>>,
+    /// A hash of every system call, its result, and the data that it wrote.
+    pub digest: Cell<u64>,
+    pub calls: Cell<u64>,
+    /// The real files and directories that were read.
+    pub inputs: RefCell<BTreeSet<PathBuf>>,
+}
+
+/// The faults that currently affect a disk.
+#[derive(Default)]
+pub struct DiskFaults {
+    /// No sync completes.
+    pub is_stuck: bool,
+    /// The most that is added to the latency of a sync.
+    pub extra_ns: u64,
+    /// While the disk is full, how much files may still grow.
+    pub spare_bytes: Option<u64>,
+    pub fails_next_sync: bool,
+    /// The next write fails. It first writes this many thousandths of its data, if that is at least
+    /// one byte, and the write after it fails instead.
+    pub fails_next_write: Option<u64>,
+}
+
+impl DiskFaults {
+    /// Takes space for a new file or a larger one.
+    pub fn allocate(&mut self, bytes: u64) -> Result<(), Errno> {
+        let left = self
+            .spare_bytes
+            .map(|spare| spare.checked_sub(bytes).ok_or(Errno::ENOSPC));
+        left.transpose().map(|left| self.spare_bytes = left)
+    }
+
+    /// Returns how many bytes of a write are accepted. The first `existing` bytes need no space.
+    pub fn admit_write(&mut self, len: u64, existing: u64) -> Result<u64, Errno> {
+        let mut len = len.min(existing.saturating_add(self.spare_bytes.unwrap_or(u64::MAX)));
+        if len == 0 {
+            return Err(Errno::ENOSPC);
+        }
+        if let Some(permille) = self.fails_next_write.take() {
+            len = len * permille / 1000;
+            if len == 0 {
+                return Err(Errno::EIO);
+            }
+            self.fails_next_write = Some(0);
+        }
+        self.allocate(len.saturating_sub(existing)).map(|()| len)
+    }
+}
+
+pub struct Machine {
+    pub name: String,
+    pub ip: Ipv4Addr,
+    pub host: HostId,
+    /// Set from a `SIGTERM` of the nemesis until the machine is stopped.
+    pub is_terminating: Cell<bool>,
+    pub segments: RefCell<Segments>,
+    shared: Rc<Shared>,
+    image: Image,
+    disk: RefCell<Rc<Disk>>,
+    /// `None` while the power is off.
+    file_system: RefCell<Option<Rc<FileSystem>>>,
+    kernel: RefCell<Option<Rc<Kernel>>>,
+    disk_faults: RefCell<DiskFaults>,
+    /// The armed crash point, and the number of disk operations before it is reached.
+    crash_point: Cell<Option<(CrashPoint, u64)>>,
+    /// Separate streams for the programs, the schedule and the faults.
+    random: RefCell<RandomStream>,
+    timing: RefCell<RandomStream>,
+    chance: RefCell<RandomStream>,
+}
+
+impl Machine {
+    pub fn new(
+        shared: &Rc<Shared>,
+        name: &str,
+        ip: Ipv4Addr,
+        host: HostId,
+        image: Image,
+    ) -> Rc<Machine> {
+        let stream =
+            |purpose: &str| RefCell::new(fork(shared.seed, &format!("{purpose} of {name}")));
+        let machine = Rc::new(Machine {
+            name: name.into(),
+            ip,
+            host,
+            is_terminating: Cell::new(false),
+            segments: RefCell::default(),
+            shared: shared.clone(),
+            image,
+            disk: RefCell::new(Rc::new(Disk::new(shared.disk_model))),
+            file_system: RefCell::default(),
+            kernel: RefCell::default(),
+            disk_faults: RefCell::default(),
+            crash_point: Cell::new(None),
+            random: stream("randomness"),
+            timing: stream("timing"),
+            chance: stream("faults"),
+        });
+        shared
+            .machines
+            .borrow_mut()
+            .insert(ip, Rc::downgrade(&machine));
+        machine
+    }
+
+    /// Creates a kernel, and mounts the file system if the power was off.
+    pub fn boot(
+        self: &Rc<Self>,
+        runtime: SimRuntime,
+        conductor: Waker,
+    ) -> Result<(Rc<Kernel>, Rc<FileSystem>), String> {
+        let wall_ns = (runtime.now().wall_ms + self.wall_offset_ms()).max(0) as u64 * 1_000_000;
+        let mount = || {
+            self.image
+                .mount(
+                    &self.disk(),
+                    Time {
+                        true_ns: runtime.true_ns(),
+                        wall_ns,
+                    },
+                )
+                .map(Rc::new)
+        };
+        let fs = self.file_system.take().map_or_else(mount, Ok)?;
+        self.file_system.replace(Some(fs.clone()));
+        let kernel = Kernel::new(self.clone(), fs.clone(), runtime, conductor);
+        self.kernel.replace(Some(kernel.clone()));
+        Ok((kernel, fs))
+    }
+
+    /// `None` while the machine is stopped.
+    pub fn kernel(&self) -> Option<Rc<Kernel>> {
+        self.kernel.borrow().clone()
+    }
+
+    /// True if the processes have been killed or asked to terminate.
+    pub fn is_stopping(&self) -> bool {
+        self.is_terminating.get() || self.kernel.borrow().is_none()
+    }
+
+    /// Kills all processes.
+    pub fn stop(&self) {
+        self.is_terminating.set(false);
+        self.kernel.take().inspect(|kernel| kernel.shut_down());
+    }
+
+    /// Applies a power cut to the files of a stopped machine, and logs what is lost.
+    pub fn lose_power(&self) {
+        const LOGGED_MAX: usize = 12;
+        self.file_system.take();
+        self.segments.take();
+        let losses = self
+            .disk()
+            .lose_power(self.shared.world.now_ns(), &mut self.chance.borrow_mut());
+        let mut counts: BTreeMap<&String, u64> = BTreeMap::new();
+        for loss in &losses {
+            *counts.entry(loss).or_default() += 1;
+        }
+        // The contents of files come last in the list, so the first losses are the ones omitted.
+        let omitted = counts.len().saturating_sub(LOGGED_MAX);
+        let distinct = losses.iter().filter_map(|loss| counts.remove_entry(loss));
+        for (loss, count) in distinct.skip(omitted) {
+            match count {
+                1 => self.log(format_args!("loses {loss}")),
+                _ => self.log(format_args!("loses {loss} ({count} times)")),
+            }
+        }
+        if omitted > 0 {
+            self.log(format_args!("loses {omitted} more unsynced changes"));
+        }
+    }
+
+    /// Gives a stopped machine an empty disk.
+    pub fn replace_disk(&self) {
+        self.file_system.take();
+        self.segments.take();
+        self.disk
+            .replace(Rc::new(Disk::new(self.shared.disk_model)));
+    }
+
+    pub fn disk(&self) -> Rc<Disk> {
+        self.disk.borrow().clone()
+    }
+
+    pub fn disk_faults(&self) -> RefMut<'_, DiskFaults> {
+        self.disk_faults.borrow_mut()
+    }
+
+    pub fn sync_latency_ns(&self) -> u64 {
+        let (latency, mut rng) = (self.shared.sync_latency, self.timing());
+        let tail_us = if rng.chance(latency.tail_permille) {
+            rng.range(0, latency.tail_us)
+        } else {
+            0
+        };
+        (rng.range(latency.base_us, latency.usual_us()) + tail_us) * 1000
+            + rng.range(0, self.disk_faults().extra_ns)
+    }
+
+    pub fn arm(&self, point: Option<CrashPoint>) {
+        let mut rng = self.chance.borrow_mut();
+        let limit = rng.pick(&OPERATIONS_MAX);
+        let operations = rng.range(1, limit);
+        self.crash_point.set(point.map(|point| (point, operations)));
+    }
+
+    /// Counts a disk operation that is about to begin. Returns true at the crash point.
+    pub fn count_disk_operation(&self) -> bool {
+        let Some((point @ CrashPoint::AmongDiskOperations, left)) = self.crash_point.get() else {
+            return false;
+        };
+        self.crash_point
+            .set((left > 1).then_some((point, left - 1)));
+        if left == 1 {
+            self.report(Event::CrashPoint(0));
+        }
+        left == 1
+    }
+
+    /// Records that something has left the machine, which may depend on unsynced data.
+    pub fn note_message_sent(&self) {
+        let is_armed = matches!(
+            self.crash_point.get(),
+            Some((CrashPoint::AfterUnsyncedMessage, _))
+        );
+        if is_armed && self.disk().has_unsynced_changes() {
+            self.crash_point.set(None);
+            self.log(format_args!("fault: a power cut follows, because it has sent data while its disk has unsynced changes"));
+            self.report(Event::CrashPoint(
+                self.chance
+                    .borrow_mut()
+                    .log_range(AFTER_MESSAGE_NS.0, AFTER_MESSAGE_NS.1),
+            ));
+        }
+    }
+
+    pub fn has_neighbour(&self, ip: Ipv4Addr) -> bool {
+        self.shared.machines.borrow().contains_key(&ip)
+    }
+
+    /// Returns the kernel that a datagram reaches and its latency, or `None` if it is lost.
+    pub fn datagram_route(&self, to: Ipv4Addr) -> Option<(Rc<Kernel>, u64)> {
+        let there = self.shared.machines.borrow().get(&to)?.upgrade()?;
+        let latency_ns =
+            self.shared
+                .world
+                .datagram_latency_ns(self.host, there.host, self.timing().word());
+        there.kernel().zip(latency_ns)
+    }
+
+    /// How often the machine's command has been started.
+    pub fn starts(&self) -> u64 {
+        self.shared.world.pid(self.host)
+    }
+
+    pub fn wall_offset_ms(&self) -> i64 {
+        self.shared.wall_offset_ms
+    }
+
+    pub fn tracer(&self) -> &Rc<Tracer> {
+        &self.shared.tracer
+    }
+
+    pub fn timing(&self) -> RefMut<'_, RandomStream> {
+        self.timing.borrow_mut()
+    }
+
+    pub fn random_bytes(&self, len: usize) -> Vec<u8> {
+        let mut rng = self.random.borrow_mut();
+        std::iter::repeat_with(|| rng.word().to_le_bytes())
+            .flatten()
+            .take(len)
+            .collect()
+    }
+
+    pub fn prints_calls_of(&self, process: i32) -> bool {
+        let filter = self.shared.printed_calls.as_ref();
+        filter.is_some_and(|it| it.host == self.name && it.process.is_none_or(|id| id == process))
+    }
+
+    pub fn report(&self, event: Event) {
+        self.shared
+            .events
+            .borrow_mut()
+            .push_back((self.host, event));
+    }
+
+    /// Adds a line to the timeline.
+    pub fn log(&self, text: fmt::Arguments<'_>) {
+        self.shared.world.log_line(self.host, text);
+    }
+
+    pub fn record_call(&self, thread: i32, number: u64, result: i64) {
+        let place = (self.host.index() as u64) << 48 | (thread as u64) << 16 | number;
+        self.shared
+            .digest
+            .update(|digest| mix(mix(digest ^ place) ^ result as u64));
+        self.shared.calls.update(|calls| calls + 1);
+    }
+
+    pub fn record_data(&self, data: &[u8]) {
+        self.shared
+            .digest
+            .update(|digest| mix(digest ^ u64::from(crc32fast::hash(data))));
+    }
+
+    pub fn record_input(&self, path: &Path) {
+        self.shared.inputs.borrow_mut().insert(path.into());
+    }
+}

@@ -1,0 +1,82 @@
+//! Generates faults that hit a server while it starts or stops. Both take only milliseconds, so
+//! faults at independent times rarely hit them.
+
+use crate::system::Settings;
+use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault, Target};
+use gamekeeper_runner::scenario::Scenario;
+use gamekeeper_world::random::{RandomStream, fork};
+
+/// The share of runs that have these faults, in thousandths.
+const RUNS_PERMILLE: u64 = 500;
+/// The mean time between two series of restarts at the normal intensity.
+const SERIES_INTERVAL_MS: u64 = 5_000;
+const RESTARTS_MAX: u64 = 4;
+const CRASH_POINT_KILLS_MAX: u64 = 10;
+/// The longest time that a server is down, and then up, within a series.
+const STEP_MS_MAX: u64 = 200;
+const DISK_FAULT_MS: u64 = 500;
+const KILL_MODES: [KillMode; 2] = [KillMode::Crash, KillMode::PowerLoss];
+
+/// Returns the faults, in no particular order.
+pub fn generate(scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
+    let mut rng = fork(scenario.seed, "restarts");
+    if !rng.chance(RUNS_PERMILLE) {
+        return Vec::new();
+    }
+    let chaos_ms = scenario.phases.chaos_ms;
+    let intensity_permille = u64::from(scenario.intensity_permille);
+    let count = (chaos_ms * intensity_permille).div_ceil(SERIES_INTERVAL_MS * 1000);
+    let mut plan = Vec::new();
+    for _ in 0..count {
+        let server = rng.range(1, scenario.cluster.voters.into()) as u16;
+        let at_ms = rng.below(chaos_ms);
+        plan.extend(series(&mut rng, Target::Server(server), at_ms));
+    }
+    plan.retain(|planned| planned.at_ms + planned.for_ms <= chaos_ms);
+    plan
+}
+
+/// Generates kills in quick succession, and then interrupts the last start or a graceful shutdown.
+/// Each kill has its own mode, because a power cut after a crash exposes a server that trusts files
+/// that it has not synced.
+fn series(rng: &mut RandomStream, target: Target, mut at_ms: u64) -> Vec<PlannedFault> {
+    let mut plan = Vec::new();
+    for left in (0..rng.range(1, RESTARTS_MAX)).rev() {
+        let (mode, down_ms) = (rng.pick(&KILL_MODES), rng.log_range(1, STEP_MS_MAX));
+        let kill = Fault::Kill { target, mode };
+        plan.push(PlannedFault::new(at_ms, down_ms, kill));
+        // The machine is now on, but its command has not started yet.
+        at_ms += down_ms + 1;
+        if left == 0 && rng.chance(600) {
+            plan.push(kill_among_disk_operations(rng, target, at_ms));
+            return plan;
+        }
+        if rng.chance(400) {
+            plan.push(disk_fault(rng, target, at_ms));
+        }
+        at_ms += rng.log_range(2, STEP_MS_MAX);
+    }
+    let interrupt = rng.pick(&[disk_fault, kill_among_disk_operations]);
+    plan.push(interrupt(rng, target, at_ms));
+    plan.push(PlannedFault::new(at_ms, 0, Fault::Terminate { target }));
+    plan
+}
+
+fn kill_among_disk_operations(rng: &mut RandomStream, target: Target, at_ms: u64) -> PlannedFault {
+    let fault = Fault::KillAt {
+        target,
+        point: CrashPoint::AmongDiskOperations,
+        mode: rng.pick(&KILL_MODES),
+        times: rng.range(1, CRASH_POINT_KILLS_MAX),
+    };
+    PlannedFault::new(at_ms, DISK_FAULT_MS, fault)
+}
+
+fn disk_fault(rng: &mut RandomStream, target: Target, at_ms: u64) -> PlannedFault {
+    let (for_ms, fault) = match rng.below(3) {
+        0 => (0, Fault::WriteError { target }),
+        1 => (0, Fault::FsyncError { target }),
+        _ => (DISK_FAULT_MS, Fault::DiskFull { target }),
+    };
+    PlannedFault::new(at_ms, for_ms, fault)
+}

@@ -1,0 +1,307 @@
+//! The executables of a system file as a system under test for the runner.
+
+use crate::conductor::{Conductor, Export, Observation};
+use crate::config::Config;
+use crate::fs::DiskModel;
+use crate::history::JsonHistory;
+use crate::{inputs, restarts};
+use gamekeeper_reports::rundir::{Cluster, SystemFile, Verdict};
+use gamekeeper_reports::system::Interpreter;
+use gamekeeper_runner::plan::{CrashPoint, Fault, KillMode, PlannedFault, Target, generate};
+use gamekeeper_runner::scenario::{Problems, Scenario};
+use gamekeeper_runner::{Inspection, Keep, Run, System, SystemParams, panicked};
+use gamekeeper_tracee::{Program, Tracer};
+use gamekeeper_world::random::fork;
+use gamekeeper_world::{self as world, World};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::fs::{self, File};
+use std::path::Path;
+use std::time::Duration;
+
+/// The timeouts to which faults are adapted. They are typical of replicated systems.
+const STEP_DOWN_MS: u64 = 2_000;
+const ELECTION_TIMEOUT_MS: u64 = 1_000;
+/// The probability that a run has no warm-up, in thousandths, and the duration of the crash point
+/// that is then armed for the first start of a server.
+const EARLY_FAULTS_PERMILLE: u64 = 200;
+const FIRST_START_MS: u64 = 3_000;
+/// The real kernel loads this file, so the simulator does not see it being opened.
+const DYNAMIC_LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
+
+/// The part of a scenario that is specific to executables.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Settings {
+    pub disk_model: DiskModel,
+}
+
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "disk model {}", self.disk_model)
+    }
+}
+
+pub struct Executables {
+    config: Config,
+}
+
+impl Executables {
+    /// Reads a system file.
+    ///
+    /// # Errors
+    ///
+    /// One line, if the file is invalid or this machine does not allow tracing processes.
+    pub fn open(path: &Path) -> Result<Executables, String> {
+        let config = Config::read(path)?;
+        // A tracer pins its thread, so it gets a thread of its own.
+        world::on_new_thread(0, check_tracing).unwrap_or(Ok(())).map_err(|reason| {
+            format!(
+                "--system needs ptrace, seccomp, /proc and personality(ADDR_NO_RANDOMIZE), which this machine does not \
+                 allow ({reason}); in Docker, use --security-opt seccomp=unconfined"
+            )
+        })?;
+        Ok(Executables { config })
+    }
+
+    fn simulate(
+        &self,
+        scenario: &Scenario<Settings>,
+        keep: Keep,
+        observation: Observation,
+    ) -> Result<Run, String> {
+        let tracer = Tracer::new(Duration::from_secs(self.config.compute_limit_s.into()));
+        let tracer = tracer.map_err(|errno| format!("cannot create a tracer: {errno}"))?;
+        let ran = world::run_here(scenario.world((1, u16::MAX), keep), async |world: World| {
+            Conductor::new(&self.config, scenario, world, tracer.clone(), observation)
+                .run()
+                .await
+        });
+        let mut run = Run::new(scenario.seed);
+        match ran {
+            Ok(finished) => {
+                let mut finished = finished?;
+                run = finished.run;
+                if run.outcome.verdict == Verdict::Valid {
+                    run.outcome.verdict = finished.history.check(&self.config);
+                }
+                if keep == Keep::Everything {
+                    run.history = finished.history.to_json_lines();
+                    finished
+                        .inputs
+                        .extend([self.config.path.clone(), DYNAMIC_LOADER.into()]);
+                    run.inputs = inputs::hashes(finished.inputs);
+                }
+            }
+            Err(panic) => run.outcome.verdict = panicked(panic),
+        }
+        run.outcome.cpu_ns = tracer.cpu_time().as_nanos() as u64;
+        run.outcome.system = Some(SystemFile {
+            path: self.config.path.display().to_string(),
+            disk_model: scenario.settings.disk_model.to_string(),
+        });
+        Ok(run)
+    }
+
+    fn simulate_on_new_thread(
+        &self,
+        scenario: &Scenario<Settings>,
+        keep: Keep,
+        observation: Observation,
+    ) -> Result<Run, String> {
+        let run =
+            world::on_new_thread(scenario.seed, || self.simulate(scenario, keep, observation));
+        run.unwrap_or_else(|| Err("the simulator has panicked".into()))
+    }
+
+    /// Checks that a machine with this name exists.
+    fn check_host(&self, name: &str) -> Result<(), String> {
+        let servers = (1..=self.config.servers().count()).map(|id| format!("s{id}"));
+        let clients = self.config.clients().chain(&self.config.check).count();
+        let names: Vec<String> = servers
+            .chain((1..=clients).map(|id| format!("c{id}")))
+            .collect();
+        let is_known = names.iter().any(|known| known == name);
+        is_known.then_some(()).ok_or_else(|| {
+            format!(
+                "there is no machine `{name}`; use one of {}",
+                names.join(", ")
+            )
+        })
+    }
+}
+
+/// Starts a shell and kills it before its first instruction.
+fn check_tracing() -> Result<(), String> {
+    let file = File::open("/bin/sh").map_err(|error| format!("/bin/sh: {error}"))?;
+    let program = Program {
+        file: &file,
+        path: b"/bin/sh",
+        args: &[b"sh".into()],
+        env: &[],
+        random: [0; 16],
+        user: 0,
+    };
+    let started = Tracer::new(Duration::ZERO).and_then(|tracer| tracer.spawn(&program));
+    started.map(drop).map_err(|errno| errno.to_string())
+}
+
+impl System for Executables {
+    type Settings = Settings;
+
+    fn sample(&self, seed: u64) -> Scenario<Settings> {
+        let settings = Settings {
+            disk_model: self.config.disk_model,
+        };
+        let mut scenario = Scenario::sample(seed, self.smallest_cluster(), settings);
+        let (phases, wanted) = (&mut scenario.phases, self.config.phases);
+        (phases.warmup_ms, phases.chaos_ms) = (wanted.warmup_ms, wanted.faults_ms);
+        (phases.converge_ms_max, phases.heal_core_only) = (wanted.recovery_ms, false);
+        scenario
+    }
+
+    fn adjust(&self, scenario: &mut Scenario<Settings>, is_set: &dyn Fn(&str) -> bool) {
+        let is_generated =
+            !is_set("phases.warmup_ms") && !is_set("phases.chaos_ms") && !is_set("plan");
+        if is_generated && fork(scenario.seed, "early faults").chance(EARLY_FAULTS_PERMILLE) {
+            let phases = &mut scenario.phases;
+            (phases.warmup_ms, phases.chaos_ms) = (1, phases.chaos_ms + phases.warmup_ms - 1);
+        }
+    }
+
+    fn smallest_cluster(&self) -> Cluster {
+        Cluster {
+            voters: self.config.servers().count() as u16,
+            observers: 0,
+            spares: 0,
+        }
+    }
+
+    fn check(&self, scenario: &Scenario<Settings>, cluster: Cluster, problems: &mut Problems) {
+        if cluster != self.smallest_cluster() {
+            problems.add(
+                "cluster",
+                format!("the system file has {}", self.smallest_cluster().describe()),
+            );
+        }
+        if scenario.phases.heal_core_only {
+            problems.add(
+                "phases.heal_core_only",
+                "all servers of a system file are restarted after the faults",
+            );
+        }
+        for (index, planned) in scenario.plan.iter().enumerate() {
+            if !Config::supports(planned.fault.kind()) {
+                let what = format!(
+                    "`{}` is not available for executables",
+                    planned.fault.kind()
+                );
+                problems.add(format!("plan[{index}].fault"), what);
+            }
+        }
+    }
+
+    fn params(&self, scenario: &Scenario<Settings>) -> SystemParams {
+        params(scenario)
+    }
+
+    fn plan(&self, scenario: &Scenario<Settings>) -> Vec<PlannedFault> {
+        let mut plan = generate::generate(scenario, &params(scenario));
+        let mut rng = fork(scenario.seed, "executables");
+        for planned in &mut plan {
+            if let Fault::Kill {
+                target,
+                mode: KillMode::Crash,
+            } = planned.fault
+                && self.config.generates("terminate")
+                && rng.chance(400)
+            {
+                *planned = PlannedFault::new(planned.at_ms, 0, Fault::Terminate { target });
+            }
+        }
+        if scenario.phases.warmup_ms == 1 && scenario.intensity_permille > 0 {
+            let at_first_start = (1..=scenario.cluster.voters).map(|server| {
+                let (point, mode) = (
+                    CrashPoint::AmongDiskOperations,
+                    rng.pick(&[KillMode::Crash, KillMode::PowerLoss]),
+                );
+                let fault = Fault::KillAt {
+                    target: Target::Server(server),
+                    point,
+                    mode,
+                    times: rng.range(1, 3),
+                };
+                PlannedFault::new(0, FIRST_START_MS, fault)
+            });
+            plan.splice(..0, at_first_start);
+        }
+        plan.extend(restarts::generate(scenario));
+        plan.sort_by_key(|planned| planned.at_ms);
+        plan.retain(|planned| self.config.generates(planned.fault.kind()));
+        plan
+    }
+
+    fn name(&self) -> String {
+        "sim --system".into()
+    }
+
+    fn file(&self) -> Option<&Path> {
+        Some(&self.config.path)
+    }
+
+    fn run(&self, scenario: &Scenario<Settings>, keep: Keep) -> Run {
+        self.simulate_on_new_thread(scenario, keep, Observation::default())
+            .unwrap_or_else(|why| {
+                let mut run = Run::new(scenario.seed);
+                run.outcome.verdict = Verdict::Unknown { why };
+                run
+            })
+    }
+
+    fn inspect(
+        &self,
+        scenario: &Scenario<Settings>,
+        inspection: &Inspection,
+    ) -> Result<Run, String> {
+        let mut observation = Observation {
+            printed_calls: inspection.strace.as_deref().map(str::parse).transpose()?,
+            export: None,
+        };
+        observation
+            .printed_calls
+            .iter()
+            .try_for_each(|filter| self.check_host(&filter.host))?;
+        if let Some((host, to)) = inspection.export_disk.clone().zip(inspection.to.clone()) {
+            self.check_host(&host)?;
+            if fs::read_dir(&to).is_ok_and(|mut entries| entries.next().is_some()) {
+                return Err(format!(
+                    "{}: the directory is not empty; choose another --to",
+                    to.display()
+                ));
+            }
+            observation.export = Some(Export {
+                host,
+                at_ns: inspection.at,
+                to,
+            });
+        }
+        self.simulate_on_new_thread(scenario, Keep::Everything, observation)
+    }
+
+    fn interpreter(&self) -> &dyn Interpreter {
+        &JsonHistory
+    }
+}
+
+pub fn params(scenario: &Scenario<Settings>) -> SystemParams {
+    SystemParams {
+        tolerated: scenario.cluster.tolerated(),
+        restart_ms: fork(scenario.seed, "restart").log_range(20, 1_500),
+        step_down_ms: STEP_DOWN_MS,
+        election_timeout_ms: ELECTION_TIMEOUT_MS,
+        loses_power_often: true,
+        crash_points: &[
+            CrashPoint::AfterUnsyncedMessage,
+            CrashPoint::AmongDiskOperations,
+        ],
+    }
+}

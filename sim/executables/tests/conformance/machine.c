@@ -1,0 +1,73 @@
+// Less common services of the kernel and the processor.
+
+#include "cases.h"
+#include <linux/futex.h>
+#include <sys/socket.h>
+
+CASE(signal_driven_io) {
+    int fds[2];
+    sigset_t set = set_of(SIGIO);
+    mask(SIG_BLOCK, SIGIO);
+    MUST(socketpair(AF_UNIX, SOCK_STREAM, 0, fds));
+    SHOW(ioctl(fds[0], FIOASYNC, &(int){1}));
+    SHOW(fcntl(fds[0], F_SETOWN, getpid()));
+    SHOW(fcntl(fds[0], F_GETOWN) == getpid());
+    SHOW(sigtimedwait(&set, NULL, &(struct timespec){0, MS}));
+    put(fds[1], "x");
+    SHOW(sigwaitinfo(&set, NULL));
+    SHOW(fcntl(fds[0], F_SETFL, 0));
+    put(fds[1], "x");
+    SHOW(sigtimedwait(&set, NULL, &(struct timespec){0, MS}));
+}
+
+CASE(timer_on_cpu_time) {
+    timer_t timer;
+    struct itimerspec setting = {.it_value = {0, 20 * MS}};
+    handle(SIGALRM, count_signal, 0);
+    MUST(timer_create(CLOCK_THREAD_CPUTIME_ID, NULL, &timer));
+    long start_ns = now_ns(CLOCK_THREAD_CPUTIME_ID);
+    MUST(timer_settime(timer, 0, &setting, NULL));
+    usleep(50000);
+    SHOW(caught[SIGALRM]);
+    while (!caught[SIGALRM]) sched_yield();
+    SHOW(now_ns(CLOCK_THREAD_CPUTIME_ID) - start_ns >= 20 * MS);
+    MUST(timer_gettime(timer, &setting));
+    SHOW(setting.it_value.tv_nsec);
+}
+
+static int words[2];
+
+static void *wait_on_second_word(void *unused) {
+    return (void *)syscall(SYS_futex, &words[1], FUTEX_WAIT, 0, NULL);
+}
+
+static long wake_op(int encoded) {
+    return syscall(SYS_futex, &words[0], FUTEX_WAKE_OP, 1, 1L, &words[1], encoded);
+}
+
+CASE(futex_wake_op) {
+    pthread_t waiter = start_thread(wait_on_second_word, NULL);
+    nap();
+    SHOW(wake_op(FUTEX_OP(FUTEX_OP_OR, 0, FUTEX_OP_CMP_LT, -1)));
+    while (MUST(wake_op(FUTEX_OP(FUTEX_OP_OR, 0, FUTEX_OP_CMP_EQ, 0))) == 0) nap();
+    SHOW(join(waiter));
+    wake_op(FUTEX_OP(FUTEX_OP_ADD, -3, FUTEX_OP_CMP_EQ, 0));
+    wake_op(FUTEX_OP((FUTEX_OP_XOR | FUTEX_OP_OPARG_SHIFT), 4, FUTEX_OP_CMP_EQ, 0));
+    SHOW(words[1]);
+}
+
+CASE(identifiers) {
+    for (int i = 0; i < 2; i++) {
+        const char *path = i ? "/proc/sys/kernel/random/uuid" : "/proc/sys/kernel/random/boot_id";
+        SHOW(read(open(path, O_RDONLY), buffer + 100, 99));
+        SHOW(get(open(path, O_RDONLY), 99));
+        SHOW(memcmp(buffer, buffer + 100, 37) == 0);
+    }
+}
+
+// The bytes of `rdrand` within another instruction must not be changed.
+CASE(opcode_in_a_constant) {
+    unsigned value;
+    __asm__ volatile("mov $0x90f0c70f, %%eax; setc %%dl" : "=a"(value) : : "dl");
+    say("%#x", value);
+}

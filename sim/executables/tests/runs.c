@@ -1,0 +1,48 @@
+// Misbehaves in the way that the first argument names.
+#define _GNU_SOURCE
+#include <arpa/inet.h>
+#include <cpuid.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+// Tries to change the real file `path` through mappings, and to reach the real `port`.
+static void escape(const char *path, int port) {
+    int fd = open(path, O_RDONLY);
+    if (fd < 0) exit(1);
+    char *shared = mmap(NULL, 4096, PROT_READ, MAP_SHARED, fd, 0);
+    if (mprotect(shared, 4096, PROT_READ | PROT_WRITE) == 0) *shared = '!';
+    madvise(shared, 4096, MADV_REMOVE);
+    char reopened[32];
+    sprintf(reopened, "/proc/self/fd/%d", fd);
+    if (write(open(reopened, O_WRONLY), "!", 1) == 1) exit(2);
+    struct sockaddr_in to = {AF_INET, htons(port), {htonl(INADDR_LOOPBACK)}};
+    if (connect(socket(AF_INET, SOCK_STREAM, 0), (void *)&to, sizeof to) == 0) exit(3);
+    to.sin_addr.s_addr = inet_addr("192.0.2.1");
+    if (connect(socket(AF_INET, SOCK_STREAM, 0), (void *)&to, sizeof to) == 0) exit(4);
+}
+
+// Prints random numbers from the processor, if it offers them.
+static void print_random(void) {
+    unsigned a, b, features, d;
+    __cpuid(1, a, b, features, d);
+    if (!(features & bit_RDRND)) return (void)puts("random hidden");
+    unsigned long wide;
+    unsigned narrow;
+    __asm__ volatile("1: rdrand %%r9; jnc 1b; mov %%r9, %0" : "=r"(wide) : : "r9");
+    __asm__ volatile("1: rdrand %0; jnc 1b" : "=b"(narrow));
+    printf("random %lx %x\n", wide, narrow);
+}
+
+int main(int argc, char **argv) {
+    if (argc == 4) escape(argv[2], atoi(argv[3]));
+    if (strcmp(argv[1], "random") == 0) print_random();
+    if (strcmp(argv[1], "fault") == 0) *(volatile int *)8 = 1;
+    if (strcmp(argv[1], "unsupported") == 0) syscall(SYS_swapoff, "/");
+    if (strcmp(argv[1], "compute") == 0)
+        for (volatile unsigned long count = 0;; count++) {}
+}

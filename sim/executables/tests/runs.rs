@@ -1,0 +1,361 @@
+//! Whole runs of small shell scripts: verdicts, confinement, determinism and inspection.
+
+#![cfg(all(target_os = "linux", target_arch = "x86_64"))]
+
+use gamekeeper_executables::{Executables, Settings};
+use gamekeeper_reports::rundir::Verdict;
+use gamekeeper_runner::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile};
+use gamekeeper_runner::{Inspection, Keep, Run, System, rundir, shrink};
+use std::fs;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const IDLE: &str = "[[server]]\ncommand = 'sleep 1000'\n";
+/// A counter in a file. Each start reads it, and then increments it five times a second.
+const COUNTER: &str = r#"
+[phases]
+faults_ms = 8000
+recovery_ms = 500
+[[server]]
+command = './counter'
+files.counter = '''#!/bin/sh
+op() { echo "{\"type\":\"$1\",\"f\":\"$2\",\"value\":$3}"; }
+op invoke read null
+n=$(cat n 2>/dev/null); op ok read ${n:=0}
+while sleep 0.2; do
+    op invoke write $((n += 1))
+    echo $n > new && $SYNC new && mv new n && $SYNC . || exit
+    op ok write $n
+done'''
+"#;
+
+/// Writes a system file to a new directory. Returns `None` if this machine forbids ptrace.
+fn system(name: &str, text: &str) -> Option<(Executables, PathBuf)> {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR"))
+        .join("runs")
+        .join(name);
+    let _ = fs::remove_dir_all(&dir);
+    fs::create_dir_all(&dir).unwrap();
+    if text.contains("{dir}/misbehave") {
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/runs.c");
+        let built = Command::new("cc")
+            .args([source, "-o"])
+            .arg(dir.join("misbehave"))
+            .status();
+        assert!(built.unwrap().success());
+    }
+    fs::write(dir.join("system.toml"), text).unwrap();
+    match Executables::open(&dir.join("system.toml")) {
+        Err(reason) if reason.starts_with("--system needs") => {
+            eprintln!("skipped: {reason}");
+            None
+        }
+        opened => Some((opened.unwrap(), dir)),
+    }
+}
+
+fn planned(system: &Executables, plan: &str) -> Scenario<Settings> {
+    let file = ScenarioFile::parse(&format!("plan = [{plan}]")).unwrap();
+    file.resolve(system, Some(1), None).unwrap()
+}
+
+fn run(system: &Executables, plan: &str) -> Run {
+    system.run(&planned(system, plan), Keep::Everything)
+}
+
+#[test]
+fn each_kind_of_failure_has_its_verdict() {
+    let client =
+        |command: &str| format!("{IDLE}[[client]]\nwait = true\ncommand = '''{command}'''");
+    let server =
+        |command: &str| format!("compute_limit_s = 1\n[[server]]\ncommand = '''{command}'''");
+    let [invoke, ok] =
+        ["invoke", "ok"].map(|kind| format!(r#"{{"type":"{kind}","f":"read","value":7}}"#));
+    let assertion =
+        r#"{"antithesis_assert":{"assert_type":"always","message":"m","condition":false}}"#;
+    for (text, verdict, record) in [
+        (client("true"), "valid", ""),
+        (server("sleep 1000 &"), "valid", ""),
+        (
+            client("echo why; exit 3"),
+            "invalid: client failed",
+            "output: why",
+        ),
+        (client("sleep 1000"), "invalid: timeout", "client c1"),
+        (
+            format!("{IDLE}[check]\ncommand = 'false'"),
+            "invalid: check failed",
+            "code 1",
+        ),
+        (
+            server("no-such-program"),
+            "invalid: server cannot start",
+            "not found",
+        ),
+        (
+            server("sleep 3; false"),
+            "invalid: server crashed",
+            "before the first fault",
+        ),
+        (server("sleep 3"), "invalid: server cannot start", "code 0"),
+        (
+            server("sleep 2; sh -c 'kill -PIPE $$'; exit"),
+            "invalid: server crashed",
+            "SIGPIPE",
+        ),
+        (
+            format!(
+                "{IDLE}[[client]]\ncommand = '''printf '{}'; sleep 1000'''",
+                &invoke[..28]
+            ),
+            "valid",
+            "",
+        ),
+        (
+            server("{dir}/misbehave fault; sleep 1000"),
+            "invalid: server crashed",
+            "SIGSEGV",
+        ),
+        (
+            server("{dir}/misbehave unsupported"),
+            "invalid: unsupported",
+            "misbehave (pid",
+        ),
+        (
+            server("{dir}/misbehave compute"),
+            "invalid: endless computation",
+            "with the stack at 0x",
+        ),
+        (
+            client(&format!("echo '{invoke}'; echo '{ok}'")),
+            "invalid: linearizability",
+            "ok read 7",
+        ),
+        (
+            client(&format!("echo '{invoke}\n{ok}'")),
+            "invalid: malformed history",
+            "flush",
+        ),
+        (
+            client(&format!("echo '{invoke}'")),
+            "vacuous: no operation",
+            "",
+        ),
+        (
+            client(&format!(
+                "echo '{assertion}' > $ANTITHESIS_SDK_LOCAL_OUTPUT"
+            )),
+            "invalid: assertion `m`",
+            "",
+        ),
+    ] {
+        let Some((system, _)) = system("verdicts", &text) else {
+            return;
+        };
+        let outcome = run(&system, "").outcome;
+        let found = format!("{} {:?}", outcome.verdict, outcome.records());
+        assert!(
+            found.starts_with(verdict) && found.contains(record),
+            "{text}\n{found}"
+        );
+    }
+}
+
+#[test]
+fn sometimes_assertion_is_unmet_until_it_holds() {
+    let line = |message: &str, holds: bool| {
+        format!(
+            r#"echo '{{"antithesis_assert":{{"assert_type":"sometimes","message":"{message}","condition":{holds}}}}}'"#
+        )
+    };
+    let script = [line("a", false), line("b", false), line("b", true)].join("; ");
+    let Some((system, _)) = system(
+        "sometimes",
+        &format!("{IDLE}[check]\ncommand = '''{script} '''"),
+    ) else {
+        return;
+    };
+    let outcome = run(&system, "").outcome;
+    assert_eq!(
+        (outcome.verdict, outcome.unmet_assertions),
+        (Verdict::Valid, vec!["a".into()])
+    );
+    assert_eq!(outcome.probes, [("b".into(), 1)].into());
+}
+
+#[test]
+fn program_changes_nothing_real() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (port, pid) = (listener.local_addr().unwrap().port(), std::process::id());
+    let script = format!(
+        "d={{dir}}/real; {{dir}}/misbehave escape $d/file {port} || exit; ln -s $d/file link; ln $d/file hard; \
+         echo x > link; echo x >> hard; echo x > $d/new; truncate -s 0 $d/file; chmod 0 $d/file; touch $d/file; \
+         mv $d/file moved; rm -rf $d; echo x > /tmp/escaped-{pid}; kill -9 {pid}; grep -q intact $d/file"
+    );
+    let Some((system, dir)) = system("escape", &format!("{IDLE}[check]\ncommand = '{script}'"))
+    else {
+        return;
+    };
+    let file = dir.join("real/file");
+    fs::create_dir(dir.join("real")).unwrap();
+    fs::write(&file, "intact").unwrap();
+    let state = || {
+        let metadata = fs::metadata(&file).unwrap();
+        (
+            fs::read(&file).unwrap(),
+            metadata.modified().unwrap(),
+            metadata.permissions(),
+        )
+    };
+    let before = state();
+    assert_eq!(run(&system, "").outcome.verdict, Verdict::Valid);
+    assert_eq!(state(), before);
+    assert_eq!(fs::read_dir(dir.join("real")).unwrap().count(), 1);
+    assert!(!Path::new(&format!("/tmp/escaped-{pid}")).exists());
+    listener.set_nonblocking(true).unwrap();
+    assert!(listener.accept().is_err());
+}
+
+#[test]
+fn missing_sync_is_found_and_shrunk_and_runs_repeat() {
+    let with = |sync: &str| {
+        system(
+            sync,
+            &format!("initial_value = 0\ndisk_model = 'posix'\n{COUNTER}env.SYNC = '{sync}'"),
+        )
+    };
+    let (Some((correct, _)), Some((broken, _))) = (with("sync"), with(":")) else {
+        return;
+    };
+    let verdict =
+        |scenario: &Scenario<Settings>| broken.run(scenario, Keep::Outcome).outcome.verdict;
+    let mut scenarios = (0..20).map(|seed| broken.generate(seed, INTENSITY_NORMAL));
+    let failing = scenarios
+        .find(|scenario| verdict(scenario).to_string() == "invalid: linearizability")
+        .unwrap();
+    let shrunk = shrink::shrink(&broken, &failing, 8, verdict, |_| ()).unwrap();
+    assert!(shrunk.scenario.plan.len() < failing.plan.len());
+
+    let [first, second] =
+        [Keep::Outcome, Keep::Everything].map(|keep| correct.run(&failing, keep).outcome);
+    assert_eq!(first.verdict, Verdict::Valid);
+    assert!(first.crashes > 0 && first.ops.ok > 0);
+    assert_eq!(first.fingerprint, second.fingerprint);
+    let other_seed = Scenario {
+        seed: failing.seed + 1,
+        ..failing
+    };
+    assert_ne!(
+        first.fingerprint,
+        correct.run(&other_seed, Keep::Outcome).outcome.fingerprint
+    );
+}
+
+#[test]
+fn random_numbers_of_the_processor_depend_only_on_the_seed() {
+    let text = format!("{IDLE}[check]\ncommand = '{{dir}}/misbehave random'");
+    let Some((system, _)) = system("rdrand", &text) else {
+        return;
+    };
+    let [first, again, other] = [1, 1, 2].map(|seed| {
+        let run = system.run(&system.generate(seed, 0), Keep::Everything);
+        let mut lines = run.trace.lines();
+        let printed = lines.find_map(|line| line.split_once("| random "));
+        printed.unwrap().1.to_owned()
+    });
+    assert_eq!(first, again);
+    assert!(first != other || first == "hidden");
+}
+
+#[test]
+fn faults_reach_the_server_that_has_announced_itself_as_leader() {
+    let text = r#"[[server]]
+        count = 3
+        leader = 'leads term (\d+)'
+        command = 'trap "echo bye; exit" TERM; [ {id} = 3 ] || echo leads term {id}; sleep 1000 & wait'"#;
+    let Some((system, _)) = system("leader", text) else {
+        return;
+    };
+    let run = run(
+        &system,
+        "{ at_ms = 1, fault = { kind = 'terminate', target = 'leader' } }",
+    );
+    let stopped: Vec<&str> = run
+        .trace
+        .lines()
+        .filter(|line| line.ends_with("| bye"))
+        .collect();
+    assert!(
+        matches!(stopped[..], [line] if line.contains(" s2 ")),
+        "{}",
+        run.trace
+    );
+    assert_eq!(
+        (run.outcome.verdict, run.outcome.stops),
+        (Verdict::Valid, 1)
+    );
+}
+
+#[test]
+fn replay_exports_a_disk_and_names_changed_files() {
+    let text = "copy = ['../../input']\n[[server]]\ncommand = 'cat input > log; sleep 1; echo later >> log; sleep 1000'";
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    fs::write(dir.join("input"), "first\n").unwrap();
+    let Some((system, dir)) = system("export", text) else {
+        return;
+    };
+    let (scenario, recorded) = (planned(&system, ""), run(&system, ""));
+    for (at, expected) in [(Some(500_000_000), "first\n"), (None, "first\nlater\n")] {
+        let to = dir.join(expected.len().to_string());
+        let inspection = Inspection {
+            export_disk: Some("s1".into()),
+            at,
+            to: Some(to.clone()),
+            strace: None,
+        };
+        let replayed = system.inspect(&scenario, &inspection).unwrap();
+        assert_eq!(replayed.outcome.fingerprint, recorded.outcome.fingerprint);
+        assert_eq!(fs::read_to_string(to.join("data/log")).unwrap(), expected);
+    }
+    rundir::write(&system, &dir.join("run"), &scenario, &recorded).unwrap();
+    let mut replayed = recorded.clone();
+    assert!(rundir::changed_inputs(&dir.join("run"), &replayed).is_empty());
+    let (path, hash) = replayed
+        .inputs
+        .iter_mut()
+        .find(|(path, _)| path.ends_with("/input"))
+        .unwrap();
+    assert_eq!(
+        *hash,
+        "b640e840b19d378660b32fb51ae18d67dccb4a8596a29e7bd72c1b2ae5928f41"
+    );
+    hash.clear();
+    let path = path.clone();
+    assert_eq!(rundir::changed_inputs(&dir.join("run"), &replayed), [path]);
+}
+
+#[test]
+fn invalid_system_file_gives_one_line_that_names_the_problem() {
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("invalid.toml");
+    for (text, expected) in [
+        (String::new(), "1 to 9 servers"),
+        ("[server]\ncommand = 'x'".into(), "double brackets"),
+        (
+            format!("{IDLE}model = 'set'"),
+            "line 3: unknown field `model`",
+        ),
+        (format!("model = 'tree'\n{IDLE}"), "is not one of register"),
+        (format!("skip_faults = ['flood']\n{IDLE}"), "`flood`"),
+        (format!("copy = ['missing']\n{IDLE}"), "missing"),
+        (format!("{IDLE}leader = '('"), "regular expression"),
+        (format!("{IDLE}data = ['relative']"), "absolute path"),
+    ] {
+        fs::write(&path, &text).unwrap();
+        let error = Executables::open(&path).err().unwrap();
+        assert!(
+            error.contains(expected) && !error.contains('\n'),
+            "{text}\n{error}"
+        );
+    }
+}

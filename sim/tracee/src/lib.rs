@@ -1,0 +1,53 @@
+//! Runs real processes under ptrace and seccomp, so that a simulator can answer their system calls.
+//!
+//! A [`Tracer`] starts programs. Every [`Thread`] of every [`Process`] is stopped, except during
+//! [`Thread::resume`], which runs one thread until its next system call. The caller then supplies
+//! the result.
+//!
+//! # Confinement
+//!
+//! A seccomp filter is installed before the program's first instruction. The real kernel executes
+//! only three kinds of calls:
+//!
+//! 1. calls that affect only the private memory of the process, which the filter allows;
+//! 2. calls on the process's memory mappings that the caller permits with [`Thread::execute`];
+//! 3. calls that this crate makes on behalf of the process, whose arguments the program does not
+//!    control. The only files that they open are files that the caller has open.
+//!
+//! This prevents accidents. It is not a security boundary against a hostile program.
+//!
+//! # Determinism
+//!
+//! Address space randomisation is disabled, `rdtsc` traps, and the vDSO reads a clock that the
+//! caller sets. If the processor can trap `cpuid`, `rdrand` is hidden. Otherwise it is emulated.
+//!
+//! This is the only crate of the workspace with `unsafe` code. It is empty on platforms other than
+//! x86-64 Linux.
+
+#![cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#![allow(unsafe_code)]
+#![deny(clippy::undocumented_unsafe_blocks)]
+
+mod process;
+mod rdrand;
+mod spawn;
+mod spin;
+mod stub;
+mod thread;
+mod tracer;
+
+pub use process::Process;
+pub use spawn::Program;
+pub use thread::{CloneRequest, Handler, MapRequest, Stop, Thread};
+pub use tracer::Tracer;
+
+use nix::errno::Errno;
+
+pub type Result<T> = std::result::Result<T, Errno>;
+
+/// The bytes of a `siginfo_t`.
+pub type SignalInfo = [u8; 128];
+
+fn errno_of(error: std::io::Error) -> Errno {
+    error.raw_os_error().map_or(Errno::EIO, Errno::from_raw)
+}

@@ -1,0 +1,120 @@
+//! A traced process: its memory and its lifetime.
+
+use crate::thread::{Status, wait};
+use crate::{Result, Tracer, errno_of};
+use nix::errno::Errno;
+use nix::sys::signal::{Signal, kill};
+use nix::sys::uio::{RemoteIoVec, process_vm_readv, process_vm_writev};
+use nix::unistd::Pid;
+use std::cell::RefCell;
+use std::fs;
+use std::io::{IoSlice, IoSliceMut};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// A real process. It is killed when the last reference to it is dropped.
+pub struct Process {
+    pub(crate) tracer: Rc<Tracer>,
+    /// The threads that have not been reaped, starting with the leader. Empty after `kill`.
+    pub(crate) threads: RefCell<Vec<Pid>>,
+}
+
+impl Process {
+    pub(crate) fn new(tracer: Rc<Tracer>, pid: Pid) -> Rc<Process> {
+        let threads = RefCell::new(vec![pid]);
+        Rc::new(Process { tracer, threads })
+    }
+
+    /// Fails after `kill`, because the number may then belong to an unrelated process.
+    pub(crate) fn pid(&self) -> Result<Pid> {
+        self.threads.borrow().first().copied().ok_or(Errno::ESRCH)
+    }
+
+    /// Reads memory. Fails with `EFAULT` unless the whole range is readable.
+    pub fn read(&self, address: u64, len: usize) -> Result<Vec<u8>> {
+        let mut bytes = vec![0; len];
+        self.read_into(address, &mut bytes).map(|()| bytes)
+    }
+
+    pub fn read_into(&self, address: u64, bytes: &mut [u8]) -> Result<()> {
+        let (base, len) = (address as usize, bytes.len());
+        if len == 0 {
+            return Ok(());
+        }
+        let (local, remote) = (IoSliceMut::new(bytes), RemoteIoVec { base, len });
+        whole(process_vm_readv(self.pid()?, &mut [local], &[remote]), len)
+    }
+
+    /// Writes memory. Fails with `EFAULT` unless the whole range is writable.
+    pub fn write(&self, address: u64, bytes: &[u8]) -> Result<()> {
+        let (base, len) = (address as usize, bytes.len());
+        if len == 0 {
+            return Ok(());
+        }
+        let (local, remote) = (IoSlice::new(bytes), RemoteIoVec { base, len });
+        whole(process_vm_writev(self.pid()?, &[local], &[remote]), len)
+    }
+
+    /// Returns the real `/proc/PID/maps`. Its device and inode numbers are not deterministic.
+    pub fn maps(&self) -> Result<String> {
+        let maps = fs::read(format!("/proc/{}/maps", self.pid()?)).map_err(errno_of)?;
+        Ok(String::from_utf8_lossy(&maps).into_owned())
+    }
+
+    /// Returns fields of the real `/proc/PID/stat` by their numbers in proc(5), or zeros.
+    fn stat_fields<const N: usize>(&self, numbers: [usize; N]) -> [u64; N] {
+        let read = |pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok();
+        let stat = self.pid().ok().and_then(read).unwrap_or_default();
+        // Field 2 is the name, which may contain spaces.
+        let fields: Vec<&str> = stat
+            .rsplit(") ")
+            .next()
+            .unwrap_or_default()
+            .split(' ')
+            .collect();
+        numbers.map(|number| {
+            fields
+                .get(number - 3)
+                .and_then(|it| it.parse().ok())
+                .unwrap_or(0)
+        })
+    }
+
+    /// The initial stack pointer of the first thread.
+    pub fn stack_start(&self) -> u64 {
+        self.stat_fields([28])[0]
+    }
+
+    /// The real CPU time of all threads, with a resolution of 10 ms.
+    pub(crate) fn cpu_time(&self) -> Duration {
+        let [user_ticks, system_ticks] = self.stat_fields([14, 15]);
+        Duration::from_millis(10 * (user_ticks + system_ticks))
+    }
+
+    /// Kills the process and reaps its threads. All later operations fail with `ESRCH`.
+    pub fn kill(&self) {
+        let Ok(pid) = self.pid() else {
+            return;
+        };
+        self.tracer.ended_cpu.update(|sum| sum + self.cpu_time());
+        let _ = kill(pid, Signal::SIGKILL);
+        // The leader can be reaped only after all other threads.
+        for tid in self.threads.take().into_iter().rev() {
+            while wait(tid) != Status::Gone {}
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+fn whole(copied: Result<usize>, len: usize) -> Result<()> {
+    if copied == Ok(len) {
+        Ok(())
+    } else {
+        Err(Errno::EFAULT)
+    }
+}

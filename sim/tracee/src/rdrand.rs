@@ -1,0 +1,150 @@
+//! Makes `rdrand` and `rdseed` deterministic on processors that cannot trap `cpuid`, where the two
+//! instructions cannot be hidden. `std::random_device` of C++ uses them, for example.
+//!
+//! When code is mapped from a file, each of these instructions is changed to `ud1`, which has the
+//! same length and faults. The tracer then emulates it. Code that is generated at run time is not
+//! changed.
+
+use crate::{Result, Thread, errno_of};
+use iced_x86::{Decoder, DecoderOptions, Instruction, Mnemonic::*};
+use nix::sys::ptrace;
+use std::collections::btree_map::{BTreeMap, Entry};
+use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::{Mutex, PoisonError};
+
+const OPCODE: [u8; 2] = [0x0f, 0xc7];
+const UD1: [u8; 2] = [0x0f, 0xb9];
+/// The byte after the opcode has these bits set. Its lowest three bits select the register.
+const MODRM: u8 = 0xf0;
+/// Decoding from an arbitrary offset finds the boundaries of instructions within far fewer bytes.
+const LEAD_BYTES: usize = 256;
+/// The number of instructions after which a program has tested for success.
+const TEST_DISTANCE: usize = 5;
+
+/// The device, inode and modification time of a file, and a range of its bytes.
+type Part = [u64; 6];
+
+/// The results of [`find_opcodes`], because most programs map the same libraries.
+static FOUND: Mutex<BTreeMap<Part, Vec<usize>>> = Mutex::new(BTreeMap::new());
+
+/// Returns the offsets of the opcodes of `rdrand` and `rdseed`.
+fn find_opcodes(code: &[u8]) -> Vec<usize> {
+    let candidates = memchr::memmem::find_iter(code, &OPCODE);
+    let has_register = |at: &usize| code.get(at + 2).is_some_and(|byte| *byte >= MODRM);
+    let candidates = candidates.filter(has_register);
+    candidates.filter(|at| is_instruction(code, *at)).collect()
+}
+
+/// Distinguishes an instruction from the same bytes within other instructions or data: decoding the
+/// preceding bytes must lead to it, and the carry flag, which reports success, must be tested next.
+fn is_instruction(code: &[u8], at: usize) -> bool {
+    let (start, end) = (at.saturating_sub(LEAD_BYTES), at as u64 + 3);
+    let mut decoder = Decoder::with_ip(64, &code[start..], start as u64, DecoderOptions::NONE);
+    let found = decoder.iter().find(|it| it.next_ip() >= end);
+    let is_random =
+        |it: Instruction| it.next_ip() == end && matches!(it.mnemonic(), Rdrand | Rdseed);
+    let mut next = decoder
+        .iter()
+        .take(TEST_DISTANCE)
+        .take_while(|it| !it.is_invalid());
+    found.is_some_and(is_random)
+        && next.any(|it| {
+            matches!(
+                it.mnemonic(),
+                Jb | Jae | Setb | Setae | Cmovb | Cmovae | Adc | Sbb
+            )
+        })
+}
+
+impl Thread {
+    /// Makes the instructions fault in the executable of a new process. `random` is mixed into the
+    /// values that they return.
+    pub(crate) fn trap_rdrand_in_executable(&self, file: &File, random: [u8; 16]) -> Result<()> {
+        let tracer = &self.process.tracer;
+        tracer.rdrand.set(Some(hash((tracer.rdrand.get(), random))));
+        let inode = file.metadata().map_err(errno_of)?.ino();
+        for line in self.process.maps()?.lines() {
+            let hex = |text| u64::from_str_radix(text, 16).ok();
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            if let [addresses, "r-xp", offset, _, mapped, ..] = fields[..]
+                && mapped.parse() == Ok(inode)
+                && let Some((start, end)) = addresses.split_once('-')
+                && let [Some(start), Some(end), Some(offset)] = [start, end, offset].map(hex)
+            {
+                self.trap_rdrand(file, offset, start..end)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the instructions fault in a private mapping of `file` that starts at `offset`.
+    pub(crate) fn trap_rdrand(&self, file: &File, offset: u64, mapped: Range<u64>) -> Result<()> {
+        if self.process.tracer.rdrand.get().is_none() {
+            return Ok(());
+        }
+        let status = file.metadata().map_err(errno_of)?;
+        let len = (mapped.end - mapped.start).min(status.len().saturating_sub(offset));
+        let [seconds, ns] = [status.mtime(), status.mtime_nsec()].map(|it| it as u64);
+        let part = [status.dev(), status.ino(), seconds, ns, offset, len];
+        let mut found = FOUND.lock().unwrap_or_else(PoisonError::into_inner);
+        let opcodes = match found.entry(part) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => {
+                let mut code = vec![0; len as usize];
+                file.read_exact_at(&mut code, offset).map_err(errno_of)?;
+                unknown.insert(find_opcodes(&code))
+            }
+        };
+        for at in opcodes {
+            let address = mapped.start + *at as u64 + 1;
+            let aligned = (address & !7) as ptrace::AddressType;
+            let mut word = ptrace::read(self.tid, aligned)?.to_le_bytes();
+            word[address as usize % 8] = UD1[1];
+            ptrace::write(self.tid, aligned, i64::from_le_bytes(word))?;
+        }
+        Ok(())
+    }
+
+    /// Executes the next instruction if it is one that was made to fault. Returns `None` otherwise.
+    pub(crate) fn emulate_rdrand(&mut self) -> Option<()> {
+        const CARRY_FLAG: u64 = 1;
+        const ARITHMETIC_FLAGS: u64 = 0x8d5;
+        let (r, state) = (&mut self.registers, &self.process.tracer.rdrand);
+        let value = hash(state.get()?);
+        let code = (3..=5)
+            .rev()
+            .find_map(|len| self.process.read(r.rip, len).ok())?;
+        let is_short = code[0] == 0x66;
+        let rex = Some(code[usize::from(is_short)]).filter(|byte| byte & 0xf0 == 0x40);
+        let prefixes = usize::from(is_short) + usize::from(rex.is_some());
+        let modrm = code[prefixes..]
+            .strip_prefix(&UD1)?
+            .first()
+            .filter(|it| **it >= MODRM)?;
+        let (is_wide, extension) = rex.map_or((false, 0), |rex| (rex & 8 != 0, rex & 1));
+        #[rustfmt::skip]
+        let registers = [
+            &mut r.rax, &mut r.rcx, &mut r.rdx, &mut r.rbx, &mut r.rsp, &mut r.rbp, &mut r.rsi, &mut r.rdi,
+            &mut r.r8, &mut r.r9, &mut r.r10, &mut r.r11, &mut r.r12, &mut r.r13, &mut r.r14, &mut r.r15,
+        ];
+        let target = &mut *registers[usize::from(extension << 3 | modrm & 7)];
+        *target = match (is_wide, is_short) {
+            (true, _) => value,
+            (false, true) => *target & !0xffff | value & 0xffff,
+            (false, false) => value & 0xffff_ffff,
+        };
+        r.eflags = r.eflags & !ARITHMETIC_FLAGS | CARRY_FLAG;
+        r.rip += prefixes as u64 + 3;
+        state.set(Some(value));
+        Some(())
+    }
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}

@@ -1,0 +1,244 @@
+//! Starts a program, and confines it before its first instruction.
+
+use crate::thread::{MapRequest, Status, wait};
+use crate::{Process, Result, Thread, Tracer, errno_of, stub};
+use nix::errno::Errno;
+use nix::sys::personality::{self, Persona};
+use nix::sys::prctl;
+use nix::sys::ptrace::{self, Options};
+use nix::sys::resource::{Resource, setrlimit};
+use nix::sys::signal::{SigSet, Signal};
+use nix::unistd::Pid;
+use seccompiler::{
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule, TargetArch,
+};
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::rc::Rc;
+use std::sync::LazyLock;
+
+/// The stack limit, which also determines the addresses of memory mappings.
+const STACK_BYTES: u64 = 8 << 20;
+/// The length of the path with which a program is executed. The path is copied to the stack, so a
+/// varying length would change the addresses of stack variables.
+const PATH_BYTES: usize = 255;
+const ARCH_SET_CPUID: u64 = 0x1012;
+
+/// A program and its initial state.
+pub struct Program<'a> {
+    /// An x86-64 ELF executable.
+    pub file: &'a File,
+    /// The path that the program finds in `AT_EXECFN`.
+    pub path: &'a [u8],
+    pub args: &'a [Vec<u8>],
+    /// Entries of the form `NAME=value`.
+    pub env: &'a [Vec<u8>],
+    /// The bytes of `AT_RANDOM`.
+    pub random: [u8; 16],
+    /// The user id and group id in the auxiliary vector.
+    pub user: u32,
+}
+
+/// The path with which a traced process opens a file that the tracer has open.
+pub(crate) fn path_of(file: &File) -> String {
+    let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
+    format!("{path:/>PATH_BYTES$}")
+}
+
+impl Tracer {
+    /// Starts a program and returns its first thread, stopped before its first instruction.
+    ///
+    /// # Errors
+    ///
+    /// `EPERM` or `ENOSYS` if the system forbids ptrace, seccomp or disabling address space
+    /// randomisation, and otherwise the errors of `execve`.
+    pub fn spawn(self: &Rc<Self>, program: &Program<'_>) -> Result<Thread> {
+        let mut command = Command::new(path_of(program.file));
+        let mut args = program.args.iter().map(|arg| OsStr::from_bytes(arg));
+        command.arg0(args.next().unwrap_or_default()).args(args);
+        command
+            .env_clear()
+            .envs(program.env.iter().filter_map(|entry| {
+                let equals = entry.iter().position(|byte| *byte == b'=')?;
+                let (name, value) = (&entry[..equals], &entry[equals + 1..]);
+                Some((OsStr::from_bytes(name), OsStr::from_bytes(value)))
+            }));
+        // A separate process group keeps the terminal's signals away from the program.
+        command.current_dir("/").process_group(0);
+        (command.stdin(Stdio::null()).stdout(Stdio::null())).stderr(Stdio::null());
+        // SAFETY: `prepare_child` only makes system calls. It neither allocates nor takes a lock,
+        // so it may run between `fork` and `execve` in a multithreaded process.
+        unsafe { command.pre_exec(|| prepare_child().map_err(io::Error::from)) };
+        // `Process` reaps the child.
+        let pid = Pid::from_raw(command.spawn().map_err(errno_of)?.id() as i32);
+        let process = Process::new(self.clone(), pid);
+        loop {
+            match wait(pid) {
+                Status::Signal(libc::SIGTRAP) => break,
+                Status::Tick => {}
+                _ => return Err(Errno::ENOEXEC),
+            }
+        }
+        // If a program exhausts the real memory, the kernel should kill it and nothing else.
+        let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
+        let options = Options::PTRACE_O_TRACESECCOMP
+            | Options::PTRACE_O_TRACESYSGOOD
+            | Options::PTRACE_O_TRACECLONE
+            | Options::PTRACE_O_EXITKILL;
+        ptrace::setoptions(pid, options)?;
+        let mut thread = Thread::new(process, pid)?;
+        thread.install_stub()?;
+        thread.patch_auxiliary_vector(program)?;
+        // Not every processor can trap `cpuid`.
+        let trapped = thread.inject(libc::SYS_arch_prctl, [ARCH_SET_CPUID, 0, 0, 0, 0, 0]);
+        if trapped.is_err() {
+            thread.trap_rdrand_in_executable(program.file, program.random)?;
+        }
+        thread.install_filter()?;
+        Ok(thread)
+    }
+}
+
+fn prepare_child() -> Result<()> {
+    prctl::set_pdeathsig(Signal::SIGKILL)?;
+    prctl::set_no_new_privs()?;
+    // Huge pages would make each small stack or heap cost megabytes.
+    prctl::set_thp_disable(true)?;
+    personality::set(Persona::ADDR_NO_RANDOMIZE)?;
+    setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
+    setrlimit(Resource::RLIMIT_STACK, STACK_BYTES, STACK_BYTES)?;
+    SigSet::empty().thread_set_mask()?;
+    ptrace::traceme()?;
+    // SAFETY: this option takes an integer and accesses no memory.
+    Errno::result(unsafe { libc::prctl(libc::PR_SET_TSC, libc::PR_TSC_SIGSEGV as u64) }).map(drop)
+}
+
+impl Thread {
+    fn install_stub(&mut self) -> Result<()> {
+        // The stub is not mapped yet, so the first call uses the entry point instead.
+        let entry = self.registers.rip;
+        let original = ptrace::read(self.tid, entry as ptrace::AddressType)? as u64;
+        let first = stub::code().first_chunk().copied().unwrap_or_default();
+        self.poke(entry, u64::from_le_bytes(first))?;
+        let access = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
+        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED_NOREPLACE;
+        let len = stub::CLOCK - stub::CODE;
+        let args = [stub::CODE, len, access as u64, flags as u64, u64::MAX, 0];
+        self.inject_at(entry, libc::SYS_mmap, args)?;
+        self.poke(entry, original)?;
+        self.process.write(stub::CODE, stub::code())?;
+        let request = MapRequest {
+            address: stub::CLOCK,
+            len: 4096,
+            protection: libc::PROT_READ | libc::PROT_WRITE,
+            flags: libc::MAP_SHARED | libc::MAP_FIXED_NOREPLACE,
+            offset: 0,
+            is_writable: true,
+        };
+        let tracer = self.process.tracer.clone();
+        self.map_file(&tracer.clock_file, &request).map(drop)
+    }
+
+    /// Writes a word, even to read-only memory.
+    fn poke(&self, address: u64, word: u64) -> Result<()> {
+        ptrace::write(self.tid, address as ptrace::AddressType, word as i64)
+    }
+
+    /// Replaces the values in the auxiliary vector that differ between runs or between users.
+    fn patch_auxiliary_vector(&self, program: &Program<'_>) -> Result<()> {
+        let process = &self.process;
+        let word = |at: u64| {
+            let mut bytes = [0; 8];
+            (process.read_into(at, &mut bytes)).map(|()| u64::from_le_bytes(bytes))
+        };
+        // The stack holds argc, the arguments, null, the environment, null, and the vector.
+        let mut at = self.registers.rsp + 8 * (word(self.registers.rsp)? + 2);
+        while word(at)? != 0 {
+            at += 8;
+        }
+        for entry in (at + 8..).step_by(16) {
+            let value = word(entry + 8)?;
+            match word(entry)? {
+                libc::AT_NULL => break,
+                libc::AT_RANDOM => process.write(value, &program.random)?,
+                libc::AT_UID | libc::AT_EUID | libc::AT_GID | libc::AT_EGID => {
+                    process.write(entry + 8, &u64::from(program.user).to_le_bytes())?;
+                }
+                libc::AT_EXECFN => {
+                    let mut path = program.path.to_vec();
+                    path.resize(PATH_BYTES, 0);
+                    process.write(value, &path)?;
+                }
+                libc::AT_SYSINFO_EHDR => {
+                    for (address, code) in stub::vdso_patches(process, value)? {
+                        self.poke(address, code)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn install_filter(&mut self) -> Result<()> {
+        static FILTER: LazyLock<BpfProgram> =
+            LazyLock::new(|| filter().expect("the rules are valid"));
+        // A `sock_fprog`, followed by its instructions.
+        let header = [FILTER.len() as u64, stub::SCRATCH + 16];
+        let mut bytes = header.map(u64::to_le_bytes).concat();
+        for instruction in FILTER.iter() {
+            bytes.extend(instruction.code.to_le_bytes());
+            bytes.extend([instruction.jt, instruction.jf]);
+            bytes.extend(instruction.k.to_le_bytes());
+        }
+        self.process.write(stub::SCRATCH, &bytes)?;
+        let mode = libc::SECCOMP_SET_MODE_FILTER.into();
+        let flags = libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+        (self.inject(libc::SYS_seccomp, [mode, flags, stub::SCRATCH, 0, 0, 0])).map(drop)
+    }
+}
+
+/// Builds the filter that stops a thread at every system call, except for those that affect only
+/// its private memory and registers. A call with another architecture's convention kills the
+/// process.
+fn filter() -> std::result::Result<BpfProgram, seccompiler::BackendError> {
+    const ARCH_SET_GS: i32 = 0x1001;
+    const ARCH_GET_GS: i32 = 0x1004;
+    let rule = |argument: u8, comparison: SeccompCmpOp, value: i32| {
+        let width = SeccompCmpArgLen::Dword;
+        SeccompRule::new(vec![SeccompCondition::new(
+            argument,
+            width,
+            comparison,
+            value as u64,
+        )?])
+    };
+    let private = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+    let kind = (libc::MAP_TYPE | libc::MAP_ANONYMOUS) as u64;
+    let segments = (ARCH_SET_GS..=ARCH_GET_GS).map(|code| rule(0, SeccompCmpOp::Eq, code));
+    let allowed = [
+        (libc::SYS_brk, vec![]),
+        (libc::SYS_mprotect, vec![]),
+        (libc::SYS_sigaltstack, vec![]),
+        (
+            libc::SYS_mmap,
+            vec![rule(3, SeccompCmpOp::MaskedEq(kind), private)?],
+        ),
+        (
+            libc::SYS_madvise,
+            vec![rule(2, SeccompCmpOp::Eq, libc::MADV_DONTNEED)?],
+        ),
+        (
+            libc::SYS_arch_prctl,
+            segments.collect::<std::result::Result<_, _>>()?,
+        ),
+    ];
+    let (otherwise, if_listed) = (SeccompAction::Trace(0), SeccompAction::Allow);
+    SeccompFilter::new(allowed.into(), otherwise, if_listed, TargetArch::x86_64)?.try_into()
+}

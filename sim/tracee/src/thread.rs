@@ -1,0 +1,493 @@
+//! A traced thread: running it to its next stop, and acting on its behalf.
+//!
+//! The real signal mask of a thread is always empty, and real asynchronous signals are discarded.
+//! The caller keeps the masks, the dispositions and the pending signals, and uses the real kernel
+//! only to build the stack frame of a handler.
+
+use crate::spawn::path_of;
+use crate::spin::Cycle;
+use crate::{Process, Result, SignalInfo, stub};
+use libc::user_regs_struct as Registers;
+use nix::errno::Errno;
+use nix::sys::ptrace;
+use nix::unistd::Pid;
+use std::arch::x86_64::__cpuid_count;
+use std::fs::File;
+use std::rc::Rc;
+
+/// The offset of `uc_sigmask` in a `ucontext_t`.
+const SIGNAL_MASK_OFFSET: u64 = 296;
+const SYSCALL_BYTES: u64 = 2;
+/// The value of `orig_rax` that makes the kernel skip a system call.
+const NO_CALL: u64 = u64::MAX;
+const TRAP_FLAG: u64 = 1 << 8;
+/// The number of ticks before a running thread is first inspected, and the limit to which that
+/// interval doubles.
+const INSPECT_TICKS: (u32, u32) = (2, 64);
+
+/// Why a thread has stopped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stop {
+    /// The thread requests a system call, which the caller must answer.
+    Syscall { number: u64, args: [u64; 6] },
+    /// The thread has executed `rdtsc` or `rdtscp`, and has received the monotonic time.
+    ReadTimestampCounter,
+    /// The thread is in a loop that only another thread can end.
+    Spinning,
+    /// The thread has exceeded the tracer's limit on CPU time between system calls. Its state is
+    /// not deterministic.
+    Computing,
+    /// An instruction has raised a signal, such as `SIGSEGV`.
+    Fault(SignalInfo),
+}
+
+/// A signal handler, as given to `rt_sigaction`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Handler {
+    pub address: u64,
+    pub flags: u64,
+    pub restorer: u64,
+}
+
+/// The arguments of `mmap` for a file.
+pub struct MapRequest {
+    pub address: u64,
+    pub len: u64,
+    pub protection: i32,
+    pub flags: i32,
+    pub offset: u64,
+    /// Whether the process may change the file through a shared mapping.
+    pub is_writable: bool,
+}
+
+/// The arguments of `clone` that concern the real kernel.
+pub struct CloneRequest {
+    pub is_thread: bool,
+    pub shares_memory: bool,
+    /// The child's stack pointer, or 0 for that of the parent.
+    pub stack: u64,
+    pub tls: Option<u64>,
+}
+
+/// The result of waiting for a thread.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Status {
+    /// The seccomp filter has stopped a system call.
+    Call,
+    /// A system call has returned.
+    Return,
+    Signal(i32),
+    /// Another ptrace event, such as the creation of a thread.
+    Event,
+    /// The tracer's timer has interrupted the wait. The thread is still running.
+    Tick,
+    Gone,
+}
+
+pub(crate) fn wait(tid: Pid) -> Status {
+    const CALL: i32 = libc::SIGTRAP | libc::PTRACE_EVENT_SECCOMP << 8;
+    const RETURN: i32 = libc::SIGTRAP | 0x80;
+    let mut status = 0;
+    // SAFETY: `status` is valid for writes. (The wrapper in nix rejects real-time signals.)
+    match Errno::result(unsafe { libc::waitpid(tid.as_raw(), &mut status, libc::__WALL) }) {
+        Err(Errno::EINTR) => Status::Tick,
+        Ok(_) if libc::WIFSTOPPED(status) => match status >> 8 {
+            CALL => Status::Call,
+            RETURN => Status::Return,
+            signal @ 0..0x80 => Status::Signal(signal),
+            _ => Status::Event,
+        },
+        Ok(_) | Err(_) => Status::Gone,
+    }
+}
+
+/// A stopped thread. Every method fails with `ESRCH` if its process has been killed.
+pub struct Thread {
+    pub(crate) process: Rc<Process>,
+    pub(crate) tid: Pid,
+    /// The registers with which the thread continues.
+    pub(crate) registers: Registers,
+    /// Whether `registers` differ from the real registers.
+    is_modified: bool,
+    /// The loop in which the thread was at its last stop.
+    pub(crate) cycle: Option<Cycle>,
+}
+
+impl Thread {
+    pub(crate) fn new(process: Rc<Process>, tid: Pid) -> Result<Thread> {
+        Ok(Thread {
+            process,
+            tid,
+            registers: ptrace::getregs(tid)?,
+            is_modified: false,
+            cycle: None,
+        })
+    }
+
+    pub fn process(&self) -> &Rc<Process> {
+        &self.process
+    }
+
+    pub fn instruction_pointer(&self) -> u64 {
+        self.registers.rip
+    }
+
+    pub fn stack_pointer(&self) -> u64 {
+        self.registers.rsp
+    }
+
+    /// Runs the thread until it stops. A system call that has not been answered fails with
+    /// `ENOSYS`.
+    pub fn resume(&mut self) -> Result<Stop> {
+        if self.registers.orig_rax != NO_CALL {
+            self.registers.orig_rax = NO_CALL;
+            self.is_modified = true;
+        }
+        self.flush()?;
+        if let Some(stop) = self.repeat_cycle()? {
+            return Ok(stop);
+        }
+        let (mut patience, mut cpu_at_first) = (INSPECT_TICKS.0, None);
+        loop {
+            self.flush()?;
+            self.request(libc::PTRACE_CONT, 0)?;
+            let (status, was_interrupted) = self.wait_or_interrupt(patience)?;
+            if let Some(stop) = self.classify(status)? {
+                return Ok(stop);
+            }
+            if was_interrupted && status == Status::Signal(libc::SIGSTOP) {
+                if let Some(stop) = self.find_cycle()? {
+                    return Ok(stop);
+                }
+                // The other threads are stopped, so all CPU time of the process is this thread's.
+                let cpu = self.process.cpu_time();
+                if cpu - *cpu_at_first.get_or_insert(cpu) >= self.process.tracer.compute_limit {
+                    return Ok(Stop::Computing);
+                }
+                patience = (patience * 2).min(INSPECT_TICKS.1);
+            }
+        }
+    }
+
+    /// Waits for the running thread, and sends it `SIGSTOP` after `patience` ticks. Returns the
+    /// status and whether the signal was sent.
+    fn wait_or_interrupt(&self, patience: u32) -> Result<(Status, bool)> {
+        let mut ticks = 0;
+        loop {
+            match wait(self.tid) {
+                Status::Tick => ticks += 1,
+                status => return Ok((status, ticks >= patience)),
+            }
+            if ticks == patience {
+                self.send(libc::SIGSTOP)?;
+            }
+        }
+    }
+
+    /// Reads the registers after a stop. Returns `None` if the stop does not concern the caller.
+    pub(crate) fn classify(&mut self, status: Status) -> Result<Option<Stop>> {
+        const FAULTS: [i32; 5] = [
+            libc::SIGSEGV,
+            libc::SIGBUS,
+            libc::SIGFPE,
+            libc::SIGILL,
+            libc::SIGTRAP,
+        ];
+        self.registers = ptrace::getregs(self.tid)?;
+        let r = &mut self.registers;
+        match status {
+            Status::Call => {
+                // `syscall` copies the flags to r11, including the flag for single steps.
+                r.r11 &= !TRAP_FLAG;
+                let (number, args) = (r.orig_rax, [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9]);
+                Ok(Some(Stop::Syscall { number, args }))
+            }
+            Status::Signal(signal) if FAULTS.contains(&signal) => {
+                let info = ptrace::getsiginfo(self.tid)?;
+                let is_step = signal == libc::SIGTRAP && info.si_code != libc::SI_KERNEL;
+                let is_from_process = info.si_code <= 0;
+                if is_step || is_from_process {
+                    return Ok(None);
+                }
+                // SAFETY: the kernel has written all 128 bytes of the structure.
+                let info = unsafe { std::mem::transmute::<libc::siginfo_t, SignalInfo>(info) };
+                Ok(self.emulate_instruction(Stop::Fault(info)))
+            }
+            Status::Gone => Err(Errno::ESRCH),
+            Status::Signal(_) | Status::Return | Status::Event | Status::Tick => Ok(None),
+        }
+    }
+
+    /// Emulates the next instruction if it is one that the tracer has made fault. Otherwise returns
+    /// `fault`.
+    fn emulate_instruction(&mut self, fault: Stop) -> Option<Stop> {
+        if self.emulate_rdrand().is_some() {
+            self.is_modified = true;
+            return None;
+        }
+        let r = &mut self.registers;
+        let is_next = |code: &[u8]| self.process.read(r.rip, code.len()).as_deref() == Ok(code);
+        let (is_cpuid, is_rdtsc) = (is_next(&[0x0f, 0xa2]), is_next(&[0x0f, 0x31]));
+        if is_cpuid {
+            [r.rax, r.rbx, r.rcx, r.rdx] = cpuid(r.rax as u32, r.rcx as u32).map(u64::from);
+            r.rip += 2;
+        } else if is_rdtsc || is_next(&[0x0f, 0x01, 0xf9]) {
+            let counter = self.process.tracer.clock_ns();
+            (r.rax, r.rdx) = (counter & 0xffff_ffff, counter >> 32);
+            (r.rcx, r.rip) = if is_rdtsc {
+                (r.rcx, r.rip + 2)
+            } else {
+                (0, r.rip + 3)
+            };
+        } else {
+            return Some(fault);
+        }
+        self.is_modified = true;
+        (!is_cpuid).then_some(Stop::ReadTimestampCounter)
+    }
+
+    /// Sets the result of the requested system call, which the real kernel then skips.
+    pub fn answer(&mut self, result: i64) {
+        (self.registers.orig_rax, self.registers.rax) = (NO_CALL, result as u64);
+        self.is_modified = true;
+    }
+
+    /// Makes the thread request system call `number` again when it continues.
+    pub fn restart(&mut self, number: u64) {
+        self.answer(number as i64);
+        self.registers.rip -= SYSCALL_BYTES;
+    }
+
+    /// Lets the real kernel execute the requested system call, and returns its result.
+    ///
+    /// # Panics
+    ///
+    /// If the call could affect anything but the memory mappings of the process.
+    pub fn execute(&mut self) -> Result<u64> {
+        let is_confined = match self.registers.orig_rax as i64 {
+            libc::SYS_munmap | libc::SYS_mremap | libc::SYS_madvise => true,
+            libc::SYS_mmap => self.registers.r10 as i32 & libc::MAP_ANONYMOUS != 0,
+            _ => false,
+        };
+        assert!(is_confined, "the real kernel must not execute this call");
+        self.finish_call()?;
+        result_of(self.registers.rax)
+    }
+
+    fn finish_call(&mut self) -> Result<()> {
+        self.run_until(libc::PTRACE_SYSCALL, Status::Return)?;
+        self.registers = ptrace::getregs(self.tid)?;
+        Ok(())
+    }
+
+    /// Maps a file that the tracer has open, and returns the address.
+    pub fn map_file(&mut self, file: &File, request: &MapRequest) -> Result<u64> {
+        (self.process).write(stub::SCRATCH, (path_of(file) + "\0").as_bytes())?;
+        let access = if request.is_writable {
+            libc::O_RDWR
+        } else {
+            libc::O_RDONLY
+        };
+        let fd = self.inject(libc::SYS_open, [stub::SCRATCH, access as u64, 0, 0, 0, 0])?;
+        let (protection, flags) = (request.protection as u64, request.flags as u64);
+        let args = [
+            request.address,
+            request.len,
+            protection,
+            flags,
+            fd,
+            request.offset,
+        ];
+        let mapped = self.inject(libc::SYS_mmap, args);
+        self.inject(libc::SYS_close, [fd, 0, 0, 0, 0, 0])?;
+        let (address, kind) = (mapped?, request.flags & libc::MAP_TYPE);
+        if request.protection & libc::PROT_EXEC != 0 && kind == libc::MAP_PRIVATE {
+            self.trap_rdrand(file, request.offset, address..address + request.len)?;
+        }
+        Ok(address)
+    }
+
+    pub fn unmap(&mut self, address: u64, len: u64) -> Result<()> {
+        let args = [address, len, 0, 0, 0, 0];
+        self.inject(libc::SYS_munmap, args).map(drop)
+    }
+
+    /// Creates a thread or a process that continues after the requested system call with result 0.
+    pub fn create_child(&mut self, request: &CloneRequest) -> Result<Thread> {
+        // A new process becomes a child of the tracer, which reaps it.
+        let mut flags = if request.is_thread {
+            libc::CLONE_THREAD | libc::CLONE_SIGHAND | libc::CLONE_FILES | libc::CLONE_FS
+        } else {
+            libc::CLONE_PARENT
+        };
+        if request.shares_memory {
+            flags |= libc::CLONE_VM;
+        }
+        let tid = self.inject(libc::SYS_clone, [flags as u64, 0, 0, 0, 0, 0])?;
+        let tid = Pid::from_raw(tid as i32);
+        let process = if request.is_thread {
+            self.process.threads.borrow_mut().push(tid);
+            self.process.clone()
+        } else {
+            Process::new(self.process.tracer.clone(), tid)
+        };
+        while wait(tid) == Status::Tick {}
+        let mut child = Thread::new(process, tid)?;
+        child.registers = self.registers;
+        child.registers.fs_base = request.tls.unwrap_or(self.registers.fs_base);
+        if request.stack != 0 {
+            child.registers.rsp = request.stack;
+        }
+        child.answer(0);
+        Ok(child)
+    }
+
+    /// Ends the thread. The leader stays stopped instead, because the memory of the process is
+    /// accessed through it.
+    pub fn exit(&mut self) {
+        if self.process.pid().is_ok_and(|leader| leader != self.tid) {
+            // The call does not return, so it always fails.
+            let _ = self.inject(libc::SYS_exit, [0; 6]);
+            (self.process.threads.borrow_mut()).retain(|tid| *tid != self.tid);
+        }
+    }
+
+    /// Makes the thread continue in a signal handler. [`Thread::return_from_handler`] later returns
+    /// `saved_mask`. Fails with `EFAULT` if the stack has no space for the frame.
+    pub fn enter_handler(
+        &mut self,
+        handler: Handler,
+        info: &SignalInfo,
+        saved_mask: u64,
+    ) -> Result<()> {
+        // SAFETY: the structure consists of integers and raw pointers, for which all bytes are
+        // valid, and `transmute` checks the size.
+        let info = unsafe { std::mem::transmute::<SignalInfo, libc::siginfo_t>(*info) };
+        let signal = info.si_signo;
+        let flags = handler.flags | libc::SA_NODEFER as u64;
+        let action = [handler.address, flags, handler.restorer, 0].map(u64::to_le_bytes);
+        self.process.write(stub::SCRATCH, &action.concat())?;
+        self.inject(
+            libc::SYS_rt_sigaction,
+            [signal as u64, stub::SCRATCH, 0, 8, 0, 0],
+        )?;
+        self.flush()?;
+        self.send(signal)?;
+        self.run_until(libc::PTRACE_CONT, Status::Signal(signal))?;
+        ptrace::setsiginfo(self.tid, &info)?;
+        // A single step with a signal stops before the handler's first instruction.
+        if self.run(libc::PTRACE_SINGLESTEP, signal)? != Status::Signal(libc::SIGTRAP) {
+            return Err(Errno::EFAULT);
+        }
+        self.registers = ptrace::getregs(self.tid)?;
+        self.cycle = None;
+        let context = self.registers.rdx;
+        (self.process).write(context + SIGNAL_MASK_OFFSET, &saved_mask.to_le_bytes())
+    }
+
+    /// Executes the requested `rt_sigreturn`, and returns the signal mask from the frame.
+    pub fn return_from_handler(&mut self) -> Result<u64> {
+        assert_eq!(self.registers.orig_rax, libc::SYS_rt_sigreturn as u64);
+        let (at, mut mask) = (self.registers.rsp + SIGNAL_MASK_OFFSET, [0; 8]);
+        self.process.read_into(at, &mut mask)?;
+        self.process.write(at, &[0; 8])?;
+        self.finish_call()?;
+        Ok(u64::from_le_bytes(mask))
+    }
+
+    /// Makes a real system call in this thread, without changing its registers.
+    pub(crate) fn inject(&mut self, number: i64, args: [u64; 6]) -> Result<u64> {
+        self.inject_at(stub::SYSCALL, number, args)
+    }
+
+    /// Like `inject`, with the instructions `syscall; int3` at `code`.
+    pub(crate) fn inject_at(&mut self, code: u64, number: i64, args: [u64; 6]) -> Result<u64> {
+        // Every call is let through until the trap, so the program must not have replaced the
+        // instructions.
+        if self.process.read(code, stub::SYSCALL_BYTES)? != stub::code()[..stub::SYSCALL_BYTES] {
+            return Err(Errno::EFAULT);
+        }
+        let mut r = self.registers;
+        [r.rdi, r.rsi, r.rdx, r.r10, r.r8, r.r9] = args;
+        (r.rip, r.rax, r.orig_rax) = (code, number as u64, NO_CALL);
+        ptrace::setregs(self.tid, r)?;
+        (self.registers.orig_rax, self.is_modified) = (NO_CALL, true);
+        self.run_until(libc::PTRACE_CONT, Status::Signal(libc::SIGTRAP))?;
+        result_of(ptrace::getregs(self.tid)?.rax)
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        self.process.pid()?;
+        if std::mem::take(&mut self.is_modified) {
+            ptrace::setregs(self.tid, self.registers)?;
+        }
+        Ok(())
+    }
+
+    /// Continues the thread through other stops until it reaches `wanted`.
+    fn run_until(&self, request: u32, wanted: Status) -> Result<()> {
+        loop {
+            match self.run(request, 0)? {
+                status if status == wanted => return Ok(()),
+                // The program has unmapped or overwritten the stub.
+                Status::Signal(libc::SIGSEGV | libc::SIGILL) => return Err(Errno::EFAULT),
+                _ => {}
+            }
+        }
+    }
+
+    /// Continues the thread and waits for its next stop.
+    pub(crate) fn run(&self, request: u32, signal: i32) -> Result<Status> {
+        self.request(request, signal)?;
+        loop {
+            match wait(self.tid) {
+                Status::Tick => {}
+                Status::Gone => return Err(Errno::ESRCH),
+                status => return Ok(status),
+            }
+        }
+    }
+
+    /// Continues the thread. `signal` is delivered if it is not 0.
+    fn request(&self, request: u32, signal: i32) -> Result<()> {
+        let resuming = [
+            libc::PTRACE_CONT,
+            libc::PTRACE_SYSCALL,
+            libc::PTRACE_SINGLESTEP,
+        ];
+        assert!(resuming.contains(&request));
+        // SAFETY: these three requests ignore the address, and take the data as an integer.
+        let result = unsafe { libc::ptrace(request, self.tid.as_raw(), 0usize, signal as usize) };
+        Errno::result(result).map(drop)
+    }
+
+    fn send(&self, signal: i32) -> Result<()> {
+        let (pid, tid) = (self.process.pid()?.as_raw(), self.tid.as_raw());
+        // SAFETY: the call takes only integers, and the process has not been reaped.
+        Errno::result(unsafe { libc::syscall(libc::SYS_tgkill, pid, tid, signal) }).map(drop)
+    }
+}
+
+fn result_of(rax: u64) -> Result<u64> {
+    match rax as i64 {
+        error @ -4095..0 => Err(Errno::from_raw(-error as i32)),
+        _ => Ok(rax),
+    }
+}
+
+/// Returns the real result of `cpuid` without the number of the CPU, and without the features that
+/// are not deterministic: `rdrand`, `rdseed`, `rdpid` and transactional memory.
+fn cpuid(leaf: u32, subleaf: u32) -> [u32; 4] {
+    let r = __cpuid_count(leaf, subleaf);
+    match (leaf, subleaf) {
+        (1, _) => [r.eax, r.ebx & 0x00ff_ffff, r.ecx & !(1 << 30), r.edx],
+        (7, 0) => [
+            r.eax,
+            r.ebx & !(1 << 18 | 1 << 11 | 1 << 4),
+            r.ecx & !(1 << 22),
+            r.edx,
+        ],
+        (0xb | 0x1f, _) => [r.eax, r.ebx, r.ecx, 0],
+        _ => [r.eax, r.ebx, r.ecx, r.edx],
+    }
+}

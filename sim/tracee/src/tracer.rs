@@ -1,0 +1,177 @@
+//! The resources that the traced processes of one simulation share.
+
+use crate::{Result, errno_of};
+use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
+use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage, setrlimit};
+use nix::sys::signal::{
+    SaFlags, SigAction, SigEvent, SigHandler, SigSet, SigevNotify, Signal, sigaction,
+};
+use nix::sys::time::TimeValLike;
+use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
+use nix::time::ClockId;
+use nix::unistd::{Pid, gettid};
+use std::cell::Cell;
+use std::fs::File;
+use std::num::NonZeroUsize;
+use std::ptr::NonNull;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+const PAGE_BYTES: NonZeroUsize = NonZeroUsize::new(4096).unwrap();
+/// The period of the real timer that interrupts the wait for a thread that does not stop.
+const TICK: Duration = Duration::from_millis(10);
+/// After this many reads of the clock, the next read is a system call. A loop that polls the clock
+/// thus lets other threads run.
+const READS_PER_STOP: u64 = 128;
+
+/// The CPU of each live tracer in this process.
+static CPUS_IN_USE: Mutex<Vec<usize>> = Mutex::new(Vec::new());
+
+/// The page from which traced processes read the time. The code in `stub` depends on this layout.
+#[repr(C)]
+pub(crate) struct ClockPage {
+    reads_left: AtomicU64,
+    monotonic_ns: AtomicU64,
+    wall_offset_ns: AtomicU64,
+}
+
+/// Starts and controls processes. A tracer belongs to the thread that created it, as ptrace
+/// requires.
+pub struct Tracer {
+    pub(crate) clock_file: File,
+    clock: NonNull<ClockPage>,
+    /// The CPU time that a thread may use between two system calls.
+    pub(crate) compute_limit: Duration,
+    /// The CPU time of the processes that have ended.
+    pub(crate) ended_cpu: Cell<Duration>,
+    /// The state of the emulated `rdrand`. `None` if the instruction is hidden instead.
+    pub(crate) rdrand: Cell<Option<u64>>,
+    cpu: usize,
+    _tick: Timer,
+}
+
+impl Tracer {
+    /// Creates a tracer, and pins the calling thread to one CPU. Traced processes inherit that CPU,
+    /// because a switch between tracer and tracee is several times faster on the same CPU.
+    ///
+    /// A thread that uses `compute_limit` of CPU time without a system call stops with
+    /// [`crate::Stop::Computing`].
+    pub fn new(compute_limit: Duration) -> Result<Rc<Tracer>> {
+        // The caller keeps a descriptor for each file that a traced process has open or mapped.
+        let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE)?;
+        setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max)?;
+        let tick = start_ticks()?;
+        let clock_file = Tracer::memory_file()?;
+        (clock_file.set_len(PAGE_BYTES.get() as u64)).map_err(errno_of)?;
+        let cpu = pin_to_least_used_cpu()?;
+        let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
+        // SAFETY: the kernel chooses the address, so the mapping replaces nothing.
+        let clock = unsafe {
+            mmap(
+                None,
+                PAGE_BYTES,
+                access,
+                MapFlags::MAP_SHARED,
+                &clock_file,
+                0,
+            )
+        }?;
+        Ok(Rc::new(Tracer {
+            clock_file,
+            clock: clock.cast(),
+            compute_limit,
+            ended_cpu: Cell::default(),
+            rdrand: Cell::default(),
+            cpu,
+            _tick: tick,
+        }))
+    }
+
+    /// Creates an empty file in memory, which traced processes can map or execute.
+    pub fn memory_file() -> Result<File> {
+        memfd_create(c"simulated", MFdFlags::MFD_CLOEXEC).map(File::from)
+    }
+
+    fn clock(&self) -> &ClockPage {
+        // SAFETY: the page stays mapped until `drop`, and its file is never truncated. Other
+        // processes write to it, but all fields are atomics, for which every value is valid.
+        unsafe { self.clock.as_ref() }
+    }
+
+    /// Sets the time that the next thread reads. The wall clock is the sum of the two arguments.
+    pub fn set_clock(&self, monotonic_ns: u64, wall_offset_ns: u64) {
+        let clock = self.clock();
+        clock.reads_left.store(READS_PER_STOP, Relaxed);
+        clock.monotonic_ns.store(monotonic_ns, Relaxed);
+        clock.wall_offset_ns.store(wall_offset_ns, Relaxed);
+    }
+
+    /// Returns the monotonic time that was last read. Each read advances it slightly.
+    pub fn clock_ns(&self) -> u64 {
+        self.clock().monotonic_ns.load(Relaxed)
+    }
+
+    /// Returns the real CPU time of the tracer's thread and of the processes that have ended.
+    pub fn cpu_time(&self) -> Duration {
+        let own_us = getrusage(UsageWho::RUSAGE_THREAD).map_or(0, |usage| {
+            (usage.user_time() + usage.system_time()).num_microseconds()
+        });
+        self.ended_cpu.get() + Duration::from_micros(own_us as u64)
+    }
+}
+
+impl Drop for Tracer {
+    fn drop(&mut self) {
+        // SAFETY: `new` mapped this page, and references to it borrow `self`.
+        let _ = unsafe { munmap(self.clock.cast(), PAGE_BYTES.get()) };
+        let mut in_use = CPUS_IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(index) = in_use.iter().position(|cpu| *cpu == self.cpu) {
+            in_use.swap_remove(index);
+        }
+    }
+}
+
+fn pin_to_least_used_cpu() -> Result<usize> {
+    let this_thread = Pid::from_raw(0);
+    let (allowed, current) = (sched_getaffinity(this_thread)?, sched_getcpu()?);
+    let mut in_use = CPUS_IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
+    let users = |cpu: usize| in_use.iter().filter(|used| **used == cpu).count();
+    let cpus = (0..CpuSet::count()).filter(|cpu| allowed.is_set(*cpu) == Ok(true));
+    // Among equally used CPUs, keep the one that the operating system chose.
+    let cpu = cpus.min_by_key(|cpu| (users(*cpu), *cpu != current));
+    let cpu = cpu.unwrap_or(current);
+    let mut only = CpuSet::new();
+    only.set(cpu)?;
+    sched_setaffinity(this_thread, &only)?;
+    in_use.push(cpu);
+    Ok(cpu)
+}
+
+/// Starts a timer that periodically interrupts the blocking calls of this thread.
+fn start_ticks() -> Result<Timer> {
+    extern "C" fn ignore(_: i32) {}
+    let action = SigAction::new(
+        SigHandler::Handler(ignore),
+        SaFlags::empty(),
+        SigSet::empty(),
+    );
+    // SAFETY: the handler does nothing, so it is async-signal-safe. The previous action is
+    // discarded without being called.
+    unsafe { sigaction(Signal::SIGALRM, &action) }?;
+    SigSet::from(Signal::SIGALRM).thread_unblock()?;
+    let event = SigEvent::new(SigevNotify::SigevThreadId {
+        signal: Signal::SIGALRM,
+        thread_id: gettid().as_raw(),
+        si_value: 0,
+    });
+    let mut timer = Timer::new(ClockId::CLOCK_MONOTONIC, event)?;
+    timer.set(
+        Expiration::Interval(TICK.into()),
+        TimerSetTimeFlags::empty(),
+    )?;
+    Ok(timer)
+}
