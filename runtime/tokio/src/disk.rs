@@ -18,7 +18,7 @@ use log_identity::Claim;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::io;
 use std::iter;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc as queue;
@@ -194,15 +194,20 @@ impl Drop for TokioDisk {
     }
 }
 
-/// Creates a directory and its ancestors if necessary, and syncs all of them. Those that exist are
-/// synced too, because the process that created them may have crashed before it synced them.
+/// Creates a directory and its ancestors if necessary, and syncs all of them that are on its file
+/// system. Those that exist are synced too, because the process that created them may have crashed
+/// before it synced them.
 ///
 /// # Errors
 /// If a directory cannot be created or synced.
 pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
     fs::create_dir_all(path)?;
-    for dir in fs::canonicalize(path)?.ancestors() {
+    let device = fs::metadata(path)?.dev();
+    // A relative path cannot be resolved if the user may not search the directories above it.
+    let path = fs::canonicalize(path).unwrap_or_else(|_| Path::new(".").join(path));
+    let is_on_device = |dir: &&Path| fs::metadata(dir).is_ok_and(|found| found.dev() == device);
+    for dir in path.ancestors().take_while(is_on_device) {
         match File::open(dir).and_then(|dir| dir.sync_all()) {
             // An ancestor may be unreadable, or on a file system that cannot sync.
             Err(error)

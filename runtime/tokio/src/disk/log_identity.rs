@@ -243,7 +243,7 @@ impl Claim {
     /// Renews only the id. After a failed sync, a power loss could contradict a manifest, because a
     /// second sync may succeed without making the file durable.
     pub(super) fn release_without_manifest(self) {
-        self.release_with(|_, _| Ok(Vec::new()));
+        self.release_with(|_, _| Err(io::Error::other("a sync has failed since the start")));
     }
 
     fn release_with(self, list: fn(&Path, &Path) -> io::Result<Vec<String>>) {
@@ -315,6 +315,8 @@ fn plan_renewal<'a>(
 fn renew(dir: &Path, log: &Path, stage: Stage, manifest: &[String]) -> io::Result<()> {
     // The stage must not become durable before the epoch files from which it was derived.
     File::open(dir)?.sync_all()?;
+    // A write in place needs a durable name, and an earlier renewal may have failed to sync it.
+    File::open(log)?.sync_all()?;
     for step in plan_renewal(dir, log, stage, manifest)? {
         replace(step.dir, step.name, &step.content)?;
     }
