@@ -71,9 +71,9 @@ pub(crate) fn code() -> &'static [u8] {
 /// that replace its beginning.
 pub(crate) fn vdso_patches(process: &Process, base: u64) -> Result<Vec<(u64, u64)>> {
     // mov eax, TARGET; jmp rax
-    let jump = |target: u64| 0xcc_e0ff_0000_0000_00 | target << 8 | 0xb8;
+    let jump = |target: u64| 0xcce0_ff00_0000_0000 | target << 8 | 0xb8;
     // mov eax, NUMBER; syscall; ret
-    let call = |number: i64| 0xc3_050f_0000_0000_00 | (number as u64) << 8 | 0xb8;
+    let call = |number: i64| 0xc305_0f00_0000_0000 | (number as u64) << 8 | 0xb8;
     let replacement = |name: &[u8]| match name {
         b"__vdso_clock_gettime" => Some(jump(CLOCK_GETTIME)),
         b"__vdso_gettimeofday" => Some(jump(GETTIMEOFDAY)),

@@ -116,9 +116,11 @@ pub(super) struct Alarm {
     task: Cell<Option<TaskId>>,
     /// The expirations that were merged into the last signal that the process has received.
     pub(super) overruns: Cell<u64>,
-    /// Receives the number of expirations.
-    expire: Box<dyn Fn(&Kernel, u64)>,
+    expire: Box<Expire>,
 }
+
+/// The action of a timer, which receives the number of expirations.
+type Expire = dyn Fn(&Kernel, u64);
 
 #[derive(Default)]
 pub(super) struct ProcessTimers {
