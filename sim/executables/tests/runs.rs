@@ -1,6 +1,10 @@
 //! Whole runs of small shell scripts: verdicts, confinement, determinism and inspection.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
+#![allow(
+    clippy::disallowed_types,
+    reason = "a real listener shows that nothing escapes"
+)]
 
 use gamekeeper_executables::{Executables, Settings};
 use gamekeeper_reports::rundir::Verdict;
