@@ -185,8 +185,12 @@ impl Drop for TokioDisk {
         self.stop.store(true, Ordering::Relaxed);
         self.lanes.iter_mut().for_each(Lane::join);
         if let Some(claim) = self.claim.take() {
-            if self.directory.has_failed_sync.load(Ordering::Relaxed) {
-                claim.release_without_manifest();
+            let directory = &self.directory;
+            if directory.has_failed_sync.load(Ordering::Relaxed) {
+                claim.release_without_manifest("a sync has failed since the start");
+            } else if claim.needs_recovery && !directory.has_synced.load(Ordering::Relaxed) {
+                // A sync may have failed in the previous process.
+                claim.release_without_manifest("the log has not been recovered since a crash");
             } else {
                 claim.release();
             }
@@ -345,6 +349,7 @@ struct Directory {
     log: Option<(PathBuf, File)>,
     open: Mutex<Vec<OpenFile>>,
     has_failed_sync: AtomicBool,
+    has_synced: AtomicBool,
 }
 
 /// An open file. The list is sorted by last use, most recent last.
@@ -368,6 +373,7 @@ impl Directory {
             },
             open: Mutex::new(Vec::new()),
             has_failed_sync: AtomicBool::new(false),
+            has_synced: AtomicBool::new(false),
         })
     }
 
@@ -398,6 +404,9 @@ impl Directory {
             DiskOp::Read { file, offset, len } => self.read(file, *offset, *len),
             DiskOp::List => self.list(),
         };
+        if matches!(op, DiskOp::Sync { .. }) {
+            self.has_synced.store(true, Ordering::Relaxed);
+        }
         result.map_err(|error| {
             if matches!(op, DiskOp::Sync { .. } | DiskOp::SyncDir) {
                 self.has_failed_sync.store(true, Ordering::Relaxed);
@@ -608,6 +617,28 @@ mod tests {
             drop(disk);
             let expected = fs::read_to_string(dir.path().join("expected-log")).expect("reads");
             assert_eq!(expected.contains("mark 0"), has_manifest);
+        }
+    }
+
+    #[test]
+    fn start_that_ends_before_recovery_writes_no_manifest_after_a_failed_sync() {
+        let dir = tempfile::tempdir().expect("makes a directory");
+        for (synced, has_manifest) in [
+            (Some("missing"), false),
+            (None, false),
+            (Some("mark"), true),
+            (None, true),
+        ] {
+            let disk = TokioDisk::open(dir.path(), None).expect("is complete");
+            for name in ["mark", "log.1", "epoch.a"] {
+                fs::write(dir.path().join(name), "").expect("writes");
+            }
+            if let Some(file) = synced {
+                let _ = disk.directory.execute(&DiskOp::Sync { file: file.into() });
+            }
+            drop(disk);
+            let expected = fs::read_to_string(dir.path().join("expected-log")).expect("reads");
+            assert_eq!(expected.contains("mark 0"), has_manifest, "{synced:?}");
         }
     }
 

@@ -200,14 +200,21 @@ pub(super) struct Claim {
     dir: PathBuf,
     log: PathBuf,
     id: String,
+    /// True if the previous process left files without a manifest, as after a crash.
+    pub(super) needs_recovery: bool,
 }
 
 impl Claim {
     /// Checks that a server may start with these directories, and renews the id.
     pub(super) fn new(dir: &Path, log: &Path) -> io::Result<Claim> {
         check(dir, log)?;
+        let has_manifest = Expected::read(dir)?.is_some_and(|it| !it.manifest.is_empty());
+        let needs_recovery = !has_manifest && has_file(log, is_segment)?;
         renew(dir, log, stage(dir)?, &[])?;
-        Claim::current(dir, log)
+        Ok(Claim {
+            needs_recovery,
+            ..Claim::current(dir, log)?
+        })
     }
 
     /// Prepares empty directories for an import, and deletes the files of an incomplete one.
@@ -231,6 +238,7 @@ impl Claim {
             dir: dir.into(),
             log: log.into(),
             id: Expected::read(dir)?.map(|it| it.id).unwrap_or_default(),
+            needs_recovery: false,
         })
     }
 
@@ -242,11 +250,11 @@ impl Claim {
 
     /// Renews only the id. After a failed sync, a power loss could contradict a manifest, because a
     /// second sync may succeed without making the file durable.
-    pub(super) fn release_without_manifest(self) {
-        self.release_with(|_, _| Err(io::Error::other("a sync has failed since the start")));
+    pub(super) fn release_without_manifest(self, reason: &str) {
+        self.release_with(|_, _| Err(io::Error::other(reason)));
     }
 
-    fn release_with(self, list: fn(&Path, &Path) -> io::Result<Vec<String>>) {
+    fn release_with(self, list: impl FnOnce(&Path, &Path) -> io::Result<Vec<String>>) {
         let (dir, log) = (&self.dir, &self.log);
         let renewed = Expected::read_matching(dir, log).and_then(|expected| match expected {
             Some(expected) if expected.id == self.id => {
