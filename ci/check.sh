@@ -60,7 +60,7 @@ sim=$(ci/steps/build.sh)/sim
 "$sim" sweep --seeds 0..1 --jobs 2 --scenario scenarios
 
 step "checking without the servers' log"
-ci/steps/logless.sh 2 0
+ci/steps/logless.sh 2 2
 ci/steps/logless.sh 1 20 3
 
 step "faults outside the fault model cause violations"

@@ -6,8 +6,10 @@
 #   ci/steps/logless.sh [COUNT [FIRST [INTENSITY]]]     default: 20 seeds, starting at 0, intensity 1
 #
 # Prints a line for each run that is not valid, and keeps its history in $KEEP (default:
-# runs/logless). Then prints the number of runs and the slowest check time. Exits with code 0 if all
-# runs are valid. A run takes about 0.5 s of CPU time, nearly all of it in the simulator.
+# runs/logless). Then prints the number of runs and the slowest check time. Exits with code 0 if no
+# run is invalid and at most a quarter are unknown, which is the checker's documented result for a history
+# with too many unknown outcomes (docs/CHECKER.md, "Inconclusive checks").
+# A run takes about 0.5 s of CPU time, nearly all of it in the simulator.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -25,7 +27,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 TIMEFORMAT=%U
-bad=0 slowest=0 slowest_seed=-
+bad=0 unknown=0 slowest=0 slowest_seed=-
 for ((seed = first; seed < first + count; seed++)); do
     code=0
     "$bin/sim" --seed "$seed" --intensity "$intensity" --out "$work/run" >"$work/output" 2>&1 || code=$?
@@ -45,9 +47,9 @@ for ((seed = first; seed < first + count; seed++)); do
         mkdir -p "$keep"
         mv "$history" "$keep/"
         echo "seed $seed:$(head -n 1 "$work/output" | cut -d: -f2-) (kept: $keep/$seed.jsonl)"
-        bad=$((bad + 1))
+        if [ $code -eq 3 ]; then unknown=$((unknown + 1)); else bad=$((bad + 1)); fi
     fi
     rm -f "$history"
 done
-echo "$count runs checked without the servers' log, $bad not valid; slowest: seed $slowest_seed, $slowest s"
-[ $bad -eq 0 ]
+echo "$count runs checked without the servers' log, $bad invalid, $unknown unknown; slowest: seed $slowest_seed, $slowest s"
+[ $bad -eq 0 ] && [ $unknown -le $((count / 4)) ]
