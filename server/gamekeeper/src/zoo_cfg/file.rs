@@ -72,7 +72,9 @@ impl File<'_> {
     }
 
     pub(super) fn warn(&mut self, what: String) {
-        self.diagnostics.warnings.push(what);
+        if !self.diagnostics.warnings.contains(&what) {
+            self.diagnostics.warnings.push(what);
+        }
     }
 
     /// Classifies the settings that have no effect. Fails if one of them requests a security

@@ -30,7 +30,8 @@ const FLAG_FILES: [&str; 3] = ["@", "-XX:Flags=", "-XX:VMOptionsFile="];
 const SCRIPTS: [&str; 2] = ["zookeeper-env.sh", "java.env"];
 
 /// Prefixes of the settings whose properties do not begin with `zookeeper.`.
-const UNPREFIXED: [&str; 6] = [
+const UNPREFIXED: [&str; 7] = [
+    "com.sun.net.ssl.checkRevocation",
     "java.security.auth.login.config",
     "java.security.krb5.conf",
     "java.security.krb5.realm",

@@ -13,8 +13,6 @@ pub(super) const SUPPORTED: &[&str] = &[
     "admin.serverAddress",
     "admin.serverPort",
     "admin.snapshot.enabled",
-    "admin.ssl.ciphersuites",
-    "admin.ssl.enabledProtocols",
     "audit.enable",
     "autopurge.purgeInterval",
     "autopurge.snapRetainCount",
@@ -156,6 +154,7 @@ const UNSUPPORTED_SECURITY: &[SecuritySetting] = &[
         |value| !is_true(value),
         "clients can always authenticate by digest",
     ),
+    unsupported("com.sun.net.ssl.checkRevocation", is_true, NO_REVOCATION),
     unsupported("ssl.authProvider", |value| value != "x509", OWN_CHECKS),
     unsupported("ssl.context.supplier.class", is_given, OWN_CHECKS),
     unsupported("ssl.crl", is_true, NO_REVOCATION),
@@ -177,6 +176,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("observerMasterPort", "0"),
     ("oraclePath", ""),
     ("ssl.quorum.allowReverseDnsLookup", "false"),
+    ("znode.container.maxNeverUsedIntervalMs", "0"),
 ];
 
 /// Prefixes of unsupported keys.
@@ -245,8 +245,6 @@ const IRRELEVANT_PREFIXES: &[&str] = &[
 const SECURITY_KEYS: &[&str] = &[
     "admin.forceHttps",
     "admin.needClientAuth",
-    "admin.ssl.ciphersuites",
-    "admin.ssl.enabledProtocols",
     "audit.enable",
     "clientPortAddress",
     "enforce.auth.enabled",

@@ -75,7 +75,8 @@ impl File<'_> {
         }))
     }
 
-    /// As in ZooKeeper, the admin server uses the stores of the quorum port.
+    /// As in ZooKeeper, the admin server uses the stores, protocols and cipher suites of the quorum
+    /// port.
     pub(super) fn admin_tls(&mut self) -> Result<Option<HttpTls>> {
         let only_tls = self.flag("admin.forceHttps")?;
         let plain_too = self.flag("admin.portUnification")? && !only_tls;
@@ -92,7 +93,7 @@ impl File<'_> {
         };
         if only_tls || plain_too {
             let files = TlsFiles {
-                suites: self.suites("admin.ssl.")?,
+                suites: self.suites("ssl.quorum.")?,
                 ..self.stores("ssl.quorum.", peer, ", or remove admin.needClientAuth")?
             };
             Ok(Some(HttpTls { files, plain_too }))
@@ -198,7 +199,8 @@ impl File<'_> {
         select: fn(&Suites, &[&str]) -> Suites,
         available: &str,
     ) -> Result<Suites> {
-        let Some((line, list)) = self.take(key) else {
+        // The key stays in place, because the quorum port and the admin server share their keys.
+        let Some((line, list)) = self.peek(key) else {
             return Ok(suites.clone());
         };
         let names = list.split(',').map(str::trim);
@@ -275,6 +277,17 @@ mod tests {
                 assert_eq!(files.suites.names(), expected, "{line}");
             }
             assert!(warnings.contains(warning), "{line}: {warnings}");
+        }
+    }
+
+    #[test]
+    fn the_admin_server_has_the_suites_of_the_quorum_port() {
+        let name = "TLS_AES_128_GCM_SHA256";
+        let admin = "admin.serverPort=2\nadmin.forceHttps=true";
+        for quorum in ["", "sslQuorum=true"] {
+            let lines = format!("{admin}\n{quorum}\nssl.quorum.ciphersuites={name}");
+            let tls = parse(&lines).unwrap().0.http.remove(0).tls.unwrap();
+            assert_eq!(tls.files.suites.names(), [name], "{quorum}");
         }
     }
 
