@@ -16,7 +16,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
-known+=" deployments kerberos page published porcupine compare rustdoc advisories examples mutants"
+known+=" imports deployments kerberos page published porcupine compare rustdoc advisories examples mutants"
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
@@ -122,7 +122,7 @@ crashes() {
 e2e() {
     local venv=${CARGO_TARGET_DIR:-target}/clients
     python3 -m venv "$venv" &&
-        "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 &&
+        "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 &&
         PYTHONDONTWRITEBYTECODE=1 "$venv/bin/pytest" -q -s -p no:cacheprovider -m nightly "ci/e2e/test_$1.py"
 }
 
@@ -166,6 +166,13 @@ hostile() { HOSTILE_SECONDS=$((36 * scale)) part hostile ci/steps/clients.sh -k 
 
 # Checks that one client's expensive requests cannot delay other clients for long.
 waits() { part waits e2e waits; }
+
+# Imports the files of a real Apache ZooKeeper, and limits the CPU time for a million znodes.
+apache_files() { ci/steps/install-clients.sh && SEED=$first e2e import; }
+imports() {
+    part imports apache_files
+    part import-speed ci/steps/import-speed.py "${CARGO_TARGET_DIR:-target}/release/gamekeeper"
+}
 
 # Starts ensembles from the configurations that deployment tools generate.
 generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }

@@ -64,11 +64,13 @@ pub fn force_new_ensemble(
     })
 }
 
-/// Closes every session, with transactions that continue the epoch of the last one.
+/// Closes every session, with transactions that continue the epoch of the last one until its
+/// counter is exhausted.
 pub fn close_sessions(database: &mut Database, time_ms: i64) {
     let sessions: Vec<SessionId> = database.sessions().iter().map(|(id, _)| id).collect();
     for session in sessions {
-        let zxid = Zxid(database.last_zxid().0 + 1);
+        let next = Zxid(database.last_zxid().0 + 1);
+        let zxid = Zxid::new(next.epoch(), next.counter().max(1));
         apply(
             database,
             zxid,

@@ -22,7 +22,6 @@ use crate::service::tree::{ApplyError, DataTree, StoredStat, TreeEvent};
 use crate::txn::{self, Txn, TxnError, TxnHeader};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 pub use super::snapshot_body::SnapshotError;
 pub use crate::service::tree::SnapshotId;
@@ -89,25 +88,17 @@ impl Database {
         }
     }
 
-    /// Builds a database from all its nodes, parents first, and its sessions with their timeouts in
-    /// ms.
+    /// Builds a database from all its nodes, of which the root must be the first, and its sessions.
     ///
     /// # Errors
     /// Describes the first invalid node.
-    pub fn of_nodes(
+    pub fn of_nodes<'a>(
         zxid: Zxid,
-        nodes: impl IntoIterator<Item = (Arc<str>, Option<Bytes>, Arc<Vec<Acl>>, StoredStat)>,
-        sessions: impl IntoIterator<Item = (SessionId, u32)>,
+        nodes: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>, &'a [Acl], StoredStat)>,
+        sessions: SessionTable,
     ) -> Result<Database, LoadError> {
-        let mut table = SessionTable::default();
-        for (session, timeout_ms) in sessions {
-            table.open(session, timeout_ms, None);
-        }
-        Ok(Database::of_parts(
-            DataTree::of_nodes(zxid, nodes)?,
-            table,
-            Lineage::default(),
-        ))
+        let tree = DataTree::of_nodes(zxid, nodes)?;
+        Ok(Database::of_parts(tree, sessions, Lineage::default()))
     }
 
     pub fn tree(&self) -> &DataTree {

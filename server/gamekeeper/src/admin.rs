@@ -246,18 +246,27 @@ impl Admin {
         };
         let _first = download.set(permit);
         let (cfg, store, runtime) = (Arc::clone(&self.cfg), self.store, Handle::current());
+        let ready = self.ask(|server, now| (readiness(server, now), None));
+        let is_ready = ready.await.ok_or_else(not_responding)?.is_ok();
         let until_done = Arc::clone(download);
         let taken = spawn_blocking(move || {
             let _permit = until_done;
             runtime.block_on(data::snapshot(&cfg, store))
         });
         match taken.await {
-            Ok(Ok((zxid, bytes))) => Ok(Response::builder()
-                .header(CONTENT_TYPE, "application/octet-stream")
-                .header("last_zxid", zxid.to_string())
-                .header("snapshot_size", bytes.len())
-                .body(whole(bytes))
-                .expect("the headers are valid")),
+            Ok(Ok(taken)) => {
+                let mut response = Response::builder()
+                    .header(CONTENT_TYPE, "application/octet-stream")
+                    .header("last_zxid", taken.zxid.to_string())
+                    .header("snapshot_size", taken.bytes.len());
+                if !is_ready {
+                    let warning = data::describe_staleness(taken.time_ms);
+                    response = response.header("snapshot_warning", warning);
+                }
+                Ok(response
+                    .body(whole(taken.bytes))
+                    .expect("the headers are valid"))
+            }
             Ok(Err(error)) => rejected(StatusCode::INTERNAL_SERVER_ERROR, &error),
             Err(error) => rejected(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
         }

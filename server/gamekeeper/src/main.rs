@@ -19,7 +19,7 @@ mod zoo_cfg;
 use admin::Admin;
 use audit::AuditLog;
 use clap::{Parser, Subcommand, ValueEnum};
-use data::own_dir;
+use data::{ReadOptions, Until, own_dir};
 use environment::{ENVIRONMENT, user};
 use gamekeeper_core::base::event::{Notice, Role};
 use gamekeeper_core::base::limits::{CLIENTS_MAX, FRAME_BYTES_CEILING, peer_frame_bytes_max};
@@ -88,21 +88,29 @@ enum Command {
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
     },
-    /// Import the snapshots and transaction logs of Apache ZooKeeper
+    /// Import the files of Apache ZooKeeper, an export, or a copy of a Gamekeeper data directory
     Import {
         /// The configuration file whose dataDir receives the data
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
-        /// The dataDir of Apache ZooKeeper, or a snapshot file [default: the dataDir in ZOO.CFG]
+        /// The dataDir or the snapshot file to import [default: the dataDir in ZOO.CFG]
         #[arg(long, value_name = "PATH")]
         from: Option<PathBuf>,
-        /// The dataLogDir of Apache ZooKeeper [default: --from if given, else as in ZOO.CFG]
+        /// The dataLogDir to import [default: --from if given, else as in ZOO.CFG]
         #[arg(long, value_name = "DIR")]
         from_logs: Option<PathBuf>,
         /// Close all sessions. Use this when restoring a backup, so that no client keeps a session
         /// whose more recent locks are missing from the backup
         #[arg(long)]
         end_sessions: bool,
+        /// Restore only the transactions up to a zxid (0x100000a2f) or a time
+        /// (2026-03-01T09:30:00Z), inclusive. Implies --end-sessions
+        #[arg(long, value_name = "ZXID|TIME")]
+        until: Option<Until>,
+        /// Import a Gamekeeper log up to its first corrupt transaction, or Apache ZooKeeper's files
+        /// although their digests or their snapshot show that transactions are missing
+        #[arg(long)]
+        accept_loss: bool,
     },
     /// Export a snapshot in Apache ZooKeeper's format; the server may be running
     ///
@@ -114,6 +122,10 @@ enum Command {
         /// The directory in which to create version-2 [default: the dataDir]
         #[arg(long, value_name = "DIR")]
         to: Option<PathBuf>,
+        /// Export only the transactions up to a zxid (0x100000a2f) or a time
+        /// (2026-03-01T09:30:00Z), inclusive
+        #[arg(long, value_name = "ZXID|TIME")]
+        until: Option<Until>,
         /// Stop before the first transaction that is corrupt or cannot be applied, and discard the
         /// rest
         #[arg(long)]
@@ -181,6 +193,8 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             from,
             from_logs,
             end_sessions,
+            until,
+            accept_loss,
         } => {
             let cfg = read(config)?;
             if from.is_none() && cfg.servers.len() > 1 {
@@ -190,16 +204,26 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
-            print_line(&data::import(&cfg, store(&cfg), from, from_logs, *end_sessions).await?);
+            let (until, accept_loss) = (*until, *accept_loss);
+            let summary = if until.is_some() || accept_loss {
+                let options = ReadOptions { until, accept_loss };
+                data::restore(&cfg, store(&cfg), from, from_logs, *end_sessions, options).await?
+            } else {
+                data::import(&cfg, store(&cfg), from, from_logs, *end_sessions).await?
+            };
+            print_line(&summary);
         }
         Command::Export {
             config,
             to,
+            until,
             accept_loss,
         } => {
             let cfg = read(config)?;
             let to = to.as_ref().unwrap_or(&cfg.data_dir);
-            print_line(&data::export(&cfg, store(&cfg), to, *accept_loss).await?);
+            let (until, accept_loss) = (*until, *accept_loss);
+            let options = ReadOptions { until, accept_loss };
+            print_line(&data::export(&cfg, store(&cfg), to, options).await?);
         }
         Command::Recover {
             config,

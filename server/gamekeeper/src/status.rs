@@ -91,6 +91,24 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     Ok((text, all && problems.is_empty()))
 }
 
+/// Checks that the server of `cfg` runs on this host and has a quorum.
+///
+/// # Errors
+/// Why that is not the case, or cannot be determined.
+pub fn check_quorum(cfg: &ZooCfg) -> Result<(), String> {
+    if cfg.client_tls.as_ref().and_then(|tls| tls.addr) == Some(cfg.client_addr) {
+        return Err("the server has no clientPort without TLS at which to ask it".into());
+    }
+    let ip = Some(cfg.client_addr.ip()).filter(|ip| !ip.is_unspecified());
+    let ip = ip.unwrap_or([127, 0, 0, 1].into());
+    let srvr = ask(&(ip.to_string(), cfg.client_addr.port()), "srvr");
+    match srvr.and_then(|srvr| state(&srvr, "")) {
+        Ok((mode, _)) if mode == "read-only" => Err("the server is in read-only mode".into()),
+        Ok(_) => Ok(()),
+        Err(error) => Err(format!("srvr: {error}")),
+    }
+}
+
 /// The client address of a member. The port defaults to this server's client port.
 fn client_address(id: ServerId, member: &Member, cfg: &ZooCfg) -> (String, u16) {
     let in_file = cfg.servers.get(&id).and_then(|line| line.client.as_ref());

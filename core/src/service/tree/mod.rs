@@ -168,7 +168,7 @@ impl DataTree {
     /// All nodes, in ascending order of their paths.
     pub fn nodes(&self) -> Vec<&Node> {
         let mut nodes: Vec<&Node> = self.nodes.iter().collect();
-        nodes.sort_by_key(|node| node.path());
+        nodes.sort_by_key(|node| node.path_bytes());
         nodes
     }
 

@@ -17,8 +17,8 @@ use crate::base::Zxid;
 use crate::base::limits::{SNAPSHOT_ACLS_MAX, SNAPSHOT_VISITS_MAX};
 use crate::jute::{JuteError, Reader, Record, Writer};
 use crate::proto::Acl;
-use bytes::Bytes;
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -125,18 +125,23 @@ impl DataTree {
         open.left.is_empty()
     }
 
-    /// Builds a tree from all its nodes.
-    pub fn of_nodes(
+    /// Builds a tree from all its nodes, of which the root must be the first.
+    pub fn of_nodes<'a>(
         zxid: Zxid,
-        nodes: impl IntoIterator<Item = (Arc<str>, Option<Bytes>, Arc<Vec<Acl>>, StoredStat)>,
+        nodes: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>, &'a [Acl], StoredStat)>,
     ) -> Result<DataTree, LoadError> {
         let mut tree = DataTree::empty(zxid, 0);
+        // Nodes share their lists, so each list is read only once.
+        let mut interned = BTreeMap::new();
         for (path, data, acl, stat) in nodes {
-            if path::validate(&path).is_err() {
-                return Err(misplaced("the path is invalid", &path));
+            if path::validate(path).is_err() {
+                return Err(misplaced("the path is invalid", path));
             }
-            let acl = tree.acls.intern(&acl);
-            tree.load(&path, data.as_deref(), acl, stat);
+            let acl = match interned.entry((acl.as_ptr(), acl.len())) {
+                Entry::Occupied(known) => tree.acls.share(Arc::clone(known.get())),
+                Entry::Vacant(new) => Arc::clone(new.insert(tree.acls.intern(acl))),
+            };
+            tree.load(path, data, acl, stat);
         }
         let mut tree = tree.complete()?;
         tree.count_all();

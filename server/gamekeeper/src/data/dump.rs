@@ -1,6 +1,6 @@
 //! `gamekeeper dump`: prints a Gamekeeper or Apache ZooKeeper log or snapshot as JSON lines.
 
-use super::zookeeper;
+use super::zookeeper::{self, Snapshot};
 use bytes::Bytes;
 use gamekeeper_core::base::SessionId;
 use gamekeeper_core::base::text::escape;
@@ -36,16 +36,19 @@ pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
             sessions.chain(nodes).collect()
         }
         None if name.starts_with("snapshot") => {
-            let snapshot = zookeeper::read_snapshot(path).map_err(at)?;
-            let sessions = snapshot.sessions.into_iter().map(session_line);
-            let nodes = snapshot.nodes.iter();
-            let nodes = nodes.map(|(path, n)| node_line(path, n.data.as_deref(), &n.acl, &n.stat));
+            let snapshot = Snapshot::read(path).map_err(at)?;
+            let sessions = snapshot.sessions.iter().map(session_line);
+            let mut nodes: Vec<_> = snapshot.nodes().collect();
+            nodes.sort_by_key(|(path, _)| *path);
+            let nodes = nodes
+                .iter()
+                .map(|(path, n)| node_line(path, n.data, n.acl, &n.stat));
             sessions.chain(nodes).collect()
         }
         None => {
             let txns = zookeeper::read_log(path).map_err(at)?;
             txns.iter()
-                .map(|(header, txn)| txn_line(header, txn))
+                .map(|logged| txn_line(&logged.header, &logged.txn))
                 .collect()
         }
     };

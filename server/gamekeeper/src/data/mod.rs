@@ -3,66 +3,63 @@
 //! `import` and `export` work on the directories that a `zoo.cfg` names. Within them, Apache
 //! ZooKeeper keeps its files in `version-2` and Gamekeeper in `gamekeeper`.
 
+mod copy;
 mod dump;
+mod export;
+mod history;
 mod replay;
 mod store;
+mod until;
 mod zookeeper;
 
 pub use dump::dump;
+pub use export::{describe_staleness, export, snapshot};
 pub use store::ServerData;
+pub use until::Until;
 
 use crate::zoo_cfg::ZooCfg;
-use bytes::Bytes;
+use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use gamekeeper_core::base::{Epoch, Zxid};
-use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, check_complete};
+use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
-use gamekeeper_core::service::tree::{DataTree, path};
-use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably};
+use gamekeeper_core::service::tree::{DataTree, StoredStat, path};
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk};
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
-use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::iter;
+use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::SystemTime;
-use tempfile::{Builder, TempDir};
-use tracing::warn;
+use tracing::{info, warn};
 
+use copy::StoreDirs;
+use history::{History, snapshot_end};
+use replay::State;
 use zookeeper::{Snapshot, StoredNode};
 
 /// Apache ZooKeeper's directory within `dataDir` and `dataLogDir`.
 pub const APACHE_DIR: &str = "version-2";
-/// Prefixes of temporary directories. The suffix is random, so another user cannot plant files
-/// there in advance.
-const EXPORT_COPY: &str = "gamekeeper-export.";
+/// The prefix of temporary directories in `dataDir`.
 const SNAPSHOT_COPY: &str = "gamekeeper-snapshot.";
-/// Maximum number of copy attempts. A running server may delete files while they are copied.
-const COPIES_MAX: usize = 10;
+
+/// Selects how much of a log is read.
+#[derive(Clone, Copy, Default)]
+pub struct ReadOptions {
+    pub until: Option<Until>,
+    /// Continue with the data that is left if transactions are corrupt or missing.
+    pub accept_loss: bool,
+}
 
 /// The directory of this server's files within `dataDir` or `dataLogDir`; `myid` is next to it.
 pub fn own_dir(dir: &Path) -> PathBuf {
     dir.join("gamekeeper")
 }
 
-/// This server's directories: the one in `dataDir`, and the one in a separate `dataLogDir`.
-fn own_dirs(cfg: &ZooCfg) -> impl Iterator<Item = PathBuf> {
-    iter::once(&cfg.data_dir)
-        .chain(&cfg.log_dir)
-        .map(|dir| own_dir(dir))
-}
-
 /// True if a server has stored something in `dataDir` or `dataLogDir`.
 pub fn has_data(cfg: &ZooCfg) -> bool {
-    let files = own_dirs(cfg).flat_map(|dir| dir.read_dir());
-    let names = files.flatten().flatten().map(|file| file.file_name());
-    names
-        .map(|name| name.to_string_lossy().into_owned())
-        .filter(|name| !name.ends_with(".tmp"))
-        .any(|name| name.starts_with("log.") || name.starts_with("snap."))
+    StoreDirs::of(cfg).has_data()
 }
 
 /// Checks that every file that recovery needs is present. Changes nothing.
@@ -71,18 +68,7 @@ pub fn check_files(cfg: &ZooCfg) -> Result<(), String> {
     if TokioDisk::has_incomplete_import(&dir) {
         return require_data(cfg);
     }
-    let files = own_dirs(cfg).flat_map(|dir| dir.read_dir());
-    let paths: BTreeMap<String, PathBuf> = (files.flatten().flatten())
-        .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
-        .collect();
-    let read = |name: &str, length: usize| {
-        let mut bytes = Vec::new();
-        let file = File::open(&paths[name]);
-        let read = file.and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
-        read.map_or_else(|_| Vec::new(), |_| bytes)
-    };
-    let names: Vec<String> = paths.keys().cloned().collect();
-    let Err(missing) = check_complete(&names, read) else {
+    let Err(missing) = StoreDirs::of(cfg).check_complete() else {
         return Ok(());
     };
     // If the log belongs to another server, report that instead of the missing file.
@@ -130,11 +116,8 @@ pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
     become_user().map_err(|error| at(&cfg.data_dir, failed(error)))
 }
 
-/// Converts the files of a stopped Apache ZooKeeper server into this server's data.
-///
-/// `from` contains the directory `version-2`, and so does `from_logs` if the logs are stored
-/// separately. Alternatively, `from` is a single consistent (not fuzzy) snapshot, as returned by
-/// `/commands/snapshot`.
+/// Converts all data of a stopped Apache ZooKeeper server, or a backup, into this server's data.
+/// See [`restore`] for the arguments.
 pub async fn import(
     cfg: &ZooCfg,
     config: StoreConfig,
@@ -142,17 +125,37 @@ pub async fn import(
     from_logs: &Path,
     ends_sessions: bool,
 ) -> Result<String, String> {
+    let options = ReadOptions::default();
+    restore(cfg, config, from, from_logs, ends_sessions, options).await
+}
+
+/// Converts the files of another server into this server's data.
+///
+/// `from` is a directory `version-2` or `gamekeeper`, or its parent, and so is `from_logs`, which
+/// differs if the logs are stored separately. Alternatively, `from` is a single snapshot, as
+/// returned by `/commands/snapshot`.
+pub async fn restore(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    from: &Path,
+    from_logs: &Path,
+    ends_sessions: bool,
+    options: ReadOptions,
+) -> Result<String, String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
     if has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) {
         let hint = "move it away to replace it";
         return Err(format!("{} already contains data: {hint}", dir.display()));
     }
     let mut database = if from.is_file() {
-        read_single(from)?
+        read_single(from, options)?
+    } else if let Some(dirs) = find_store(from, from_logs)? {
+        read_store(cfg, config, &dirs, options).await?
     } else {
-        read_apache(&from.join(APACHE_DIR), &from_logs.join(APACHE_DIR))?
+        read_apache(&apache_dir(from), &apache_dir(from_logs), options)?
     };
-    if ends_sessions {
+    // Clients may hold locks that they acquired after the restored point.
+    if ends_sessions || options.until.is_some() {
         close_sessions(&mut database, 0);
     }
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
@@ -195,7 +198,14 @@ pub async fn read_stopped(
         _ => at(&dir, error),
     })?;
     check_files(cfg)?;
-    let data = read_copy(cfg, config, &cfg.data_dir, SNAPSHOT_COPY, true).await?;
+    let options = ReadOptions {
+        until: None,
+        accept_loss: true,
+    };
+    let dirs = StoreDirs::of(cfg);
+    let data = dirs
+        .read_copy(config, &cfg.data_dir, SNAPSHOT_COPY, options)
+        .await?;
     Ok((lock, data))
 }
 
@@ -203,100 +213,102 @@ fn at(path: &Path, error: impl Display) -> String {
     format!("{}: {error}", path.display())
 }
 
-fn read_single(snapshot: &Path) -> Result<Database, String> {
-    let state = zookeeper::read_snapshot(snapshot).map_err(|error| at(snapshot, error))?;
-    let last = newest_change(&state);
-    imported(state, last, snapshot)
+/// Returns `dir` if it holds Apache ZooKeeper's files itself, and otherwise its `version-2`.
+fn apache_dir(dir: &Path) -> PathBuf {
+    let has = |prefix| zookeeper::files(dir, prefix).is_ok_and(|files| !files.is_empty());
+    let inner = dir.join(APACHE_DIR);
+    if !inner.exists() && (has("snapshot") || has("log")) {
+        dir.into()
+    } else {
+        inner
+    }
 }
 
-/// The greatest zxid in the nodes of a snapshot.
-fn newest_change(state: &Snapshot) -> Zxid {
-    let changes = state.nodes.values().map(|node| node.stat);
-    let newest = changes.map(|stat| stat.czxid.max(stat.mzxid).max(stat.pzxid));
-    newest.max().unwrap_or(Zxid::ZERO)
-}
-
-fn read_apache(dir: &Path, log_dir: &Path) -> Result<Database, String> {
-    let files = |dir: &Path, prefix| zookeeper::files(dir, prefix).map_err(|error| at(dir, error));
-    let mut skipped = Vec::new();
-    let mut newest = files(dir, "snapshot")?.into_iter().rev();
-    let found = newest.find_map(|(zxid, path)| {
-        let read = zookeeper::read_snapshot(&path);
-        read.map_err(|error| skipped.push((zxid, at(&path, error))))
-            .ok()
-            .map(|snapshot| (zxid, snapshot))
-    });
-    let Some((mut last, mut state)) = found else {
-        let errors = skipped.into_iter().map(|(_, error)| error);
-        let errors = errors.reduce(|all, error| format!("{all}\n{error}"));
-        return Err(errors.unwrap_or_else(|| at(dir, "no snapshot found")));
+/// Returns the directories of a Gamekeeper server, if `from` holds its files.
+fn find_store(from: &Path, from_logs: &Path) -> Result<Option<StoreDirs>, String> {
+    let has_epochs = |dir: &Path| {
+        ["epoch.a", "epoch.b"]
+            .iter()
+            .any(|it| dir.join(it).exists())
     };
-    for (_, error) in &skipped {
-        warn!(%error, "skipped an unreadable snapshot");
-    }
-    let logs = files(log_dir, "log")?;
-    if logs.is_empty() && last != Zxid::ZERO {
-        let hint = "specify the dataLogDir with --from-logs";
-        return Err(at(log_dir, format!("no transaction log found: {hint}")));
-    }
-    // Replay starts with the log file that should hold the first transaction after the snapshot.
-    let first = logs.iter().rposition(|(zxid, _)| zxid.0 <= last.0 + 1);
-    let hint = "restore the missing log, or import the data of another server";
-    for (named, path) in &logs[first.unwrap_or(0)..] {
-        let txns = zookeeper::read_log(path).map_err(|error| at(path, error))?;
-        if let Some((header, _)) = txns.first().filter(|(header, _)| header.zxid != *named) {
-            let zxid = header.zxid;
-            let error = format!("the log begins at zxid {zxid}, but its name says {named}: {hint}");
-            return Err(at(path, error));
-        }
-        for (header, txn) in txns {
-            let zxid = header.zxid;
-            // The snapshot already has this transaction. Gaps up to the snapshot's zxid are normal
-            // on a server that received the snapshot from a leader.
-            if zxid <= last {
-                continue;
-            }
-            if !is_next(last, zxid) {
-                let error = format!("transactions between zxids {last} and {zxid} are missing");
-                return Err(at(path, format!("{error}: {hint}")));
-            }
-            state.apply(&header, &txn);
-            last = zxid;
-            // An unreadable snapshot is harmless once replay reaches the zxid in its name. That
-            // zxid is either a transaction's or the start of an epoch.
-            let epoch_start = Zxid::new(zxid.epoch(), 0);
-            skipped.retain(|(snapshot, _)| ![zxid, epoch_start].contains(snapshot));
-        }
-    }
-    if let Some((zxid, error)) = skipped.first() {
+    let mut candidates = [from.into(), own_dir(from)].into_iter();
+    let Some(dir) = candidates.find(|dir: &PathBuf| has_epochs(dir)) else {
+        return Ok(None);
+    };
+    let apache = from.join(APACHE_DIR);
+    if apache.exists() {
+        let (own, apache) = (dir.display(), apache.display());
         return Err(format!(
-            "{error}, and the logs do not contain its zxid {zxid}: import the data of another server, or move \
-             this snapshot away to accept the loss"
+            "both {own} and {apache} contain data, and one may be outdated: specify one of them with --from"
         ));
     }
-    // A fuzzy snapshot may contain some of the transactions applied while it was written. The log
-    // must contain the rest.
-    let newest = newest_change(&state);
-    if newest > last {
-        let hint = "specify the newest dataLogDir with --from-logs";
-        let missing = format!("the log ends at zxid {last}, but must reach {newest}: {hint}");
-        return Err(at(log_dir, missing));
+    let logs = Some(own_dir(from_logs)).filter(|logs| logs.is_dir());
+    let logs = logs.unwrap_or_else(|| from_logs.into());
+    if !zookeeper::files(&logs, "log").is_ok_and(|files| !files.is_empty()) {
+        let hint = "specify the dataLogDir with --from-logs";
+        return Err(at(&logs, format!("no transaction log found: {hint}")));
+    }
+    let log_dir = (logs != dir).then_some(logs);
+    Ok(Some(StoreDirs { dir, log_dir }))
+}
+
+/// Reads the files of a Gamekeeper server. The result keeps nothing of the server's identity or its
+/// ensemble, so a server that starts from it cannot be mistaken for the original.
+async fn read_store(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    dirs: &StoreDirs,
+    options: ReadOptions,
+) -> Result<Database, String> {
+    let within = match export::check_exclusive(&cfg.data_dir) {
+        Ok(()) => cfg.data_dir.clone(),
+        Err(_) => std::env::temp_dir(),
+    };
+    let config = StoreConfig {
+        reads_format_1: true,
+        ..config
+    };
+    let data = dirs
+        .read_copy(config, &within, SNAPSHOT_COPY, options)
+        .await?;
+    let last = data.database.last_zxid();
+    info!(zxid = %last, time = until::format_time(data.time_ms), "read the last transaction");
+    let zxid = Zxid::new(epoch_of_import(data.accepted), last.counter());
+    database_of(State::from(&data.database), zxid).map_err(|error| at(&dirs.dir, error))
+}
+
+fn read_single(file: &Path, options: ReadOptions) -> Result<Database, String> {
+    if options.until.is_some() {
+        let hint = "specify a directory with --from";
+        return Err(at(file, format!("--until needs a transaction log: {hint}")));
+    }
+    let snapshot = Snapshot::read(file).map_err(|error| at(file, error))?;
+    let state = State::from(&snapshot);
+    if snapshot.digest.is_some_and(|it| it.value != state.digest()) {
+        warn!(
+            file = %file.display(),
+            "the snapshot does not match its digest, so it probably contains only some of the writes that were \
+             made while it was taken; import its directory with the logs if you have them"
+        );
+    }
+    let last = snapshot_end(&snapshot, &state);
+    imported(state, last, file)
+}
+
+fn read_apache(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<Database, String> {
+    let history = History::read(dir, log_dir, options)?;
+    let replayed = history.replay(options.accept_loss);
+    let (state, last) = replayed.map_err(|error| at(log_dir, error))?;
+    if options.until.is_some() {
+        info!(zxid = %last, "read the last transaction");
     }
     imported(state, last, dir)
 }
 
-/// True if ZooKeeper can log `zxid` directly after `last`. The first transaction of a leader has the
-/// counter 1. A standalone server only ever increments the zxid.
-fn is_next(last: Zxid, zxid: Zxid) -> bool {
-    zxid.0 == last.0 + 1 || zxid.epoch() > last.epoch() && zxid.counter() == 1
-}
-
-fn imported(mut state: Snapshot, last: Zxid, from: &Path) -> Result<Database, String> {
-    state.end_lost_sessions(last);
-    let lacks_acl = |(_, node): &(&Arc<str>, &StoredNode)| node.acl.is_empty();
-    if let Some((path, _)) = state.nodes.iter().find(lacks_acl) {
-        let hint = "import the data of another server";
-        return Err(at(from, format!("the ACL of {path} is missing: {hint}")));
+fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Database, String> {
+    let nodes = state.end_lost_sessions(last);
+    if nodes > 0 {
+        warn!(nodes, "deleted ephemeral nodes whose sessions have ended");
     }
     let epoch = |name: &str| {
         let text = fs::read_to_string(from.join(name)).unwrap_or_default();
@@ -307,7 +319,8 @@ fn imported(mut state: Snapshot, last: Zxid, from: &Path) -> Result<Database, St
         .max(last.epoch());
     // Servers that import the same data within the same minute get the same zxid, so they need no
     // snapshot transfer when they form an ensemble.
-    database_of(state, Zxid::new(epoch_of_import(known), last.counter()))
+    let zxid = Zxid::new(epoch_of_import(known), last.counter());
+    database_of(state, zxid).map_err(|error| at(from, error))
 }
 
 /// Chooses the epoch for imported data: derived from the current time, but always above `known`.
@@ -317,281 +330,44 @@ fn imported(mut state: Snapshot, last: Zxid, from: &Path) -> Result<Database, St
 fn epoch_of_import(known: Epoch) -> Epoch {
     let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now = Epoch::of_import(i64::try_from(unix.as_millis()).unwrap_or(0));
-    now.max(Epoch(known.0 + 1))
+    now.max(Epoch(known.0.saturating_add(1)))
 }
 
-fn database_of(mut state: Snapshot, last: Zxid) -> Result<Database, String> {
-    for node in DataTree::new().nodes() {
-        let path = node.path();
-        // The membership comes from the new `zoo.cfg`. Old ZooKeeper versions lack some of the
-        // other system nodes.
-        if path == path::CONFIG || !state.nodes.contains_key(path) {
-            let node = StoredNode {
-                data: node.data().map(Bytes::copy_from_slice),
-                acl: Arc::new(node.acl().to_vec()),
-                stat: *node.stored(),
-            };
-            state.nodes.insert(path.into(), node);
-        }
-    }
-    let nodes = state.nodes.into_iter();
-    let nodes = nodes.map(|(path, node)| (path, node.data, node.acl, node.stat));
-    Database::of_nodes(last, nodes, state.sessions).map_err(|error| error.to_string())
-}
-
-/// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
-///
-/// With `accept_loss`, the log is exported up to the first record that is corrupt or cannot be
-/// applied, and a log whose id does not match the data directory is accepted.
-pub async fn export(
-    cfg: &ZooCfg,
-    config: StoreConfig,
-    to: &Path,
-    accept_loss: bool,
-) -> Result<String, String> {
-    require_data(cfg)?;
-    if to == cfg.data_dir {
-        become_owner(cfg)?;
-    }
-    let dir = to.join(APACHE_DIR);
-    create_dir_durably(to).map_err(|error| at(to, error))?;
-    if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
-        let hint = "move it away, or choose another directory with --to";
-        return Err(format!("{} is not empty: {hint}", dir.display()));
-    }
-    check_exclusive(to)?;
-    let config = StoreConfig {
-        reads_format_1: true,
-        ..config
-    };
-    let data = read_copy(cfg, config, to, EXPORT_COPY, accept_loss).await?;
-    let zxid = data.database.last_zxid();
-    let files = [
-        ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
-        ("currentEpoch".into(), data.current.0.to_string().into()),
-        // The empty log file tells a later import that no log files are missing.
-        (format!("log.{:x}", zxid.0 + 1), zookeeper::empty_log()),
-        (
-            format!("snapshot.{:x}", zxid.0),
-            zookeeper::snapshot_of(&data.database),
-        ),
-    ];
-    write_dir(&dir, &files).map_err(|error| at(&dir, error))?;
-    let nodes = data.database.tree().node_count();
-    let sessions = data.database.sessions().len();
-    let dir = dir.display();
-    Ok(format!(
-        "exported {nodes} nodes and {sessions} sessions up to zxid {zxid} to {dir}"
-    ))
-}
-
-/// Rejects a directory in which another user could replace the exported files.
-fn check_exclusive(dir: &Path) -> Result<(), String> {
-    let hint = "choose a directory that you own with --to";
-    for found in [dir.symlink_metadata(), dir.metadata()] {
-        let found = found.map_err(|error| at(dir, error))?;
-        let shown = dir.display();
-        if ![0, Uid::effective().as_raw()].contains(&found.uid()) {
-            return Err(format!("{shown} belongs to another user: {hint}"));
-        }
-        // A world-writable directory is safe with the sticky bit, as on /tmp: users can rename only
-        // their own files.
-        if found.is_dir() && found.mode() & 0o1002 == 0o002 {
-            return Err(format!("other users can rename files in {shown}: {hint}"));
-        }
-    }
-    Ok(())
-}
-
-/// Creates a directory with these files. It appears atomically, once all of them are durable.
-fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
-    let parent = dir.parent().expect("the directory has a parent");
-    let new = Builder::new().prefix(EXPORT_COPY).tempdir_in(parent)?;
-    for (name, bytes) in files {
-        let mut file = File::create_new(new.path().join(name))?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-    }
-    File::open(new.path())?.sync_all()?;
-    fs::rename(new.path(), dir)?;
-    File::open(parent)?.sync_all()
-}
-
-/// The zxid and the content of a snapshot for Apache ZooKeeper. The server may be running.
-pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<(Zxid, Bytes), String> {
-    // Remove copies left behind by a killed process.
-    for left in cfg.data_dir.read_dir().into_iter().flatten().flatten() {
-        let name = left.file_name();
-        if name.to_string_lossy().starts_with(SNAPSHOT_COPY) {
-            let _removed = fs::remove_dir_all(left.path());
-        }
-    }
-    let read = async || read_copy(cfg, config, &cfg.data_dir, SNAPSHOT_COPY, false).await;
-    let data = match read().await {
-        Ok(data) => data,
-        // The server overwrites preallocated zeroes, so a concurrent copy can contain a record and
-        // miss the one before it. That looks like corruption, so retry once.
-        Err(_) => read().await?,
-    };
-    let snapshot = zookeeper::snapshot_of(&data.database);
-    Ok((data.database.last_zxid(), snapshot))
-}
-
-/// Reads a temporary copy of a server's files, created in `within`.
-async fn read_copy(
-    cfg: &ZooCfg,
-    config: StoreConfig,
-    within: &Path,
-    prefix: &str,
-    accept_loss: bool,
-) -> Result<ServerData, String> {
-    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
-    match TokioDisk::check_log(&dir, log_dir.as_deref()) {
-        Err(error) if accept_loss && error.kind() == io::ErrorKind::InvalidData => warn!(
-            %error,
-            "the set of files does not match the server's last run; the result may be outdated or contain \
-             another server's data, so verify it before you use it"
-        ),
-        checked => checked.map_err(|error| at(&dir, error))?,
-    }
-    let copy = copy_files(cfg, within, prefix).map_err(|error| at(within, error))?;
-    let data = store::read(copy.path(), config, accept_loss).await?;
-    if data.database.last_zxid() == Zxid::ZERO {
-        let hint = "run the command on a server that has joined its ensemble";
+fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
+    let hint = "import the data of another server";
+    if last.epoch().0 > EPOCH_MAX - EPOCHS_AHEAD_MAX {
+        let epoch = last.epoch();
         return Err(format!(
-            "{} contains no transactions: {hint}",
-            dir.display()
+            "the data needs epoch {epoch}, which leaves no epochs for elections: {hint}"
         ));
     }
-    Ok(data)
-}
-
-/// Copies a server's files. The copy is crash-consistent.
-fn copy_files(cfg: &ZooCfg, within: &Path, prefix: &str) -> io::Result<TempDir> {
-    for tries in 1.. {
-        let to = Builder::new().prefix(prefix).tempdir_in(within)?;
-        match copy_once(cfg, to.path()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && tries < COPIES_MAX => {}
-            done => return done.map(|()| to),
+    let initial = DataTree::new();
+    // The new binding shortens the lifetime of the state to that of `initial`.
+    let mut state: State<'_> = state;
+    for node in initial.nodes() {
+        let (path, new) = (node.path(), StoredNode::from(node));
+        match state.nodes().get(path).copied() {
+            // Old ZooKeeper versions lack some of the system nodes.
+            None => state.insert(path, new),
+            // The membership comes from the new `zoo.cfg`. The ACL says who may change it.
+            Some(old) if path == path::CONFIG => {
+                let stat = StoredStat {
+                    version: new.stat.version,
+                    mzxid: new.stat.mzxid,
+                    mtime: new.stat.mtime,
+                    ..old.stat
+                };
+                let acl = if old.acl.is_empty() { new.acl } else { old.acl };
+                state.insert(path, StoredNode { acl, stat, ..new });
+            }
+            Some(_) => {}
         }
     }
-    unreachable!("the loop returns")
-}
-
-fn copy_once(cfg: &ZooCfg, to: &Path) -> io::Result<()> {
-    let mut files: Vec<PathBuf> = Vec::new();
-    for dir in own_dirs(cfg) {
-        for file in dir.read_dir()? {
-            files.push(file?.path());
-        }
+    if let Some((path, _)) = state.nodes().iter().find(|(_, node)| node.acl.is_empty()) {
+        return Err(format!("the ACL of {path:?} is missing: {hint}"));
     }
-    let name = |path: &PathBuf| path.file_name().unwrap_or_default().display().to_string();
-    files.retain(|path| !name(path).starts_with('.') && !name(path).ends_with(".tmp"));
-    // Copy the high-water mark first: it states how long the log must be, and the log only grows.
-    files.sort_by_key(|path| (name(path) != "mark", name(path)));
-    for path in files {
-        fs::copy(&path, to.join(name(&path)))?;
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use gamekeeper_core::base::SessionId;
-    use gamekeeper_core::jute::Writer;
-    use gamekeeper_core::txn::{self, Txn, TxnHeader};
-
-    const EPOCH: u64 = 1 << 32;
-
-    fn log(zxids: &[u64]) -> Vec<u8> {
-        let mut out = Writer::new();
-        out.raw(&zookeeper::empty_log());
-        for zxid in zxids {
-            let header = TxnHeader {
-                session: SessionId(1),
-                cxid: 0,
-                zxid: Zxid(*zxid),
-                time_ms: 0,
-            };
-            let payload = txn::encode(&header, &Txn::Error { code: -101 });
-            out.long(i64::from(adler2::adler32_slice(&payload)));
-            out.buffer(Some(&payload[..]));
-            out.raw(b"B");
-        }
-        out.raw(&[0; 64]);
-        out.finish().to_vec()
-    }
-
-    /// Imports an intact snapshot, the `corrupt` snapshots and the logs. Returns the error, or an
-    /// empty string.
-    fn error_of(snapshot: u64, corrupt: &[u64], logs: &[(u64, Vec<u8>)]) -> String {
-        let dir = tempfile::tempdir().expect("makes a directory");
-        let write = |prefix: &str, zxid: u64, bytes: &[u8]| {
-            fs::write(dir.path().join(format!("{prefix}.{zxid:x}")), bytes).expect("writes");
-        };
-        write(
-            "snapshot",
-            snapshot,
-            &zookeeper::snapshot_of(&Database::new()),
-        );
-        for zxid in corrupt {
-            write("snapshot", *zxid, b"ZKSN");
-        }
-        for (zxid, bytes) in logs {
-            write("log", *zxid, bytes);
-        }
-        read_apache(dir.path(), dir.path())
-            .err()
-            .unwrap_or_default()
-    }
-
-    fn logs(all: &[&[u64]]) -> Vec<(u64, Vec<u8>)> {
-        all.iter().map(|zxids| (zxids[0], log(zxids))).collect()
-    }
-
-    #[test]
-    fn complete_logs_are_imported() {
-        for (snapshot, corrupt, logs) in [
-            (0, vec![], logs(&[&[1, 2], &[3]])),
-            (0, vec![], logs(&[&[EPOCH + 1, 3 * EPOCH + 1]])),
-            (EPOCH - 2, vec![], logs(&[&[EPOCH - 1, EPOCH, EPOCH + 1]])),
-            // The snapshot came from a leader.
-            (7, vec![], logs(&[&[1, 2, 8]])),
-            (EPOCH, vec![], logs(&[&[1], &[EPOCH + 1]])),
-            (0, vec![2, EPOCH], logs(&[&[1, 2], &[EPOCH + 1]])),
-        ] {
-            assert_eq!(error_of(snapshot, &corrupt, &logs), "");
-        }
-    }
-
-    #[test]
-    fn a_torn_record_at_the_end_of_a_log_is_ignored() {
-        let mut torn = log(&[1, 2]);
-        torn.truncate(torn.len() - 70);
-        assert_eq!(error_of(0, &[], &[(1, torn), (2, log(&[2]))]), "");
-    }
-
-    #[test]
-    fn logs_with_a_gap_are_rejected() {
-        let mut zeroed = log(&[1, 2, 3]);
-        let second = log(&[1]).len() - 64;
-        zeroed[second..second + 16].fill(0);
-        for (corrupt, logs, expected) in [
-            (vec![], logs(&[&[1], &[3]]), "between zxids 0x1 and 0x3"),
-            (vec![], logs(&[&[1], &[EPOCH + 2]]), "are missing"),
-            (vec![5], logs(&[&[5, 6]]), "are missing"),
-            (vec![5], logs(&[&[1, 2]]), "do not contain its zxid 0x5"),
-            (
-                vec![5],
-                logs(&[&[EPOCH + 1]]),
-                "do not contain its zxid 0x5",
-            ),
-            (vec![], vec![(1, log(&[EPOCH + 1]))], "its name says 0x1"),
-            (vec![], vec![(1, zeroed)], "continues afterwards"),
-        ] {
-            let error = error_of(0, &corrupt, &logs);
-            assert!(error.contains(expected), "{expected}: {error}");
-        }
-    }
+    let nodes = state.nodes().iter();
+    let nodes = nodes.map(|(path, node)| (*path, node.data, node.acl, node.stat));
+    let database = Database::of_nodes(last, nodes, state.sessions.clone());
+    database.map_err(|error| format!("{error}: {hint}"))
 }

@@ -1,26 +1,130 @@
 //! Rebuilds the state of an Apache ZooKeeper server from a snapshot and the log after it.
 //!
-//! The snapshot is fuzzy: it is taken while transactions are applied, so it may already contain
-//! some of the transactions in the log. Replay is therefore idempotent.
+//! The snapshot is fuzzy: it is taken while transactions are applied, so each node in it is from
+//! some moment at or after the snapshot's zxid. A node may even be a later node with the same path.
+//! Replay is exact nevertheless, because a create replaces the node and the log contains everything
+//! that happened to the node afterwards. Every other change sets a value or raises a maximum, so
+//! repeating it is harmless.
 //!
 //! In ZooKeeper: `FileTxnSnapLog.restore` and `DataTree.processTxn`.
 
 use super::zookeeper::{Snapshot, StoredNode};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::proto::CreateOp;
+use gamekeeper_core::service::database::Database;
+use gamekeeper_core::service::session::SessionTable;
 use gamekeeper_core::service::tree::{Owner, StoredStat, path};
 use gamekeeper_core::txn::{CreateTxn, Txn, TxnHeader};
-use std::sync::Arc;
+use indexmap::IndexMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-impl Snapshot {
-    pub fn apply(&mut self, header: &TxnHeader, txn: &Txn) {
+/// Nodes and sessions that need not form a tree yet. The nodes borrow their content from the
+/// snapshot and the log, because a copy of millions of nodes would prolong a migration's downtime.
+#[derive(Clone, Default)]
+pub struct State<'a> {
+    /// The order depends only on the input, so servers that import the same files get equal trees.
+    nodes: IndexMap<&'a str, StoredNode<'a>>,
+    /// The ephemeral nodes of each session.
+    ephemerals: BTreeMap<SessionId, BTreeSet<&'a str>>,
+    /// ZooKeeper's digest of the nodes.
+    digest: u64,
+    pub sessions: SessionTable,
+}
+
+impl<'a> From<&'a Snapshot> for State<'a> {
+    fn from(snapshot: &'a Snapshot) -> State<'a> {
+        State::new(snapshot.nodes(), snapshot.node_count, &snapshot.sessions)
+    }
+}
+
+impl<'a> From<&'a Database> for State<'a> {
+    fn from(database: &'a Database) -> State<'a> {
+        let nodes = database.tree().nodes().into_iter();
+        let nodes = nodes.map(|node| (node.path(), node.into()));
+        State::new(nodes, database.tree().node_count(), database.sessions())
+    }
+}
+
+impl<'a> State<'a> {
+    fn new(
+        nodes: impl Iterator<Item = (&'a str, StoredNode<'a>)>,
+        count: usize,
+        sessions: &SessionTable,
+    ) -> State<'a> {
+        let mut state = State {
+            // The spare capacity is for the nodes that the log creates.
+            nodes: IndexMap::with_capacity(count + count / 4),
+            sessions: sessions.clone(),
+            ..State::default()
+        };
+        nodes.for_each(|(path, node)| state.insert(path, node));
+        state
+    }
+
+    pub fn nodes(&self) -> &IndexMap<&'a str, StoredNode<'a>> {
+        &self.nodes
+    }
+
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    /// The greatest zxid in the nodes. The data zxid of `/zookeeper/config` does not count, because
+    /// ZooKeeper sets it to the version in its configuration file at every start.
+    pub fn newest_change(&self) -> Zxid {
+        let changes = self.nodes.iter().map(|(path, node)| {
+            let stat = node.stat;
+            let structure = stat.czxid.max(stat.pzxid);
+            if *path == path::CONFIG {
+                structure
+            } else {
+                structure.max(stat.mzxid)
+            }
+        });
+        changes.max().unwrap_or(Zxid::ZERO)
+    }
+
+    /// Adds or replaces a node, whether it has a parent or not.
+    pub fn insert(&mut self, path: &'a str, node: StoredNode<'a>) {
+        if let Some(old) = self.nodes.insert(path, node) {
+            self.forget(path, &old);
+        }
+        self.digest = self.digest.wrapping_add(node.digest(path));
+        let session = node.stat.session();
+        if session != SessionId::NONE {
+            self.ephemerals.entry(session).or_default().insert(path);
+        }
+    }
+
+    /// Takes a node that was removed or replaced out of the digest and its owner's list.
+    fn forget(&mut self, path: &str, old: &StoredNode<'_>) {
+        self.digest = self.digest.wrapping_sub(old.digest(path));
+        if let Some(owned) = self.ephemerals.get_mut(&old.stat.session()) {
+            owned.remove(path);
+        }
+    }
+
+    /// Changes a node. A node that is missing was deleted while the snapshot was being written.
+    fn edit(&mut self, path: &str, change: impl FnOnce(&mut StoredNode<'a>)) {
+        if let Some(node) = self.nodes.get_mut(path) {
+            self.digest = self.digest.wrapping_sub(node.digest(path));
+            change(node);
+            self.digest = self.digest.wrapping_add(node.digest(path));
+        }
+    }
+
+    pub fn apply(&mut self, header: &TxnHeader, txn: &'a Txn) {
         match txn {
             Txn::CreateSession { timeout_ms, .. } => {
                 let timeout_ms = u32::try_from(*timeout_ms).unwrap_or(0);
-                self.sessions.insert(header.session, timeout_ms);
+                self.sessions.open(header.session, timeout_ms, None);
             }
-            Txn::CloseSession { .. } => {
-                self.sessions.remove(&header.session);
+            Txn::CloseSession { paths } => {
+                self.sessions.close(header.session);
+                // The snapshot may lack these nodes, and their parents' `pzxid` must still rise.
+                for path in paths.iter().flatten() {
+                    self.delete(path, header.zxid);
+                }
                 self.end_session(header.session, header.zxid);
             }
             Txn::Create(create) => self.create(header, create),
@@ -29,20 +133,16 @@ impl Snapshot {
                 path,
                 data,
                 version,
-            } => {
-                if let Some(node) = self.nodes.get_mut(path) {
-                    node.data = data.clone();
-                    node.stat.version = *version;
-                    node.stat.mzxid = header.zxid;
-                    node.stat.mtime = header.time_ms;
-                }
-            }
-            Txn::SetAcl { path, acl, version } => {
-                if let Some(node) = self.nodes.get_mut(path) {
-                    node.acl = Arc::new(acl.clone());
-                    node.stat.aversion = *version;
-                }
-            }
+            } => self.edit(path, |node| {
+                node.data = data.as_deref();
+                node.stat.version = *version;
+                node.stat.mzxid = header.zxid;
+                node.stat.mtime = header.time_ms;
+            }),
+            Txn::SetAcl { path, acl, version } => self.edit(path, |node| {
+                node.acl = acl;
+                node.stat.aversion = *version;
+            }),
             Txn::Multi(parts) => {
                 let failed = |part: &Txn| matches!(part, Txn::Error { .. });
                 if !parts.iter().any(failed) {
@@ -53,35 +153,33 @@ impl Snapshot {
         }
     }
 
-    fn create(&mut self, header: &TxnHeader, create: &CreateTxn) {
-        let parent = path::parent(&create.path).and_then(|parent| self.nodes.get_mut(parent));
+    fn create(&mut self, header: &TxnHeader, create: &'a CreateTxn) {
+        let parent = path::parent(&create.path).filter(|path| self.nodes.contains_key(path));
         let Some(parent) = parent else {
             // The parent was deleted while the snapshot was being written. This node was deleted
             // before its parent, so the create can be skipped.
             return;
         };
-        let counter = match create.parent_cversion {
-            // Old logs lack the parent's cversion, and a replayed create must not count twice.
-            -1 if header.zxid > { parent.stat.pzxid } => parent.stat.cversion.wrapping_add(1),
-            counter => counter,
-        };
-        if counter > parent.stat.cversion {
-            parent.stat.cversion = counter;
-            parent.stat.pzxid = parent.stat.pzxid.max(header.zxid);
-        }
+        self.edit(parent, |StoredNode { stat, .. }| {
+            let counter = match create.parent_cversion {
+                // Old logs lack the parent's cversion, and a replayed create must not count twice.
+                -1 if header.zxid > { stat.pzxid } => stat.cversion.wrapping_add(1),
+                counter => counter,
+            };
+            if counter > stat.cversion {
+                stat.cversion = counter;
+                stat.pzxid = stat.pzxid.max(header.zxid);
+            }
+        });
         let owner = match create.op {
             CreateOp::CreateContainer => Owner::Container,
             CreateOp::CreateTtl { ttl_ms } => Owner::Ttl { ttl_ms },
             _ if create.ephemeral => Owner::Session(header.session),
             _ => Owner::None,
         };
-        if let Some(node) = self.nodes.get_mut(&create.path) {
-            node.acl = Arc::new(create.acl.clone());
-            return;
-        }
         let node = StoredNode {
-            data: create.data.clone(),
-            acl: Arc::new(create.acl.clone()),
+            data: create.data.as_deref(),
+            acl: &create.acl,
             stat: StoredStat {
                 czxid: header.zxid,
                 mzxid: header.zxid,
@@ -92,108 +190,169 @@ impl Snapshot {
                 ..StoredStat::default()
             },
         };
-        self.insert(Arc::clone(&create.path), node);
+        self.insert(&create.path, node);
     }
 
-    fn delete(&mut self, path: &Arc<str>, zxid: Zxid) {
-        if let Some(node) = self.nodes.remove(path)
-            && let Some(owned) = self.ephemerals.get_mut(&node.stat.session())
-        {
-            owned.remove(path);
+    fn delete(&mut self, path: &str, zxid: Zxid) {
+        if let Some(node) = self.nodes.swap_remove(path) {
+            self.forget(path, &node);
         }
-        if let Some(parent) = path::parent(path).and_then(|parent| self.nodes.get_mut(parent)) {
-            parent.stat.pzxid = parent.stat.pzxid.max(zxid);
+        if let Some(parent) = path::parent(path) {
+            self.edit(parent, |node| node.stat.pzxid = node.stat.pzxid.max(zxid));
         }
     }
 
     fn end_session(&mut self, session: SessionId, zxid: Zxid) {
         for path in self.ephemerals.remove(&session).unwrap_or_default() {
-            self.delete(&path, zxid);
+            self.delete(path, zxid);
         }
     }
 
-    /// Deletes the ephemeral nodes of sessions that no longer exist.
-    pub fn end_lost_sessions(&mut self, zxid: Zxid) {
+    /// Deletes the ephemeral nodes of sessions that no longer exist, and returns their number.
+    pub fn end_lost_sessions(&mut self, zxid: Zxid) -> usize {
+        let before = self.nodes.len();
         let owners: Vec<SessionId> = self.ephemerals.keys().copied().collect();
         for session in owners {
-            if !self.sessions.contains_key(&session) {
+            if !self.sessions.contains(session) {
                 self.end_session(session, zxid);
             }
         }
+        before - self.nodes.len()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_core::proto::Acl;
+    use gamekeeper_core::base::Epoch;
+    use gamekeeper_core::proto::{Acl, Id};
+    use gamekeeper_core::service::tree::{DataTree, next_version};
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
 
-    fn create(path: &str, ephemeral: bool, parent_cversion: i32) -> Txn {
-        Txn::Create(CreateTxn {
-            op: CreateOp::Create,
-            path: path.into(),
-            data: None,
-            acl: Acl::open(),
-            ephemeral,
-            parent_cversion,
-        })
+    const PATHS: [&str; 6] = ["/a", "/a/a", "/a/b", "/a/a/a", "/b", "/b/a"];
+
+    /// Generates a change that is valid in `tree`, or else an error transaction.
+    fn generate_change(rng: &mut StdRng, tree: &DataTree, is_in_multi: bool) -> Txn {
+        let path = PATHS[rng.random_range(0..PATHS.len())];
+        let data = Some(vec![rng.random::<u8>()].into());
+        let acl = vec![Acl::new(rng.random_range(1..32), Id::anyone())];
+        let parent = tree.get(path::parent(path).expect("has a parent"));
+        let parent = parent.filter(|parent| !parent.is_ephemeral());
+        let (node, path, choice) = (tree.get(path), path.into(), rng.random_range(0..4));
+        match (node, parent) {
+            (None, Some(parent)) => Txn::Create(CreateTxn {
+                op: match choice {
+                    0 => CreateOp::CreateContainer,
+                    1 => CreateOp::CreateTtl { ttl_ms: 5 },
+                    _ => CreateOp::Create2,
+                },
+                path,
+                data,
+                acl,
+                ephemeral: choice == 2,
+                parent_cversion: parent.stored().cversion + 1,
+            }),
+            (Some(node), _) if choice == 0 && !is_in_multi => {
+                let version = next_version(node.stored().aversion);
+                Txn::SetAcl { path, acl, version }
+            }
+            (Some(node), _) if choice == 1 || node.child_count() > 0 => Txn::SetData {
+                path,
+                data,
+                version: next_version(node.stored().version),
+            },
+            (Some(_), _) => Txn::Delete { path },
+            (None, None) => Txn::Error { code: -101 },
+        }
     }
 
-    /// A fuzzy snapshot may contain any part of the replayed log, up to all of it.
-    #[test]
-    fn replay_is_idempotent() {
-        let set = |path: &str, version| Txn::SetData {
-            path: path.into(),
-            data: Some(vec![version as u8].into()),
-            version,
+    /// Generates a log, and the database before and after each of its transactions.
+    fn generate_history(rng: &mut StdRng) -> (Vec<(TxnHeader, Txn)>, Vec<Database>) {
+        let (mut log, mut databases) = (Vec::new(), vec![Database::new()]);
+        let mut sessions = [1, 2].map(SessionId);
+        for counter in 1..=50 {
+            let mut database = databases[log.len()].clone();
+            let session = &mut sessions[rng.random_range(0..2)];
+            let header = TxnHeader {
+                session: *session,
+                cxid: 0,
+                zxid: Zxid::new(Epoch(0), counter),
+                time_ms: counter.into(),
+            };
+            let tree = database.tree();
+            let txn = match rng.random_range(0..8) {
+                _ if !database.sessions().contains(*session) => Txn::CreateSession {
+                    timeout_ms: 9000,
+                    password: None,
+                    owner: None,
+                },
+                0 => {
+                    let paths = Some(tree.ephemerals(*session).cloned().collect());
+                    session.0 += 2;
+                    Txn::CloseSession { paths }
+                }
+                1 => {
+                    let (first, mut between) = (generate_change(rng, tree, true), tree.clone());
+                    between.apply(&header, &first).expect("is valid");
+                    let parts = vec![first, generate_change(rng, &between, true)];
+                    let error = parts.iter().find(|part| matches!(part, Txn::Error { .. }));
+                    Txn::Multi(error.map_or(parts.clone(), |error| vec![error.clone()]))
+                }
+                _ => generate_change(rng, tree, false),
+            };
+            let applied = database.apply_txn(header.zxid, header, txn.clone());
+            applied.expect("is valid");
+            log.push((header, txn));
+            databases.push(database);
+        }
+        (log, databases)
+    }
+
+    /// Takes a snapshot as ZooKeeper does: depth first, while time advances through `databases`.
+    fn take_fuzzy_snapshot<'a>(rng: &mut StdRng, databases: &'a [Database]) -> State<'a> {
+        let mut now = 0;
+        let mut advance = || {
+            now = (now + rng.random_range(0..6)).min(databases.len() - 1);
+            &databases[now]
         };
-        let delete = |path: &str| Txn::Delete { path: path.into() };
-        let txns = [
-            Txn::CreateSession {
-                timeout_ms: 9000,
-                password: None,
-                owner: None,
-            },
-            create("/a", false, 1),
-            create("/a/b", false, 1),
-            set("/a", 1),
-            delete("/a/b"),
-            delete("/a"),
-            create("/a", false, 2),
-            create("/a/e", true, 1),
-            set("/a", 1),
-            set("/a", 2),
-            Txn::Multi(vec![create("/m", false, 3), delete("/a/e")]),
-            Txn::Multi(vec![Txn::Error { code: 0 }, Txn::Error { code: -110 }]),
-            create("/a/f", true, 2),
-            Txn::CloseSession { paths: None },
-        ];
-        let root = StoredNode {
-            data: None,
-            acl: Arc::default(),
-            stat: StoredStat::default(),
+        let mut state = State {
+            sessions: advance().sessions().clone(),
+            ..State::default()
         };
-        let mut state = Snapshot::default();
-        state.insert("/".into(), root);
-        let replay = |state: &mut Snapshot| {
-            for (zxid, txn) in (1..).map(Zxid).zip(&txns) {
-                let header = TxnHeader {
-                    session: SessionId(7),
-                    cxid: 0,
-                    zxid,
-                    time_ms: zxid.0 as i64,
-                };
-                state.apply(&header, txn);
+        let known = advance().tree().nodes();
+        let mut left = vec![path::ROOT.to_string()];
+        while let Some(path) = left.pop() {
+            let tree = advance().tree();
+            let Some(node) = tree.get(&path) else {
+                continue;
+            };
+            let mut stored = StoredNode::from(node);
+            if !known.iter().any(|known| known.acl() == node.acl()) {
+                stored.acl = &[];
             }
-        };
-        replay(&mut state);
-        let once = state.nodes.clone();
-        let paths: Vec<&str> = once.keys().map(|path| &**path).collect();
-        assert_eq!(paths, ["/", "/a", "/m"]);
-        let a = once["/a"].stat;
-        assert_eq!((a.czxid, a.version, a.cversion), (Zxid(7), 2, 2));
-        replay(&mut state);
-        assert_eq!(state.nodes, once);
-        assert!(state.sessions.is_empty());
+            state.insert(node.path(), stored);
+            let names = tree.child_names(node).into_iter();
+            left.extend(names.map(|name| format!("{}/{name}", path.trim_end_matches('/'))));
+        }
+        state
+    }
+
+    #[test]
+    fn replay_over_any_fuzzy_snapshot_is_exact() {
+        for seed in 0..500 {
+            let rng = &mut StdRng::seed_from_u64(seed);
+            let (log, databases) = generate_history(rng);
+            let start = rng.random_range(0..log.len());
+            let mut state = take_fuzzy_snapshot(rng, &databases[start..]);
+            for (header, txn) in &log[start..] {
+                state.apply(header, txn);
+            }
+            let expected = State::from(&databases[log.len()]);
+            assert_eq!(state.nodes, expected.nodes, "seed {seed}");
+            assert_eq!(state.sessions, expected.sessions, "seed {seed}");
+            assert_eq!(state.digest, expected.digest, "seed {seed}");
+            assert_eq!(state.end_lost_sessions(Zxid::ZERO), 0, "seed {seed}");
+        }
     }
 }

@@ -1,13 +1,14 @@
 //! Reads and writes the data directory of a server that is not running.
 
 use gamekeeper_core::base::event::DiskCondition;
-use gamekeeper_core::base::{Epoch, Incarnation, Mono};
+use gamekeeper_core::base::{Epoch, Incarnation, Mono, Zxid};
 use gamekeeper_core::committed_log::Entry;
 use gamekeeper_core::replication::log::{
     EpochRecord, LogCommand, LogEvent, Recovered, Store, StoreCommand, StoreConfig, StoreEvent,
     StoreOut,
 };
 use gamekeeper_core::service::database::Database;
+use gamekeeper_core::txn;
 use gamekeeper_runtime::{Disk, Either, Runtime, race};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::disk::TokioDisk;
@@ -26,11 +27,17 @@ pub struct ServerData {
     pub accepted: Epoch,
     pub current: Epoch,
     pub incarnation: Option<Incarnation>,
+    pub is_sole_voter: bool,
+    /// The time of the database's last transaction in Unix ms, or an earlier time if only a snapshot
+    /// has that transaction.
+    pub time_ms: i64,
+    /// The last zxid of the log, which is after that of the database if the read stopped early.
+    pub log_end: Zxid,
 }
 
 /// Reads a copy of a data directory. Recovery may repair its files.
 ///
-/// The whole log is applied, including transactions that may be uncommitted, because a stopped
+/// The log is applied up to `bound` or its end, including transactions that may be uncommitted, because a stopped
 /// server does not know which are committed.
 ///
 /// A corrupt log, or a transaction that cannot be applied, is an error unless `accept_loss` is set,
@@ -38,11 +45,16 @@ pub struct ServerData {
 pub async fn read(
     dir: &Path,
     config: StoreConfig,
+    bound: Option<Zxid>,
     accept_loss: bool,
 ) -> Result<ServerData, String> {
     let (_, recovered) = OpenStore::open(dir, TokioDisk::open_copy(dir), config).await?;
+    let start = recovered.snapshot.as_ref().map(|(zxid, _)| *zxid);
+    let log_end = recovered.tail.last().map(|entry| entry.zxid).or(start);
+    let log_end = log_end.unwrap_or(Zxid::ZERO);
     match recovered.condition {
         DiskCondition::Intact | DiskCondition::Empty | DiskCondition::PromisesLost => {}
+        DiskCondition::Corrupt { .. } if bound.is_some_and(|bound| bound <= log_end) => {}
         DiskCondition::Corrupt { mark } if accept_loss => {
             warn!(
                 logged_zxid = %mark,
@@ -55,13 +67,25 @@ pub async fn read(
         }
     }
     let snapshot = recovered.snapshot.as_ref().map(|(_, body)| &body[..]);
-    let database = replay(snapshot, &recovered.tail, accept_loss)?;
-    let epochs = recovered.epochs;
-    let last = database.last_zxid().epoch();
+    let is_wanted = |entry: &Entry| bound.is_none_or(|bound| entry.zxid <= bound);
+    let log = &recovered.tail[..recovered.tail.partition_point(is_wanted)];
+    let database = replay(snapshot, log, accept_loss)?;
+    let (epochs, last) = (recovered.epochs, database.last_zxid());
+    let entry = log.iter().rfind(|entry| entry.zxid == last);
+    let time_ms = match entry.map(|entry| txn::decode(&entry.payload)) {
+        Some(Ok((header, _))) => header.time_ms,
+        Some(Err(_)) | None => {
+            let nodes = database.tree().nodes().into_iter();
+            nodes.map(|node| node.stored().mtime).max().unwrap_or(0)
+        }
+    };
     Ok(ServerData {
-        accepted: epochs.accepted.max(last),
-        current: epochs.current.max(last),
+        accepted: epochs.accepted.max(log_end.epoch()),
+        current: epochs.current.max(last.epoch()),
         incarnation: epochs.incarnation,
+        is_sole_voter: epochs.is_sole_voter,
+        time_ms,
+        log_end,
         database,
     })
 }
@@ -210,7 +234,7 @@ impl OpenStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_core::base::{SessionId, Zxid};
+    use gamekeeper_core::base::SessionId;
     use gamekeeper_core::proto::{Acl, CreateOp};
     use gamekeeper_core::txn::{CreateTxn, Txn, TxnHeader, encode};
 

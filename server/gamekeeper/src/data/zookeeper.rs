@@ -1,55 +1,205 @@
-//! The files of Apache ZooKeeper: `log.N`, `snapshot.N`, `acceptedEpoch` and `currentEpoch`.
+//! The files of Apache ZooKeeper: `log.N` and `snapshot.N`.
 //!
-//! In ZooKeeper: `FileTxnLog`, `FileSnap`, `SnapStream` and `SerializeUtils`.
+//! In ZooKeeper: `FileTxnLog`, `FileSnap`, `SnapStream`, `SerializeUtils` and `DigestCalculator`.
 
 use bytes::Bytes;
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::jute::{JuteError, Reader, Record, Writer};
-use gamekeeper_core::proto::Acl;
+use gamekeeper_core::proto::{Acl, OpCode};
 use gamekeeper_core::service::database::Database;
-use gamekeeper_core::service::tree::StoredStat;
-use gamekeeper_core::txn::{self, Txn, TxnHeader};
-use std::collections::{BTreeMap, BTreeSet};
+use gamekeeper_core::service::session::SessionTable;
+use gamekeeper_core::service::tree::{Node, StoredStat, path};
+use gamekeeper_core::txn::{self, Txn, TxnError, TxnHeader};
+use std::collections::BTreeMap;
 use std::io::{self, Read as _};
+use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const LOG_MAGIC: &[u8; 4] = b"ZKLG";
 const SNAPSHOT_MAGIC: &[u8; 4] = b"ZKSN";
+const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
+const SNAPPY_MAGIC: &[u8] = b"\x82SNAPPY\0";
 const VERSION: i32 = 2;
+/// Length of the header of a log or a snapshot.
+const HEADER_BYTES: usize = 16;
+/// The version of the digest in every release since 3.6.0.
+const DIGEST_VERSION: i32 = 2;
 /// Follows every record of a log.
 const RECORD_END: u8 = b'B';
 /// The ACL reference that denotes the open ACL.
 const OPEN_ACL: i64 = -1;
 
 /// One znode as it is stored.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct StoredNode {
-    pub data: Option<Bytes>,
-    pub acl: Arc<Vec<Acl>>,
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoredNode<'a> {
+    pub data: Option<&'a [u8]>,
+    /// Empty if the node was created after the snapshot's ACL table was written (ZOOKEEPER-4846).
+    /// Log replay then restores it. ZooKeeper rejects empty ACLs, so there is no ambiguity.
+    pub acl: &'a [Acl],
     pub stat: StoredStat,
 }
 
-/// The content of a fuzzy snapshot, which may include some transactions after its zxid.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+impl<'a> From<&'a Node> for StoredNode<'a> {
+    fn from(node: &'a Node) -> StoredNode<'a> {
+        StoredNode {
+            data: node.data(),
+            acl: node.acl(),
+            stat: *node.stored(),
+        }
+    }
+}
+
+impl StoredNode<'_> {
+    /// The node's part of ZooKeeper's digest, which is the wrapping sum of these parts.
+    pub fn digest(&self, path: &str) -> u64 {
+        if path.starts_with("/zookeeper/") {
+            return 0;
+        }
+        let stat = &self.stat;
+        let zxids = [stat.czxid, stat.mzxid, stat.pzxid].map(Zxid::to_wire);
+        let times = [stat.ctime, stat.mtime];
+        let versions = [stat.version, stat.cversion, stat.aversion];
+        let mut fields = [0; 60];
+        fields[..24].copy_from_slice(zxids.map(i64::to_be_bytes).as_flattened());
+        fields[24..40].copy_from_slice(times.map(i64::to_be_bytes).as_flattened());
+        fields[40..52].copy_from_slice(versions.map(i32::to_be_bytes).as_flattened());
+        fields[52..].copy_from_slice(&{ stat.ephemeral_owner }.to_be_bytes());
+        let mut crc = crc32fast::Hasher::new();
+        crc.update(stored_path(path).as_bytes());
+        crc.update(self.data.unwrap_or_default());
+        crc.update(&fields);
+        crc.finalize().into()
+    }
+}
+
+/// The root is stored as the empty path, because `/` ends the list of nodes.
+fn stored_path(path: &str) -> &str {
+    if path == path::ROOT { "" } else { path }
+}
+
+/// The digest that ZooKeeper's tree had after a transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Digest {
+    pub zxid: Zxid,
+    pub value: u64,
+}
+
+/// An intact snapshot file. It is fuzzy: it may include some transactions after its zxid.
+#[derive(Default)]
 pub struct Snapshot {
-    pub nodes: BTreeMap<Arc<str>, StoredNode>,
-    /// The ephemeral nodes of each session.
-    pub ephemerals: BTreeMap<SessionId, BTreeSet<Arc<str>>>,
-    /// Timeouts in ms.
-    pub sessions: BTreeMap<SessionId, u32>,
+    bytes: Vec<u8>,
+    acls: BTreeMap<i64, Vec<Acl>>,
+    /// The offset of the first node.
+    nodes_at: usize,
+    pub node_count: usize,
+    pub sessions: SessionTable,
+    /// The digest at the moment when the last node had been written. Since ZooKeeper 3.6.
+    pub digest: Option<Digest>,
 }
 
 impl Snapshot {
-    /// Adds or replaces a node, whether it has a parent or not.
-    pub fn insert(&mut self, path: Arc<str>, node: StoredNode) {
-        let session = node.stat.session();
-        if session != SessionId::NONE {
-            let owned = self.ephemerals.entry(session).or_default();
-            owned.insert(Arc::clone(&path));
-        }
-        self.nodes.insert(path, node);
+    /// Reads a snapshot, which may be compressed with gzip or Snappy.
+    ///
+    /// # Errors
+    /// If the snapshot is incomplete or corrupt, as it may be after a crash.
+    pub fn read(path: &Path) -> Result<Snapshot, String> {
+        let bytes = std::fs::read(path).and_then(decompress);
+        Snapshot::parse(bytes.map_err(|error| error.to_string())?)
     }
+
+    pub fn parse(bytes: Vec<u8>) -> Result<Snapshot, String> {
+        let from = content(&bytes, SNAPSHOT_MAGIC)?;
+        let snapshot = Snapshot::parse_body(&bytes, from).map_err(|error| error.to_string())?;
+        Ok(Snapshot { bytes, ..snapshot })
+    }
+
+    fn parse_body(bytes: &[u8], mut from: Reader<'_>) -> Result<Snapshot, JuteError> {
+        let mut snapshot = Snapshot::default();
+        for _ in 0..from.int()? {
+            let session = SessionId(from.long()?);
+            let timeout_ms = u32::try_from(from.int()?).unwrap_or(0);
+            snapshot.sessions.open(session, timeout_ms, None);
+        }
+        snapshot.acls.insert(OPEN_ACL, Acl::open());
+        for _ in 0..from.int()? {
+            let number = from.long()?;
+            let acl = from.records()?.unwrap_or_default();
+            snapshot.acls.insert(number, acl);
+        }
+        snapshot.nodes_at = bytes.len() - from.left();
+        while snapshot.next_node(&mut from)?.is_some() {
+            snapshot.node_count += 1;
+        }
+        let end = bytes.len() - from.left();
+        let sum = adler2::adler32_slice(&bytes[..end]);
+        if from.long()? != i64::from(sum) {
+            return Err(JuteError::BadValue(i64::from(sum), "checksum"));
+        }
+        snapshot.digest = read_digest(&bytes[end..], sum);
+        Ok(snapshot)
+    }
+
+    /// The nodes with their paths, parents first.
+    pub fn nodes(&self) -> impl Iterator<Item = (&str, StoredNode<'_>)> {
+        let mut from = Reader::new(&self.bytes[self.nodes_at..]);
+        let next = move || self.next_node(&mut from).expect("the nodes were validated");
+        iter::from_fn(next).fuse()
+    }
+
+    fn next_node<'a, 'bytes: 'a>(
+        &'a self,
+        from: &mut Reader<'bytes>,
+    ) -> Result<Option<(&'a str, StoredNode<'a>)>, JuteError> {
+        let path = match str::from_utf8(from.slice()?.ok_or(JuteError::UnexpectedNull)?) {
+            Ok("/") => return Ok(None),
+            Ok("") => path::ROOT,
+            Ok(path) => path,
+            Err(_) => return Err(JuteError::BadValue(0, "path")),
+        };
+        let node = StoredNode {
+            data: from.slice()?,
+            acl: self.acls.get(&from.long()?).map_or(&[], Vec::as_slice),
+            stat: StoredStat::read(from)?,
+        };
+        Ok(Some((path, node)))
+    }
+}
+
+/// Reads the digest from `trailer`, which begins with `sum`, the checksum of the nodes. Returns
+/// `None` if the digest is absent, empty or corrupt, because the nodes are usable without it.
+fn read_digest(trailer: &[u8], sum: u32) -> Option<Digest> {
+    let mut from = Reader::new(trailer);
+    from.long().and_then(|_| from.slice()).ok()?;
+    let zxid = Zxid::from_wire(from.long().ok()?);
+    let (version, value) = (from.int().ok()?, from.long().ok()? as u64);
+    let mut sum = adler2::Adler32::from_checksum(sum);
+    sum.write_slice(&trailer[..trailer.len() - from.left()]);
+    let is_intact = from.long() == Ok(sum.checksum().into());
+    (is_intact && version == DIGEST_VERSION && zxid != Zxid::ZERO).then_some(Digest { zxid, value })
+}
+
+/// Decompresses a snapshot by its content, because a downloaded file may have any name.
+fn decompress(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+    let mut plain = Vec::new();
+    if bytes.starts_with(GZIP_MAGIC) {
+        flate2::read::GzDecoder::new(&bytes[..]).read_to_end(&mut plain)?;
+    } else if let Some(stream) = bytes.strip_prefix(SNAPPY_MAGIC) {
+        // The stream format of snappy-java: two version numbers, and then raw blocks as buffers.
+        let mut from = Reader::new(stream);
+        from.take(8).map_err(io::Error::other)?;
+        while from.left() > 0 {
+            let block = from.slice().map_err(io::Error::other)?.unwrap_or_default();
+            // No Snappy element expands by more than this, so a corrupt length allocates nothing.
+            if snap::raw::decompress_len(block)? > 32 * block.len() {
+                return Err(io::Error::other("a Snappy block is corrupt"));
+            }
+            plain.extend(snap::raw::Decoder::new().decompress_vec(block)?);
+        }
+    } else {
+        return Ok(bytes);
+    }
+    Ok(plain)
 }
 
 /// The files of a directory whose name is `prefix`, a dot and a zxid, ascending. Compressed
@@ -68,69 +218,6 @@ pub fn files(dir: &Path, prefix: &str) -> io::Result<Vec<(Zxid, PathBuf)>> {
     }
     files.sort();
     Ok(files)
-}
-
-/// Reads a snapshot, plain or gzip.
-///
-/// # Errors
-/// If the snapshot is incomplete or corrupt, as it may be after a crash.
-pub fn read_snapshot(path: &Path) -> Result<Snapshot, String> {
-    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    let bytes = match path.extension().and_then(|end| end.to_str()) {
-        Some("gz") => {
-            let mut plain = Vec::new();
-            let read = flate2::read::GzDecoder::new(&bytes[..]).read_to_end(&mut plain);
-            read.map_err(|error| error.to_string())?;
-            plain
-        }
-        Some("snappy") => {
-            let hint = "start ZooKeeper once with snapshot.compression.method empty";
-            return Err(format!("Snappy is not supported: {hint}"));
-        }
-        _ => bytes,
-    };
-    parse_snapshot(&bytes)
-}
-
-fn parse_snapshot(bytes: &[u8]) -> Result<Snapshot, String> {
-    let from = content(bytes, SNAPSHOT_MAGIC)?;
-    read_body(bytes, from).map_err(|error| error.to_string())
-}
-
-fn read_body(bytes: &[u8], mut from: Reader<'_>) -> Result<Snapshot, JuteError> {
-    let mut snapshot = Snapshot::default();
-    for _ in 0..from.int()? {
-        let session = SessionId(from.long()?);
-        let timeout_ms = u32::try_from(from.int()?).unwrap_or(0);
-        snapshot.sessions.insert(session, timeout_ms);
-    }
-    let open = Arc::new(Acl::open());
-    let mut acls = BTreeMap::from([(OPEN_ACL, Arc::clone(&open))]);
-    for _ in 0..from.int()? {
-        let number = from.long()?;
-        acls.insert(number, Arc::new(from.records()?.unwrap_or_default()));
-    }
-    loop {
-        let path = from.shared()?;
-        if &*path == "/" {
-            break;
-        }
-        let data = from.buffer()?;
-        let number = from.long()?;
-        // The ACL is missing if the node was created after the ACL table was written
-        // (ZOOKEEPER-4846). Log replay restores it. An empty ACL marks such a node, because
-        // ZooKeeper rejects empty ACLs.
-        let acl = acls.get(&number).cloned().unwrap_or_default();
-        let stat = StoredStat::read(&mut from)?;
-        // The root is stored as the empty path.
-        let path = if path.is_empty() { "/".into() } else { path };
-        snapshot.insert(path, StoredNode { data, acl, stat });
-    }
-    let sum = adler2::adler32_slice(&bytes[..bytes.len() - from.left()]);
-    if from.long()? != i64::from(sum) {
-        return Err(JuteError::BadValue(i64::from(sum), "checksum"));
-    }
-    Ok(snapshot)
 }
 
 /// The content of a snapshot file from which Apache ZooKeeper starts.
@@ -159,20 +246,32 @@ pub fn snapshot_of(database: &Database) -> Bytes {
         out.long(at as i64 + 1);
         out.records(Some(&list[..]));
     }
+    let mut digest = 0_u64;
     for node in nodes {
-        // The root is stored as the empty path; `/` ends the list.
-        out.string(if node.path() == "/" { "" } else { node.path() });
+        out.string(stored_path(node.path()));
         out.buffer(node.data());
         out.long(numbers[&Arc::as_ptr(node.acl())]);
         node.stored().write(&mut out);
+        digest = digest.wrapping_add(StoredNode::from(node).digest(node.path()));
     }
     out.string("/");
-    let body = out.finish();
-    let mut out = Writer::with_capacity(body.len() + 13);
-    out.raw(&body);
-    out.long(i64::from(adler2::adler32_slice(&body)));
-    out.string("/");
-    out.finish()
+    // The file ends after the digest, as in ZooKeeper 3.6 to 3.8. Third-party readers reject the
+    // zxid that ZooKeeper 3.9 appends, and ZooKeeper does not need it.
+    let mut trailer = Writer::new();
+    trailer.long(database.last_zxid().to_wire());
+    trailer.int(DIGEST_VERSION);
+    trailer.long(digest as i64);
+    let (body, trailer) = (out.finish(), trailer.finish());
+    let mut file = Vec::with_capacity(body.len() + 64);
+    let mut sum = adler2::Adler32::new();
+    for section in [body, trailer] {
+        sum.write_slice(&section);
+        let seal = [&u64::from(sum.checksum()).to_be_bytes()[..], b"\0\0\0\x01/"].concat();
+        sum.write_slice(&seal);
+        file.extend_from_slice(&section);
+        file.extend_from_slice(&seal);
+    }
+    file.into()
 }
 
 /// A log file without transactions.
@@ -184,14 +283,24 @@ pub fn empty_log() -> Bytes {
     out.finish()
 }
 
+/// One record of a log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LoggedTxn {
+    pub header: TxnHeader,
+    pub txn: Txn,
+    /// The digest of the leader's tree after this transaction. Since ZooKeeper 3.6.
+    pub digest: Option<u64>,
+}
+
 /// The transactions of a log file, in order. The file may end with an incomplete record.
 ///
 /// # Errors
 /// If a record is corrupt.
-pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
+pub fn read_log(path: &Path) -> Result<Vec<LoggedTxn>, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
-    // A server that stopped before it wrote the header leaves an empty file.
-    if bytes.is_empty() {
+    // A server that stopped while it created the file leaves no complete header (ZOOKEEPER-2332).
+    let is_unwritten = bytes.len() < HEADER_BYTES && empty_log().starts_with(&bytes);
+    if is_unwritten || without_zeros(&bytes).is_empty() {
         return Ok(Vec::new());
     }
     let mut from = content(&bytes, LOG_MAGIC)?;
@@ -202,10 +311,10 @@ pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
         if sum != i64::from(adler2::adler32_slice(payload)) {
             return Err(format!("the record that ends at byte {at} is corrupt"));
         }
-        let txn = txn::decode(payload);
+        let txn = decode(payload);
         txns.push(txn.map_err(|error| format!("the record that ends at byte {at}: {error}"))?);
     }
-    if contains_record(&bytes[at..]) {
+    if contains_record(without_zeros(&bytes[at..])) {
         return Err(format!(
             "the log is corrupt at byte {at}, and continues afterwards: use the data of another server, or \
              truncate the file to {at} bytes to accept the loss"
@@ -214,11 +323,46 @@ pub fn read_log(path: &Path) -> Result<Vec<(TxnHeader, Txn)>, String> {
     Ok(txns)
 }
 
+fn decode(payload: &[u8]) -> Result<LoggedTxn, TxnError> {
+    const KIND_AT: usize = txn::HEADER_BYTES - 4;
+    let digest_in = |bytes: &[u8]| {
+        let value = bytes.strip_prefix(&DIGEST_VERSION.to_be_bytes())?;
+        Some(u64::from_be_bytes(value.try_into().ok()?))
+    };
+    let mut from = Reader::new(payload);
+    let (start, kind, body) = (from.take(KIND_AT)?, from.int()?, from.rest());
+    let (header, txn) = match OpCode::from_wire(kind) {
+        // A reconfiguration is logged as a change of the data of `/zookeeper/config`.
+        Some(OpCode::Reconfig) => {
+            txn::decode(&[start, &OpCode::SetData.to_wire().to_be_bytes(), body].concat())?
+        }
+        // With `closeSessionTxn.enabled=false`, the digest takes the place of the list of paths. No
+        // list of two paths is as short as a digest.
+        Some(OpCode::CloseSession) if digest_in(body).is_some() => {
+            txn::decode(&payload[..txn::HEADER_BYTES])?
+        }
+        _ => txn::decode(payload)?,
+    };
+    let digest = body.get(txn.encoded_len()..).and_then(digest_in);
+    Ok(LoggedTxn {
+        header,
+        txn,
+        digest,
+    })
+}
+
+/// Removes the preallocated zeros from the end of a log.
+fn without_zeros(mut bytes: &[u8]) -> &[u8] {
+    while let Some(rest) = bytes.strip_suffix(&[0; 4096]) {
+        bytes = rest;
+    }
+    let last = bytes.iter().rposition(|byte| *byte != 0);
+    &bytes[..last.map_or(0, |at| at + 1)]
+}
+
 /// True if an intact record begins at any offset.
 fn contains_record(bytes: &[u8]) -> bool {
-    // Skip the preallocated zeros at the end of the file.
-    let end = bytes.iter().rposition(|byte| *byte == RECORD_END);
-    (0..end.unwrap_or(0)).any(|at| {
+    (0..bytes.len()).any(|at| {
         next_record(&mut Reader::new(&bytes[at..])).is_some_and(|(sum, payload)| {
             u32::try_from(sum).is_ok_and(|sum| sum == adler2::adler32_slice(payload))
         })
@@ -246,20 +390,96 @@ fn content<'a>(bytes: &'a [u8], magic: &[u8; 4]) -> Result<Reader<'a>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write as _;
+
+    /// Length of a checksum and the end marker after it.
+    const SEAL_BYTES: usize = 13;
+    /// Length of the digest and its seal.
+    const TRAILER_BYTES: usize = 20 + SEAL_BYTES;
+
+    fn database() -> Database {
+        let mut database = Database::new();
+        let header = header(Zxid(1));
+        let applied = database.apply_txn(header.zxid, header, Txn::Error { code: -101 });
+        applied.expect("applies");
+        database
+    }
+
+    fn header(zxid: Zxid) -> TxnHeader {
+        TxnHeader {
+            session: SessionId(1),
+            cxid: 0,
+            zxid,
+            time_ms: 0,
+        }
+    }
 
     #[test]
     fn snapshot_round_trips_and_every_corrupt_byte_is_detected() {
-        let database = Database::new();
+        let database = database();
         let bytes = snapshot_of(&database);
-        let snapshot = parse_snapshot(&bytes).expect("the snapshot is intact");
-        assert_eq!(snapshot.nodes.len(), database.tree().node_count());
-        let root = database.tree().get("/").expect("there is a root");
-        assert_eq!(snapshot.nodes["/"].stat, *root.stored());
-        // Skip the database id (bytes 8 to 15) and the end marker (the last five bytes).
-        for at in (0..8).chain(16..bytes.len() - 5) {
+        let snapshot = Snapshot::parse(bytes.to_vec()).expect("the snapshot is intact");
+        let nodes = database.tree().nodes().into_iter();
+        let nodes = nodes.map(|node| (node.path(), StoredNode::from(node)));
+        assert!(snapshot.nodes().eq(nodes));
+        // This is the digest that ZooKeeper reports for an empty tree.
+        let (zxid, value) = (Zxid(1), 1_371_985_504);
+        assert_eq!(snapshot.digest, Some(Digest { zxid, value }));
+        let trailer = bytes.len() - TRAILER_BYTES;
+        let corrupt = |at: usize| {
             let mut bad = bytes.to_vec();
             bad[at] ^= 1;
-            assert!(parse_snapshot(&bad).is_err(), "byte {at}");
+            Snapshot::parse(bad)
+        };
+        // The end markers are the last five bytes of each section.
+        for at in 0..trailer - 5 {
+            assert!(corrupt(at).is_err(), "byte {at}");
+        }
+        for at in trailer - 5..bytes.len() - 5 {
+            assert_eq!(corrupt(at).expect("has its nodes").digest, None, "{at}");
+        }
+    }
+
+    #[test]
+    fn compressed_snapshots_are_recognised_by_their_content() {
+        let plain = snapshot_of(&database());
+        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        gzip.write_all(&plain).expect("compresses");
+        let mut snappy = Writer::new();
+        snappy.raw(SNAPPY_MAGIC);
+        snappy.raw(&[0, 0, 0, 1, 0, 0, 0, 1]);
+        for block in plain.chunks(100) {
+            let block = snap::raw::Encoder::new().compress_vec(block);
+            snappy.buffer(Some(&block.expect("compresses")));
+        }
+        for mut bytes in [gzip.finish().expect("compresses"), snappy.finish().to_vec()] {
+            assert_eq!(decompress(bytes.clone()).expect("is intact"), plain);
+            bytes.pop();
+            assert!(decompress(bytes).is_err());
+        }
+    }
+
+    #[test]
+    fn records_that_only_zookeeper_writes_are_decoded() {
+        let set = Txn::SetData {
+            path: path::CONFIG.into(),
+            data: Some("version=1".into()),
+            version: -1,
+        };
+        let close = |paths| (OpCode::CloseSession, Txn::CloseSession { paths });
+        let two = vec!["/a".into(), "/b".into()];
+        for (kind, txn) in [(OpCode::Reconfig, set), close(None), close(Some(two))] {
+            for digest in [None, Some(7_u64), Some(7 << 32)] {
+                let header = header(Zxid(1));
+                let mut payload = txn::encode(&header, &txn).to_vec();
+                payload[28..32].copy_from_slice(&kind.to_wire().to_be_bytes());
+                if let Some(digest) = digest {
+                    payload.extend(DIGEST_VERSION.to_be_bytes());
+                    payload.extend(digest.to_be_bytes());
+                }
+                let decoded = decode(&payload).expect("decodes");
+                assert_eq!((&decoded.txn, decoded.digest), (&txn, digest));
+            }
         }
     }
 }

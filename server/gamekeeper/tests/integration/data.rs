@@ -23,7 +23,7 @@ fn find(arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-fn files(site: &Site) -> BTreeMap<String, Vec<u8>> {
+pub fn files(site: &Site) -> BTreeMap<String, Vec<u8>> {
     let dir = format!("{}/data/gamekeeper", site.dir());
     let files = fs::read_dir(dir).expect("is there").map(|file| {
         let path = file.expect("is there").path();
@@ -246,7 +246,7 @@ async fn a_member_of_an_ensemble_does_not_start_alone() {
     );
 }
 
-fn start_all(sites: &[(Site, SocketAddr)]) -> Vec<Server<'_>> {
+pub fn start_all(sites: &[(Site, SocketAddr)]) -> Vec<Server<'_>> {
     let servers: Vec<Server<'_>> = sites.iter().map(|(site, _)| site.spawn()).collect();
     servers.iter().for_each(Server::wait);
     servers
@@ -296,7 +296,7 @@ fn import(site: &Site, backup: &str) {
     assert_eq!(code, Some(0), "{text}");
 }
 
-async fn has_node(server: &Server<'_>, path: &str) -> bool {
+pub async fn has_node(server: &Server<'_>, path: &str) -> bool {
     let client = connect(server).await;
     client.sync("/").await.expect("syncs");
     client.get(path, false).await.is_ok()

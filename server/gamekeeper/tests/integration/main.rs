@@ -13,4 +13,5 @@ mod operator;
 mod quorum_auth;
 mod reconfig;
 mod recover;
+mod restore;
 mod tls;

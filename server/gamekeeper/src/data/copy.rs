@@ -1,0 +1,205 @@
+//! Reads a server's files through a private copy, because recovery modifies the files that it
+//! reads, and because the server may be running.
+
+use super::store::{self, ServerData};
+use super::{ReadOptions, at, own_dir};
+use crate::zoo_cfg::ZooCfg;
+use gamekeeper_core::base::Zxid;
+use gamekeeper_core::replication::log::{
+    FileContent, MissingFile, StoreConfig, check_complete, read_file,
+};
+use gamekeeper_core::txn::{self, TxnHeader};
+use gamekeeper_tokio::disk::TokioDisk;
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read};
+use std::iter;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use tracing::warn;
+
+/// Maximum number of copy attempts. A running server may delete files while they are copied.
+const COPIES_MAX: usize = 10;
+
+/// A private directory that is deleted when it is dropped. Unlike `tempfile::TempDir`, it keeps a
+/// relative path relative, so it works if the user may not search the directories above it.
+pub struct TempDir(PathBuf);
+
+impl TempDir {
+    /// The name ends with a random suffix, so another user cannot plant files there in advance.
+    pub fn create(within: &Path, prefix: &str) -> io::Result<TempDir> {
+        let path = within.join(format!("{prefix}{:016x}", rand::random::<u64>()));
+        DirBuilder::new().mode(0o700).create(&path)?;
+        Ok(TempDir(path))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for TempDir {
+    fn drop(&mut self) {
+        let _removed = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// The directories that hold the files of one Gamekeeper server.
+pub struct StoreDirs {
+    pub dir: PathBuf,
+    pub log_dir: Option<PathBuf>,
+}
+
+impl StoreDirs {
+    pub fn of(cfg: &ZooCfg) -> StoreDirs {
+        StoreDirs {
+            dir: own_dir(&cfg.data_dir),
+            log_dir: cfg.log_dir.as_deref().map(own_dir),
+        }
+    }
+
+    fn dirs(&self) -> impl Iterator<Item = &PathBuf> {
+        iter::once(&self.dir).chain(&self.log_dir)
+    }
+
+    /// The paths of the finished files, by name. A directory that cannot be listed counts as empty.
+    fn files(&self) -> BTreeMap<String, PathBuf> {
+        let files = self.dirs().flat_map(|dir| dir.read_dir()).flatten();
+        (files.flatten())
+            .map(|file| (file.file_name().to_string_lossy().into_owned(), file.path()))
+            .filter(|(name, _)| !name.starts_with('.') && !name.ends_with(".tmp"))
+            .collect()
+    }
+
+    /// True if there is a log segment or a snapshot.
+    pub fn has_data(&self) -> bool {
+        let is_data = |name: &String| name.starts_with("log.") || name.starts_with("snap.");
+        self.files().keys().any(is_data)
+    }
+
+    /// Checks that every file that recovery needs is present.
+    pub fn check_complete(&self) -> Result<(), MissingFile> {
+        let paths = self.files();
+        let read = |name: &str, length: usize| {
+            let mut bytes = Vec::new();
+            let file = File::open(&paths[name]);
+            let read = file.and_then(|file| file.take(length as u64).read_to_end(&mut bytes));
+            read.map_or_else(|_| Vec::new(), |_| bytes)
+        };
+        let names: Vec<String> = paths.keys().cloned().collect();
+        check_complete(&names, read)
+    }
+
+    /// Reads a temporary copy of the files, created in `within`.
+    pub async fn read_copy(
+        &self,
+        config: StoreConfig,
+        within: &Path,
+        prefix: &str,
+        options: ReadOptions,
+    ) -> Result<ServerData, String> {
+        let dir = &self.dir;
+        match TokioDisk::check_log(dir, self.log_dir.as_deref()) {
+            Err(error) if options.accept_loss && error.kind() == io::ErrorKind::InvalidData => {
+                warn!(
+                    %error,
+                    "the set of files does not match the server's last run; the result may be outdated or contain \
+                     another server's data, so verify it before you use it"
+                )
+            }
+            checked => checked.map_err(|error| at(dir, error))?,
+        }
+        let copy = self.copy(within, prefix).map_err(|error| {
+            let to = within.display();
+            at(dir, format!("cannot copy the files to {to}: {error}"))
+        })?;
+        let copied = StoreDirs {
+            dir: copy.path().into(),
+            log_dir: None,
+        };
+        let bound = options.until.map(|until| {
+            let bound = until.resolve(|| copied.read_headers())?;
+            copied.remove_snapshots_after(bound).map(|()| bound)
+        });
+        let bound = bound.transpose().map_err(|error| at(dir, error))?;
+        let data = store::read(copy.path(), config, bound, options.accept_loss).await?;
+        if data.database.last_zxid() == Zxid::ZERO {
+            let hint = match bound {
+                Some(_) => "choose a later point",
+                None => "use a server that has joined its ensemble",
+            };
+            return Err(format!(
+                "{} contains no transactions: {hint}",
+                dir.display()
+            ));
+        }
+        if let Some(until) = options.until {
+            until.check_reached(data.log_end)?;
+        }
+        Ok(data)
+    }
+
+    /// Copies the files. The copy is crash-consistent.
+    fn copy(&self, within: &Path, prefix: &str) -> io::Result<TempDir> {
+        for tries in 1.. {
+            let to = TempDir::create(within, prefix)?;
+            match self.copy_once(to.path()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound && tries < COPIES_MAX => {}
+                done => return done.map(|()| to),
+            }
+        }
+        unreachable!("the loop returns")
+    }
+
+    fn copy_once(&self, to: &Path) -> io::Result<()> {
+        self.dirs().try_for_each(|dir| dir.read_dir().map(drop))?;
+        let mut files: Vec<_> = self.files().into_iter().collect();
+        // Copy the high-water mark first: it states how long the log must be, and the log only grows.
+        files.sort_by_key(|(name, _)| name != "mark");
+        for (name, path) in files.iter().filter(|(_, path)| !path.is_dir()) {
+            // The copy must be writable even if the original is not, so `fs::copy` does not do.
+            io::copy(
+                &mut File::open(path)?,
+                &mut File::create_new(to.join(name))?,
+            )?;
+        }
+        Ok(())
+    }
+
+    /// The headers of all transactions in the log segments, including truncated transactions.
+    fn read_headers(&self) -> Result<Vec<TxnHeader>, String> {
+        let mut headers = Vec::new();
+        for (name, path) in self.files() {
+            if !name.starts_with("log.") {
+                continue;
+            }
+            let bytes = fs::read(&path).map_err(|error| at(&path, error))?;
+            if let Some(FileContent::Log(entries)) = read_file(&name, &bytes.into()) {
+                let txns = entries.iter().flat_map(|entry| txn::decode(&entry.payload));
+                headers.extend(txns.map(|(header, _)| header));
+            }
+        }
+        Ok(headers)
+    }
+
+    /// Makes recovery start from a snapshot that has no transaction after `bound`.
+    fn remove_snapshots_after(&self, bound: Zxid) -> Result<(), String> {
+        let mut oldest_removed = None;
+        for (name, path) in self.files() {
+            let hex = name.strip_prefix("snap.").and_then(|it| it.split_once('.'));
+            let zxid = hex.and_then(|(_, hex)| u64::from_str_radix(hex, 16).ok());
+            if let Some(zxid) = zxid.map(Zxid).filter(|zxid| *zxid > bound) {
+                fs::remove_file(&path).map_err(|error| at(&path, error))?;
+                oldest_removed.get_or_insert(zxid);
+            }
+        }
+        match (self.check_complete(), oldest_removed) {
+            (Err(MissingFile::Predecessor(_)), Some(oldest)) => Err(format!(
+                "cannot restore zxid {bound}, because the oldest usable snapshot has zxid {oldest}: choose a later \
+                 point, or use another server's data or an older backup"
+            )),
+            // Recovery reports other missing files.
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Converts this server's data into a snapshot of Apache ZooKeeper.
+
+use super::copy::{StoreDirs, TempDir};
+use super::until::{Until, format_time};
+use super::{APACHE_DIR, ReadOptions, SNAPSHOT_COPY, at, become_owner, require_data, zookeeper};
+use crate::status;
+use crate::zoo_cfg::ZooCfg;
+use bytes::Bytes;
+use gamekeeper_core::base::Zxid;
+use gamekeeper_core::replication::log::StoreConfig;
+use gamekeeper_tokio::disk::create_dir_durably;
+use jiff::{SignedDuration, Timestamp};
+use nix::unistd::Uid;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use tracing::warn;
+
+/// The prefix of an export's temporary directories.
+const EXPORT_COPY: &str = "gamekeeper-export.";
+
+/// Writes a snapshot for Apache ZooKeeper into `to/version-2`. The server may be running.
+///
+/// With `accept_loss`, the log is exported up to the first record that is corrupt or cannot be
+/// applied, and a log whose id does not match the data directory is accepted.
+pub async fn export(
+    cfg: &ZooCfg,
+    config: StoreConfig,
+    to: &Path,
+    options: ReadOptions,
+) -> Result<String, String> {
+    require_data(cfg)?;
+    if to == cfg.data_dir {
+        become_owner(cfg)?;
+    }
+    let dir = to.join(APACHE_DIR);
+    create_dir_durably(to).map_err(|error| at(to, error))?;
+    if dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
+        let hint = "move it away, or choose another directory with --to";
+        return Err(format!("{} is not empty: {hint}", dir.display()));
+    }
+    check_exclusive(to)?;
+    let config = StoreConfig {
+        reads_format_1: true,
+        ..config
+    };
+    // Ask first, so that the copy is at least as recent as the answer.
+    let quorum = status::check_quorum(cfg);
+    let dirs = StoreDirs::of(cfg);
+    let data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;
+    let zxid = data.database.last_zxid();
+    let files = [
+        ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
+        ("currentEpoch".into(), data.current.0.to_string().into()),
+        // The empty log file tells a later import that no log files are missing.
+        (format!("log.{:x}", zxid.0 + 1), zookeeper::empty_log()),
+        (
+            format!("snapshot.{:x}", zxid.0),
+            zookeeper::snapshot_of(&data.database),
+        ),
+    ];
+    write_dir(&dir, &files).map_err(|error| at(&dir, error))?;
+    let nodes = data.database.tree().node_count();
+    let sessions = data.database.sessions().len();
+    let (dir, time) = (dir.display(), format_time(data.time_ms));
+    if let Err(reason) = quorum
+        && !data.is_sole_voter
+        && !matches!(options.until, Some(Until::Zxid(_)))
+    {
+        warn!(%reason, "{}", describe_staleness(data.time_ms));
+    }
+    Ok(format!(
+        "exported {nodes} nodes and {sessions} sessions up to zxid {zxid} ({time}) to {dir}"
+    ))
+}
+
+/// Says how old the data of a server may be if the ensemble has continued without it.
+pub fn describe_staleness(time_ms: i64) -> String {
+    let age_ms = Timestamp::now().as_millisecond().saturating_sub(time_ms);
+    let (age, time) = (
+        SignedDuration::from_secs(age_ms.max(0) / 1000),
+        format_time(time_ms),
+    );
+    format!(
+        "the export may be up to {age:#} old: this server is not known to have a quorum, so it may lack every \
+         write since {time}"
+    )
+}
+
+/// Rejects a directory in which another user could replace the exported files.
+pub fn check_exclusive(dir: &Path) -> Result<(), String> {
+    let hint = "choose a directory that you own with --to";
+    for found in [dir.symlink_metadata(), dir.metadata()] {
+        let found = found.map_err(|error| at(dir, error))?;
+        let shown = dir.display();
+        if ![0, Uid::effective().as_raw()].contains(&found.uid()) {
+            return Err(format!("{shown} belongs to another user: {hint}"));
+        }
+        // A world-writable directory is safe with the sticky bit, as on /tmp: users can rename only
+        // their own files.
+        if found.is_dir() && found.mode() & 0o1002 == 0o002 {
+            return Err(format!("other users can rename files in {shown}: {hint}"));
+        }
+    }
+    Ok(())
+}
+
+/// Creates a directory with these files. It appears atomically, once all of them are durable.
+fn write_dir(dir: &Path, files: &[(String, Bytes)]) -> io::Result<()> {
+    let parent = dir.parent().expect("the directory has a parent");
+    let new = TempDir::create(parent, EXPORT_COPY)?;
+    for (name, bytes) in files {
+        let mut file = File::create_new(new.path().join(name))?;
+        file.write_all(bytes)?;
+        file.sync_all()?;
+    }
+    File::open(new.path())?.sync_all()?;
+    fs::rename(new.path(), dir)?;
+    File::open(parent)?.sync_all()
+}
+
+/// A snapshot for Apache ZooKeeper, with the zxid and the time of its last transaction.
+pub struct Download {
+    pub zxid: Zxid,
+    pub time_ms: i64,
+    pub bytes: Bytes,
+}
+
+/// Takes a snapshot. The server may be running.
+pub async fn snapshot(cfg: &ZooCfg, config: StoreConfig) -> Result<Download, String> {
+    // Remove copies left behind by a killed process.
+    for left in cfg.data_dir.read_dir().into_iter().flatten().flatten() {
+        let name = left.file_name();
+        if name.to_string_lossy().starts_with(SNAPSHOT_COPY) {
+            let _removed = fs::remove_dir_all(left.path());
+        }
+    }
+    let (dirs, options) = (StoreDirs::of(cfg), ReadOptions::default());
+    let read = || dirs.read_copy(config, &cfg.data_dir, SNAPSHOT_COPY, options);
+    let data = match read().await {
+        Ok(data) => data,
+        // The server overwrites preallocated zeroes, so a concurrent copy can contain a record and
+        // miss the one before it. That looks like corruption, so retry once.
+        Err(_) => read().await?,
+    };
+    Ok(Download {
+        zxid: data.database.last_zxid(),
+        time_ms: data.time_ms,
+        bytes: zookeeper::snapshot_of(&data.database),
+    })
+}

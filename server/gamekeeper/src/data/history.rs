@@ -1,0 +1,240 @@
+//! Selects a snapshot of Apache ZooKeeper and the transactions after it, and verifies that none is
+//! missing.
+
+use super::replay::State;
+use super::zookeeper::{self, LoggedTxn, Snapshot};
+use super::{ReadOptions, at};
+use gamekeeper_core::base::Zxid;
+use gamekeeper_core::service::database::Database;
+use std::path::{Path, PathBuf};
+use tracing::warn;
+
+/// The files of one kind, in ascending order of the zxids in their names.
+type Files = [(Zxid, PathBuf)];
+
+const RESTORE_LOG: &str = "restore the missing log, or import the data of another server";
+
+pub struct History {
+    snapshot: Snapshot,
+    /// The zxid in the snapshot's name.
+    start: Zxid,
+    txns: Vec<LoggedTxn>,
+    /// The transactions that begin both a file and an epoch. Their zxids cannot show that a log file
+    /// before them is missing.
+    restarts: Vec<Zxid>,
+}
+
+impl History {
+    pub fn read(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<History, String> {
+        let files = |dir, prefix| zookeeper::files(dir, prefix).map_err(|error| at(dir, error));
+        let (snapshots, logs) = (files(dir, "snapshot")?, files(log_dir, "log")?);
+        let headers = || {
+            let mut headers = Vec::new();
+            for (named, path) in &logs {
+                headers.extend(read_log(*named, path)?.iter().map(|txn| txn.header));
+            }
+            Ok(headers)
+        };
+        let bound = options.until.map(|until| until.resolve(headers));
+        let bound = bound.transpose()?;
+        let mut unreadable = Vec::new();
+        let found = choose_snapshot(&snapshots, bound, &mut unreadable);
+        let Some((start, snapshot)) = found.or_else(|| empty_start(&logs)) else {
+            let errors = unreadable.into_iter().map(|(_, error)| error);
+            let errors = errors.reduce(|all, error| format!("{all}\n{error}"));
+            return Err(errors.unwrap_or_else(|| match bound {
+                Some(zxid) => {
+                    let hint = "choose a later point, or use an older backup";
+                    at(
+                        dir,
+                        format!("no snapshot was complete at zxid {zxid}: {hint}"),
+                    )
+                }
+                None => at(dir, "no snapshot found"),
+            }));
+        };
+        if logs.is_empty() && start != Zxid::ZERO {
+            let hint = "specify the dataLogDir with --from-logs";
+            return Err(at(log_dir, format!("no transaction log found: {hint}")));
+        }
+        let mut history = History {
+            snapshot,
+            start,
+            txns: Vec::new(),
+            restarts: Vec::new(),
+        };
+        let seen = history.read_logs(&logs, bound)?;
+        for (zxid, error) in unreadable {
+            // An unreadable snapshot is harmless if replay reaches the zxid in its name. That zxid
+            // is either a transaction's or the start of an epoch.
+            let reaches = |txn: &LoggedTxn| {
+                [txn.header.zxid, Zxid::new(txn.header.zxid.epoch(), 0)].contains(&zxid)
+            };
+            if zxid != start && !history.txns.iter().any(reaches) {
+                return Err(format!(
+                    "{error}, and the logs do not contain its zxid {zxid}: import the data of another server, or \
+                     move this snapshot away to accept the loss"
+                ));
+            }
+            warn!(%error, "skipped an unreadable snapshot");
+        }
+        if let Some(until) = options.until {
+            until.check_reached(seen)?;
+        }
+        Ok(history)
+    }
+
+    fn last(&self) -> Zxid {
+        self.txns.last().map_or(self.start, |txn| txn.header.zxid)
+    }
+
+    /// Adds the transactions after the snapshot, up to `bound`. Returns the last zxid that it saw.
+    fn read_logs(&mut self, logs: &Files, bound: Option<Zxid>) -> Result<Zxid, String> {
+        // Replay starts with the log file that should hold the first transaction after the snapshot.
+        let next = Zxid(self.start.0.saturating_add(1));
+        let first = logs.iter().rposition(|(zxid, _)| *zxid <= next);
+        for (named, path) in &logs[first.unwrap_or(0)..] {
+            for txn in read_log(*named, path)? {
+                let (last, zxid) = (self.last(), txn.header.zxid);
+                // The snapshot already has this transaction. Gaps up to the snapshot's zxid are
+                // normal on a server that received the snapshot from a leader.
+                if zxid <= last {
+                    continue;
+                }
+                if !is_next(last, zxid) && bound != Some(last) {
+                    let error = format!("transactions between zxids {last} and {zxid} are missing");
+                    return Err(at(path, format!("{error}: {RESTORE_LOG}")));
+                }
+                if bound.is_some_and(|bound| zxid > bound) {
+                    return Ok(zxid);
+                }
+                if zxid == *named && zxid.0 != last.0 + 1 {
+                    self.restarts.push(zxid);
+                }
+                self.txns.push(txn);
+            }
+        }
+        Ok(self.last())
+    }
+
+    /// Returns the state after the last transaction, and its zxid.
+    ///
+    /// A digest that differs from ZooKeeper's is usually only a warning, as it is in ZooKeeper,
+    /// because some of its bugs leave such a difference forever. It is an error if the difference
+    /// begins where a log file may be missing.
+    pub fn replay(&self, accept_loss: bool) -> Result<(State<'_>, Zxid), String> {
+        let report_loss = |error: String| {
+            if !accept_loss {
+                return Err(format!("{error}, or continue with --accept-loss"));
+            }
+            warn!(%error, "importing incomplete data");
+            Ok(())
+        };
+        let mut state = State::from(&self.snapshot);
+        let mut is_verified = match self.snapshot.digest {
+            Some(digest) if digest.zxid == self.start => Some(digest.value == state.digest()),
+            // The snapshot is named after the start of an epoch, and its digest may be outdated.
+            Some(digest) if digest.zxid < self.start => {
+                (digest.value == state.digest()).then_some(true)
+            }
+            Some(_) => None,
+            None => (self.start == Zxid::ZERO).then_some(true),
+        };
+        let mut restart = None;
+        for txn in &self.txns {
+            let zxid = txn.header.zxid;
+            state.apply(&txn.header, &txn.txn);
+            if self.restarts.binary_search(&zxid).is_ok() {
+                restart = Some(zxid);
+            }
+            let Some(digest) = txn.digest else { continue };
+            let is_equal = digest == state.digest();
+            if let Some(zxid) = restart
+                .take()
+                .filter(|_| is_verified == Some(true) && !is_equal)
+            {
+                report_loss(format!(
+                    "ZooKeeper's digests show that transactions before zxid {zxid} are missing: {RESTORE_LOG}"
+                ))?;
+            }
+            is_verified = Some(is_equal);
+        }
+        // A fuzzy snapshot may contain some of the transactions applied while it was written. The
+        // log must contain the rest.
+        let (last, newest) = (self.last(), snapshot_end(&self.snapshot, &state));
+        if newest > last {
+            let hint = "specify the newest dataLogDir with --from-logs, or import the data of another server";
+            report_loss(format!(
+                "the log ends at zxid {last}, but must reach {newest}: {hint}"
+            ))?;
+        } else if is_verified == Some(false) {
+            warn!(
+                zxid = %last,
+                "the data does not match ZooKeeper's digest; ZooKeeper's replicas may have diverged"
+            );
+        }
+        Ok((state, last.max(newest)))
+    }
+}
+
+/// The last transaction that is known to have been applied before the snapshot was complete.
+pub fn snapshot_end(snapshot: &Snapshot, state: &State<'_>) -> Zxid {
+    let recorded = snapshot.digest.map_or(Zxid::ZERO, |digest| digest.zxid);
+    recorded.max(state.newest_change())
+}
+
+/// Returns the newest readable snapshot that contains no transaction after `bound`.
+fn choose_snapshot(
+    snapshots: &Files,
+    bound: Option<Zxid>,
+    unreadable: &mut Vec<(Zxid, String)>,
+) -> Option<(Zxid, Snapshot)> {
+    let is_early = |zxid: Zxid| bound.is_none_or(|bound| zxid <= bound);
+    let candidates = snapshots.iter().rev().filter(|(zxid, _)| is_early(*zxid));
+    for (age, (zxid, path)) in candidates.enumerate() {
+        match Snapshot::read(path) {
+            Ok(snapshot) => {
+                // Without a digest, only the start of the next snapshot shows when this one ended.
+                let has_ended = match snapshot.digest {
+                    Some(digest) => is_early(digest.zxid),
+                    None => age > 0 || *zxid == Zxid::ZERO,
+                };
+                if has_ended || bound.is_none() {
+                    return Some((*zxid, snapshot));
+                }
+            }
+            Err(error) => unreadable.push((*zxid, at(path, error))),
+        }
+    }
+    None
+}
+
+/// Returns an empty snapshot if the log begins with the very first transaction. A standalone
+/// ZooKeeper 3.4 has no snapshot until it has logged enough transactions (ZOOKEEPER-3056).
+fn empty_start(logs: &Files) -> Option<(Zxid, Snapshot)> {
+    let (first, _) = logs.first()?;
+    (*first == Zxid(1)).then(|| {
+        let empty = Snapshot::parse(zookeeper::snapshot_of(&Database::new()).into());
+        (Zxid::ZERO, empty.expect("an export is intact"))
+    })
+}
+
+fn read_log(named: Zxid, path: &Path) -> Result<Vec<LoggedTxn>, String> {
+    let txns = zookeeper::read_log(path).map_err(|error| at(path, error))?;
+    match txns.first().map(|txn| txn.header.zxid) {
+        Some(zxid) if zxid != named => Err(at(
+            path,
+            format!("the log begins at zxid {zxid}, but its name says {named}: {RESTORE_LOG}"),
+        )),
+        Some(_) | None => Ok(txns),
+    }
+}
+
+/// True if ZooKeeper can log `zxid` directly after `last`. The first transaction of a leader has the
+/// counter 1. A standalone server only ever increments the zxid.
+fn is_next(last: Zxid, zxid: Zxid) -> bool {
+    zxid.0 == last.0 + 1 || zxid.epoch() > last.epoch() && zxid.counter() == 1
+}
+
+#[cfg(test)]
+mod tests;
