@@ -36,7 +36,7 @@ ci/mutants.sh --check
 step "lints"
 cargo clippy --workspace --all-targets --locked -- -D warnings
 
-step "book, links, workflows and dependencies"
+step "book, links, workflows, chart and dependencies"
 wait $installing_tools || { echo "check.sh: ci/steps/install-tools.sh failed; see above" >&2; exit 1; }
 ci/steps/repository.sh
 

@@ -16,7 +16,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
-known+=" imports deployments kerberos page published porcupine compare rustdoc advisories examples mutants"
+known+=" imports deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
@@ -122,7 +122,7 @@ crashes() {
 e2e() {
     local venv=${CARGO_TARGET_DIR:-target}/clients
     python3 -m venv "$venv" &&
-        "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 &&
+        "$venv/bin/pip" install -q --disable-pip-version-check kazoo==2.11.0 pytest==9.2.0 zookeeper-utils==0.0.3 pyyaml==6.0.5 &&
         PYTHONDONTWRITEBYTECODE=1 "$venv/bin/pytest" -q -s -p no:cacheprovider -m nightly "ci/e2e/test_$1.py"
 }
 
@@ -177,6 +177,15 @@ imports() {
 # Starts ensembles from the configurations that deployment tools generate.
 generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }
 deployments() { part deployments generated_configurations; }
+
+# Runs the pods of the Helm chart and of the Compose file in namespaces. Fails without root.
+chart_tests() {
+    if [ "$(id -u)" = 0 ] && ! hash ip bwrap 2>/dev/null && command -v apt-get >/dev/null; then
+        { apt-get update && apt-get install -y --no-install-recommends iproute2 bubblewrap; } >/dev/null || true
+    fi
+    ci/steps/install-tools.sh && PATH=$PATH:$(realpath -m "${CARGO_TARGET_DIR:-target}/tools/bin") e2e chart
+}
+chart() { part chart chart_tests; }
 
 # Authenticates real clients with a real KDC, and compares their identities with Apache ZooKeeper's.
 kerberos_tests() { ci/steps/install-kerberos.sh && e2e kerberos; }

@@ -4,6 +4,8 @@
 #
 #   ZOO_MY_ID=1  ZOO_SERVERS='server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 …'
 #
+# Without ZOO_MY_ID, the server id is that of the server line with the container's host name, or 1.
+#
 # With reconfigEnabled the server rewrites zoo.cfg and writes zoo.cfg.dynamic.* beside it, so mount
 # a writable directory and not the file alone. A generated zoo.cfg does not have to survive the
 # container, because the server also stores the membership in its transaction log.
@@ -38,7 +40,11 @@ if [ ! -e "$conf/zoo.cfg" ]; then
     printf '%s\n' ${ZOO_SERVERS:-} ${ZOO_CFG_EXTRA:-}
   } > "$conf/zoo.cfg"
 fi
-[ -e "$data/myid" ] || echo "${ZOO_MY_ID:-1}" > "$data/myid"
+if [ ! -e "$data/myid" ]; then
+  listed=$(sed -nE "s/^server\.([0-9]+)=$(uname -n)[.:].*/\1/p" "$conf/zoo.cfg")
+  case $listed in '' | *[!0-9]*) listed=1 ;; esac # No line has this host, or several do.
+  echo "${ZOO_MY_ID:-$listed}" > "$data/myid"
+fi
 
 for name in $(env | sed -nE 's/^(ZOO_[A-Za-z0-9_]*)=.*/\1/p'); do
   grep -q "{$name:" "$0" || echo "$0: $name has no effect here" >&2

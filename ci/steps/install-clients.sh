@@ -25,7 +25,7 @@ python3 -m venv "$target/clients"
 pip=("$target/clients/bin/pip" install -q --disable-pip-version-check)
 "${pip[@]}" kazoo==2.11.0 pure-sasl==0.6.2 pytest==9.2.0 pytest-timeout==2.4.0 pytest-xdist==3.9.0 \
   gevent==26.9.0 eventlet==0.41.4 objgraph==3.7.0 pyopenssl==24.3.0 \
-  javaobj-py3==0.6.1 pyasn1-modules==0.4.2 pycryptodomex==3.24.2
+  javaobj-py3==0.6.1 pyasn1-modules==0.4.2 pycryptodomex==3.24.2 pyyaml==6.0.5
 "${pip[@]}" --no-deps pyjks==20.0.0 # its dependency twofish needs a C compiler and is not used
 [ -e "$node" ] || npm install -s --no-audit --no-fund --prefix "$target/clients" node-zookeeper-client@1.1.3
 GOPATH=/usr/share/gocode GO111MODULE=off go build -o "$target/clients/session-go" ci/e2e/session.go

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# Installs prebuilt binaries of mdBook, lychee, actionlint, ShellCheck (which actionlint calls) and
-# cargo-deny from conda-forge into target/tools/bin. Needs micromamba, mamba or conda, unless all
-# five tools are already on PATH.
+# Installs prebuilt binaries of mdBook, lychee, actionlint, ShellCheck (which actionlint calls),
+# cargo-deny and Helm from conda-forge into target/tools/bin. Needs micromamba, mamba or conda,
+# unless all of these tools are already on PATH.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
-packages=(mdbook=0.5.2 lychee=0.23.0 actionlint=1.7.12 shellcheck=0.11.0 cargo-deny=0.19.0)
+packages=(mdbook=0.5.2 lychee=0.23.0 actionlint=1.7.12 shellcheck=0.11.0 cargo-deny=0.19.0 kubernetes-helm=4.2.0)
+programs=(mdbook lychee actionlint shellcheck cargo-deny helm)
 
 if [ -e "$prefix/packages" ]; then
     [ "$(cat "$prefix/packages")" != "${packages[*]}" ] || exit 0
-elif hash "${packages[@]%=*}" 2>/dev/null; then
+elif hash "${programs[@]}" 2>/dev/null; then
     exit 0
 fi
 installer=$(command -v micromamba || command -v mamba || command -v conda) || {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Builds the book, and checks the links in the documentation, the GitHub workflows, and the licences
-# and sources of the dependencies. Compiles nothing.
+# Builds the book, and checks the links in the documentation, the GitHub workflows, the Helm chart,
+# the packaging scripts, and the licences and sources of the dependencies. Compiles nothing.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 ci/steps/install-tools.sh
@@ -10,4 +10,9 @@ mdbook build docs
 # Links are checked in the Markdown sources, because some point to repository files outside the book.
 lychee --offline --include-fragments --no-progress ./*.md 'docs/**/*.md'
 actionlint .github/workflows/*.yml
+shellcheck packaging/*.sh packaging/release/{postinst,prerm} packaging/helm/gamekeeper/files/*.sh
+for values in packaging/helm/gamekeeper/values.yaml ci/steps/chart-values.yaml; do
+    helm lint --strict packaging/helm/gamekeeper --values "$values"
+    helm template zk packaging/helm/gamekeeper --values "$values" >/dev/null
+done
 cargo deny --locked check licenses bans sources

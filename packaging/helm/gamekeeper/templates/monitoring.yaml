@@ -1,0 +1,34 @@
+{{- /* Each release is a job of its own, because some alerts aggregate over a job. */}}
+{{- $job := printf "%s/%s" .Release.Namespace (include "gamekeeper.name" .) }}
+{{- if .Values.monitoring.serviceMonitor }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  {{- include "gamekeeper.metadata" . | nindent 2 }}
+    {{- with .Values.monitoring.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "gamekeeper.releaseLabels" . | nindent 6 }}
+      app.kubernetes.io/component: headless
+  endpoints:
+    - port: metrics
+      interval: {{ .Values.monitoring.interval }}
+      relabelings:
+        - {action: replace, targetLabel: job, replacement: {{ quote $job }}}
+        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+{{- end }}
+{{- if .Values.monitoring.alerts }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  {{- include "gamekeeper.metadata" . | nindent 2 }}
+    {{- with .Values.monitoring.labels }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+spec:
+  {{- .Files.Get "files/alerts.yml" | replace "job=\"gamekeeper\"" (printf "job=%q" $job) | fromYaml | toYaml | nindent 2 }}
+{{- end }}

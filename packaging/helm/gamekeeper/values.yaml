@@ -1,0 +1,133 @@
+# docs/KUBERNETES.md explains these values, and the procedures that use them.
+
+# The number of servers. Change it with `helm upgrade`, not with `kubectl scale`.
+replicas: 3
+# How many of the servers vote, counted from the first pod. The others are observers. 0 means all.
+voters: 0
+
+# Whether empty servers may create a new ensemble: true, false or auto. With auto, they may do so
+# until the first upgrade of a running ensemble. Tools that apply the output of `helm template`,
+# such as Argo CD, cannot detect that upgrade: set false once the ensemble is ready.
+bootstrap: auto
+# Take over the data that Apache ZooKeeper has left on the volumes.
+takeover: false
+# Run idle containers in place of the servers, for commands that need a stopped server.
+maintenance: false
+
+image:
+  repository: gamekeeper
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The name of the StatefulSet and the client Service. The default is RELEASE-gamekeeper.
+fullnameOverride: ""
+clusterDomain: cluster.local
+# The server id of the first pod. It cannot be changed after the installation.
+firstServerId: 1
+
+# Settings for zoo.cfg, which override the chart's. See docs/CONFIGURATION.md.
+config: {}
+#  maxClientCnxns: 200
+#  autopurge.snapRetainCount: 5
+logLevel: info
+
+# Kubernetes does not allow these values to change after the installation.
+persistence:
+  # The volume of pod N is claimed as NAME-STATEFULSET-N.
+  name: data
+  size: 8Gi
+  storageClass: ""
+  # The path of dataDir within the volume.
+  directory: ""
+  # A second volume, for the transaction log (dataLogDir).
+  log:
+    enabled: false
+    name: data-log
+    size: 8Gi
+    storageClass: ""
+    directory: ""
+
+# Each Secret has the keys tls.crt, tls.key and ca.crt, in PEM format.
+tls:
+  quorum:
+    # Its CA must sign certificates only for this ensemble.
+    secretName: ""
+  client:
+    # Opens port 2281, and closes port 2181 to other pods unless allowPlaintext is true.
+    secretName: ""
+    # Whether clients must present a certificate: need, want or none.
+    clientAuth: need
+    allowPlaintext: false
+
+jaas:
+  # A Secret with a JAAS file, which defines SASL users or passwords between servers.
+  secretName: ""
+  key: jaas.conf
+
+networkPolicy:
+  # Only the servers can reach the quorum port.
+  enabled: true
+  # The peers that may reach the client ports and the metrics port. An empty list allows all.
+  clients: []
+  monitoring: []
+
+podDisruptionBudget:
+  enabled: true
+
+# These resources need the Prometheus Operator.
+monitoring:
+  serviceMonitor: false
+  alerts: false
+  interval: 30s
+  # The labels by which your Prometheus selects the two resources.
+  labels: {}
+
+backup:
+  enabled: false
+  # An existing PersistentVolumeClaim that receives the backups.
+  claimName: ""
+  schedule: "17 3 * * *"
+  # The number of backups to keep.
+  keep: 7
+  # The ordinal of the pod whose volume is exported.
+  ordinal: 0
+  # An export needs as much memory as a server.
+  resources: {}
+
+# Whether the servers must (required) or should (preferred) run on different nodes.
+antiAffinity: preferred
+# Replaces the rules that antiAffinity generates.
+affinity: {}
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+
+# A server keeps all data in memory.
+resources:
+  requests:
+    cpu: 250m
+    memory: 256Mi
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 999
+  runAsGroup: 999
+  fsGroup: 999
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+podAnnotations: {}
+podLabels: {}
+# Additions to the server's container, for example for a keytab or for JVMFLAGS from a Secret.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
