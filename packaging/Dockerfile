@@ -7,15 +7,21 @@
 # The image also contains the simulator: docker run gamekeeper sim sweep --seeds 0..100 --out /tmp/runs
 # Pass --build-arg REVISION=$(git rev-parse --short=12 HEAD) to record the revision in the simulator's output.
 #
-# Both stages use the same Debian release, so that the binaries find a matching C library.
+# The build stage and the base image use the same Debian release, so that the binaries find a
+# matching C library.
+ARG BASE=debian:trixie-slim
 FROM rust:1.95-slim-trixie AS build
 COPY . /src
 ARG REVISION=unknown
 RUN cd /src && GAMEKEEPER_REVISION=$REVISION cargo build --locked --profile dist --bins
 
-FROM debian:trixie-slim
+# `--build-context binaries=DIR` replaces this stage, and so skips the compilation.
+FROM scratch AS binaries
 COPY --from=build /src/target/dist/gamekeeper /src/target/dist/zkcli /src/target/dist/sim \
-  /src/target/dist/zkcheck /src/target/dist/report /tmp/built/
+  /src/target/dist/zkcheck /src/target/dist/report /
+
+FROM $BASE
+COPY --from=binaries / /tmp/built/
 COPY packaging /tmp/packaging
 # Kubernetes needs a numeric user to verify that it is not root. /data and /datalog are the volumes
 # of the `zookeeper` image.

@@ -9,7 +9,9 @@
 # DESTDIR=ROOT installs below another root and creates no user.
 set -eu
 here=$(dirname "$(realpath "$0")")
-built=${1:-$here/../target/dist}
+built=$here/../target/dist
+[ ! -e "$here/gamekeeper" ] || built=$here # A release archive has the binaries beside this script.
+built=${1:-$built}
 root=${DESTDIR:-}
 
 for binary in gamekeeper zkcli; do

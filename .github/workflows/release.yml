@@ -1,0 +1,81 @@
+# Builds the artifacts of a release when a tag vVERSION is pushed, pushes the image to the
+# repository's container registry, and drafts the release. A manual run on a branch only builds.
+# packaging/release.sh has every step that does not need GitHub.
+name: release
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+permissions:
+  contents: read
+defaults:
+  run:
+    shell: bash
+env:
+  TAG: ${{ github.ref_type == 'tag' && github.ref_name || '' }}
+jobs:
+  build:
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, architecture: amd64 }
+          - { runner: ubuntu-24.04-arm, architecture: arm64 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup default 1.95
+      - run: packaging/release.sh check build archive deb
+      - name: Install the package and query its server
+        run: |
+          sudo dpkg -i target/artifacts/*.deb
+          sudo systemctl start gamekeeper
+          zkcli -server localhost:2181 ls /
+      - uses: actions/upload-artifact@v7
+        with:
+          name: artifacts-${{ matrix.architecture }}
+          path: target/artifacts
+
+  image:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+      - run: packaging/release.sh check image
+      - run: docker save gamekeeper -o image.tar
+      - uses: actions/upload-artifact@v7
+        with:
+          name: image
+          path: image.tar
+
+  publish:
+    if: github.ref_type == 'tag'
+    needs: [build, image]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: artifacts-*
+          path: target/artifacts
+          merge-multiple: true
+      - uses: actions/download-artifact@v7
+        with:
+          name: image
+      - run: packaging/release.sh chart checksums
+      - name: Push the image
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:${TAG#v}
+          docker load -i image.tar
+          docker tag "gamekeeper:${TAG#v}" "$image"
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          docker push "$image"
+      - name: Draft the release
+        run: |
+          awk -v version="${TAG#v}" '/^## / { wanted = $2 == version; next } wanted' CHANGELOG.md >notes.md
+          gh release create "$TAG" --draft --verify-tag --notes-file notes.md target/artifacts/*

@@ -1,0 +1,140 @@
+#!/usr/bin/env bash
+# Builds the artifacts of a release, for this machine's architecture, in target/artifacts.
+#
+#   packaging/release.sh            all steps but `image`
+#   packaging/release.sh STEP...    only these steps:
+#
+#   check       verify that Cargo.toml, the chart, the changelog and $TAG (if set) have one version
+#   build       build static `gamekeeper` and `zkcli` binaries; needs cc and glibc 2.34 or later
+#   archive     pack the binaries with the installer
+#   deb         build a Debian package; needs dpkg-deb
+#   chart       package the Helm chart; needs helm
+#   checksums   write SHA256SUMS
+#   image       build the image gamekeeper:VERSION; needs docker, podman or buildah
+#
+#   PROFILE=release    the Cargo profile (default: dist)
+#   BINARIES=DIR       pack these binaries. Without it, `image` compiles all binaries in a container.
+#   OUT=DIR            write the artifacts here
+#   ENGINE=podman      the program that builds the image (default: docker)
+#   BASE=IMAGE         the base image, instead of the Dockerfile's
+#   MAINTAINER=TEXT    the Maintainer field of the Debian package
+set -euo pipefail
+umask 022
+out=${OUT:+$(realpath -m "$OUT")} prebuilt=${BINARIES:+$(realpath "$BINARIES")}
+cd "$(dirname "$0")/.."
+
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+triple=$(uname -m)-unknown-linux-gnu
+profile=${PROFILE:-dist}
+out=${out:-$target/artifacts}
+binaries=${prebuilt:-$target/$triple/${profile/#dev/debug}}
+version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+export GAMEKEEPER_REVISION=${GAMEKEEPER_REVISION:-$(git rev-parse --short=12 HEAD)}
+export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+PATH=$PATH:$target/tools/bin
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+fail() {
+  echo "release.sh: $*" >&2
+  exit 1
+}
+
+step_check() {
+  local key
+  for key in version appVersion; do
+    grep -qxF "$key: $version" packaging/helm/gamekeeper/Chart.yaml ||
+      fail "Cargo.toml has version $version: set the same $key in packaging/helm/gamekeeper/Chart.yaml"
+  done
+  grep -qE "^## $version( |$)" CHANGELOG.md || fail "CHANGELOG.md has no section for $version"
+  [ "${TAG:-v$version}" = "v$version" ] || fail "the tag is $TAG, but Cargo.toml has version $version"
+}
+
+step_build() {
+  [ -z "${RUSTFLAGS:-}" ] || fail "unset RUSTFLAGS, which would replace the flags for static linking"
+  mkdir -p "$target"
+  cc -O2 -fPIC -c packaging/release/nss.c -o "$target/nss.o"
+  # With --target, the flags do not apply to procedural macros, which cannot be static.
+  cargo build --locked --profile "$profile" --target "$triple" -p gamekeeper -p gamekeeper-cli \
+    --config "build.rustflags=['-Ctarget-feature=+crt-static', '-Clink-arg=$target/nss.o']"
+}
+
+check_binaries() {
+  local binary
+  for binary in "$binaries"/{gamekeeper,zkcli}; do
+    [ -x "$binary" ] || fail "$binary not found: run the step \`build\`, or set BINARIES"
+    [[ $(readelf --program-headers "$binary") != *INTERP* ]] ||
+      fail "$binary is linked dynamically: build it with the step \`build\`"
+  done
+  [[ $("$binaries/gamekeeper" --version) == *" $version"* ]] || fail "$binaries/gamekeeper is not version $version"
+}
+
+# Prints the licences of Gamekeeper and of everything that is linked into it.
+print_licences() {
+  local name number licence file
+  cat LICENSE
+  cargo tree --locked -p gamekeeper -p gamekeeper-cli --edges normal,no-proc-macro --prefix none --format '{p} {l}' |
+    grep -v -e '^gamekeeper' -e '(\*)$' -e '^$' | sort -u |
+    while read -r name number licence; do
+      printf '\n======== %s %s: %s\n\n' "$name" "$number" "$licence"
+      for file in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/"$name-${number#v}"/{LICEN[CS]E,COPYING,NOTICE}*; do
+        [ ! -f "$file" ] || cat "$file"
+      done
+    done
+  printf '\n======== GNU C Library: LGPL-2.1-or-later\n\n'
+  cat /usr/share/common-licenses/LGPL-2.1
+}
+
+step_archive() {
+  local name=gamekeeper-$version-linux-${triple%%-*}
+  check_binaries
+  install -D -t "$work/$name" "$binaries"/{gamekeeper,zkcli} packaging/install.sh
+  install -m 644 -t "$work/$name" packaging/{zoo.cfg,gamekeeper.service} CHANGELOG.md
+  print_licences > "$work/$name/LICENSES"
+  tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
+}
+
+step_deb() {
+  local root=$work/deb
+  check_binaries
+  install -D -t "$root/usr/bin" "$binaries"/{gamekeeper,zkcli}
+  install -D -m 640 -t "$root/etc/gamekeeper" packaging/zoo.cfg
+  install -D -m 644 -t "$root/usr/share/doc/gamekeeper" CHANGELOG.md
+  install -D -t "$root/DEBIAN" packaging/release/{postinst,prerm}
+  install -d "$root/var/lib" "$root/usr/lib/systemd/system"
+  install -d -m 700 "$root/var/lib/gamekeeper"
+  sed s,/usr/local/bin/,/usr/bin/, packaging/gamekeeper.service > "$root/usr/lib/systemd/system/gamekeeper.service"
+  print_licences > "$root/usr/share/doc/gamekeeper/copyright"
+  echo /etc/gamekeeper/zoo.cfg > "$root/DEBIAN/conffiles"
+  cat > "$root/DEBIAN/control" << END
+Package: gamekeeper
+Version: ${version/-/\~}
+Architecture: $(dpkg --print-architecture)
+Maintainer: ${MAINTAINER:-The Gamekeeper maintainers}
+Installed-Size: $(du -sk --apparent-size "$root" | cut -f 1)
+Depends: passwd
+Section: database
+Priority: optional
+Description: ZooKeeper-compatible coordination server
+ Gamekeeper serves existing ZooKeeper clients, reads zoo.cfg, and imports
+ ZooKeeper's data. This package contains the server and the shell zkcli.
+END
+  dpkg-deb --root-owner-group -Zgzip --build "$root" "$out"
+}
+
+step_chart() { helm package packaging/helm/gamekeeper --destination "$out"; }
+
+step_checksums() { (cd "$out" && sha256sum gamekeeper* > SHA256SUMS && cat SHA256SUMS); }
+
+step_image() {
+  # Buildah's default format has no health check.
+  BUILDAH_FORMAT=docker "${ENGINE:-docker}" build -f packaging/Dockerfile -t "gamekeeper:$version" \
+    --build-arg "REVISION=$GAMEKEEPER_REVISION" ${BASE:+--build-arg "BASE=$BASE"} ${prebuilt:+--build-context "binaries=$prebuilt"} .
+}
+
+[ $# -gt 0 ] || set -- check build archive deb chart checksums
+for step; do
+  declare -F "step_$step" > /dev/null || fail "unknown step \`$step\`: the steps are listed at the top of this script"
+done
+mkdir -p "$out"
+for step; do "step_$step"; done
