@@ -165,13 +165,17 @@ pub const SORTED_CHILDREN_MAX: usize = 100_000;
 /// Beyond it the connections that are furthest behind are closed.
 pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// The size of the events that a connection's writes may add to a log that is more than half full,
-/// in bytes. Beyond it the connection's writes are paced.
+/// The size of the events that a session's writes may add to a log that is more than half full, in
+/// bytes. Beyond it the session's connection is paced, on whichever server it is.
 pub const UNPACED_EVENT_BYTES: usize = 256 << 10;
 
 /// The interval between the writes of a paced connection, in ms. Their responses keep its session
 /// alive.
 pub const PACED_WRITE_MS: u64 = 250;
+
+/// The number of intervals for which a connection stays paced, unless its writes add another
+/// [`UNPACED_EVENT_BYTES`] meanwhile.
+pub const PACED_INTERVALS: u8 = 4;
 
 /// Maximum number of client connections per server.
 pub const CLIENTS_MAX: usize = 16 * 1024;

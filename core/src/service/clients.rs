@@ -112,9 +112,11 @@ pub struct ClientConnections {
     step: u64,
     /// The work in this step for responses that could not wait for a later one.
     urgent_work: usize,
-    /// The bytes that each connection's writes have added to the event log since it became
-    /// congested.
-    congesting: BTreeMap<ConnId, usize>,
+    /// The bytes that each session's writes have added to the congested event log since the
+    /// session was last paced.
+    congesting: BTreeMap<SessionId, usize>,
+    /// The paced connections, each with the number of intervals for which it stays paced.
+    paced: BTreeMap<ConnId, u8>,
     /// When the paced connections may forward their next write.
     paced_write_at: Mono,
     /// Sessions whose clients were active since the last report to the leader.
@@ -172,6 +174,7 @@ impl ClientConnections {
             step: 0,
             urgent_work: 0,
             congesting: BTreeMap::new(),
+            paced: BTreeMap::new(),
             paced_write_at: Mono(0),
             touched: BTreeSet::new(),
             expiries: BTreeSet::new(),
@@ -305,14 +308,14 @@ impl ClientConnections {
 
     /// When [`ClientConnections::timer`] is needed next.
     pub fn deadline(&self) -> Option<Mono> {
-        let has_work = self.watches.needs_clean_up()
-            || self.watches.has_events()
-            || !self.congesting.is_empty();
-        let immediately = has_work.then_some(Mono::default());
+        if self.watches.needs_clean_up() || self.watches.has_events() {
+            return Some(Mono::default());
+        }
+        let paced_write = (!self.paced.is_empty()).then_some(self.paced_write_at);
         let expiry = self.expiries.first().map(|(at, _)| *at);
         let expiry = earlier(expiry, self.throttle.deadline());
         let alone = earlier(self.release_at, self.reads_from);
-        earlier(immediately, earlier(expiry, alone))
+        earlier(paced_write, earlier(expiry, alone))
     }
 
     /// Performs the work that is due: sends deferred notifications, removes a batch of watches of
@@ -469,7 +472,7 @@ impl ClientConnections {
         }
         self.queued_bytes -= c.queue.bytes();
         self.watches.remove_conn(conn);
-        self.congesting.remove(&conn);
+        self.paced.remove(&conn);
         if self.by_session.get(&c.session) == Some(&conn) {
             self.by_session.remove(&c.session);
         }

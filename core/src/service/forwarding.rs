@@ -86,6 +86,11 @@ pub enum ForwardedRequest {
         /// The sender's clock. [`LeaderReply::Touched`] returns it.
         at: Mono,
     },
+    /// This session's writes fire watches faster than the sender can send the notifications. The
+    /// leader sends [`LeaderReply::Pace`] to the server that has the session's connection.
+    Pace {
+        session: SessionId,
+    },
 }
 
 /// The leader's reply to the server that forwarded a request.
@@ -125,6 +130,10 @@ pub enum LeaderReply {
         /// waiting for its own disk.
         upto: Zxid,
     },
+    /// Relays another server's [`ForwardedRequest::Pace`].
+    Pace {
+        session: SessionId,
+    },
 }
 
 /// Maximum number of sessions in one [`ForwardedRequest::Touch`].
@@ -147,6 +156,8 @@ const BEGUN: u8 = 10;
 const TOUCHED: u8 = 11;
 const MARK: u8 = 12;
 const MARKED: u8 = 13;
+const PACE_REQUEST: u8 = 14;
+const PACE_REPLY: u8 = 15;
 
 fn header(kind: u8) -> Writer {
     let mut w = Writer::new();
@@ -216,6 +227,7 @@ impl ForwardedRequest {
             ForwardedRequest::AttachSession { .. }
             | ForwardedRequest::Begin { .. }
             | ForwardedRequest::Mark
+            | ForwardedRequest::Pace { .. }
             | ForwardedRequest::Sync { .. }
             | ForwardedRequest::Touch { .. } => return None,
         };
@@ -266,6 +278,11 @@ impl ForwardedRequest {
                 w.vector(sessions, |w, session| w.long(session.0));
                 w.finish()
             }
+            ForwardedRequest::Pace { session } => {
+                let mut w = header(PACE_REQUEST);
+                w.long(session.0);
+                w.finish()
+            }
         }
     }
 
@@ -296,6 +313,9 @@ impl ForwardedRequest {
                 let sessions = sessions(r)?;
                 ForwardedRequest::Touch { sessions, at }
             }
+            PACE_REQUEST => ForwardedRequest::Pace {
+                session: session(r)?,
+            },
             kind => return Err(unknown_kind(kind)),
         })
     }
@@ -366,6 +386,10 @@ impl LeaderReply {
                 w = header_with_id(SYNCED, *id);
                 w.long(upto.to_wire());
             }
+            LeaderReply::Pace { session } => {
+                w = header(PACE_REPLY);
+                w.long(session.0);
+            }
         }
         w.finish()
     }
@@ -388,6 +412,9 @@ impl LeaderReply {
             SYNCED => LeaderReply::Synced {
                 id: request_id(r)?,
                 upto: zxid(r)?,
+            },
+            PACE_REPLY => LeaderReply::Pace {
+                session: session(r)?,
             },
             kind => return Err(unknown_kind(kind)),
         })

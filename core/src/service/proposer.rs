@@ -279,6 +279,7 @@ impl Proposer {
             ForwardedRequest::OpenSession { .. } | ForwardedRequest::Mark => {}
             // These need no transaction.
             ForwardedRequest::Begin { .. }
+            | ForwardedRequest::Pace { .. }
             | ForwardedRequest::Sync { .. }
             | ForwardedRequest::Touch { .. } => return self.process(origin, request, context),
         }
@@ -386,6 +387,12 @@ impl Proposer {
                     sessions,
                     sent_at: at,
                 });
+            }
+            ForwardedRequest::Pace { session } => {
+                if let Some(owner) = self.tracker.owner(session) {
+                    let pace = LeaderReply::Pace { session };
+                    context.replies.push((owner.server, pace));
+                }
             }
         }
     }

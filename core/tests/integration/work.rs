@@ -322,29 +322,66 @@ fn watchers_that_pipeline_reads_between_writes_survive_a_flood() {
     }
 }
 
-fn log_bytes(c: &Cluster) -> u64 {
-    c.server(ONE).service().clients().watches().log_bytes()
+fn log_bytes(c: &Cluster, server: ServerId) -> u64 {
+    c.server(server).service().clients().watches().log_bytes()
 }
 
-#[test]
-fn a_writer_that_fills_the_event_log_waits_and_other_writers_do_not() {
-    const MULTIS: usize = 100;
-    let (mut c, _) = Cluster::with_leader(1);
-    let (writer, watchers) = watched_node(&mut c, ONE);
-    let (other, ..) = c.connect(ONE);
+/// Creates a child of `/p`, and returns a request that adds 1 MB of its events to the event log.
+fn multi_of_long_paths(c: &mut Cluster, server: ServerId, writer: ConnId) -> Request {
     let path = format!("/p/{}", "n".repeat(10_000));
-    c.expect_ok(ONE, writer, 1, &create_node(&path, 0));
-    let sets = multi(vec![set_op(&path); 50]);
-    (0..MULTIS).for_each(|_| c.send(ONE, writer, 2, &sets));
-    assert!(c.run_until(|c| log_bytes(c) > EVENT_LOG_BYTES_MAX / 2));
-    c.send(ONE, other, 1, &set("/p", "a"));
+    c.expect_ok(server, writer, 1, &create_node(&path, 0));
+    multi(vec![set_op(&path); 50])
+}
+
+/// Sends more events than the log of the watchers' server can hold, and checks that none is lost.
+fn fill_the_event_log(mut c: Cluster, writing: ServerId, watching: ServerId) {
+    const MULTIS: usize = 100;
+    let (other, watchers) = watched_node(&mut c, watching);
+    let (writer, ..) = c.connect(writing);
+    let sets = multi_of_long_paths(&mut c, writing, writer);
+    (0..MULTIS).for_each(|_| c.send(writing, writer, 2, &sets));
+    assert!(c.run_until(|c| log_bytes(c, watching) > EVENT_LOG_BYTES_MAX / 2));
+    c.send(watching, other, 1, &set("/p", "a"));
     assert!(c.run_until(|c| !c.inbox[&other].is_empty()));
-    assert!(log_bytes(&c) > EVENT_LOG_BYTES_MAX / 2);
-    c.run_until_idle();
+    assert!(log_bytes(&c, watching) > EVENT_LOG_BYTES_MAX / 2);
+    c.run(3000);
     assert_eq!(c.inbox[&writer].len(), MULTIS);
     for conn in watchers {
         assert_eq!(c.inbox[&conn].len(), 50 * MULTIS + 2);
     }
+}
+
+#[test]
+fn a_writer_that_fills_the_event_log_waits_and_other_writers_do_not() {
+    fill_the_event_log(Cluster::with_leader(1).0, ONE, ONE);
+}
+
+#[test]
+fn a_writer_on_a_follower_that_fills_the_event_log_of_the_leader_waits() {
+    let (c, leader) = Cluster::with_leader(3);
+    fill_the_event_log(c, ONE, leader);
+}
+
+#[test]
+fn a_follower_with_a_congested_event_log_paces_a_writer_on_another_follower() {
+    // The test bed runs the timers of lower server ids first, so the server with the highest id
+    // is the slowest to send notifications. It must not be the leader.
+    let (mut c, slowest) = Cluster::with_leader(3);
+    c.crash(slowest);
+    c.run(5000);
+    c.boot(slowest);
+    c.run(5000);
+    assert_eq!(c.others(c.leader().expect("a leader")), [ONE, slowest]);
+    watched_node(&mut c, slowest);
+    let (writer, ..) = c.connect(ONE);
+    let sets = multi_of_long_paths(&mut c, ONE, writer);
+    (0..50).for_each(|_| c.send(ONE, writer, 2, &sets));
+    c.run_until_idle();
+    c.send(ONE, writer, 3, &set("/p", "a"));
+    c.run_until_idle();
+    assert!(!xids(&mut c, writer).contains(&3));
+    c.run(1500);
+    assert!(xids(&mut c, writer).contains(&3));
 }
 
 #[test]
@@ -354,7 +391,7 @@ fn the_event_log_counts_each_acl_once() {
     c.send(ONE, writer, 2, &flood());
     assert!(c.run_until(|c| !c.inbox[&writer].is_empty()));
     // The events take about 160 kB, and their ACL more than 100 kB.
-    assert!((260_000..360_000).contains(&log_bytes(&c)));
+    assert!((260_000..360_000).contains(&log_bytes(&c, ONE)));
     c.run_until_idle();
-    assert_eq!(log_bytes(&c), 0);
+    assert_eq!(log_bytes(&c, ONE), 0);
 }

@@ -206,6 +206,7 @@ fn describe_request(request: &ForwardedRequest) -> Option<String> {
             format!("Request: session {session} has moved here")
         }
         ForwardedRequest::Sync { session, .. } => format!("Request: sync of session {session}"),
+        ForwardedRequest::Pace { session } => format!("Request: pace session {session}"),
         ForwardedRequest::Mark | ForwardedRequest::Touch { .. } => return None,
     })
 }
@@ -216,6 +217,7 @@ fn describe_reply(reply: &LeaderReply) -> Option<String> {
             format!("Begun: the leader's last proposal is {last_proposed}")
         }
         LeaderReply::Marked | LeaderReply::Touched { .. } => return None,
+        LeaderReply::Pace { session } => format!("Reply: pace session {session}"),
         LeaderReply::Rejected { .. } => "Reply: rejected".into(),
         LeaderReply::SessionUnknown { .. } => "Reply: unknown session".into(),
         LeaderReply::Synced { upto, .. } => format!("Reply: synced up to {upto}"),

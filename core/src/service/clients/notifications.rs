@@ -1,12 +1,14 @@
 //! Sends watch notifications within the budget of a step. See [`crate::service::watch::delivery`].
 
 use super::ClientConnections;
-use crate::base::limits::{PACED_WRITE_MS, UNPACED_EVENT_BYTES};
-use crate::base::{ConnId, Outbox, Zxid, work};
+use crate::base::limits::{PACED_INTERVALS, PACED_WRITE_MS, UNPACED_EVENT_BYTES};
+use crate::base::{ConnId, Mono, Outbox, SessionId, Zxid, work};
 use crate::proto::perms;
 use crate::service::StepContext;
 use crate::service::auth;
 use crate::service::database::AppliedTxn;
+use crate::service::forwarding::ForwardedRequest;
+use std::mem::take;
 
 impl ClientConnections {
     /// Publishes the events of the transaction that follows `previous`, and sends as many
@@ -24,15 +26,8 @@ impl ClientConnections {
         if !self.watches.has_events() {
             return;
         }
-        if self.watches.is_congested()
-            && let Some(writer) = self.by_session.get(&applied.header.session)
-            && let Some(c) = self.conns.get_mut(writer)
-        {
-            let published = self.congesting.entry(*writer).or_default();
-            *published = published.saturating_add(bytes);
-            if *published > UNPACED_EVENT_BYTES {
-                c.queue.set_write_allowance(Some(0));
-            }
+        if self.watches.is_congested() {
+            self.charge_writer(applied, bytes, out);
         }
         for conn in self.watches.too_far_behind(self.limits.request_work / 4) {
             let reason = "the client's watches fire faster than this server can send notifications";
@@ -41,24 +36,55 @@ impl ClientConnections {
         self.notify_in_turns(self.meter.left(), out);
     }
 
-    /// Applies backpressure to the connections that fill the event log: each may forward one write
-    /// per interval until the log is at most half full. Other writers are not delayed.
+    /// Records that a transaction has added `bytes` to the congested event log, and applies
+    /// backpressure to its session once that session has added too much. Other writers are not
+    /// delayed.
+    fn charge_writer(&mut self, applied: &AppliedTxn, bytes: usize, out: &mut StepContext<'_>) {
+        let session = applied.header.session;
+        let published = bytes + self.congesting.remove(&session).unwrap_or(0);
+        if published == 0 || applied.closed_session.is_some() {
+            return;
+        }
+        if published <= UNPACED_EVENT_BYTES {
+            self.congesting.insert(session, published);
+        } else if self.by_session.contains_key(&session) {
+            self.pace(session, out.now.mono);
+        } else {
+            out.requests.push(ForwardedRequest::Pace { session });
+        }
+    }
+
+    /// Limits a session's connection to one write per interval, for the next few intervals.
+    pub(super) fn pace(&mut self, session: SessionId, now: Mono) {
+        let Some(conn) = self.by_session.get(&session) else {
+            return;
+        };
+        if self.paced.is_empty() {
+            self.paced_write_at = now.plus_ms(PACED_WRITE_MS);
+        }
+        if self.paced.insert(*conn, PACED_INTERVALS).is_none() {
+            let c = self.conns.get_mut(conn);
+            let c = c.expect("a session's connection exists");
+            c.queue.set_write_allowance(Some(0));
+        }
+    }
+
+    /// Lets each paced connection forward its next write, if the interval has ended.
     pub(super) fn pace_writers(&mut self, out: &mut StepContext<'_>) {
-        let is_congested = self.watches.is_congested();
-        if self.congesting.is_empty() || is_congested && out.now.mono < self.paced_write_at {
+        if self.paced.is_empty() || out.now.mono < self.paced_write_at {
             return;
         }
         self.paced_write_at = out.now.mono.plus_ms(PACED_WRITE_MS);
-        let mut paced = self.congesting.clone();
-        paced.retain(|_, published| *published > UNPACED_EVENT_BYTES);
-        if !is_congested {
-            self.congesting.clear();
-        }
-        for conn in paced.into_keys() {
-            if let Some(c) = self.conns.get_mut(&conn) {
-                c.queue.set_write_allowance(is_congested.then_some(1));
-                self.send_waiting(conn, out);
+        for (conn, intervals) in take(&mut self.paced) {
+            let Some(c) = self.conns.get_mut(&conn) else {
+                continue;
+            };
+            let stays_paced = intervals > 1;
+            c.queue.set_write_allowance(stays_paced.then_some(1));
+            if stays_paced {
+                self.paced.insert(conn, intervals - 1);
             }
+            self.send_waiting(conn, out);
         }
     }
 
@@ -76,6 +102,9 @@ impl ClientConnections {
             self.respond_within(conn, capacity, work::TURN.min(budget), out);
         }
         self.watches.trim_events();
+        if !self.watches.is_congested() {
+            self.congesting.clear();
+        }
     }
 
     /// Sends a connection its notifications up to the transaction `upto`, or all of them. Returns

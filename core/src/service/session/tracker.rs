@@ -156,6 +156,11 @@ impl SessionTracker {
         Some(self.sessions.get(&session)?.timeout_ms)
     }
 
+    /// The connection that owns a session, if this leader knows it.
+    pub fn owner(&self, session: SessionId) -> Option<SessionOwner> {
+        self.sessions.get(&session)?.owner
+    }
+
     /// Checks a request from a connection. If the session has no owner, that connection becomes the
     /// owner.
     pub fn check(&mut self, session: SessionId, from: SessionOwner) -> SessionCheck {
