@@ -43,6 +43,8 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
         let listed = cfg.servers.iter().filter(|(_, line)| !line.is_wildcard());
         servers.extend(listed.map(|(id, line)| (*id, line.clone())));
     }
+    let voters = servers.iter().filter(|(_, line)| !line.observes);
+    let voters: Vec<String> = voters.map(|(id, _)| id.to_string()).collect();
     let members = servers.iter();
     let members = members.map(|(id, line)| (id.to_string(), client_address(*id, line, cfg)));
     let mut members: Vec<_> = members.collect();
@@ -59,7 +61,12 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
         let response = ask(&at, "srvr").and_then(|srvr| {
             let reported = srvr.lines().filter_map(|line| line.strip_prefix(PROBLEM));
             problems.extend(reported.map(|problem| (format!("server {id}"), problem.to_string())));
-            state(&srvr, &ask(&at, "mntr")?)
+            let (role, zxid) = state(&srvr, &ask(&at, "mntr")?)?;
+            if role == "observer" && voters.contains(&id) {
+                let problem = "this server has not yet learned that it was promoted to a voter";
+                problems.push((format!("server {id}"), problem.to_string()));
+            }
+            Ok((role, zxid))
         });
         (id, at, response)
     });

@@ -2,7 +2,7 @@
 
 use super::message::{LearnerInfo, Message};
 use super::status::{PeerState, Status};
-use super::test_cluster::{Disk, TestCluster};
+use super::test_cluster::{Disk, TestCluster, configuration_of};
 use super::{LinkKind, Zab, ZabInput, ZabOutput};
 use crate::base::{Addresses, EnsembleId, Epoch, LinkId, Output, Problem, ServerId, Zxid};
 use crate::committed_log::Update;
@@ -117,6 +117,37 @@ fn with_certificates_a_returned_server_votes_once_every_voter_knows_of_its_retur
     cluster.start(ONE);
     cluster.wait(2_000);
     assert!(cluster.is_serving() && zab(&cluster, FOUR).may_vote());
+}
+
+#[test]
+fn with_certificates_a_lagging_observer_votes_only_once_it_knows_of_a_return() {
+    let observer = ServerId(5);
+    let mut cluster = TestCluster::new(4, 1);
+    cluster.config.sync_limit = 50;
+    (cluster.reconfig_enabled, cluster.identifies_peers) = (true, true);
+    cluster.start_all();
+    cluster.wait(1_000);
+    let change = |cluster: &mut TestCluster, voters: &[u16]| {
+        let mut roles = roles(voters);
+        if !roles.voters.contains(&observer) {
+            roles.observers.insert(observer);
+        }
+        assert!(cluster.reconfigure(FOUR, &roles));
+        cluster.wait(200);
+    };
+    let votes = |cluster: &TestCluster, id: ServerId| {
+        let last = configuration_of(&cluster.servers[&FOUR].disk.logged());
+        last.is_some_and(|last| last.members[&id].incarnation.is_some())
+    };
+    change(&mut cluster, &[2, 3, 4]);
+    cluster.wait(2_000);
+    cluster.paused_disks.insert(observer);
+    change(&mut cluster, &[1, 2, 3, 4]);
+    cluster.run_until(400, "server 1 votes", |cluster| votes(cluster, ONE));
+    change(&mut cluster, &[1, 4, 5]);
+    assert!(!votes(&cluster, observer));
+    cluster.paused_disks.clear();
+    cluster.run_until(5_000, "server 5 votes", |cluster| votes(cluster, observer));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::Leader;
 use super::learner_progress::{Dismissal, SyncStage};
 use crate::base::{Now, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Update;
-use crate::members::{Configuration, Seat};
+use crate::members::Configuration;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::reconfiguration::{next_configuration, waits_for_listed_voters};
@@ -30,7 +30,7 @@ impl Leader {
             .chain([local.replica()]);
         let synced: Vec<ReplicaId> = synced.collect();
         let admissible = (synced.iter())
-            .filter(|replica| self.is_admissible(local, replica.server))
+            .filter(|replica| self.is_admissible(local, **replica))
             .map(|replica| (replica.server, replica.incarnation))
             .collect();
         if let Some(current) = local.delivered_configuration() {
@@ -55,20 +55,24 @@ impl Leader {
     ///
     /// A voter that has missed the return of a removed server still excludes that server. If peers
     /// are identified by certificates, it does not believe the server's own report either, so a
-    /// quorum of such servers could not elect a leader. The returning server therefore votes only
-    /// once every voter has the configuration that added it.
-    fn is_admissible(&self, local: &LocalState, returning: ServerId) -> bool {
+    /// quorum of such servers could not elect a leader. A new voter must therefore have the current
+    /// membership itself, and a returning server votes only once every voter has it too.
+    fn is_admissible(&self, local: &LocalState, replica: ReplicaId) -> bool {
         let current = local.voters();
-        let is_informed = |(server, seat): (&ServerId, &Seat)| {
+        let is_informed = |server: ServerId| {
             let mut learners = self.learners.values();
-            seat.incarnation.is_none()
-                || *server == local.me()
-                || current.seat(returning).is_some()
-                    && learners.any(|l| l.replica.server == *server && l.acked >= current.version)
+            server == local.me()
+                || learners.any(|l| l.replica.server == server && l.acked >= current.version)
+        };
+        let is_return_known = || {
+            let mut seats = current.members.iter();
+            current.seat(replica.server).is_some()
+                && seats.all(|(server, seat)| seat.incarnation.is_none() || is_informed(*server))
         };
         !local.config.file.identifies_peers
-            || !current.was_removed(returning)
-            || current.members.iter().all(is_informed)
+            || current.is_voter(replica)
+            || is_informed(replica.server)
+                && (!current.was_removed(replica.server) || is_return_known())
     }
 
     /// Stops serving the learners that this leader excludes, and closes their links when that is
