@@ -54,23 +54,31 @@ else
     echo "check.sh: SKIPPED, because this user is not root and has no passwordless sudo" >&2
 fi
 
+# The client suites mostly wait for timeouts, so they run beside the simulator's checks, which get a
+# lower priority.
+wait $installing_clients || { echo "check.sh: ci/steps/install-clients.sh failed; see above" >&2; exit 1; }
+binaries=$(ci/steps/build.sh)
+ci/steps/clients.sh >"$binaries/clients.log" 2>&1 &
+testing_clients=$!
+
 step "smoke sweep"
-sim=$(ci/steps/build.sh)/sim
-"$sim" sweep --seeds "${SWEEP:-0..20}" --jobs 2
-"$sim" sweep --seeds 0..1 --jobs 2 --scenario scenarios
+nice -n 19 "$binaries/sim" sweep --seeds "${SWEEP:-0..20}" --jobs 2
+nice -n 19 "$binaries/sim" sweep --seeds 0..1 --jobs 2 --scenario scenarios
 
 step "checking without the servers' log"
-ci/steps/logless.sh 2 2
-ci/steps/logless.sh 1 20 3
+nice -n 19 ci/steps/logless.sh 2 2
+nice -n 19 ci/steps/logless.sh 1 20 3
 
 step "faults outside the fault model cause violations"
-ci/steps/negative.sh 4
+nice -n 19 ci/steps/negative.sh 4
 
 step "determinism"
-MODES="debug-jobs-2 debug-alone" ci/steps/determinism.sh 2
+MODES="debug-jobs-2 debug-alone" nice -n 19 ci/steps/determinism.sh 2
 
 step "third-party clients"
-wait $installing_clients || { echo "check.sh: ci/steps/install-clients.sh failed; see above" >&2; exit 1; }
-ci/steps/clients.sh
+code=0
+wait $testing_clients || code=$?
+cat "$binaries/clients.log"
+[ $code -eq 0 ]
 
 step "all checks passed"
