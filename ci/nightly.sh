@@ -16,7 +16,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
-known+=" imports deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
+known+=" imports takeover deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
@@ -173,6 +173,10 @@ imports() {
     part imports apache_files
     part import-speed ci/steps/import-speed.py "${CARGO_TARGET_DIR:-target}/release/gamekeeper"
 }
+
+# Takes over Apache ZooKeeper ensembles under writing clients, and kills a server at each step.
+takeover_tests() { ci/steps/install-clients.sh && e2e takeover; }
+takeover() { part takeover takeover_tests; }
 
 # Starts ensembles from the configurations that deployment tools generate.
 generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }

@@ -27,6 +27,20 @@ pub enum Problem {
     )]
     BootstrapForbidden,
     #[error(
+        "the takeover waits, because servers {} have taken over no files of Apache ZooKeeper. Correct their dataDir \
+         and mounts, and restart them. If one has lost its disk, first copy snapshot.* from another server's \
+         version-2 into its own. To create an empty ensemble instead, remove gamekeeper.takeover",
+        id_list(.0)
+    )]
+    TakeoverLacksFiles(Vec<ServerId>),
+    #[error(
+        "the takeover needs Apache ZooKeeper's transaction log on a majority of the voters, but servers {} have \
+         none. Correct their dataLogDir and mounts, and restart them. If ZooKeeper never logged a transaction, \
+         use `gamekeeper undo-takeover` and `gamekeeper import`",
+        id_list(.0)
+    )]
+    TakeoverLacksLogs(Vec<ServerId>),
+    #[error(
         "this server is empty and servers {} have data, so it waits for their leader. If a majority of the disks \
          is lost, run `gamekeeper recover` on a survivor. To restore a backup, import it on every server",
         id_list(.0)

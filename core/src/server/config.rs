@@ -31,6 +31,7 @@ impl ServerConfig {
                 file: ServerFile::new(me, members),
                 process: ProcessId::new(session_seed),
                 new_ensemble: EnsembleId::new(session_seed),
+                origin: None,
                 tick_ms: u64::from(tick_ms),
                 init_limit: 10,
                 sync_limit: 5,

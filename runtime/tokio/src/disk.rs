@@ -62,7 +62,10 @@ pub struct DirectoryLock {
 
 impl DirectoryLock {
     /// Creates the directories if necessary, and locks them.
-    fn acquire(dir: &Path, log_dir: Option<&Path>) -> io::Result<DirectoryLock> {
+    ///
+    /// # Errors
+    /// With the kind `ResourceBusy` if another process holds the lock.
+    pub fn acquire(dir: &Path, log_dir: Option<&Path>) -> io::Result<DirectoryLock> {
         let log_dir = log_dir.filter(|log_dir| *log_dir != dir);
         let mut locks = Vec::new();
         for dir in [Some(dir), log_dir].into_iter().flatten() {

@@ -14,6 +14,7 @@ mod metrics;
 mod recover;
 mod server_stats;
 mod status;
+mod takeover;
 mod zoo_cfg;
 
 use admin::Admin;
@@ -112,6 +113,15 @@ enum Command {
         #[arg(long)]
         accept_loss: bool,
     },
+    /// Undo gamekeeper.takeover on this stopped server, so that Apache ZooKeeper can start again
+    ///
+    /// Delete the imported data and lift the fence. The command fails once the server has joined an
+    /// epoch, because Gamekeeper may have accepted writes by then.
+    UndoTakeover {
+        /// The configuration file of the server
+        #[arg(value_name = "ZOO.CFG")]
+        config: PathBuf,
+    },
     /// Export a snapshot in Apache ZooKeeper's format; the server may be running
     ///
     /// `gamekeeper import` can read the snapshot, so it also serves as a backup.
@@ -197,10 +207,6 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             accept_loss,
         } => {
             let cfg = read(config)?;
-            if from.is_none() && cfg.servers.len() > 1 {
-                let hint = "copy one server's data to the others and specify it with --from";
-                return Err(format!("all servers must start from the same data: {hint}"));
-            }
             let own_logs = cfg.log_dir.as_ref().filter(|_| from.is_none());
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
@@ -213,6 +219,7 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             };
             print_line(&summary);
         }
+        Command::UndoTakeover { config } => print_line(&takeover::undo(&read(config)?)?),
         Command::Export {
             config,
             to,
@@ -259,14 +266,23 @@ fn check(path: &Path) -> Result<(), String> {
         ));
     }
     let cfg = cfg.map_err(|error| error.to_string())?;
-    encrypted(&cfg)?;
+    check_keys(&cfg)?;
+    if takeover::is_due(&cfg)? {
+        print_line(&takeover::rehearse(&cfg)?);
+    }
+    print_line(&format!("{shown}: the configuration is valid"));
+    Ok(())
+}
+
+/// Checks that the TLS stores and the keytab can be loaded.
+fn check_keys(cfg: &ZooCfg) -> Result<(), String> {
+    encrypted(cfg)?;
     for port in &cfg.http {
         admin::encryption(port)?;
     }
     if let Some(cfg) = &cfg.kerberos {
         kerberos::read_keytab(cfg)?;
     }
-    print_line(&format!("{shown}: the configuration is valid"));
     Ok(())
 }
 
@@ -286,6 +302,10 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     if cfg.audit == Some(AuditTarget::ServerLog) && arguments.log_level < LevelFilter::INFO {
         let hint = "raise the log level, or set gamekeeper.auditFile";
         return Err(format!("audit.enable needs --log-level info: {hint}"));
+    }
+    if takeover::is_due(&cfg)? {
+        check_keys(&cfg)?;
+        takeover::take_over(&cfg, server_config(&cfg, Now::default()).store)?;
     }
     check_data_dir(&cfg)?;
     data::become_owner(&cfg)?;
@@ -331,11 +351,14 @@ fn open_log(arguments: &Arguments) {
 /// data, or an unmounted disk.
 fn check_data_dir(cfg: &ZooCfg) -> Result<(), String> {
     let apache = cfg.data_dir.join(data::APACHE_DIR);
+    if cfg.takes_over && apache.exists() {
+        return Ok(());
+    }
     if apache.exists() && !data::has_data(cfg) {
         return Err(format!(
             "{} contains Apache ZooKeeper data. If the ensemble has already been migrated and the other servers \
              have a leader, that data is outdated: move this directory away and start the server, so that it \
-             rejoins. If the ensemble has not been migrated yet, run `gamekeeper import ZOO.CFG`",
+             rejoins. If the ensemble has not been migrated yet, set gamekeeper.takeover=true on all servers",
             apache.display()
         ));
     }
@@ -389,6 +412,7 @@ async fn run(cfg: &ZooCfg, encrypted: Encrypted, operators: &Handle) -> Result<E
     let cfg = &check_quorum_port(cfg, &runtime).await;
     let mut settings = server_config(cfg, runtime.now());
     settings.service.accounts.gssapi = cfg.kerberos.as_ref().map(kerberos::start).transpose()?;
+    settings.zab.origin = takeover::origin::read(cfg)?;
     let server = Server::new(settings);
     let mut config = host_config(cfg);
     // Reserve half of the file descriptors for the log, peers and operators.
@@ -548,6 +572,7 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.service.members.voters_min = if cfg.standalone { 2 } else { 1 };
     config.zab.file.reconfig_enabled = cfg.may_reconfigure;
     config.zab.file.may_bootstrap = cfg.may_bootstrap;
+    config.zab.file.needs_imports = cfg.takes_over;
     config.zab.file.identifies_peers = cfg
         .peer_tls
         .as_ref()

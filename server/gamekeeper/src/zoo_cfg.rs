@@ -171,6 +171,8 @@ pub struct ZooCfg {
     pub may_reconfigure: bool,
     /// `gamekeeper.bootstrap`: empty servers may create a new ensemble.
     pub may_bootstrap: bool,
+    /// `gamekeeper.takeover`: a server without data fences and imports Apache ZooKeeper's.
+    pub takes_over: bool,
     /// `standaloneEnabled`: a single listed server runs in standalone mode.
     pub standalone: bool,
     pub snapshots_kept: usize,
@@ -309,6 +311,7 @@ impl ZooCfg {
             read_only_mode,
             may_reconfigure: file.switch("reconfigEnabled"),
             may_bootstrap: file.flag_or("gamekeeper.bootstrap", true)?,
+            takes_over: file.flag_or("gamekeeper.takeover", false)?,
             standalone,
             snapshots_kept: file
                 .number("autopurge.snapRetainCount", 3, i32::MIN..=i32::MAX)?

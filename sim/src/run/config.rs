@@ -56,6 +56,7 @@ pub fn server_config(
             file: server_file,
             process: ProcessId::new(rng.word()),
             new_ensemble: EnsembleId::new(rng.word()),
+            origin: None,
             tick_ms: timing.tick_ms,
             init_limit: timing.init_limit,
             sync_limit: timing.sync_limit,

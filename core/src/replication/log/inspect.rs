@@ -1,7 +1,8 @@
-//! Reads a single log or snapshot file for inspection.
+//! Reads a single log, snapshot or epoch file for inspection.
 
+use super::epochs::EpochCopy;
 use super::names::{self, FileKind};
-use super::{Entry, segment, snapshot_files};
+use super::{Entry, EpochRecord, segment, snapshot_files};
 use bytes::Bytes;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,4 +28,12 @@ pub fn read_file(name: &str, bytes: &Bytes) -> Option<FileContent> {
         }
         _ => None,
     }
+}
+
+/// Returns the intact copies of the epoch record. `read` returns the content of a file in the data
+/// directory.
+pub fn read_epochs(read: impl Fn(&str) -> Option<Vec<u8>>) -> Vec<EpochRecord> {
+    let files = [names::EPOCH_A, names::EPOCH_B].into_iter();
+    let copies = files.filter_map(|name| EpochCopy::decode(&read(name)?));
+    copies.map(|copy| copy.record).collect()
 }

@@ -52,7 +52,7 @@ mod testdisk;
 #[cfg(test)]
 mod tests;
 
-pub use inspect::{FileContent, read_file};
+pub use inspect::{FileContent, read_epochs, read_file};
 pub use missing_files::{MissingFile, check_complete};
 pub use record::span as record_bytes;
 pub use store::Store;

@@ -15,6 +15,15 @@ use crate::committed_log::Entry;
 use crate::members::{Configuration, Seat};
 use std::collections::BTreeSet;
 
+/// An initial voter. The greatest one writes the first configuration, so its data replaces that of
+/// the others.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct InitialVoter {
+    origin: Option<Position>,
+    position: Position,
+    replica: ReplicaId,
+}
+
 /// The peers that belong to an ensemble, except for ensembles that some peer reports as retired.
 fn peers_with_data(local: &LocalState) -> impl Iterator<Item = &Status> {
     let is_retired = |id| local.links.peers().any(|peer| peer.retired.contains(&id));
@@ -47,14 +56,11 @@ pub(super) fn listens_until(local: &LocalState, now: Mono) -> Option<Mono> {
     listens.then_some(until)
 }
 
-/// The listed voters and their positions, if this empty server and its peers may bootstrap.
+/// The listed voters, if this empty server and its peers may bootstrap.
 ///
 /// # Errors
 /// The problem that prevents bootstrap.
-pub(super) fn initial_voters(
-    local: &LocalState,
-    now: Mono,
-) -> Result<Vec<(Position, ReplicaId)>, Problem> {
+pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<InitialVoter>, Problem> {
     if local.links.is_excluded {
         return Err(Problem::Removed);
     }
@@ -82,10 +88,18 @@ pub(super) fn initial_voters(
     for &server in &roles.voters {
         let peer = local.links.peer(server);
         match peer.map(|peer| (peer, peer.state)) {
-            _ if server == local.me() => voters.push((local.position(), local.replica())),
+            _ if server == local.me() => voters.push(InitialVoter {
+                origin: local.origin(),
+                position: local.position(),
+                replica: local.replica(),
+            }),
             Some((peer, _)) if peer.file.roles() != roles => differing.push(server),
             Some((peer, PeerState::Looking { position, vote })) if vote.is_none() => {
-                voters.push((position, peer.replica));
+                voters.push(InitialVoter {
+                    origin: peer.origin,
+                    position,
+                    replica: peer.replica,
+                });
             }
             Some(_) | None => missing.push(server),
         }
@@ -94,13 +108,33 @@ pub(super) fn initial_voters(
         Err(Problem::BootstrapListsDiffer(differing))
     } else if !missing.is_empty() {
         Err(Problem::BootstrapWaits(missing))
+    } else if local.config.file.needs_imports {
+        check_takeover(&voters).map(|()| voters)
     } else {
         Ok(voters)
     }
 }
 
+/// Checks that every voter has fenced a server of the old ensemble, which a voter with a wrong disk
+/// has not. A majority must also have imported data, so that every old quorum is represented.
+fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
+    let ids = |is_wanted: fn(&InitialVoter) -> bool| -> Vec<ServerId> {
+        let wanted = voters.iter().filter(|voter| is_wanted(voter));
+        wanted.map(|voter| voter.replica.server).collect()
+    };
+    let without_files = ids(|voter| voter.origin.is_none());
+    let without_log = ids(|voter| voter.position.last == Zxid::ZERO);
+    if !without_files.is_empty() {
+        Err(Problem::TakeoverLacksFiles(without_files))
+    } else if 2 * without_log.len() >= voters.len() {
+        Err(Problem::TakeoverLacksLogs(without_log))
+    } else {
+        Ok(())
+    }
+}
+
 /// Logs the first configuration if bootstrap is possible and this server is the designated writer:
-/// the voter with the most recent log, or with the highest id among equals.
+/// the voter with the most recent imported data, or with the highest id among equals.
 pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
     // Wait until every listed server was dialled, because even an observer may have data.
     if local.ensemble().is_some() || !local.is_available() || !local.links.has_tried_all() {
@@ -109,10 +143,11 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
     let Ok(voters) = initial_voters(local, now.mono) else {
         return;
     };
-    if voters.iter().max().map(|(_, replica)| *replica) != Some(local.replica()) {
+    if voters.iter().max().map(|voter| voter.replica) != Some(local.replica()) {
         return;
     }
-    let voters: Vec<ReplicaId> = voters.into_iter().map(|(_, replica)| replica).collect();
+    let highest = voters.iter().map(|voter| voter.position.last).max();
+    let voters: Vec<ReplicaId> = voters.into_iter().map(|voter| voter.replica).collect();
     let seat = |observes, incarnation| Seat {
         observes,
         incarnation,
@@ -123,9 +158,12 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
         .map(|voter| (voter.server, seat(false, Some(voter.incarnation))))
         .chain(observers.map(|observer| (observer, seat(true, None))));
     let last = local.log.last();
+    // Older data has a higher zxid if it was imported later. The first configuration must exceed
+    // that zxid, or its holder would not vote for this server.
+    let highest = highest.unwrap_or(last);
     let zxid = match last.counter().checked_add(1) {
-        Some(counter) => Zxid::new(last.epoch(), counter),
-        None => Zxid::new(Epoch(last.epoch().0 + 1), 1),
+        Some(counter) if last == highest => Zxid::new(last.epoch(), counter),
+        Some(_) | None => Zxid::new(Epoch(highest.epoch().0.saturating_add(1)), 1),
     };
     let mut first = Configuration::first(zxid, local.config.new_ensemble, seats.collect());
     refresh_addresses(&mut first, local, &voters);

@@ -466,6 +466,7 @@ fn no_server_can_exhaust_the_epochs() {
                 configuration: Zxid::ZERO,
                 excluded: Vec::new(),
                 has_served: true,
+                origin: None,
                 addresses: Addresses::from([(
                     ServerId(3),
                     vec![file.0[&ServerId(3)].name().into()],

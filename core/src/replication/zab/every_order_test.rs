@@ -16,6 +16,7 @@
 //! * Time passes only when nothing else can happen, so no timeout overtakes a message.
 
 use super::LinkKind;
+use super::import_test::{NO_LOG, takeover};
 use super::message::Message;
 use super::test_cluster::{Disk, End, Item, TestCluster};
 use crate::base::event::Role;
@@ -118,7 +119,7 @@ impl State {
         let servers = self.cluster.servers.iter();
         let down = servers.filter(|(_, server)| server.zab.is_none());
         let mut steps: Vec<Step> = down.map(|(id, _)| Step::Start(*id)).collect();
-        let has_quorum = if self.cluster.invariants.order.is_empty() {
+        let has_quorum = if !self.cluster.invariants.is_bootstrapped() {
             // Bootstrap needs every voter.
             steps.is_empty()
         } else {
@@ -354,6 +355,24 @@ fn bootstrap_and_one_transaction() {
 #[ignore = "long; part of ci/nightly.sh"]
 fn bootstrap_and_one_crash() {
     search(started(8), 0, 1);
+}
+
+/// Server 1 has the most recent data. Server 3 lagged and imported last. Server 2 has no log.
+fn started_takeover() -> TestCluster {
+    let mut cluster = takeover([Some((2, 2, 9)), NO_LOG, Some((2, 2, 5))], IDS[0]);
+    cluster.start_all();
+    cluster
+}
+
+#[test]
+fn a_takeover() {
+    search(started_takeover(), 0, 0);
+}
+
+#[test]
+#[ignore = "long; part of ci/nightly.sh"]
+fn a_takeover_and_one_crash() {
+    search(started_takeover(), 0, 1);
 }
 
 #[test]

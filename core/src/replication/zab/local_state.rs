@@ -391,6 +391,7 @@ impl LocalState {
             replica: self.replica,
             ensemble: self.ensemble(),
             retired: configuration.map_or_else(Vec::new, |last| last.retired.clone()),
+            origin: self.origin(),
             state,
             members: seats().map(|(id, _)| *id).collect(),
             voters: seats()
@@ -447,6 +448,16 @@ impl LocalState {
             current: self.epochs.current,
             last: self.log.last(),
         }
+    }
+
+    /// The origin of this empty server's imported data. It is zero if corruption has destroyed that
+    /// data.
+    pub(super) fn origin(&self) -> Option<Position> {
+        let origin = self.config.origin.filter(|_| self.ensemble().is_none())?;
+        if self.log.last() == Zxid::ZERO {
+            return Some(Position::default());
+        }
+        Some(origin)
     }
 
     /// The last zxid in the log that is known to be committed.

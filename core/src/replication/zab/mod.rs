@@ -38,6 +38,8 @@ mod disk_test;
 #[cfg(test)]
 mod every_order_test;
 #[cfg(test)]
+mod import_test;
+#[cfg(test)]
 mod removal_test;
 #[cfg(test)]
 mod script_test;
@@ -64,6 +66,7 @@ use crate::members::Members;
 use crate::replication::log::{LogCommand, LogEvent, StoreCommand};
 use bytes::Bytes;
 use message::Message;
+use status::Position;
 use std::net::IpAddr;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,6 +77,10 @@ pub struct ZabConfig {
     pub process: ProcessId,
     /// Random: the id of the ensemble if this process bootstraps one.
     pub new_ensemble: EnsembleId,
+    /// If the data directory was imported: the position that the data had in the ensemble from which
+    /// it came. The zxid of an import is derived from the clock, so it cannot tell which data is more
+    /// recent. The position is zero if a takeover has fenced the old server, but found no log to import.
+    pub origin: Option<Position>,
     /// `tickTime`, ms.
     pub tick_ms: u64,
     /// `initLimit`, in ticks: the timeout for connecting, discovery and synchronisation.

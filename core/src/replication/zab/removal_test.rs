@@ -282,6 +282,7 @@ fn a_removed_server_cannot_lie_its_way_back() {
         state: PeerState::Leading { epoch: Epoch(50) },
         configuration: Zxid::new(Epoch(50), 1),
         has_served: false,
+        origin: None,
         addresses,
         ..honest.clone()
     };

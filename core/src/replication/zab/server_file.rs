@@ -21,6 +21,8 @@ pub struct ServerFile {
     pub reconfig_enabled: bool,
     /// `gamekeeper.bootstrap`: empty servers may create an ensemble.
     pub may_bootstrap: bool,
+    /// `gamekeeper.takeover`: an ensemble is created only from the data of the old one.
+    pub needs_imports: bool,
     /// True if a peer must prove its server id with a certificate. Otherwise a removed server could
     /// use any id, so nothing is gained by distrusting what it reports about itself.
     pub identifies_peers: bool,
@@ -35,6 +37,7 @@ impl ServerFile {
             members,
             reconfig_enabled: false,
             may_bootstrap: true,
+            needs_imports: false,
             identifies_peers: false,
         }
     }

@@ -65,6 +65,8 @@ pub struct Status {
     pub ensemble: Option<EnsembleId>,
     /// The ensembles that the sender's ensemble has replaced.
     pub retired: Vec<EnsembleId>,
+    /// The origin of the sender's imported data, while the sender is empty.
+    pub origin: Option<Position>,
     pub state: PeerState,
     /// The zxid of the last configuration in the sender's log, or zero.
     pub configuration: Zxid,
@@ -124,6 +126,10 @@ impl Status {
         write_replica(self.replica, out);
         out.long(self.ensemble.map_or(0, EnsembleId::to_wire));
         out.vector(&self.retired, |out, id| out.long(id.to_wire()));
+        out.bool(self.origin.is_some());
+        if let Some(origin) = self.origin {
+            write_position(origin, out);
+        }
         write_state(self.state, out);
         out.vector(&self.members, |out, id| out.int(id.0.into()));
         out.vector(&self.voters, |out, id| out.int(id.0.into()));
@@ -147,6 +153,7 @@ impl Status {
             replica: read_replica(from)?,
             ensemble: EnsembleId::from_wire(from.long()?),
             retired: read_list(from, |from| read_id(from, EnsembleId::from_wire))?,
+            origin: from.bool()?.then(|| read_position(from)).transpose()?,
             state: read_state(from)?,
             members: read_list(from, ServerId::read)?,
             voters: read_list(from, ServerId::read)?,
@@ -196,11 +203,19 @@ fn read_replica(from: &mut Reader<'_>) -> Result<ReplicaId, JuteError> {
     })
 }
 
+fn write_position(position: Position, out: &mut Writer) {
+    out.int(position.current.0 as i32);
+    out.long(position.last.to_wire());
+}
+
+fn read_position(from: &mut Reader<'_>) -> Result<Position, JuteError> {
+    Ok(Position {
+        current: Epoch(from.int()? as u32),
+        last: Zxid::from_wire(from.long()?),
+    })
+}
+
 fn write_state(state: PeerState, out: &mut Writer) {
-    let write_position = |position: Position, out: &mut Writer| {
-        out.int(position.current.0 as i32);
-        out.long(position.last.to_wire());
-    };
     match state {
         PeerState::Unavailable => out.byte(0),
         PeerState::Looking { position, vote } => {
@@ -227,12 +242,6 @@ fn write_state(state: PeerState, out: &mut Writer) {
 }
 
 fn read_state(from: &mut Reader<'_>) -> Result<PeerState, JuteError> {
-    let read_position = |from: &mut Reader<'_>| {
-        Ok::<_, JuteError>(Position {
-            current: Epoch(from.int()? as u32),
-            last: Zxid::from_wire(from.long()?),
-        })
-    };
     Ok(match from.byte()? {
         0 => PeerState::Unavailable,
         1 => PeerState::Looking {

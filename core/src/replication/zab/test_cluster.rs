@@ -9,6 +9,7 @@
 //! Every output is passed to the [`InvariantChecker`].
 
 use super::message::Message;
+use super::status::Position;
 use super::test_invariants::InvariantChecker;
 use super::{Boot, LinkKind, ServerFile, Zab, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{DiskCondition, Event, Notice};
@@ -47,6 +48,8 @@ pub struct Disk {
     pub lacks_records: bool,
     /// The snapshot is an import.
     pub imported: bool,
+    /// See [`ZabConfig::origin`].
+    pub origin: Option<Position>,
 }
 
 pub fn last_of(entries: &[Entry]) -> Zxid {
@@ -235,6 +238,7 @@ impl TestCluster {
                 file: ServerFile::new(ServerId(0), Members::default()),
                 process: ProcessId::new(0),
                 new_ensemble: EnsembleId::new(0),
+                origin: None,
                 tick_ms: 100,
                 init_limit: 10,
                 sync_limit: 5,
@@ -310,10 +314,12 @@ impl TestCluster {
             file: ServerFile::new(id, self.files[&id].clone()),
             process: ProcessId::new(random),
             new_ensemble: EnsembleId::new(random),
+            origin: self.servers[&id].disk.origin,
             ..self.config.clone()
         };
         config.file.reconfig_enabled = self.reconfig_enabled;
         config.file.identifies_peers = self.identifies_peers;
+        config.file.needs_imports = self.config.file.needs_imports;
         let clock = self.clock();
         let server = self.server(id);
         let mut boot = server.disk.recover(id, Incarnation::new(random));

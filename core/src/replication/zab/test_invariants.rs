@@ -35,6 +35,8 @@ pub struct InvariantChecker {
     proposed: BTreeMap<Zxid, u32>,
     /// The total order, as far as any server has delivered it.
     pub order: Vec<(Zxid, u32)>,
+    /// How many entries at the start of `order` were imported.
+    imported: usize,
     pub established: BTreeMap<Epoch, (ServerId, Vec<(Zxid, u32)>)>,
     /// For each pending confirmation of a leader: the highest epoch established at the time of the
     /// request.
@@ -88,6 +90,17 @@ impl InvariantChecker {
             &self.promised,
             &self.histories,
         )
+    }
+
+    /// Requires every history to begin with this imported state.
+    pub fn expect_import(&mut self, state: &[Entry]) {
+        self.order = summaries(state);
+        self.imported = state.len();
+    }
+
+    /// True once an entry after the import, if any, has been delivered.
+    pub fn is_bootstrapped(&self) -> bool {
+        self.order.len() > self.imported
     }
 
     /// Keeps a disk that is about to lose data.

@@ -308,6 +308,10 @@ mod tests {
                 replica,
                 ensemble: EnsembleId::from_wire(c as i64 % 2),
                 retired: vec![EnsembleId::new(d)],
+                origin: (b % 2 == 0).then_some(Position {
+                    current: Epoch(c as u32),
+                    last: Zxid(d),
+                }),
                 state: states[state],
                 members: vec![server],
                 voters: vec![ServerId(2)],

@@ -17,10 +17,12 @@ pub use export::{describe_staleness, export, snapshot};
 pub use store::ServerData;
 pub use until::Until;
 
+use crate::takeover::origin;
 use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use gamekeeper_core::base::{Epoch, Zxid};
 use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
+use gamekeeper_core::replication::zab::status::Position;
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
 use gamekeeper_core::service::tree::{DataTree, StoredStat, path};
@@ -43,6 +45,9 @@ use zookeeper::{Snapshot, StoredNode};
 pub const APACHE_DIR: &str = "version-2";
 /// The prefix of temporary directories in `dataDir`.
 const SNAPSHOT_COPY: &str = "gamekeeper-snapshot.";
+
+/// The data to import, and its [`origin`].
+type Imported = (Database, Position);
 
 /// Selects how much of a log is read.
 #[derive(Clone, Copy, Default)]
@@ -147,7 +152,7 @@ pub async fn restore(
         let hint = "move it away to replace it";
         return Err(format!("{} already contains data: {hint}", dir.display()));
     }
-    let mut database = if from.is_file() {
+    let (mut database, position) = if from.is_file() {
         read_single(from, options)?
     } else if let Some(dirs) = find_store(from, from_logs)? {
         read_store(cfg, config, &dirs, options).await?
@@ -161,6 +166,7 @@ pub async fn restore(
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
     become_owner(cfg)?;
     let disk = TokioDisk::open_for_import(&dir, log_dir.as_deref());
+    let disk = disk.and_then(|disk| origin::write(&dir, position).map(|()| disk));
     // The default record is that of a server that has never been in an ensemble.
     let written = store::write(&dir, disk, config, database, EpochRecord::default()).await;
     written.map_err(|error| {
@@ -170,6 +176,12 @@ pub async fn restore(
     Ok(format!(
         "imported {nodes} nodes and {sessions} sessions to {to}"
     ))
+}
+
+/// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
+pub fn count_nodes(dir: &Path, log_dir: &Path) -> Result<usize, String> {
+    let (database, _) = read_apache(dir, log_dir, ReadOptions::default())?;
+    Ok(database.tree().node_count())
 }
 
 /// Replaces the data of a stopped server.
@@ -259,7 +271,7 @@ async fn read_store(
     config: StoreConfig,
     dirs: &StoreDirs,
     options: ReadOptions,
-) -> Result<Database, String> {
+) -> Result<Imported, String> {
     let within = match export::check_exclusive(&cfg.data_dir) {
         Ok(()) => cfg.data_dir.clone(),
         Err(_) => std::env::temp_dir(),
@@ -274,10 +286,15 @@ async fn read_store(
     let last = data.database.last_zxid();
     info!(zxid = %last, time = until::format_time(data.time_ms), "read the last transaction");
     let zxid = Zxid::new(epoch_of_import(data.accepted), last.counter());
-    database_of(State::from(&data.database), zxid).map_err(|error| at(&dirs.dir, error))
+    let database = database_of(State::from(&data.database), zxid);
+    let (database, current) = (
+        database.map_err(|error| at(&dirs.dir, error))?,
+        data.current,
+    );
+    Ok((database, Position { current, last }))
 }
 
-fn read_single(file: &Path, options: ReadOptions) -> Result<Database, String> {
+fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
     if options.until.is_some() {
         let hint = "specify a directory with --from";
         return Err(at(file, format!("--until needs a transaction log: {hint}")));
@@ -295,7 +312,7 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Database, String> {
     imported(state, last, file)
 }
 
-fn read_apache(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<Database, String> {
+fn read_apache(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<Imported, String> {
     let history = History::read(dir, log_dir, options)?;
     let replayed = history.replay(options.accept_loss);
     let (state, last) = replayed.map_err(|error| at(log_dir, error))?;
@@ -305,7 +322,7 @@ fn read_apache(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<Datab
     imported(state, last, dir)
 }
 
-fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Database, String> {
+fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, String> {
     let nodes = state.end_lost_sessions(last);
     if nodes > 0 {
         warn!(nodes, "deleted ephemeral nodes whose sessions have ended");
@@ -320,7 +337,9 @@ fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Database, S
     // Servers that import the same data within the same minute get the same zxid, so they need no
     // snapshot transfer when they form an ensemble.
     let zxid = Zxid::new(epoch_of_import(known), last.counter());
-    database_of(state, zxid).map_err(|error| at(from, error))
+    let database = database_of(state, zxid).map_err(|error| at(from, error))?;
+    let current = epoch("currentEpoch");
+    Ok((database, Position { current, last }))
 }
 
 /// Chooses the epoch for imported data: derived from the current time, but always above `known`.

@@ -210,7 +210,8 @@ pub fn files(dir: &Path, prefix: &str) -> io::Result<Vec<(Zxid, PathBuf)>> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let mut parts = name.split('.');
-        if parts.next() == Some(prefix)
+        if !crate::takeover::is_fence(&name)
+            && parts.next() == Some(prefix)
             && let Some(Ok(zxid)) = parts.next().map(|hex| u64::from_str_radix(hex, 16))
         {
             files.push((Zxid(zxid), path));

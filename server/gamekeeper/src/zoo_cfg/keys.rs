@@ -30,6 +30,7 @@ pub(super) const SUPPORTED: &[&str] = &[
     "gamekeeper.auditFile",
     "gamekeeper.bootstrap",
     "gamekeeper.sessionPasswords",
+    "gamekeeper.takeover",
     "gamekeeper.watchBytes",
     "gamekeeper.watchBytesPerClient",
     "initLimit",

@@ -1,8 +1,8 @@
 //! The container's entrypoint script, with its directories relocated.
 
-use crate::binary::{BINARY, temp_dir};
+use crate::binary::{BINARY, Site, temp_dir};
 use std::fs;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 const SCRIPT: &str = include_str!("../../../../packaging/entrypoint.sh");
 
@@ -50,4 +50,21 @@ fn entrypoint_accepts_the_zookeeper_image_variables_as_any_user() {
         );
         assert_eq!(lines, expected);
     }
+}
+
+#[test]
+fn the_takeover_variable_also_applies_to_a_mounted_configuration() {
+    let site = Site::new("");
+    let (dir, cfg) = (site.dir(), site.cfg());
+    fs::write(format!("{dir}/start"), SCRIPT).expect("writes");
+    let mut command = Command::new("sh");
+    command
+        .args([&format!("{dir}/start"), BINARY, &cfg])
+        .envs([("ZOO_CONF_DIR", &dir), ("ZOO_DATA_DIR", &dir)])
+        .env("ZOO_TAKEOVER", "true")
+        .stderr(Stdio::piped());
+    let mut server = site.run(&mut command);
+    while !server.ask("ruok").contains("imok") {}
+    assert!(fs::exists(format!("{dir}/data/version-2")).expect("looks"));
+    server.logs("the takeover waits");
 }

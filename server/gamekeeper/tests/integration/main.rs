@@ -14,4 +14,5 @@ mod quorum_auth;
 mod reconfig;
 mod recover;
 mod restore;
+mod takeover;
 mod tls;

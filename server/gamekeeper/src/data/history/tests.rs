@@ -158,7 +158,7 @@ impl Apache {
     fn import(&self, until: Option<&str>, accept_loss: bool) -> Result<Database, String> {
         let until = until.map(|text| text.parse::<Until>().expect("is valid"));
         let dir = self.dir.path();
-        read_apache(dir, dir, ReadOptions { until, accept_loss })
+        read_apache(dir, dir, ReadOptions { until, accept_loss }).map(|(database, _)| database)
     }
 
     /// The imported nodes that the test has created, or the error.

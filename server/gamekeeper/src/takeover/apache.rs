@@ -1,0 +1,141 @@
+//! Finds the files and the process of the Apache ZooKeeper server that a takeover replaces.
+
+use super::{at, is_fence};
+use crate::data::APACHE_DIR;
+use crate::zoo_cfg::ZooCfg;
+use gamekeeper_runtime::Runtime;
+use gamekeeper_tokio::TokioRuntime;
+use std::collections::BTreeSet;
+use std::fs::{self, Metadata};
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use tracing::info;
+
+/// The interval at which the takeover checks whether ZooKeeper has stopped.
+const RETRY: Duration = Duration::from_millis(50);
+
+type Listener = <TokioRuntime as Runtime>::Listener;
+
+/// ZooKeeper's directory for snapshots and epochs.
+pub fn dir(cfg: &ZooCfg) -> PathBuf {
+    cfg.data_dir.join(APACHE_DIR)
+}
+
+/// ZooKeeper's directory for transaction logs.
+pub fn log_dir(cfg: &ZooCfg) -> PathBuf {
+    let root = cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir);
+    root.join(APACHE_DIR)
+}
+
+/// ZooKeeper's files that are named `PREFIX.ZXID`, in ascending order of their zxids.
+fn files(dir: &Path, prefix: &str) -> Result<Vec<(u64, Metadata)>, String> {
+    let entries = match dir.read_dir() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries.map_err(|error| at(dir, error))?,
+    };
+    let mut files = Vec::new();
+    for entry in entries {
+        let path = entry.map_err(|error| at(dir, error))?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let mut parts = name.split('.');
+        if !is_fence(&name)
+            && parts.next() == Some(prefix)
+            && let Some(Ok(zxid)) = parts.next().map(|hex| u64::from_str_radix(hex, 16))
+        {
+            files.push((zxid, path.metadata().map_err(|error| at(&path, error))?));
+        }
+    }
+    files.sort_by_key(|(zxid, file)| (*zxid, file.len()));
+    Ok(files)
+}
+
+/// True if there is a transaction log. Snapshots alone are not taken over, because the likely cause
+/// is a wrong `dataLogDir`, and they would then lack the most recent writes.
+pub fn has_log(cfg: &ZooCfg) -> Result<bool, String> {
+    Ok(!files(&log_dir(cfg), "log")?.is_empty())
+}
+
+/// True if there is a transaction log or a snapshot.
+pub fn has_files(cfg: &ZooCfg) -> Result<bool, String> {
+    Ok(has_log(cfg)? || !files(&dir(cfg), "snapshot")?.is_empty())
+}
+
+/// Text that changes when ZooKeeper stores a transaction, a snapshot or an epoch, but not when it
+/// purges old files. The logs are preallocated, so their size alone is not enough.
+pub fn fingerprint(cfg: &ZooCfg) -> Result<String, String> {
+    let mut text = String::new();
+    for (dir, prefix) in [(log_dir(cfg), "log"), (dir(cfg), "snapshot")] {
+        if let Some((zxid, file)) = files(&dir, prefix)?.pop() {
+            let (bytes, seconds, nanos) = (file.len(), file.mtime(), file.mtime_nsec());
+            text += &format!("{prefix}.{zxid:x} {bytes} {seconds}.{nanos:09}\n");
+        }
+    }
+    let epoch = super::read_text(&dir(cfg).join("currentEpoch"))?.unwrap_or_default();
+    Ok(format!("{text}currentEpoch {}\n", epoch.trim()))
+}
+
+/// Waits up to `syncLimit` ticks until ZooKeeper's ports are free and no process writes to its log.
+/// Returns the bound ports.
+pub async fn wait_until_stopped(cfg: &ZooCfg) -> Result<Vec<Listener>, String> {
+    let patience = Duration::from_millis(cfg.sync_limit * u64::from(cfg.tick_ms));
+    let (deadline, mut is_logged) = (Instant::now() + patience, false);
+    loop {
+        let reason = match bind_ports(cfg).await {
+            Ok(ports) => match find_writer(cfg)? {
+                None => return Ok(ports),
+                Some(pid) => format!("process {pid} writes to {}", log_dir(cfg).display()),
+            },
+            Err((addr, error)) if error.kind() == io::ErrorKind::AddrInUse => {
+                format!("the address {addr} is in use")
+            }
+            Err((addr, error)) => return Err(format!("cannot listen on {addr}: {error}")),
+        };
+        if Instant::now() >= deadline {
+            let hint = "stop Apache ZooKeeper, and start this server again";
+            return Err(format!("cannot take over, because {reason}: {hint}"));
+        }
+        if !std::mem::replace(&mut is_logged, true) {
+            info!(%reason, "waiting for Apache ZooKeeper to stop");
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// Binds the client ports, the quorum port and the election port.
+async fn bind_ports(cfg: &ZooCfg) -> Result<Vec<Listener>, (SocketAddr, io::Error)> {
+    let mut addrs = BTreeSet::from([cfg.client_addr]);
+    addrs.extend(cfg.client_tls.as_ref().and_then(|tls| tls.addr));
+    if let Some(line) = cfg.member(cfg.me) {
+        let election = SocketAddr::new(cfg.peer_addr.ip(), line.election_port);
+        addrs.extend([cfg.peer_addr, election]);
+    }
+    let (runtime, mut ports) = (TokioRuntime::new(), Vec::new());
+    for addr in addrs {
+        ports.push(runtime.listen(addr).await.map_err(|error| (addr, error))?);
+    }
+    Ok(ports)
+}
+
+/// The id of a process that has one of ZooKeeper's logs open for writing, such as a ZooKeeper server
+/// with other ports. Only the processes that this one may inspect in `/proc` are found.
+fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
+    let identity = |file: &Metadata| (file.dev(), file.ino());
+    let logs = files(&log_dir(cfg), "log")?;
+    let logs: BTreeSet<_> = logs.iter().map(|(_, file)| identity(file)).collect();
+    let list = |dir: &Path| dir.read_dir().into_iter().flatten().flatten();
+    let is_writing = |descriptor: &Path| {
+        // Check the name first, because other files may be on an unresponsive file system.
+        let target = fs::read_link(descriptor).unwrap_or_default();
+        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        // The permissions of the link are the mode in which the file was opened.
+        name.starts_with("log.")
+            && (descriptor.symlink_metadata()).is_ok_and(|link| link.mode() & 0o200 != 0)
+            && (descriptor.metadata()).is_ok_and(|file| logs.contains(&identity(&file)))
+    };
+    let writer = list(Path::new("/proc"))
+        .find(|process| list(&process.path().join("fd")).any(|fd| is_writing(&fd.path())));
+    Ok(writer.map(|process| process.file_name().to_string_lossy().into_owned()))
+}

@@ -1,0 +1,94 @@
+//! The fence: a file in `version-2` that prevents Apache ZooKeeper from starting.
+//!
+//! The file is named like the last possible transaction log, and contains text. A ZooKeeper server,
+//! standalone or not, reads every log that follows its snapshot, and exits at a wrong magic number.
+//! ZooKeeper's own files stay unchanged.
+
+use super::{TEMPORARY_FILE, at, read_text, roots, write_text};
+use crate::data::APACHE_DIR;
+use crate::zoo_cfg::ZooCfg;
+use gamekeeper_tokio::disk::create_dir_durably;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+pub const FENCE_FILE: &str = "log.7fffffffffffffff";
+
+/// A second such file. ZooKeeper reads it first and prints its name, so that an operator does not
+/// mistake the fence for a corrupt log. Old ZooKeeper versions ignore a name with two dots.
+const NOTICE_FILE: &str = "log.7ffffffffffffffe.taken-over-by-gamekeeper-do-not-delete";
+
+/// True for the files in `version-2` that belong to the fence.
+pub fn is_fence(name: &str) -> bool {
+    name == FENCE_FILE || name == NOTICE_FILE
+}
+
+const EXPLANATION: &str = "Gamekeeper has taken over this directory, and this file prevents Apache ZooKeeper \
+    from starting.\nDo not delete it. To return to ZooKeeper, run `gamekeeper undo-takeover ZOO.CFG`.\n";
+
+/// The progress of the takeover: the first line of the fence in `dataDir`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stage {
+    /// The import is unfinished or is being undone, or there was nothing to import.
+    Fenced,
+    /// The import was finished, and the server may have run.
+    Imported,
+}
+
+impl Stage {
+    fn name(self) -> &'static str {
+        match self {
+            Stage::Fenced => "fenced",
+            Stage::Imported => "imported",
+        }
+    }
+}
+
+/// The stage, or `None` if there is no fence. Unknown text counts as the later stage, which
+/// preserves all data.
+pub fn read(cfg: &ZooCfg) -> Result<Option<Stage>, String> {
+    let text = read_text(&cfg.data_dir.join(APACHE_DIR).join(FENCE_FILE))?;
+    Ok(text.map(|text| {
+        if text.lines().next() == Some(Stage::Fenced.name()) {
+            Stage::Fenced
+        } else {
+            Stage::Imported
+        }
+    }))
+}
+
+/// Writes the fence into `dataDir`, and then into a separate `dataLogDir`. A missing `version-2` is
+/// created, because ZooKeeper would otherwise start empty.
+pub fn write(cfg: &ZooCfg, stage: Stage) -> Result<(), String> {
+    let text = format!("{}\n{EXPLANATION}", stage.name());
+    for dir in roots(cfg).map(|root| root.join(APACHE_DIR)) {
+        create_dir_durably(&dir)
+            .and_then(|()| write_text(&dir.join(FENCE_FILE), &text))
+            .and_then(|()| write_text(&dir.join(NOTICE_FILE), EXPLANATION))
+            .map_err(|error| at(&dir, format!("cannot write the fence: {error}")))?;
+    }
+    Ok(())
+}
+
+/// Removes the fence. The one in `dataDir` goes last, because it records that there is a fence.
+pub fn remove(cfg: &ZooCfg) -> Result<(), String> {
+    for dir in roots(cfg).rev().map(|root| root.join(APACHE_DIR)) {
+        remove_from(&dir).map_err(|error| at(&dir, format!("cannot remove the fence: {error}")))?;
+    }
+    Ok(())
+}
+
+fn remove_from(dir: &Path) -> io::Result<()> {
+    for name in [TEMPORARY_FILE, NOTICE_FILE, FENCE_FILE] {
+        match fs::remove_file(dir.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => File::open(dir)?.sync_all()?,
+        }
+    }
+    // If the fence has created the directory, it is private, and ZooKeeper's user may be another one.
+    if dir.metadata()?.mode() & 0o077 == 0 {
+        let _not_empty = fs::remove_dir(dir);
+    }
+    Ok(())
+}

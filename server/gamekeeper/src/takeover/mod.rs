@@ -1,0 +1,281 @@
+//! The takeover (`gamekeeper.takeover`): a server without data replaces the Apache ZooKeeper server
+//! that used its directories.
+//!
+//! The server binds ZooKeeper's ports, fences its files, and only then imports them. Bootstrap then
+//! chooses the most recent import by its [`origin`].
+//!
+//! Invariants: a server never runs on Apache ZooKeeper's data before the fence is in the stage
+//! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, the data is not
+//! imported again even if this server's own directory is deleted, because the data may be outdated.
+//! Nothing is deleted on a server that may have joined an epoch.
+
+mod apache;
+mod fence;
+pub mod origin;
+
+pub use fence::is_fence;
+
+use crate::data::{self, APACHE_DIR, own_dir};
+use crate::zoo_cfg::ZooCfg;
+use fence::{FENCE_FILE, Stage};
+use gamekeeper_core::base::Epoch;
+use gamekeeper_core::members::Member;
+use gamekeeper_core::replication::log::{StoreConfig, read_epochs};
+use gamekeeper_core::replication::zab::status::Position;
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, create_dir_durably};
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::iter;
+use std::path::{Path, PathBuf};
+use tracing::{info, warn};
+
+/// In this server's directory: the [`apache::fingerprint`] of the files that the takeover imported.
+const IMPORTED_FILE: &str = "takeover";
+
+/// The name of a file while it is written. ZooKeeper would take `log.N.tmp` for a transaction log.
+const TEMPORARY_FILE: &str = "takeover.tmp";
+
+/// True if [`take_over`] must run before the server starts. Changes nothing.
+///
+/// # Errors
+/// If the server must not start.
+pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
+    let apache = cfg.data_dir.join(APACHE_DIR);
+    if !cfg.takes_over && !apache.join(FENCE_FILE).exists() {
+        return Ok(false);
+    }
+    let stage = fence::read(cfg)?;
+    if has_joined(cfg) {
+        if stage.is_some() || !apache::has_files(cfg)? {
+            return Ok(false);
+        }
+        return Err(format!(
+            "{} is not fenced, but this server already has data, so Apache ZooKeeper may have run since. To take \
+             over ZooKeeper's data, move the directory `gamekeeper` out of dataDir and dataLogDir on every server. \
+             To keep Gamekeeper's data, remove gamekeeper.takeover",
+            apache.display()
+        ));
+    }
+    let has_log = apache::has_log(cfg)?;
+    let is_due = match stage {
+        // The disk may not be mounted, which the caller reports.
+        None => cfg.creates_dir || apache.exists(),
+        Some(Stage::Fenced) => has_log || cfg.takes_over,
+        // ZooKeeper has written after the import if its process escaped detection.
+        Some(Stage::Imported) => match read_text(&imported_file(cfg))? {
+            Some(imported) => has_log && imported != apache::fingerprint(cfg)?,
+            None => false,
+        },
+    };
+    if is_due && !cfg.takes_over {
+        let hint = "set gamekeeper.takeover=true, or run `gamekeeper undo-takeover ZOO.CFG`";
+        return Err(at(&apache, format!("the takeover is unfinished: {hint}")));
+    }
+    if is_due && has_log {
+        check_membership(cfg)?;
+    }
+    Ok(is_due)
+}
+
+/// Reads the files that a takeover would import, and returns a summary. ZooKeeper may be running.
+pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
+    if !apache::has_log(cfg)? {
+        let dir = apache::log_dir(cfg);
+        return Ok(at(&dir, "there is no transaction log to take over"));
+    }
+    let nodes = data::count_nodes(&apache::dir(cfg), &apache::log_dir(cfg))?;
+    Ok(at(
+        &apache::dir(cfg),
+        format!("{nodes} nodes can be taken over"),
+    ))
+}
+
+/// Rejects a `zoo.cfg` with which the takeover could not finish, or would miss some of the old voters.
+fn check_membership(cfg: &ZooCfg) -> Result<(), String> {
+    if !cfg.may_bootstrap {
+        let why = "a takeover creates an ensemble";
+        return Err(format!("{why}: remove gamekeeper.bootstrap=false"));
+    }
+    let epoch = cfg.data_dir.join(APACHE_DIR).join("currentEpoch");
+    if cfg.is_standalone() && epoch.exists() && cfg.data_dir.join("myid").exists() {
+        return Err(format!(
+            "{} shows that Apache ZooKeeper ran in an ensemble, but zoo.cfg lists no other server: add the \
+             ensemble's server.N lines. If ZooKeeper last ran standalone, delete that file",
+            epoch.display()
+        ));
+    }
+    let Some(path) = cfg.path.as_ref().filter(|_| cfg.may_reconfigure) else {
+        return Ok(());
+    };
+    let next = PathBuf::from(format!("{}.dynamic.next", path.display()));
+    let adds_voter = |line: &str| {
+        let (id, member) = line.strip_prefix("server.")?.split_once('=')?;
+        let is_voter = (cfg.servers.iter()).any(|(at, it)| at.to_string() == id && !it.observes);
+        Some(!is_voter && !Member::parse(member)?.observes)
+    };
+    let lines = read_text(&next)?.unwrap_or_default();
+    if lines.lines().any(|line| adds_voter(line) == Some(true)) {
+        return Err(format!(
+            "{} holds a reconfiguration that adds voters and may have been committed: run Apache ZooKeeper until \
+             `config` shows the membership of this server's files. If it already does, delete that file",
+            next.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Fences Apache ZooKeeper's files and imports them. Call this only if [`is_due`].
+#[tokio::main(flavor = "current_thread")]
+pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
+    // A ZooKeeper process that has already read its files does not see the fence. It fails to bind
+    // these ports instead.
+    let _ports = apache::wait_until_stopped(cfg).await?;
+    data::become_owner(cfg)?;
+    if !apache::has_log(cfg)? {
+        return fence_without_import(cfg);
+    }
+    drop(reset(cfg)?);
+    info!(dir = %apache::dir(cfg).display(), "fenced Apache ZooKeeper's data");
+    import(cfg, store).await.map_err(|error| {
+        format!(
+            "{error}. The takeover is unfinished: fix the cause and start the server again, or run `gamekeeper \
+             undo-takeover ZOO.CFG`. If a majority of the voters has intact data, you can instead move this \
+             server's log.* files out of {APACHE_DIR}"
+        )
+    })
+}
+
+/// Prepares a server that needs the data of the others.
+fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
+    fence::write(cfg, Stage::Fenced)?;
+    let dir = apache::log_dir(cfg);
+    warn!(dir = %dir.display(), "found no transaction log of Apache ZooKeeper to import");
+    // A snapshot shows that this is the old server's directory. Without one, the wrong disk may be
+    // mounted, so this server gets no origin and can only join an existing ensemble.
+    if apache::has_files(cfg)? && origin::read(cfg)?.is_none() {
+        let own = own_dir(&cfg.data_dir);
+        create_dir_durably(&own)
+            .and_then(|()| origin::write(&own, Position::default()))
+            .map_err(|error| at(&own, error))?;
+    }
+    Ok(())
+}
+
+async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
+    let fingerprint = apache::fingerprint(cfg)?;
+    let logs = cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir);
+    let result = data::import(cfg, store, &cfg.data_dir, logs, false).await?;
+    if apache::fingerprint(cfg)? != fingerprint {
+        let why = "the files changed during the import, so Apache ZooKeeper is still running";
+        return Err(at(&apache::log_dir(cfg), why));
+    }
+    let file = imported_file(cfg);
+    write_text(&file, &fingerprint).map_err(|error| at(&file, error))?;
+    fence::write(cfg, Stage::Imported)?;
+    info!(%result, "took over Apache ZooKeeper's data");
+    Ok(())
+}
+
+/// Deletes the import and lifts the fence. If interrupted, it can be repeated.
+pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
+    let dir = apache::dir(cfg);
+    let Some(stage) = fence::read(cfg)? else {
+        return Ok(at(&dir, "not fenced, so there is nothing to undo"));
+    };
+    if stage == Stage::Imported && !imported_file(cfg).exists() {
+        return Err(format!(
+            "the import is no longer in {}, so this server may have joined an epoch: {ROLL_BACK}",
+            own_dir(&cfg.data_dir).display()
+        ));
+    }
+    data::become_owner(cfg)?;
+    let _lock = reset(cfg)?;
+    fence::remove(cfg)?;
+    for own in roots(cfg).map(own_dir) {
+        // Only the lock file is left. The directory itself may be a mount point.
+        let _kept = remove_files(&own, |_| true).and_then(|()| fs::remove_dir(&own));
+    }
+    Ok(at(&dir, "lifted the fence and deleted the import"))
+}
+
+const ROLL_BACK: &str = "Apache ZooKeeper's data may be outdated. To return to ZooKeeper, stop all servers and \
+    use `gamekeeper export`. If the undo has succeeded on a majority of the voters, Gamekeeper has accepted no \
+    write: instead move `gamekeeper` and `version-2` away on this server, and let ZooKeeper synchronize it";
+
+/// Puts the fence into its first stage, and deletes this server's files.
+fn reset(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let lock = DirectoryLock::acquire(&dir, log_dir.as_deref());
+    let lock = lock.map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => format!("{error}: stop it first"),
+        _ => at(&dir, error),
+    })?;
+    if has_joined(cfg) {
+        return Err(format!("this server has joined an epoch, so {ROLL_BACK}"));
+    }
+    fence::write(cfg, Stage::Fenced)?;
+    // Data without epoch files would count as having joined, so the data goes first.
+    let is_data = |name: &str| name.starts_with("log.") || name.starts_with("snap.");
+    let is_unlocked = |name: &str| !name.starts_with('.');
+    for is_wanted in [is_data, is_unlocked] {
+        for own in roots(cfg).map(own_dir) {
+            remove_files(&own, is_wanted).map_err(|error| at(&own, error))?;
+        }
+    }
+    Ok(lock)
+}
+
+fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
+    for entry in dir.read_dir()? {
+        let entry = entry?;
+        if is_wanted(&entry.file_name().to_string_lossy()) && entry.file_type()?.is_file() {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    File::open(dir)?.sync_all()
+}
+
+/// False only if this server's files prove that it has never accepted an epoch. One intact copy of
+/// the epoch record is enough, because a server acts on a record only once both copies are durable.
+fn has_joined(cfg: &ZooCfg) -> bool {
+    let dir = own_dir(&cfg.data_dir);
+    let records = read_epochs(|name| fs::read(dir.join(name)).ok());
+    if records.is_empty() {
+        return data::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir);
+    }
+    records.iter().any(|record| record.accepted > Epoch::ZERO)
+}
+
+fn imported_file(cfg: &ZooCfg) -> PathBuf {
+    own_dir(&cfg.data_dir).join(IMPORTED_FILE)
+}
+
+/// `dataDir`, and then a separate `dataLogDir`.
+fn roots(cfg: &ZooCfg) -> impl DoubleEndedIterator<Item = &Path> {
+    iter::once(cfg.data_dir.as_path()).chain(cfg.log_dir.as_deref())
+}
+
+fn at(path: &Path, what: impl Display) -> String {
+    format!("{}: {what}", path.display())
+}
+
+/// The content of a file, or `None` if it does not exist.
+fn read_text(path: &Path) -> Result<Option<String>, String> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(at(path, error)),
+    }
+}
+
+/// Replaces a file atomically and durably.
+fn write_text(path: &Path, text: &str) -> io::Result<()> {
+    let dir = path.parent().expect("a file is in a directory");
+    let temporary = dir.join(TEMPORARY_FILE);
+    let mut file = File::create(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(temporary, path)?;
+    File::open(dir)?.sync_all()
+}

@@ -1,0 +1,246 @@
+//! The takeover, on files that `gamekeeper export` writes in Apache ZooKeeper's format. The tests with
+//! ZooKeeper itself are in `ci/e2e/test_takeover.py`.
+
+use crate::binary::{Server, Site, run};
+use crate::data::create;
+use crate::free_addr::free_addr;
+use crate::operator::connect;
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+
+const TAKEOVER: &str = "gamekeeper.takeover=true\nsyncLimit=20";
+const FENCE: &str = "version-2/log.7fffffffffffffff";
+
+/// A server whose exports `old` and `new` differ in the node `/new`.
+async fn source() -> Site {
+    let site = Site::new("");
+    let server = site.start();
+    let client = connect(&server).await;
+    for name in ["old", "new"] {
+        create(&client, &format!("/{name}")).await;
+        let to = format!("{}/{name}", site.dir());
+        assert_eq!(run(&["export", &site.cfg(), "--to", &to]).0, Some(0));
+    }
+    drop(server);
+    site
+}
+
+fn data(site: &Site, name: &str) -> PathBuf {
+    Path::new(&site.dir()).join("data").join(name)
+}
+
+fn names(dir: &Path) -> Vec<String> {
+    let files = dir.read_dir().expect("is there");
+    let names = files.map(|file| file.expect("is there").file_name());
+    let mut names: Vec<_> = names.map(|name| name.display().to_string()).collect();
+    names.sort();
+    names
+}
+
+/// Copies an export into the site's `version-2`.
+fn install(source: &Site, export: &str, site: &Site) {
+    let from = Path::new(&source.dir()).join(export).join("version-2");
+    let to = data(site, "version-2");
+    fs::create_dir_all(&to).expect("makes a directory");
+    for name in names(&from) {
+        fs::copy(from.join(&name), to.join(&name)).expect("copies");
+    }
+}
+
+fn apache_log(site: &Site) -> PathBuf {
+    let dir = data(site, "version-2");
+    let names = names(&dir);
+    let log = names.iter().find(|name| name.starts_with("log."));
+    dir.join(log.expect("there is a log"))
+}
+
+fn ensemble(lines: &str) -> [Site; 3] {
+    let line = |id| format!("server.{id}={}:{}\n", free_addr(), free_addr().port());
+    let servers = [1, 2, 3].map(line).concat();
+    [1, 2, 3].map(|id| Site::member(id, &format!("{servers}{lines}")))
+}
+
+fn add_line(site: &Site, line: &str) {
+    let text = fs::read_to_string(site.cfg()).expect("reads");
+    fs::write(site.cfg(), format!("{text}{line}\n")).expect("writes");
+}
+
+/// Runs a server until it waits for its peers.
+fn run_alone(site: &Site) {
+    let mut server = site.spawn();
+    while server.ask("ruok") != "imok" {}
+    assert_eq!(server.signal("-TERM"), Some(0));
+}
+
+fn must_fail(arguments: &[&str], expected: &str) {
+    let (code, text) = run(arguments);
+    assert!(code == Some(2) && text.contains(expected), "{text}");
+}
+
+async fn has_node(server: &Server<'_>, path: &str) -> bool {
+    server.wait();
+    let client = connect(server).await;
+    client.sync("/").await.expect("syncs");
+    client.get(path, false).await.is_ok()
+}
+
+/// Gives server 1 the most recent data. Server 3 lags, and its import gets the highest zxid, as if it
+/// took place much later. Server 2 has only a snapshot.
+async fn install_with_a_lagging_server(sites: &[Site; 3]) {
+    let source = source().await;
+    install(&source, "new", &sites[0]);
+    install(&source, "old", &sites[1]);
+    fs::remove_file(apache_log(&sites[1])).expect("deletes");
+    install(&source, "old", &sites[2]);
+    fs::write(data(&sites[2], "version-2/acceptedEpoch"), "900000000").expect("writes");
+}
+
+#[tokio::test]
+async fn the_most_recent_data_is_taken_over_once() {
+    let sites = ensemble(TAKEOVER);
+    install_with_a_lagging_server(&sites).await;
+    let mut servers = sites.each_ref().map(Site::spawn);
+    for server in &servers {
+        assert!(has_node(server, "/new").await);
+        assert!(data(server.site, FENCE).exists());
+    }
+    must_fail(&["undo-takeover", &sites[0].cfg()], "stop it first");
+    for server in &mut servers {
+        server.signal("-KILL");
+        must_fail(&["undo-takeover", &server.site.cfg()], "joined an epoch");
+    }
+    // The outdated data is not imported again, and the servers do not create an empty tree.
+    for site in &sites {
+        fs::remove_dir_all(data(site, "gamekeeper")).expect("deletes");
+    }
+    let mut servers = sites.each_ref().map(Site::spawn);
+    servers[0].logs("servers [1,3] have taken over no files");
+    servers[0].signal("-KILL");
+    must_fail(&["undo-takeover", &sites[0].cfg()], "may have joined");
+}
+
+#[tokio::test]
+async fn a_server_without_files_delays_the_takeover_but_rejoins_later() {
+    let (source, sites) = (source().await, ensemble(TAKEOVER));
+    install(&source, "new", &sites[0]);
+    install(&source, "new", &sites[1]);
+    let [mut first, _second, third] = sites.each_ref().map(Site::spawn);
+    first.logs("servers [3] have taken over no files");
+    drop(third);
+    install(&source, "old", &sites[2]);
+    assert!(has_node(&sites[2].spawn(), "/new").await);
+    first.wait();
+    for dir in ["gamekeeper", "version-2"] {
+        fs::remove_dir_all(data(&sites[2], dir)).expect("deletes");
+    }
+    assert!(has_node(&sites[2].spawn(), "/new").await);
+}
+
+#[tokio::test]
+async fn the_most_recent_data_wins_after_manual_imports() {
+    let sites = ensemble("syncLimit=20");
+    install_with_a_lagging_server(&sites).await;
+    fs::remove_dir_all(data(&sites[1], "version-2")).expect("deletes");
+    for site in [&sites[0], &sites[2]] {
+        assert_eq!(run(&["import", &site.cfg()]).0, Some(0));
+    }
+    for server in &sites.each_ref().map(Site::spawn) {
+        assert!(has_node(server, "/new").await);
+    }
+}
+
+#[tokio::test]
+async fn undo_restores_both_directories() {
+    let [site, ..] = ensemble(TAKEOVER);
+    install(&source().await, "new", &site);
+    let (log, logs) = (apache_log(&site), data(&site, "logs/version-2"));
+    fs::create_dir_all(&logs).expect("makes a directory");
+    fs::rename(&log, logs.join(log.file_name().expect("has a name"))).expect("moves");
+    let dirs = ["", "version-2", "logs", "logs/version-2"];
+    let list = || dirs.map(|dir| names(&data(&site, dir)));
+    let before = list();
+    // Without its log, the server imports nothing, so the operator can still correct zoo.cfg.
+    run_alone(&site);
+    assert!(!data(&site, "gamekeeper/takeover").exists());
+    add_line(&site, &format!("dataLogDir={}/data/logs", site.dir()));
+    let (_, text) = run(&["check", &site.cfg()]);
+    assert!(text.contains("nodes can be taken over"), "{text}");
+    run_alone(&site);
+    assert!(data(&site, "gamekeeper/takeover").exists());
+    assert!(data(&site, "logs").join(FENCE).exists());
+    for _ in 0..2 {
+        assert_eq!(run(&["undo-takeover", &site.cfg()]).0, Some(0));
+        assert_eq!(list(), before);
+    }
+}
+
+#[tokio::test]
+async fn nothing_changes_while_zookeeper_may_be_running() {
+    let election = free_addr();
+    let lines = format!(
+        "server.1={}:{}\nserver.2=127.0.0.1:1:2\n{TAKEOVER}\nsyncLimit=1",
+        free_addr(),
+        election.port()
+    );
+    let site = Site::member(1, &lines);
+    install(&source().await, "new", &site);
+    for addr in [site.clients, election] {
+        let _zookeeper = TcpListener::bind(addr).expect("is free");
+        must_fail(&[&site.cfg()], &format!("{addr} is in use"));
+    }
+    let _zookeeper = File::options().append(true).open(apache_log(&site));
+    let expected = format!("process {} writes", std::process::id());
+    must_fail(&[&site.cfg()], &expected);
+    assert!(!data(&site, FENCE).exists() && !data(&site, "gamekeeper").exists());
+}
+
+#[tokio::test]
+async fn an_import_is_repeated_if_zookeeper_wrote_afterwards() {
+    let (source, [site, ..]) = (source().await, ensemble(TAKEOVER));
+    install(&source, "old", &site);
+    let origin = || {
+        run_alone(&site);
+        fs::read_to_string(data(&site, "gamekeeper/origin")).expect("reads")
+    };
+    let old = origin();
+    install(&source, "new", &site);
+    add_line(&site, "gamekeeper.takeover=false");
+    must_fail(&[&site.cfg()], "the takeover is unfinished");
+    add_line(&site, TAKEOVER);
+    assert_ne!(origin(), old);
+}
+
+#[tokio::test]
+async fn a_second_takeover_does_not_serve_the_data_of_the_first() {
+    let (source, site) = (source().await, Site::new(TAKEOVER));
+    install(&source, "old", &site);
+    for _ in 0..2 {
+        assert!(has_node(&site.spawn(), "/old").await);
+    }
+    fs::remove_dir_all(data(&site, "version-2")).expect("deletes");
+    assert!(has_node(&site.spawn(), "/old").await);
+    install(&source, "new", &site);
+    must_fail(&[&site.cfg()], "may have run since");
+    fs::remove_dir_all(data(&site, "gamekeeper")).expect("deletes");
+    assert!(has_node(&site.spawn(), "/new").await);
+}
+
+#[tokio::test]
+async fn a_configuration_that_cannot_take_over_is_rejected_before_the_fence() {
+    let source = source().await;
+    let [forbidden, ..] = ensemble(&format!("{TAKEOVER}\ngamekeeper.bootstrap=false"));
+    let [growing, ..] = ensemble(&format!("{TAKEOVER}\nreconfigEnabled=true"));
+    let next = "server.1=a:1:2:participant\nserver.4=d:1:2:participant\nversion=100000005\n";
+    fs::write(format!("{}.dynamic.next", growing.cfg()), next).expect("writes");
+    for (site, expected) in [
+        (forbidden, "remove gamekeeper.bootstrap"),
+        (growing, "adds voters"),
+        (Site::member(1, TAKEOVER), "ran in an ensemble"),
+    ] {
+        install(&source, "new", &site);
+        must_fail(&["check", &site.cfg()], expected);
+        must_fail(&[&site.cfg()], expected);
+        assert!(!data(&site, FENCE).exists());
+    }
+}
