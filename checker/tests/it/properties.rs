@@ -392,3 +392,32 @@ fn every_property_has_its_own_code_and_name() {
     codes.dedup();
     assert_eq!(codes.len(), 20);
 }
+
+#[test]
+fn a_persistent_watch_may_fire_before_the_reply_to_its_set_watches() {
+    let lines = |watched: &str, mode, relative_zxid| {
+        let set_watches = SessionEvent::SetWatches {
+            relative_zxid,
+            data: Vec::new(),
+            exist: Vec::new(),
+            child: Vec::new(),
+            persistent: vec![(watched.into(), mode)],
+        };
+        [
+            connected(2, 1, 4000),
+            session_event(2, 2, set_watches),
+            set(1, (10, 20), "/a", "1", stat(1, 5, 1, "1")),
+            notify(2, 21, EventType::NodeDataChanged, "/a", 5),
+            session_event(2, 22, SessionEvent::SetWatchesDone { zxid: 5 }),
+        ]
+    };
+    assert_valid(&lines("/", WatchMode::Recursive, 4));
+    assert_valid(&lines("/a", WatchMode::Persistent, 4));
+    for spurious in [
+        lines("/", WatchMode::Persistent, 4),
+        lines("/x", WatchMode::Recursive, 4),
+        lines("/", WatchMode::Recursive, 5),
+    ] {
+        assert_violates(Property::WatchNotSpurious, &spurious, &[]);
+    }
+}

@@ -53,6 +53,7 @@ impl<'h> Watcher<'_, 'h> {
             path: number.unwrap_or(NO_PATH),
         };
         let cause = self.cause_of(index, process, notified, path);
+        let is_for_restored_watch = self.is_being_restored(process, zxid, event, path);
         let connection = self.connections.entry(process).or_default();
         let again = !connection.set_watches_pending.is_empty();
         match cause {
@@ -64,9 +65,8 @@ impl<'h> Watcher<'_, 'h> {
             }
             Cause::PossibleWatch => Ok(()),
             Cause::None if again => {
-                connection
-                    .during_set_watches
-                    .push((event, path, Some(index)));
+                let unexplained = (!is_for_restored_watch).then_some(index);
+                (connection.during_set_watches).push((event, path, unexplained));
                 Ok(())
             }
             Cause::None => self.unexplained(index, process, notified, path),

@@ -5,7 +5,7 @@
 use super::connection::Connection;
 use super::registration::{NodeExistence, Origin, Scope, WatchKey, keys_seeing};
 use super::{Watcher, events};
-use crate::history::{Body, EventType, Path, SessionEvent};
+use crate::history::{Body, EventType, Path, SessionEvent, WatchMode};
 use crate::verdict::{Property, Violation};
 
 /// A watch in a setWatches request, and whether it waits for the creation of the node.
@@ -69,6 +69,29 @@ impl<'h> Watcher<'_, 'h> {
             }
         }
         Ok(())
+    }
+
+    /// True if a setWatches in flight has a persistent watch that reports this change. The server
+    /// may register a watch some time before it replies, and the watch fires from then on.
+    pub(super) fn is_being_restored(
+        &self,
+        process: u32,
+        zxid: i64,
+        event: EventType,
+        path: &str,
+    ) -> bool {
+        let reports = |(watched, mode): &(Path, WatchMode)| {
+            keys_seeing(event, path)
+                .any(|(scope, at)| at == &**watched && Scope::of(*mode).contains(&scope))
+        };
+        let mut pending = self.connections[&process].set_watches_pending.iter();
+        pending.any(|&sent| {
+            matches!(
+                &self.prepared.history.records[sent as usize].body,
+                Body::Session(SessionEvent::SetWatches { relative_zxid, persistent, .. })
+                    if zxid > *relative_zxid && persistent.iter().any(reports)
+            )
+        })
     }
 
     /// Handles the reply to a setWatches at `zxid`: notifications of missed changes must have come
