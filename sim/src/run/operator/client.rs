@@ -81,8 +81,12 @@ impl Change {
     }
 }
 
-/// The members and the version in the text of `/zookeeper/config`.
+/// The members and the version in the text of `/zookeeper/config`. The text is empty, and so has no
+/// version, if no member's address is known.
 fn parse(data: Option<Bytes>) -> Option<(Roster, i64)> {
+    if data.as_ref().is_none_or(Bytes::is_empty) {
+        return Some((Roster::default(), -1));
+    }
     let (mut roster, mut version) = (Roster::default(), None);
     for line in std::str::from_utf8(&data?).ok()?.lines() {
         let (key, value) = line.split_once('=')?;
@@ -137,11 +141,7 @@ impl Reconfig {
             .add_auth("digest", Bytes::from_static(SUPER_CREDENTIALS.as_bytes()))
             .await?;
         client.sync("/").await?;
-        // The text is empty, and so has no version, if the address of the only member is unknown.
-        let text = client.get(CONFIG, false).await?.0;
-        let is_empty = text.as_ref().is_none_or(Bytes::is_empty);
-        let Some((roster, version)) = parse(text).or(is_empty.then(|| (Roster::default(), -1)))
-        else {
+        let Some((roster, version)) = parse(client.get(CONFIG, false).await?.0) else {
             return Ok(false);
         };
         if roster == self.change.next {
