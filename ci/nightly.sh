@@ -16,7 +16,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
-known+=" imports takeover deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
+known+=" imports takeover disks deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
@@ -177,6 +177,9 @@ imports() {
 # Takes over Apache ZooKeeper ensembles under writing clients, and kills a server at each step.
 takeover_tests() { ci/steps/install-clients.sh && e2e takeover; }
 takeover() { part takeover takeover_tests; }
+
+# Fills real file systems, and escapes by deleting znodes.
+disks() { part disks e2e full_disks; }
 
 # Starts ensembles from the configurations that deployment tools generate.
 generated_configurations() { ci/steps/install-kerberos.sh && e2e deployments; }

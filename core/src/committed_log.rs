@@ -140,6 +140,12 @@ pub enum Update {
     Prospect(LeaderProspect),
     /// The replicas that are caught up with this leader, the leader included.
     Synced(BTreeMap<ServerId, Incarnation>),
+    /// Stop proposing requests (true), because the leadership is being transferred, or continue
+    /// (false).
+    Pause(bool),
+    /// Reject writes that grow the data (true), because no quorum has disk space for them, or
+    /// accept them again (false). It may precede [`Update::Lead`], and ends with [`Update::Stop`].
+    RejectGrowth(bool),
     /// Open a snapshot of the state, which is at this zxid.
     SnapshotBegin {
         reader: SnapshotReader,

@@ -11,7 +11,7 @@
 //! | `Sync` | every write and truncation of that file submitted before is durable |
 //! | `Rename`, `Delete` | reads see the change, but it might not be durable yet |
 //! | `SyncDir` | every create, rename and delete submitted before is durable |
-//! | `Read`, `List` | the result reflects the state at the time of the operation |
+//! | `Read`, `List`, `Space` | the result reflects the state at the time of the operation |
 //!
 //! After an `Err` of `Sync` or `Write` the bytes on disk are unknown. The caller must not retry the
 //! sync and must not acknowledge the record (rows D5 and D6 of the fault model in
@@ -80,6 +80,23 @@ pub enum DiskOp {
     },
     /// Lists every file with its length, sorted by name.
     List,
+    /// Measures the free space.
+    Space,
+}
+
+/// The size of a file system, and the part of it that the server may still use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Volume {
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+}
+
+/// The result of [`DiskOp::Space`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DiskSpace {
+    pub data: Volume,
+    /// The file system of the log, if it has one of its own.
+    pub log: Option<Volume>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -95,6 +112,7 @@ pub enum DiskValue {
     Bytes(Bytes),
     /// The names and lengths of a `List`.
     Listing(Vec<(String, u64)>),
+    Space(DiskSpace),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]

@@ -31,6 +31,15 @@ groups:
         for: 5m
         annotations:
           summary: "p99 fsync latency on {{ $labels.instance }} is {{ $value }} ms"
+      - alert: GamekeeperDiskLow
+        expr: disk_low{job="gamekeeper"} > 0
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} is low on disk space: add space or delete znodes"
+      - alert: GamekeeperRejectsGrowth
+        expr: max_over_time(disk_rejects_growth{job="gamekeeper"}[1m]) > 0
+        annotations:
+          summary: "Leader {{ $labels.instance }} rejects creates because the disks are nearly full: add space or delete znodes"
       - alert: GamekeeperRejectsClients
         expr: increase(connection_rejected{job="gamekeeper"}[5m]) > 0
         for: 5m

@@ -21,6 +21,13 @@ pub enum ReadOp {
     GetChildren { path: Arc<str> },
 }
 
+impl ReadOp {
+    pub fn path(&self) -> &Arc<str> {
+        let (ReadOp::GetData { path } | ReadOp::GetChildren { path }) = self;
+        path
+    }
+}
+
 /// The type in the header that ends the list.
 const END: i32 = -1;
 

@@ -1,6 +1,6 @@
 //! The operator's log: structured events, rate-limited where a remote host can trigger them.
 //!
-//! Normal request handling writes only to the audit log.
+//! Normal request handling writes only to the audit log, unless a request is slow.
 
 use crate::hello::LinkError;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
@@ -165,6 +165,43 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
         }
         Event::Notice(Notice::DiskFull(true)) => {
             error!("the disk is full; waiting for free space");
+        }
+        Event::Notice(Notice::DiskLow(true)) => {
+            if limiter.allow(now, "disk_low") {
+                warn!("disk space is below the reserve; delete znodes or add disk space");
+            }
+        }
+        Event::Notice(Notice::DiskLow(false)) => {
+            if limiter.allow(now, "disk_not_low") {
+                info!("disk space is above the reserve again");
+            }
+        }
+        Event::Notice(Notice::GrowthRejected(true)) => {
+            if limiter.allow(now, "growth_rejected") {
+                error!(
+                    "rejecting writes that grow the data, because no quorum has disk space for \
+                     them; delete znodes or add disk space"
+                );
+            }
+        }
+        Event::Notice(Notice::GrowthRejected(false)) => {
+            if limiter.allow(now, "growth_accepted") {
+                info!("accepting all writes again");
+            }
+        }
+        Event::Notice(Notice::SlowRequest(slow)) => {
+            if limiter.allow(now, "slow_request") {
+                warn!(
+                    addr = %slow.addr,
+                    session = %slow.session,
+                    op = ?slow.op,
+                    path = %printable(&slow.path.as_deref().unwrap_or_default()),
+                    request_bytes = slow.request_bytes,
+                    response_bytes = slow.response_bytes,
+                    latency_ms = slow.latency_ms,
+                    "slow request"
+                );
+            }
         }
         Event::Notice(Notice::Warning(message)) => {
             if limiter.allow(now, message) {

@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 42] = [
+const INVARIANTS: [(&str, &str, &str); 44] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -46,6 +46,8 @@ const INVARIANTS: [(&str, &str, &str); 42] = [
     ("BoundedLog", "a snapshot begins after at most ten times snapCount transactions", "a snapshot that is never due"),
     ("BoundedWindow", "a leader sends a learner no entries while that learner's window is full", "a synchronisation that bypasses flow control"),
     ("NothingLeft", "a server keeps no state for clients whose sessions have ended", "a table entry that is not removed when its client leaves"),
+    ("DiskReserve", "a server is low on disk space only while its disk reports little free space", "a measurement that is not repeated, or a state that does not end"),
+    ("Succession", "in a calm cluster, the server to which the leadership is transferred becomes the next leader", "a leader that steps down before the successor has its log, or a voter that does not wait for the successor"),
     ("BoundedDisk", "the files on a disk stay within their bounds", "old logs or snapshots that are not deleted"),
     ("certificate", "an independent verifier confirms the order of writes that the checker found", "a bug in the checker or in the verifier"),
     ("recorder", "the recorded history is one that clients can observe", "a bug in the recorder, not in the servers"),

@@ -130,6 +130,10 @@ pub struct Header {
     /// (`znode.container.maxNeverUsedIntervalMs`).
     #[serde(skip_serializing_if = "is_default")]
     pub container_unused_ms: u64,
+    /// The last time at which a leader was short of disk space, in nanoseconds; 0 if none ever was.
+    /// A write that grows the data and was sent by then may fail with QuotaExceeded.
+    #[serde(skip_serializing_if = "is_default")]
+    pub low_disk_until_ns: u64,
     pub start: Start,
     /// The number of committed transactions, if the recorder wrote all of them to
     /// [`History::txns`]. Comparing the two detects a truncated file.
@@ -161,6 +165,7 @@ impl Default for Header {
             timeout_ms_max: 40_000,
             clock_drift_ppm: 0,
             container_unused_ms: 0,
+            low_disk_until_ns: 0,
             start: Start::Fresh,
             txns: None,
         }

@@ -82,6 +82,11 @@ fn may_reject(
         ErrorCode::NOT_EMPTY => matches!(op, Op::Delete { .. }),
         ErrorCode::NO_WATCHER => matches!(op, Op::RemoveWatches { .. }),
         ErrorCode::QUOTA_EXCEEDED => match op {
+            Op::Create { .. } | Op::Set { .. } | Op::SetAcl { .. }
+                if request.call < prepared.history.header.low_disk_until_ns =>
+            {
+                true
+            }
             Op::Create { path, .. } | Op::Set { path, .. } => {
                 !is_gamekeeper || may_have_quota(prepared, path)
             }

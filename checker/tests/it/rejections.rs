@@ -184,6 +184,21 @@ fn quota_exceeded_requires_a_quota() {
 }
 
 #[test]
+fn a_low_disk_explains_quota_exceeded_for_writes_that_can_grow_the_data() {
+    let is_valid = |op: &Op, low_disk_until_ns| {
+        let mut history = history(
+            start(),
+            &[completed((2, 3), op, Err(ErrorCode::QUOTA_EXCEEDED))],
+        );
+        history.header.low_disk_until_ns = low_disk_until_ns;
+        verify(&history).word() == "valid"
+    };
+    assert!(is_valid(&op::set("/a", "1", -1), u64::MAX));
+    assert!(!is_valid(&op::set("/a", "1", -1), 1));
+    assert!(!is_valid(&op::delete("/a", -1), u64::MAX));
+}
+
+#[test]
 fn the_acl_of_the_limited_node_explains_no_auth_on_a_quota_node() {
     let limits = "/zookeeper/quota/a/zookeeper_limits";
     let closed = [Acl::new(1, "world", "anyone")];

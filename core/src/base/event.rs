@@ -6,6 +6,7 @@
 use super::Problem;
 use super::ids::{EnsembleId, Epoch, Incarnation, ServerId, SessionId, Zxid};
 use crate::members::{Configuration, Members};
+use crate::proto::OpCode;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -76,6 +77,19 @@ impl DiskCondition {
     }
 }
 
+/// A request whose latency has reached `gamekeeper.slowRequestMs`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SlowRequest {
+    pub addr: SocketAddr,
+    pub session: SessionId,
+    pub op: OpCode,
+    /// The path of the request, or of the first operation of a multi.
+    pub path: Option<Arc<str>>,
+    pub request_bytes: usize,
+    pub response_bytes: usize,
+    pub latency_ms: u64,
+}
+
 /// A message for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
@@ -120,6 +134,11 @@ pub enum Notice {
     WatchRejected(SessionId),
     /// The disk that holds the log is full (true), or has free space again (false).
     DiskFull(bool),
+    /// This server's disk space has fallen below the reserve (true), or has recovered (false).
+    DiskLow(bool),
+    /// This leader rejects writes that grow the data (true), or accepts them again (false).
+    GrowthRejected(bool),
+    SlowRequest(Box<SlowRequest>),
     /// A failure that the server has worked around, as a message for the log.
     Warning(&'static str),
     /// A line of the audit log.

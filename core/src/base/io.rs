@@ -90,6 +90,9 @@ pub enum Input {
     ResetServerStats,
     /// The operator resets the counters of every connection.
     ResetConnectionStats,
+    /// The operator asks this leader to transfer the leadership to a voter. The input is ignored
+    /// if [`Zab::check_transfer`](crate::replication::zab::Zab::check_transfer) fails.
+    TransferLeadership(ServerId),
     /// The operator requests a graceful shutdown. The server responds to pending requests, commits
     /// what it has proposed, and then emits [`Output::Halt`] without a reason.
     Stop,

@@ -100,6 +100,18 @@ pub const fn txn_bytes_max(frame_bytes_max: usize) -> usize {
 /// Delay before the store retries a write on a full disk, in ms.
 pub const LOG_RETRY_MS: u64 = 200;
 
+/// The default disk reserve, in bytes. It covers the outstanding proposals twice: in the log and in
+/// the next snapshot.
+pub const DISK_RESERVE_BYTES: u64 = 64 << 20;
+
+/// Interval between two measurements of the free disk space, in ms.
+pub const SPACE_CHECK_MS: u64 = 1_000;
+
+/// Maximum number of namespaces that have metrics of their own, and the length to which their names
+/// are shortened, in bytes.
+pub const NAMESPACES_MAX: usize = 128;
+pub const NAMESPACE_BYTES_MAX: usize = 64;
+
 /// Maximum delay between a record becoming durable and a high-water mark that covers it, in ms. The
 /// mark costs at most one additional sync per interval.
 pub const LOG_MARK_MS: u64 = 100;

@@ -62,6 +62,8 @@ pub struct Replication {
     codec: StatusCache,
     incoming: Option<IncomingSnapshot>,
     schedule: SnapshotSchedule,
+    /// The last value of [`Store::is_low`] that Zab has received.
+    is_disk_low: bool,
     /// True if a snapshot chunk has already been requested in this step.
     chunk_requested: bool,
     /// The number of learners that this leader has synchronised from its log.
@@ -96,6 +98,7 @@ impl Replication {
             codec: StatusCache::default(),
             incoming: None,
             schedule: SnapshotSchedule::new(snapshot_txns, snapshot_log_bytes, store.segment_bytes),
+            is_disk_low: false,
             chunk_requested: false,
             diffs_sent: 0,
             store_out,
@@ -107,6 +110,10 @@ impl Replication {
     /// `None` until recovery is done.
     pub fn zab(&self) -> Option<&Zab> {
         self.zab.as_ref()
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.store
     }
 
     pub fn role(&self) -> Role {
@@ -175,6 +182,15 @@ impl Replication {
 
     pub fn file_rewritten(&mut self, now: Now, members: Members) {
         self.step(now, ZabInput::FileRewritten(members));
+    }
+
+    pub fn transfer_leadership(&mut self, now: Now, to: ServerId) {
+        self.step(now, ZabInput::Transfer(to));
+    }
+
+    /// See [`Store::keep_reserve`]. Call it before each [`Replication::next`].
+    pub fn keep_reserve(&mut self, reserve_bytes: u64, state_bytes: u64) {
+        (self.store).keep_reserve(reserve_bytes, state_bytes, &mut self.store_out);
     }
 
     /// Leaves the ensemble for a graceful shutdown; see [`Zab::leave`].
@@ -270,6 +286,14 @@ impl Replication {
             if let Some(output) = self.queue.pop() {
                 return Ok(Some(output));
             }
+            if self.zab.is_some() && self.is_disk_low != self.store.is_low() {
+                self.is_disk_low = self.store.is_low();
+                out.push(Output::Event(Event::Notice(Notice::DiskLow(
+                    self.is_disk_low,
+                ))));
+                self.step(now, ZabInput::DiskLow(self.is_disk_low));
+                continue;
+            }
             if self.store_out.events.is_empty() {
                 return Ok(None);
             }
@@ -298,7 +322,11 @@ impl Replication {
             return self.chunk_requested.then_some(next);
         }
         let zxid = self.zab()?.delivered();
-        if !self.schedule.is_due() || self.store.snapshot_busy() {
+        let is_due = self.schedule.is_due()
+            || self.schedule.has_changes() && self.store.wants_snapshot(zxid);
+        // The size of a snapshot is an estimate, so it is worth a try once the log is blocked.
+        let may_fit = || self.schedule.log_full || self.store.has_snapshot_space();
+        if !is_due || self.store.snapshot_busy() || !may_fit() {
             return None;
         }
         self.schedule.begin();

@@ -58,6 +58,11 @@ impl SnapshotSchedule {
         many || makes_space || self.log_bytes >= long.min(self.log_bytes_max)
     }
 
+    /// True if the state has changed since the last snapshot began.
+    pub fn has_changes(&self) -> bool {
+        self.entries > 0
+    }
+
     pub fn begin(&mut self) {
         self.entries = 0;
         self.log_bytes = 0;

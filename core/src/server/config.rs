@@ -1,6 +1,6 @@
 //! The configuration of one server.
 
-use crate::base::limits::{FRAME_BYTES_MAX, Limits};
+use crate::base::limits::{DISK_RESERVE_BYTES, FRAME_BYTES_MAX, Limits};
 use crate::base::{EnsembleId, Incarnation, ProcessId, ServerId};
 use crate::members::Members;
 use crate::replication::log::StoreConfig;
@@ -17,6 +17,9 @@ pub struct ServerConfig {
     pub snapshot_txns: u64,
     /// Maximum log size between two snapshots, in bytes. A small tree is snapshotted more often.
     pub snapshot_log_bytes: u64,
+    /// The free disk space to keep in addition to that for a snapshot, in bytes; 0 disables the
+    /// reserve.
+    pub disk_reserve_bytes: u64,
     pub service: ServiceConfig,
 }
 
@@ -54,6 +57,7 @@ impl ServerConfig {
             },
             snapshot_txns: 100_000,
             snapshot_log_bytes: 4 << 30,
+            disk_reserve_bytes: DISK_RESERVE_BYTES,
             service: ServiceConfig {
                 timeouts: TimeoutBounds {
                     min_ms: tick_ms.saturating_mul(2),
@@ -67,6 +71,7 @@ impl ServerConfig {
                 members: MemberConfig::default(),
                 read_only_wait_ms: None,
                 audit: None,
+                slow_request_ms: None,
                 session_seed,
                 hash_key: 0,
             },

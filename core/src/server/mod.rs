@@ -161,6 +161,8 @@ impl Server {
             for command in self.service.commands.drain(..) {
                 self.replication.command(now, command);
             }
+            let state_bytes = self.service.database().snapshot_bytes();
+            (self.replication).keep_reserve(self.config.disk_reserve_bytes, state_bytes);
             let Some(update) = self.replication.next(now, out)? else {
                 return Ok(());
             };
@@ -265,6 +267,7 @@ impl Machine for Server {
             Input::AdminRejected { addr } => service.admin_rejected(now, addr, out),
             Input::ResetServerStats => service.reset_server_stats(),
             Input::ResetConnectionStats => service.reset_connection_stats(),
+            Input::TransferLeadership(to) => replication.transfer_leadership(now, to),
             Input::Stop => {
                 self.stop_by.get_or_insert(now.mono.plus_ms(STOP_MS_MAX));
                 service.stop(out);

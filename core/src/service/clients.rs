@@ -45,6 +45,7 @@ use crate::proto::Id;
 use crate::service::auth::{self, Accounts};
 use crate::service::session::SessionIds;
 use crate::service::watch::WatchTable;
+use crate::txn::Txn;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -124,6 +125,7 @@ pub struct ClientConnections {
     /// When to check each connection for expiry; never later than its actual deadline.
     expiries: BTreeSet<(Mono, ConnId)>,
     traffic: ServerTraffic,
+    slow_request_ms: Option<u64>,
     accounts: Accounts,
     audit: Audit,
     throttle: Throttle,
@@ -179,6 +181,7 @@ impl ClientConnections {
             touched: BTreeSet::new(),
             expiries: BTreeSet::new(),
             traffic: ServerTraffic::default(),
+            slow_request_ms: config.slow_request_ms,
             accounts: config.accounts.clone(),
             audit: Audit::new(config.audit.clone()),
             throttle: Throttle::new(config.hash_key),
@@ -286,6 +289,11 @@ impl ClientConnections {
     /// Counts over all connections since the start.
     pub fn traffic(&self) -> &ServerTraffic {
         &self.traffic
+    }
+
+    /// Counts a committed transaction, whichever server's client has caused it.
+    pub fn count_writes(&mut self, txn: &Txn) {
+        self.traffic.namespaces.count_writes(txn);
     }
 
     pub fn reset_server_traffic(&mut self) {

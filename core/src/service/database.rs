@@ -203,6 +203,18 @@ impl Database {
         Ok(applied)
     }
 
+    /// Estimates the size of a snapshot of the current state, in bytes. The estimate errs on the
+    /// high side.
+    pub fn snapshot_bytes(&self) -> u64 {
+        // The framing and the fixed fields of a node and of a session, and all other records.
+        const NODE_BYTES: usize = 84;
+        const SESSION_BYTES: usize = 40;
+        const OTHER_BYTES: usize = 4096;
+        let tree = &self.tree;
+        let nodes = tree.data_bytes() + tree.acl_bytes() + tree.node_count() * NODE_BYTES;
+        (nodes + self.sessions.len() * SESSION_BYTES + OTHER_BYTES) as u64
+    }
+
     /// Opens a snapshot of the current state. Copies the sessions, but not the tree.
     pub fn snapshot_begin(&mut self) -> SnapshotId {
         self.snapshots_begun += 1;

@@ -17,7 +17,7 @@
 //! | [`expiry`] | every server | finds expired container and TTL nodes |
 //! | [`database`], [`snapshot_body`] | every server | the replicated state, and its snapshots |
 //! | [`throttle`] | every server | limits password guesses for each client address |
-//! | [`traffic`] | every server | counts and latencies |
+//! | [`traffic`], [`namespaces`] | every server | counts and latencies |
 //! | [`audit`] | every server | the audit log |
 
 pub mod audit;
@@ -29,6 +29,7 @@ pub mod database;
 pub mod expiry;
 pub mod forwarding;
 pub mod lease;
+pub mod namespaces;
 pub mod outstanding_changes;
 pub mod prep;
 pub mod proposer;
@@ -48,6 +49,7 @@ use crate::base::work::Meter;
 use crate::base::{ConnId, Event, Mono, Now, Outbox, Output, ServerId, Zxid, earlier};
 use crate::committed_log::{Command, Entry, LoadFailure, Loaded, SnapshotReader, Update};
 use crate::service::auth::Accounts;
+use crate::txn;
 use bytes::Bytes;
 use clients::ClientConnections;
 use database::{Database, DatabaseError, SnapshotId};
@@ -98,6 +100,8 @@ pub struct ServiceConfig {
     pub read_only_wait_ms: Option<u64>,
     /// Enables the audit log, with this name for the user that the server runs as.
     pub audit: Option<String>,
+    /// The latency from which a request is reported as slow, in ms; `None` disables the reports.
+    pub slow_request_ms: Option<u64>,
     /// Randomness for session ids. It must differ in every process, so that a restarted server does
     /// not hand out an id it handed out before.
     pub session_seed: u64,
@@ -141,6 +145,8 @@ pub struct Service {
     snapshots: BTreeMap<SnapshotReader, SnapshotId>,
     clients: ClientConnections,
     leader: Leader,
+    /// See [`Update::RejectGrowth`].
+    rejects_growth: bool,
     expiry: Expiry,
     /// See [`StepContext`].
     requests: Vec<ForwardedRequest>,
@@ -178,6 +184,7 @@ impl Service {
             loaded: None,
             snapshots: BTreeMap::new(),
             leader: Leader::None,
+            rejects_growth: false,
             requests: Vec::new(),
             replies: Vec::new(),
             commands: Vec::new(),
@@ -201,6 +208,11 @@ impl Service {
 
     pub fn clients(&self) -> &ClientConnections {
         &self.clients
+    }
+
+    /// True on a leader that rejects writes which grow the data, because disk space is low.
+    pub fn rejects_growth(&self) -> bool {
+        self.rejects_growth
     }
 
     /// `None` unless this server leads.
@@ -348,7 +360,7 @@ impl Service {
                 elected_at,
                 configuration,
             } => {
-                let proposer = Proposer::new(
+                let mut proposer = Proposer::new(
                     self.me,
                     Term { epoch, elected_at },
                     self.tick_ms,
@@ -357,6 +369,7 @@ impl Service {
                     now,
                     &self.database,
                 );
+                proposer.rejects_growth = self.rejects_growth;
                 self.leader = Leader::This(Box::new(proposer));
                 let (clients, leader, mut context) = self.parts(now, out);
                 if let (Leader::This(proposer), Some(draft)) = (leader, configuration) {
@@ -377,6 +390,7 @@ impl Service {
             Update::Stop => {
                 self.leader = Leader::None;
                 self.loaded = None;
+                self.rejects_growth = false;
                 self.clients.leader_lost(now);
             }
             Update::Message { from, message } => self.message(now, from, &message, out),
@@ -394,6 +408,18 @@ impl Service {
             Update::Synced(synced) => {
                 if let Leader::This(proposer) = &mut self.leader {
                     proposer.synced = synced;
+                }
+            }
+            Update::Pause(is_paused) => {
+                if let (_, Leader::This(proposer), mut context) = self.parts(now, out) {
+                    proposer.is_paused = is_paused;
+                    proposer.process_backlog(&mut context);
+                }
+            }
+            Update::RejectGrowth(rejects) => {
+                self.rejects_growth = rejects;
+                if let Leader::This(proposer) = &mut self.leader {
+                    proposer.rejects_growth = rejects;
                 }
             }
             Update::Pinged => {
@@ -442,10 +468,13 @@ impl Service {
             Leader::None | Leader::Other(_) => None,
         };
         // A quorum has committed this entry, so a server that cannot apply it must stop.
-        let applied = match proposed {
-            Some((header, txn)) => self.database.apply_txn(zxid, header, txn),
-            None => self.database.apply(zxid, &entry.payload),
-        };
+        let decoded = proposed.map_or_else(|| txn::decode(&entry.payload), Ok);
+        let applied = decoded
+            .map_err(DatabaseError::from)
+            .and_then(|(header, txn)| {
+                self.clients.count_writes(&txn);
+                self.database.apply_txn(zxid, header, txn)
+            });
         let applied = applied.map_err(|error| CommitError { zxid, error })?;
         let digest = self.database.digest();
         out.push(Output::Event(Event::Applied { zxid, digest }));

@@ -92,6 +92,7 @@ impl OutstandingChanges {
             new_quotas: 0,
             countable: COUNTABLE_NODES_MAX,
             enforces_quotas: false,
+            rejects_growth: false,
         }
     }
 
@@ -216,6 +217,8 @@ pub struct Draft<'a> {
     pub countable: usize,
     /// Whether to reject writes that would exceed a hard quota (`enforceQuota`).
     pub enforces_quotas: bool,
+    /// Whether to reject writes that grow the data, because disk space is low.
+    pub rejects_growth: bool,
 }
 
 impl Draft<'_> {

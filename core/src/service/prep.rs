@@ -79,6 +79,14 @@ fn charge_change(draft: &Draft<'_>, path: &str, old_bytes: usize) {
         .charge(work::levels(path) + work::scan(old_bytes));
 }
 
+/// Rejects a write that grows the data while disk space is low.
+fn check_space(draft: &Draft<'_>, grows: bool) -> Result<(), ErrorCode> {
+    if grows && draft.rejects_growth {
+        return Err(ErrorCode::QuotaExceeded);
+    }
+    Ok(())
+}
+
 fn error_txn(code: ErrorCode) -> Txn {
     Txn::Error {
         code: code.to_wire(),
@@ -175,6 +183,7 @@ fn create(
         return Err(ErrorCode::NoChildrenForEphemerals);
     }
     quota_access::check_create(draft, &name, r, &acl, requester)?;
+    check_space(draft, true)?;
     if let Some(limited) = quota::limited_path(&name) {
         draft.count_nodes(limited)?;
     }
@@ -276,6 +285,7 @@ fn set_data(
     let bytes = data_bytes as i64 - node.data_bytes as i64;
     draft.use_quota(&r.path, Usage { count: 0, bytes })?;
     expect_version(r.version, node.version)?;
+    check_space(draft, bytes > 0)?;
     charge_change(draft, &r.path, node.data_bytes);
     node.data_bytes = data_bytes;
     node.version = next_version(node.version);
@@ -299,6 +309,11 @@ fn set_acl(
     check_acl(draft, &node.acl, perms::ADMIN, requester)?;
     quota_access::check_admin(draft, &r.path, &acl, requester)?;
     expect_version(r.version, node.aversion)?;
+    // Each distinct ACL takes space. An open one is allowed, because deleting may require it.
+    check_space(
+        draft,
+        !matches!(&acl[..], [only] if &*only.id.scheme == "world"),
+    )?;
     node.aversion = next_version(node.aversion);
     draft.meter().charge(node.acl.free_work());
     node.acl = Arc::new(AclList::new(&acl));

@@ -96,6 +96,10 @@ pub struct Proposer {
     /// The encoded size of `proposed`, in bytes.
     outstanding_bytes: usize,
     stopping: bool,
+    /// See [`Update::Pause`](crate::committed_log::Update::Pause).
+    pub is_paused: bool,
+    /// See [`Update::RejectGrowth`](crate::committed_log::Update::RejectGrowth).
+    pub rejects_growth: bool,
     enforces_quotas: bool,
     members: MemberConfig,
     /// The last configuration that is proposed or applied.
@@ -145,6 +149,8 @@ impl Proposer {
             is_deferred: false,
             outstanding_bytes: 0,
             stopping: false,
+            is_paused: false,
+            rejects_growth: false,
             enforces_quotas: config.enforces_quotas,
             members: config.members.clone(),
             configuration: database.lineage().configuration.clone(),
@@ -566,6 +572,7 @@ impl Proposer {
             && self.outstanding_work < outstanding_work(limits.request_work)
             && self.outstanding_bytes < limits.proposal_bytes
             && proposed < limits.epoch_txns
+            && !self.is_paused
             // Writes are checked against the applied quotas, so wait while a quota is changing.
             && !(self.enforces_quotas && self.outstanding.changes_quota())
     }
@@ -596,6 +603,7 @@ impl Proposer {
         let more = more.saturating_mul(COUNTABLE_NODES_PER_MS);
         draft.countable = COUNTABLE_NODES_MAX.min(self.countable.1.saturating_add(more));
         draft.enforces_quotas = self.enforces_quotas;
+        draft.rejects_growth = self.rejects_growth;
         draft.work_max = self.limits.request_work;
         let begun = tree.meter().spent();
         let prepared = prep::prepare(&mut draft, write);

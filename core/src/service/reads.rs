@@ -4,6 +4,7 @@
 //! In ZooKeeper: `FinalRequestProcessor`.
 
 use super::database::Database;
+use super::namespaces::Namespaces;
 use crate::base::event::Notice;
 use crate::base::limits::{MULTI_READ_BYTES_MAX, SMALL_RESPONSE_BYTES};
 use crate::base::{ConnId, Event, Outbox, Output, SessionId, Zxid, work};
@@ -46,6 +47,7 @@ pub struct ReadContext<'a> {
     pub database: &'a Database,
     pub watches: &'a mut WatchTable,
     pub descendant_counts: &'a mut DescendantCounts,
+    pub namespaces: &'a mut Namespaces,
     /// The maximum size of the response, in bytes.
     pub capacity: usize,
     /// The maximum work of a multiRead.
@@ -134,12 +136,14 @@ fn read(
             // A missing node is watched as well: the watch fires when it is created.
             context.watch(r, WatchKind::Data)?;
             let stat = node.ok_or(ErrorCode::NoNode)?.stat();
+            context.namespaces.count_read(&r.path, 0);
             Response::Exists { stat }
         }
         ReadRequest::GetData(r) => {
             let node = readable(tree, &r.path, perms::READ, context.identities)?;
             context.check_capacity(node.data().map_or(0, <[u8]>::len))?;
             context.watch(r, WatchKind::Data)?;
+            context.namespaces.count_read(&r.path, node.data_len());
             reply.buffer(data_of(node, context.hides_config));
             node.stat().write(reply);
             return Ok(());
@@ -153,6 +157,7 @@ fn read(
             let bytes = names.iter().map(|name| 4 + name.len()).sum();
             context.check_capacity(bytes)?;
             context.watch(r, WatchKind::Child)?;
+            (context.namespaces).count_read(&r.path, bytes - 4 * names.len());
             reply.reserve(bytes);
             reply.strings(&names);
             if matches!(request, ReadRequest::GetChildren2(_)) {
@@ -206,6 +211,16 @@ fn read(
                     };
                 if bytes > MULTI_READ_BYTES_MAX || tree.meter().spent() > end {
                     return Err(ErrorCode::MarshallingError.into());
+                }
+                let read_bytes = match &result {
+                    MultiResult::GetData { data, .. } => Some(data.as_ref().map_or(0, Bytes::len)),
+                    MultiResult::GetChildren { children } => {
+                        Some(children.iter().map(String::len).sum())
+                    }
+                    _ => None,
+                };
+                if let Some(read_bytes) = read_bytes {
+                    context.namespaces.count_read(op.path(), read_bytes);
                 }
                 results.push(result);
             }

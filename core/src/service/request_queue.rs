@@ -7,7 +7,9 @@
 
 use super::forwarding::{ForwardedRequest, ForwardedWrite, RequestId};
 use crate::base::{Mono, SessionId, Zxid, work};
-use crate::proto::{Acl, ErrorCode, MultiOp, ReadRequest, ReplyHeader, SetWatches, WriteRequest};
+use crate::proto::{
+    Acl, ErrorCode, MultiOp, ReadOp, ReadRequest, ReplyHeader, SetWatches, WriteRequest,
+};
 use crate::service::auth;
 use crate::service::tree::path;
 use crate::service::watch::SetWatchesProgress;
@@ -21,6 +23,8 @@ use std::sync::Arc;
 pub struct PendingRequest {
     pub xid: i32,
     pub op: i32,
+    /// See [`Waiting::path`].
+    pub path: Option<Arc<str>>,
     pub received_at: Mono,
     /// The length of its frame. For a write, this includes the identities.
     pub bytes: usize,
@@ -63,6 +67,39 @@ pub enum Waiting {
     Code(ErrorCode),
     /// A rejected request. The connection is closed once all earlier requests have completed.
     Rejected,
+}
+
+impl Waiting {
+    /// The path of a new request, or of its first operation, for the slow-request log.
+    pub fn path(&self) -> Option<&Arc<str>> {
+        use ReadRequest as Read;
+        match self {
+            Waiting::Read(read) => match read {
+                Read::Exists(read)
+                | Read::GetData(read)
+                | Read::GetChildren(read)
+                | Read::GetChildren2(read) => Some(&read.path),
+                Read::GetAcl { path }
+                | Read::AddWatch { path, .. }
+                | Read::CheckWatches { path, .. }
+                | Read::RemoveWatches { path, .. }
+                | Read::GetEphemerals { prefix: path }
+                | Read::GetAllChildrenNumber { path } => Some(path),
+                Read::MultiRead(ops) => ops.first().map(ReadOp::path),
+                Read::WhoAmI => None,
+            },
+            Waiting::Write(write) => match &write.request {
+                WriteRequest::Create(create) => Some(&create.path),
+                WriteRequest::Delete(delete) => Some(&delete.path),
+                WriteRequest::SetData(set) => Some(&set.path),
+                WriteRequest::SetAcl(set) => Some(&set.path),
+                WriteRequest::Multi(ops) => ops.first().map(MultiOp::path),
+                WriteRequest::CloseSession | WriteRequest::Reconfig(_) => None,
+            },
+            Waiting::Sync { path, .. } => Some(path),
+            _ => None,
+        }
+    }
 }
 
 /// The size that is charged for a write to a quota node, in credit and in fair queueing. It is as
@@ -476,6 +513,7 @@ mod tests {
         PendingRequest {
             xid: 0,
             op: 0,
+            path: None,
             received_at: Mono(0),
             bytes: 10,
             cost_bytes: 10,

@@ -2,6 +2,7 @@
 //!
 //! In ZooKeeper: `ServerStats` and the statistics of `ServerCnxn`.
 
+use super::namespaces::Namespaces;
 use crate::base::{Mono, Now, Zxid};
 use crate::proto::OpCode;
 use hdrhistogram::Histogram;
@@ -111,6 +112,8 @@ pub struct ServerTraffic {
     pub updates: Durations,
     /// Completed requests by type. Unknown types are not counted.
     pub ops: BTreeMap<OpCode, u64>,
+    pub slow_requests: u64,
+    pub namespaces: Namespaces,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,6 +2,7 @@
 
 mod codec;
 mod database;
+mod disk_reserve;
 mod forwarded;
 mod guesses;
 mod hostile;
@@ -10,5 +11,6 @@ mod scaling;
 mod server;
 mod sessions;
 mod testbed;
+mod transfer;
 mod watches;
 mod work;

@@ -5,7 +5,7 @@ use gamekeeper_core::base::event::Notice;
 use gamekeeper_core::base::limits::{Limits, STOP_MS_MAX};
 use gamekeeper_core::base::work::Meter;
 use gamekeeper_core::base::{
-    ConnId, Epoch, Event, Mono, Now, ServerId, SessionId, SessionOwner, Zxid,
+    ConnId, Epoch, Event, Input, Mono, Now, ServerId, SessionId, SessionOwner, Zxid,
 };
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
@@ -541,4 +541,34 @@ fn a_hard_limit_holds_for_pipelined_requests() {
         panic!("expected a getData response");
     };
     assert_eq!(data.as_deref(), Some(&b"count=4,bytes=4"[..]));
+}
+
+#[test]
+fn a_slow_request_is_reported_with_its_path() {
+    let mut c = Cluster::configured(3, |config| config.service.slow_request_ms = Some(300));
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let conn = c.connect(leader).0;
+    for (xid, path, delay_ms) in [(1, "/fast", 299), (2, "/slow", 300)] {
+        c.others(leader).into_iter().for_each(|id| c.pause(id));
+        let (frame, received) = (create_node(path, 0).frame(xid), c.now().mono);
+        c.input(
+            leader,
+            Input::ClientFrame {
+                conn,
+                frame,
+                received,
+            },
+        );
+        c.run(delay_ms);
+        c.others(leader).into_iter().for_each(|id| c.resume(id));
+        c.run_until_idle();
+    }
+    let slow = c.events.iter().filter_map(|(_, event)| match event {
+        Event::Notice(Notice::SlowRequest(slow)) => {
+            Some((slow.op, slow.path.as_deref(), slow.latency_ms))
+        }
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(slow), [(OpCode::Create, Some("/slow"), 300)]);
 }

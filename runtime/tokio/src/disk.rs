@@ -12,9 +12,11 @@ mod log_identity;
 mod manifest;
 
 use bytes::Bytes;
+use gamekeeper_io::disk::{DiskSpace, Volume};
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_runtime::Disk;
 use log_identity::Claim;
+use nix::sys::statvfs::fstatvfs;
 use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
 use std::io;
 use std::iter;
@@ -274,7 +276,7 @@ fn names_of(op: &DiskOp) -> Vec<&str> {
         | DiskOp::Delete { file }
         | DiskOp::Read { file, .. } => vec![file],
         DiskOp::Rename { from, to } => vec![from, to],
-        DiskOp::SyncDir | DiskOp::List => vec![],
+        DiskOp::SyncDir | DiskOp::List | DiskOp::Space => vec![],
     }
 }
 
@@ -406,6 +408,8 @@ impl Directory {
             DiskOp::SyncDir => self.sync_dir(),
             DiskOp::Read { file, offset, len } => self.read(file, *offset, *len),
             DiskOp::List => self.list(),
+            // The server measures every second, and treats an error as unlimited space.
+            DiskOp::Space => return self.space().map_err(|error| disk_error(&error)),
         };
         if matches!(op, DiskOp::Sync { .. }) {
             self.has_synced.store(true, Ordering::Relaxed);
@@ -519,6 +523,17 @@ impl Directory {
         Ok(DiskValue::Listing(listing))
     }
 
+    fn space(&self) -> io::Result<DiskValue> {
+        let log = match &self.log {
+            Some((_, log)) if log.metadata()?.dev() != self.handle.metadata()?.dev() => Some(log),
+            Some(_) | None => None,
+        };
+        Ok(DiskValue::Space(DiskSpace {
+            data: volume_of(&self.handle)?,
+            log: log.map(volume_of).transpose()?,
+        }))
+    }
+
     /// Returns the open file with this name. It is opened under the lock, so that no handle of a
     /// renamed or deleted file is cached.
     fn file(&self, name: &str, dirty: bool) -> io::Result<Arc<File>> {
@@ -538,6 +553,24 @@ impl Directory {
     fn files(&self) -> MutexGuard<'_, Vec<OpenFile>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Measures the file system of a directory. One that reports no size counts as unlimited.
+///
+/// # Errors
+/// If the file system does not report its status.
+#[allow(clippy::useless_conversion)] // The types of the fields depend on the platform.
+pub fn volume_of(directory: &File) -> io::Result<Volume> {
+    let status = fstatvfs(directory)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(status.fragment_size().into());
+    let total_bytes = bytes(status.blocks().into());
+    Ok(Volume {
+        free_bytes: match total_bytes {
+            0 => u64::MAX,
+            _ => bytes(status.blocks_available().into()),
+        },
+        total_bytes,
+    })
 }
 
 /// The files that are stored in the log's directory: its segments and the high-water mark.

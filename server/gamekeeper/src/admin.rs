@@ -4,12 +4,15 @@
 //! |---|---|
 //! | `/commands`, `/commands/NAME` | the commands of ZooKeeper's admin server, as JSON |
 //! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot |
+//! | `/commands/transfer_leadership`, `/commands/set_log_level` | see [`control`] |
 //! | `/metrics` | Prometheus metrics |
 //! | `/healthz` | 200 as long as the process responds |
 //! | `/readyz` | 200 while this server serves clients and, if it is a voter, can vote; else 503 |
 //!
 //! The server's event loop (the driver) computes the responses between two steps of the state
 //! machine, long ones in chunks as the client reads them. A snapshot is read from disk.
+
+mod control;
 
 use crate::listing::{CHUNK_BYTES, Listing};
 use crate::server_stats::readiness;
@@ -151,6 +154,9 @@ impl Admin {
                 "/commands/snapshot" | "/commands/snap" if commands => {
                     self.snapshot(&request, client, download).await
                 }
+                "/commands/transfer_leadership" | "/commands/set_log_level" if commands => {
+                    Err(self.control(&request, client).await)
+                }
                 _ => Err(self.page(&request, commands).await),
             };
             let response = page.unwrap_or_else(|(status, kind, body)| {
@@ -199,17 +205,14 @@ impl Admin {
         }
     }
 
-    async fn snapshot(
+    /// Checks that the request carries the super user's password.
+    async fn authorize(
         &self,
         request: &Request<Incoming>,
         client: SocketAddr,
-        download: &Download,
-    ) -> Result<Response<Content>, Page> {
+        action: &str,
+    ) -> Result<(), Page> {
         let rejected = |status, reason: &str| Err(text(status, reason));
-        if !self.cfg.serves_snapshots {
-            let why = "snapshots are disabled by admin.snapshot.enabled in zoo.cfg";
-            return rejected(StatusCode::SERVICE_UNAVAILABLE, why);
-        }
         let Some(credential) = request.headers().get(AUTHORIZATION) else {
             let hint = "add the header Authorization: digest super:PASSWORD";
             return rejected(StatusCode::UNAUTHORIZED, hint);
@@ -236,10 +239,27 @@ impl Admin {
             return rejected(StatusCode::TOO_MANY_REQUESTS, why);
         }
         if !is_right {
-            let why = "only the super user may download a snapshot: see \
-                       DigestAuthenticationProvider.superDigest in zoo.cfg";
-            return rejected(StatusCode::FORBIDDEN, why);
+            let why = format!(
+                "only the super user may {action}: see DigestAuthenticationProvider.superDigest in zoo.cfg"
+            );
+            return rejected(StatusCode::FORBIDDEN, &why);
         }
+        Ok(())
+    }
+
+    async fn snapshot(
+        &self,
+        request: &Request<Incoming>,
+        client: SocketAddr,
+        download: &Download,
+    ) -> Result<Response<Content>, Page> {
+        let rejected = |status, reason: &str| Err(text(status, reason));
+        if !self.cfg.serves_snapshots {
+            let why = "snapshots are disabled by admin.snapshot.enabled in zoo.cfg";
+            return rejected(StatusCode::SERVICE_UNAVAILABLE, why);
+        }
+        self.authorize(request, client, "download a snapshot")
+            .await?;
         let Ok(permit) = Arc::clone(&self.snapshots).try_acquire_owned() else {
             let why = "another snapshot is in progress: retry later";
             return rejected(StatusCode::TOO_MANY_REQUESTS, why);

@@ -4,6 +4,7 @@
 
 use crate::environment::ENVIRONMENT;
 use crate::listing::{self, Format, Listing, Part};
+use crate::log_level;
 use crate::metrics::{rows, snake_case};
 use crate::server_stats::{
     NOT_SERVING, VERSION, dir_sizes, mean_ms, mode, ms, node_count, op_name, outstanding,
@@ -31,6 +32,7 @@ pub const COMMANDS: &[&[&str]] = &[
     &["is_read_only", "isro"],
     &["last_snapshot", "lsnp"],
     &["leader", "lead"],
+    &["log_level"],
     &["monitor", "mntr"],
     &["observers", "obsr"],
     &["ruok"],
@@ -56,8 +58,14 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing,
             None,
         );
     };
-    let needs_service =
-        !["environment", "monitor", "system_properties", "zabstate"].contains(&command);
+    let needs_service = ![
+        "environment",
+        "log_level",
+        "monitor",
+        "system_properties",
+        "zabstate",
+    ]
+    .contains(&command);
     if needs_service && !server.role().serves() {
         return (
             object(
@@ -169,6 +177,7 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
                 "leader_ip": member.map_or("", |member| &member.host),
             })
         }
+        "log_level" => json!({"level": log_level::current()}),
         "monitor" => rows(server, now).into_iter().collect(),
         "observers" => {
             let learners = server.zab().map_or_else(Vec::new, Zab::synced_learners);

@@ -10,6 +10,7 @@ mod environment;
 mod four_letter_commands;
 mod kerberos;
 mod listing;
+mod log_level;
 mod metrics;
 mod recover;
 mod server_stats;
@@ -47,6 +48,8 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::block_in_place;
 use tracing::level_filters::LevelFilter;
 use tracing::{info, warn};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 use zoo_cfg::{AuditTarget, Diagnostics, ZooCfg};
 
 /// The allocator. A write request allocates a few dozen times, and takes about 17% less time with
@@ -335,15 +338,15 @@ fn open_log(arguments: &Arguments) {
     } else {
         LogFormat::Json
     };
-    let log = tracing_subscriber::fmt()
+    let filtered = tracing_subscriber::registry().with(log_level::filter(arguments.log_level));
+    let log = tracing_subscriber::fmt::layer()
         .with_writer(io::stderr)
-        .with_max_level(arguments.log_level)
         .with_target(false)
         // Reporting a failed log write to stderr would panic, because stderr is what failed.
         .log_internal_errors(false);
     match arguments.log_format.unwrap_or(default) {
-        LogFormat::Plain => log.with_ansi(terminal).init(),
-        LogFormat::Json => log.json().flatten_event(true).init(),
+        LogFormat::Plain => filtered.with(log.with_ansi(terminal)).init(),
+        LogFormat::Json => filtered.with(log.json().flatten_event(true)).init(),
     }
 }
 
@@ -560,6 +563,8 @@ fn server_config(cfg: &ZooCfg, now: Now) -> ServerConfig {
     config.store.snapshots_kept = cfg.snapshots_kept;
     config.snapshot_txns = cfg.snapshot_txns;
     config.snapshot_log_bytes = cfg.snapshot_log_bytes;
+    config.disk_reserve_bytes = cfg.disk_reserve_bytes;
+    config.service.slow_request_ms = (cfg.slow_request_ms > 0).then_some(cfg.slow_request_ms);
     config.zab.limits.watches = cfg.watches;
     config.service.expiry_check_ms = cfg.expiry_check_ms;
     config.service.enforces_quotas = cfg.enforces_quotas;

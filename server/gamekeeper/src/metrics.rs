@@ -10,6 +10,7 @@ use crate::server_stats::{
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::proto::OpCode;
 use gamekeeper_core::server::Server;
+use gamekeeper_core::service::namespaces::{NamespaceTraffic, Sizes};
 use gamekeeper_core::service::traffic::Durations;
 use gamekeeper_server::CONNECTIONS_REJECTED;
 use serde_json::{Value, json};
@@ -32,6 +33,10 @@ connection_request_count: connect requests, for new and existing sessions
 connection_revalidate_count: connect requests for an existing session
 dbinittime: time to load the data at startup, ms
 diff_count: learners that this leader synchronized from its log
+disk_free_bytes: free space on the file system of dataDir, bytes
+disk_log_free_bytes: free space on the file system of the transaction log, bytes
+disk_low: 1 while this server's disk is full or its free space is below the reserve
+disk_rejects_growth: 1 while this leader rejects writes that grow the data
 election_time: time without a leader, ms
 ephemerals_count: ephemeral nodes
 fsynctime: time until written transactions are durable, ms
@@ -58,8 +63,10 @@ pending_syncs: sync requests pending on this leader
 proposal_count: transactions proposed by this leader
 quorum_ack_latency: time until a quorum acknowledges a proposal of this leader, ms
 quorum_size: voters in the configuration
+read_per_namespace: size of the reads below each child of the root, bytes
 readlatency: read latency, ms
 revalidate_count: sessions that moved to followers of this leader
+slow_request_count: requests that took gamekeeper.slowRequestMs or longer
 snap_count: learners that this leader synchronized with a snapshot
 snapshottime: time to write a snapshot, ms
 stale_sessions_expired: sessions that this leader expired
@@ -72,6 +79,7 @@ uptime: time since startup, ms
 watch_bytes: memory used by watches, bytes
 watch_count: watches set by this server's clients
 watch_rejected: watches rejected because of a memory limit
+write_per_namespace: size of the writes below each child of the root, bytes
 znode_count: znodes in the tree";
 
 pub enum Metric<'a> {
@@ -79,6 +87,8 @@ pub enum Metric<'a> {
     Gauge(Value),
     Counter(u64),
     Summary(&'a Durations),
+    /// Sizes by namespace; ZooKeeper's `SummarySet`.
+    ByNamespace(Vec<(&'a str, Sizes)>),
 }
 
 pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
@@ -104,6 +114,24 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("quorum_size", json!(server.roles().voters.len())),
         ("membership_problems", json!(server.problems(now).len())),
     ];
+    let store = server.replication().store();
+    gauges.extend([
+        (
+            "disk_low",
+            json!(u8::from(store.is_low() || measured.disk_full)),
+        ),
+        (
+            "disk_rejects_growth",
+            json!(u8::from(server.service().rejects_growth())),
+        ),
+    ]);
+    if let Some(space) = store.space() {
+        gauges.push(("disk_free_bytes", json!(space.data.free_bytes)));
+        gauges.push((
+            "disk_log_free_bytes",
+            json!(space.log.unwrap_or(space.data).free_bytes),
+        ));
+    }
     if let Some((open, max)) = file_descriptors(now) {
         gauges.push(("open_file_descriptor_count", json!(open)));
         gauges.push(("max_file_descriptor_count", json!(max)));
@@ -147,6 +175,7 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("auth_throttled_count", traffic.auth_throttled),
         ("watch_rejected", clients.watches().rejected()),
         ("bytes_received_count", traffic.bytes_received),
+        ("slow_request_count", traffic.slow_requests),
         ("op_count_total", traffic.ops.values().sum()),
     ];
     let summaries = [
@@ -165,7 +194,21 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         .map(|(name, value)| (name, Metric::Gauge(value)));
     let counters = counters.map(|(name, count)| (name, Metric::Counter(count)));
     let summaries = summaries.map(|(name, times)| (name, Metric::Summary(times)));
-    let all = gauges.chain(counters).chain(summaries);
+    let by_namespace = |sizes: fn(&NamespaceTraffic) -> Sizes| {
+        let all = traffic
+            .namespaces
+            .iter()
+            .map(|(name, traffic)| (name, sizes(traffic)));
+        Metric::ByNamespace(all.filter(|(_, sizes)| sizes.count > 0).collect())
+    };
+    let namespaces = [
+        ("read_per_namespace", by_namespace(|traffic| traffic.reads)),
+        (
+            "write_per_namespace",
+            by_namespace(|traffic| traffic.writes),
+        ),
+    ];
+    let all = gauges.chain(counters).chain(summaries).chain(namespaces);
     let ops = traffic
         .ops
         .iter()
@@ -223,6 +266,18 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
         match metric {
             Metric::Gauge(value) => rows.push((name, value)),
             Metric::Counter(count) => rows.push((name, json!(count))),
+            Metric::ByNamespace(namespaces) => {
+                for (key, sizes) in namespaces {
+                    let mean = (sizes.sum as f64 / sizes.count as f64 * 1e4).round() / 1e4;
+                    rows.extend([
+                        (format!("avg_{key}_{name}"), json!(mean)),
+                        (format!("min_{key}_{name}"), json!(sizes.min)),
+                        (format!("max_{key}_{name}"), json!(sizes.max)),
+                        (format!("cnt_{key}_{name}"), json!(sizes.count)),
+                        (format!("sum_{key}_{name}"), json!(sizes.sum)),
+                    ]);
+                }
+            }
             Metric::Summary(times) => {
                 let all = &times.all;
                 rows.extend([
@@ -250,6 +305,15 @@ pub fn prometheus(server: &Server, now: Now) -> String {
         let (kind, values) = match metric {
             Metric::Gauge(value) => ("gauge", format!("{name} {value}")),
             Metric::Counter(count) => ("counter", format!("{name} {count}")),
+            Metric::ByNamespace(namespaces) if namespaces.is_empty() => continue,
+            Metric::ByNamespace(namespaces) => {
+                let lines = namespaces.iter().map(|(key, Sizes { count, sum, .. })| {
+                    format!(
+                        "{name}_count{{key=\"{key}\"}} {count}\n{name}_sum{{key=\"{key}\"}} {sum}"
+                    )
+                });
+                ("summary", lines.collect::<Vec<_>>().join("\n"))
+            }
             Metric::Summary(times) => {
                 let (count, total_ms) = (times.all.count, times.all.total_ns as f64 / 1e6);
                 let quantiles = [0.5, 0.9, 0.99].map(|quantile| {

@@ -22,7 +22,7 @@ use crate::data::own_dir;
 use file::{FLAG_LINE, File};
 use flags::Flags;
 use gamekeeper_core::base::ServerId;
-use gamekeeper_core::base::limits::WatchLimits;
+use gamekeeper_core::base::limits::{DISK_RESERVE_BYTES, WatchLimits};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::auth::Accounts;
@@ -181,6 +181,10 @@ pub struct ZooCfg {
     pub frame_bytes_max: usize,
     /// `gamekeeper.watchBytes` and `gamekeeper.watchBytesPerClient`.
     pub watches: WatchLimits,
+    /// `gamekeeper.diskReserveBytes`.
+    pub disk_reserve_bytes: u64,
+    /// `gamekeeper.slowRequestMs`; 0 disables the slow-request log.
+    pub slow_request_ms: u64,
     /// `4lw.commands.whitelist`.
     pub four_letter_commands: BTreeSet<String>,
     pub accounts: Accounts,
@@ -326,6 +330,12 @@ impl ZooCfg {
                 ),
                 bytes: file.property("gamekeeper.watchBytes", 1 << 30, 0..=usize::MAX),
             },
+            disk_reserve_bytes: file.property(
+                "gamekeeper.diskReserveBytes",
+                DISK_RESERVE_BYTES,
+                0..=u64::MAX,
+            ),
+            slow_request_ms: file.property("gamekeeper.slowRequestMs", 1000, 0..=u64::MAX),
             four_letter_commands: file.four_letter_commands(read_only_mode),
             accounts: Accounts {
                 super_digest: file.super_digest(),

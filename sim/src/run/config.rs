@@ -93,6 +93,7 @@ pub fn server_config(
         },
         snapshot_txns: sizes.snapshot_every_txns,
         snapshot_log_bytes: u64::MAX,
+        disk_reserve_bytes: disk_reserve_bytes(scenario),
         service: ServiceConfig {
             timeouts: TimeoutBounds {
                 min_ms: narrow(timing.tick_ms * TIMEOUT_TICKS_MIN),
@@ -110,10 +111,16 @@ pub fn server_config(
             read_only_wait_ms: (scenario.settings.has(Feature::ReadOnlyMode))
                 .then_some(timing.tick_ms),
             audit: None,
+            slow_request_ms: Some(timing.tick_ms),
             session_seed: rng.word(),
             hash_key: rng.word(),
         },
     }
+}
+
+/// A reserve that is small enough for the traffic of a run to use it up.
+pub fn disk_reserve_bytes(scenario: &Scenario) -> u64 {
+    fork(scenario.seed, "disk reserve").log_range(16 << 10, 512 << 10)
 }
 
 fn member(line: &Line) -> Member {
@@ -298,6 +305,7 @@ pub fn header_of(scenario: &Scenario) -> Header {
         },
         txns: None,
         container_unused_ms: 0,
+        low_disk_until_ns: 0,
     }
 }
 

@@ -176,7 +176,7 @@ impl HealthyClients {
         }
     }
 
-    fn is_calm(&self, now_ns: u64) -> bool {
+    pub fn is_calm(&self, now_ns: u64) -> bool {
         self.meets_conditions && now_ns >= self.calm_since_ns + self.settle_ns
     }
 

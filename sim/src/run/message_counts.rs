@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Message types, sorted by their number on the wire, which starts with 1.
-pub const MESSAGES: [&str; 20] = [
+pub const MESSAGES: [&str; 22] = [
     "Status",
     "LearnerInfo",
     "LeaderInfo",
@@ -27,6 +27,8 @@ pub const MESSAGES: [&str; 20] = [
     "Pong",
     "App",
     "Duplicate",
+    "DiskLow",
+    "Successor",
 ];
 
 /// Messages delivered to all servers of a run. Clones share the counts.
@@ -74,14 +76,14 @@ mod tests {
                 named += 1;
             }
         }
-        // Status, LearnerInfo and LeaderInfo contain ids that cannot be zero.
-        assert_eq!(named + 3, MESSAGES.len());
+        // Status, LearnerInfo, LeaderInfo and Successor contain ids that cannot be zero.
+        assert_eq!(named + 4, MESSAGES.len());
     }
 
     #[test]
     fn unknown_types_are_not_counted() {
         let message_counts = MessageCounts::default();
-        for bytes in [&[][..], &[0], &[21], &[255], &[17, 0]] {
+        for bytes in [&[][..], &[0], &[200], &[255], &[17, 0]] {
             message_counts.deliver(bytes);
         }
         let counts: Vec<_> = message_counts.counts().into_iter().collect();

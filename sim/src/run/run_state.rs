@@ -10,7 +10,7 @@ use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{Epoch, Event, ServerId, SessionId, Zxid};
+use gamekeeper_core::base::{Epoch, Event, Input, ServerId, SessionId, Zxid};
 use gamekeeper_reports::rundir;
 use gamekeeper_server::Flow;
 use gamekeeper_world::lock;
@@ -64,6 +64,10 @@ pub struct ServerStatus {
     pub reached: BTreeSet<Arc<str>>,
     /// Where the oldest request of each session was waiting at the last sample.
     pub waiting: BTreeMap<SessionId, String>,
+    /// A command of the operator that this process has not received yet.
+    pub command: Option<Input>,
+    /// This process leads, and rejects writes that grow the data.
+    pub rejects_growth: bool,
 }
 
 impl ServerStatus {
@@ -115,6 +119,8 @@ pub struct RunState {
     pub(super) ledger: Ledger,
     /// How often a running server has stopped serving, and the last one that did.
     pub(super) role_losses: (u64, u16),
+    /// Whether the cluster was calm at the last liveness check; see `healthy_clients`.
+    pub(super) is_calm: bool,
     /// For each liveness check, the time during which its preconditions held.
     pub(super) armed_ns: BTreeMap<&'static str, u64>,
     pub(super) steps: u64,
@@ -218,6 +224,7 @@ impl RunStateHandle {
         let status = state.status(server);
         status.role = None;
         status.applied = None;
+        status.rejects_growth = false;
         status.reached.clear();
     }
 

@@ -107,6 +107,7 @@ fn operation(op: &DiskOp) -> String {
         DiskOp::Read { file, .. } => format!("read {file}"),
         DiskOp::SyncDir => "sync the directory".into(),
         DiskOp::List => "list the directory".into(),
+        DiskOp::Space => "measure the free space".into(),
     }
 }
 
@@ -133,6 +134,9 @@ pub fn describe_message(message: &Bytes) -> Option<String> {
         Message::Duplicate => {
             "Duplicate: another process responds at the receiver's address".into()
         }
+        Message::DiskLow(true) => "DiskLow: the free space is below the reserve".into(),
+        Message::DiskLow(false) => "DiskLow: the free space has recovered".into(),
+        Message::Successor(replica) => format!("Successor: elect server {} next", replica.server),
         Message::LearnerInfo(info) => format!(
             "LearnerInfo: accepted epoch {}, incarnation {}",
             info.accepted, info.incarnation

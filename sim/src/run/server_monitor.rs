@@ -301,7 +301,7 @@ fn file_of(op: &DiskOp) -> &str {
         | DiskOp::Delete { file }
         | DiskOp::Read { file, .. } => file,
         DiskOp::Rename { from, .. } => from,
-        DiskOp::SyncDir | DiskOp::List => "",
+        DiskOp::SyncDir | DiskOp::List | DiskOp::Space => "",
     }
 }
 
@@ -334,6 +334,10 @@ impl Monitor for ServerMonitor {
     }
 
     fn poll_query(&mut self, cx: &mut Context<'_>) -> Poll<Query> {
+        // A server polls at least once per tick, so a command needs no waker.
+        if let Some(input) = self.state.lock().status(self.server).command.take() {
+            return Poll::Ready(Box::new(|_, _| Some(input)));
+        }
         let Some(members) = self.rewritten.take() else {
             self.waker.get_or_insert_with(|| cx.waker().clone());
             return Poll::Pending;

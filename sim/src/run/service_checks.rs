@@ -9,13 +9,15 @@
 //!   committed more than `syncLimit` ago.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
 //!   serve.
-//! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions.
+//! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions, unless it
+//!   would not fit on the disk.
+//! * `DiskReserve`: a server is low on disk space only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
 use super::run_state::{RunState, RunStateHandle};
 use super::server_monitor::{ACK, PROPOSE};
 use gamekeeper_core::base::{
-    ConnId, DiskLane, DiskOp, DiskToken, Event, LinkId, Mono, ServerId, SessionId, Zxid,
+    ConnId, DiskLane, DiskOp, DiskToken, DiskValue, Event, LinkId, Mono, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::proto::{ConnectResponse, OpCode};
@@ -33,6 +35,8 @@ const NS_PER_MS: u64 = 1_000_000;
 const DESCRIBE_NS: u64 = 250 * NS_PER_MS;
 /// See `snapCount` in `docs/CONFIGURATION.md`.
 const SNAPSHOT_DELAY_MAX: u64 = 10;
+/// More free space than any run needs.
+const FREE_BYTES_AMPLE: u64 = 1 << 32;
 
 #[derive(Clone, Copy, Debug)]
 pub struct OpenSession {
@@ -126,6 +130,8 @@ pub struct ServiceChecks {
     log_progress_ns: u64,
     snapshot_ops: VecDeque<DiskToken>,
     txns_since_snapshot: u64,
+    /// The free space that the disk reported last.
+    free_bytes: u64,
     dialled: BTreeMap<LinkId, Arc<str>>,
     /// The last zxid and the size of each unacknowledged batch of entries, by link.
     unacked: BTreeMap<LinkId, VecDeque<(Zxid, usize)>>,
@@ -146,6 +152,7 @@ impl ServiceChecks {
             log_progress_ns: 0,
             snapshot_ops: VecDeque::new(),
             txns_since_snapshot: 0,
+            free_bytes: u64::MAX,
             dialled: BTreeMap::new(),
             unacked: BTreeMap::new(),
             describe_ns: 0,
@@ -168,6 +175,9 @@ impl ServiceChecks {
                 self.conns.remove(conn);
             }
             Input::Disk(done) => {
+                if let Ok(DiskValue::Space(space)) = done.result {
+                    self.free_bytes = space.data.free_bytes;
+                }
                 self.snapshot_ops.pop_front_if(|token| *token == done.token);
                 if self.log_ops.pop_front_if(|t| *t == done.token).is_some() {
                     self.log_progress_ns = now_ns;
@@ -216,6 +226,7 @@ impl ServiceChecks {
         }
         let since = self.leaderless_since.unwrap_or(now);
         self.leaderless_since = (!server.role().serves()).then_some(since);
+        state.status(self.server).rejects_growth = server.service().rejects_growth();
         if now_ns >= self.describe_ns {
             self.describe_ns = now_ns + DESCRIBE_NS;
             let conns = server.clients().conns();
@@ -320,7 +331,16 @@ impl ServiceChecks {
     fn check_disk(&self, now_ns: u64, server: &Server) -> Option<(&'static str, String)> {
         let config = server.config();
         let txns = self.txns_since_snapshot;
-        if txns > SNAPSHOT_DELAY_MAX * config.snapshot_txns && self.snapshot_ops.is_empty() {
+        let (store, is_limited) = (
+            server.replication().store(),
+            self.free_bytes < FREE_BYTES_AMPLE,
+        );
+        if store.is_low() && !is_limited && self.snapshot_ops.is_empty() {
+            let what = format!("is low on disk space with {} bytes free", self.free_bytes);
+            return Some(("DiskReserve", what));
+        }
+        let may_begin = self.snapshot_ops.is_empty() && (!is_limited || store.has_snapshot_space());
+        if txns > SNAPSHOT_DELAY_MAX * config.snapshot_txns && may_begin {
             let what = format!("has applied {txns} transactions without beginning a snapshot");
             return Some(("BoundedLog", what));
         }

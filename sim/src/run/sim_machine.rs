@@ -72,7 +72,11 @@ impl Machine for SimMachine {
             self.server.step(now, forged, out);
         }
         let work_max = self.server.step_work_max();
+        let rejected_growth = self.server.service().rejects_growth();
         self.server.step(now, input, out);
+        if rejected_growth || self.server.service().rejects_growth() {
+            self.recorder.report_low_disk();
+        }
         self.cpu.check_step(&self.server, work_max);
         (self.recorder).report_step_work(self.server.service().meter().spent());
         self.checks.outputs(now_ns, now.mono, &self.server, out);

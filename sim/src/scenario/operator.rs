@@ -103,6 +103,14 @@ pub enum Action {
     /// Pauses a minority during an election. Later corrupts the leader's log and crashes the other
     /// voters, so that the corrupt server is the only peer that the paused servers can reach.
     CorruptCandidate {},
+    /// Asks the leader to transfer the leadership to the target, which may be unfit to lead.
+    Transfer { target: Target },
+    /// Leaves little free space on the target's disk, or on all disks, and later restores it.
+    LowDisk {
+        target: Target,
+        #[serde(default)]
+        all: bool,
+    },
 }
 
 /// A fault that is timed to a reconfiguration. It hits the next server that creates a configuration
@@ -133,6 +141,8 @@ impl Action {
             Action::Standalone { .. } => "standalone",
             Action::RestoreCopy {} => "restore-copy",
             Action::CorruptCandidate {} => "corrupt-candidate",
+            Action::Transfer { .. } => "transfer",
+            Action::LowDisk { .. } => "low-disk",
         }
     }
 
@@ -143,6 +153,8 @@ impl Action {
             | Action::Move { target }
             | Action::ReuseAddress { target, .. }
             | Action::ReplaceDisk { target }
+            | Action::Transfer { target }
+            | Action::LowDisk { target, .. }
             | Action::Standalone { target, .. } => Some(target),
             _ => None,
         }
@@ -320,6 +332,14 @@ fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
         (4, standalone),
         (2, Action::RestoreCopy {}),
         (2, Action::CorruptCandidate {}),
+        (7, Action::Transfer { target }),
+        (
+            5,
+            Action::LowDisk {
+                target,
+                all: rng.chance(700),
+            },
+        ),
     ];
     actions[rng.weighted(&actions.map(|(weight, _)| weight))].1
 }

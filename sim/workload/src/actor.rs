@@ -18,8 +18,8 @@ use bytes::Bytes;
 use gamekeeper_client::{
     Client, ClientConfig, ClientError, Events, InFlight, Outcome, State, Watched,
 };
-use gamekeeper_protocol::Request;
 use gamekeeper_protocol::ids::SessionId;
+use gamekeeper_protocol::{ErrorCode, Request};
 use gamekeeper_runtime::Runtime;
 use rand::RngExt;
 use rand::seq::SliceRandom;
@@ -304,10 +304,16 @@ impl<R: Runtime> Actor<R> {
     }
 
     /// Retries an idempotent request until the server responds, even with an error, or the actor
-    /// should stop.
+    /// should stop. A rejection that a low disk explains is retried too.
     pub(crate) async fn submit_until_response(&mut self, request: Request) {
         while self.should_continue() {
+            let low_disk_ns = self.recorder.low_disk_until_ns();
             match self.submit(request.clone()).await {
+                Some(Err(ClientError::Server(ErrorCode::QuotaExceeded)))
+                    if self.recorder.low_disk_until_ns() > low_disk_ns =>
+                {
+                    self.think().await
+                }
                 Some(Ok(_) | Err(ClientError::Server(_))) => return,
                 Some(Err(_)) | None => self.think().await,
             }

@@ -122,6 +122,16 @@ impl Recorder {
         self.step_work.fetch_max(work, Ordering::Relaxed);
     }
 
+    /// Records that a leader currently rejects writes that grow the data.
+    pub fn report_low_disk(&self) {
+        self.lock().history.header.low_disk_until_ns = (self.clock)();
+    }
+
+    /// The time of the last [`Recorder::report_low_disk`].
+    pub(crate) fn low_disk_until_ns(&self) -> u64 {
+        self.lock().history.header.low_disk_until_ns
+    }
+
     pub(crate) fn take_step_work(&self) -> usize {
         self.step_work.swap(0, Ordering::Relaxed)
     }

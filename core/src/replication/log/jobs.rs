@@ -218,6 +218,7 @@ fn verb(op: &DiskOp) -> &'static str {
         DiskOp::SyncDir => "sync-dir",
         DiskOp::Read { .. } => "read",
         DiskOp::List => "list",
+        DiskOp::Space => "measure",
     }
 }
 

@@ -26,6 +26,7 @@
 //! | `recovery_plan` | decides from the files found whether the log is complete, torn or corrupt |
 //! | `repair` | what recovery writes |
 //! | `recovery` | reads the directory, then applies plan and repair |
+//! | `space` | the disk reserve |
 //! | `store` | all of the above as one state machine |
 //!
 //! In ZooKeeper: `FileTxnLog`, `FileSnap`, `FileTxnSnapLog`.
@@ -43,6 +44,7 @@ mod recovery_plan;
 mod repair;
 mod segment;
 mod snapshot_files;
+mod space;
 mod store;
 mod version;
 mod writer;

@@ -64,7 +64,7 @@ impl FileReader {
             }
             Err(DiskError::NotFound) => self.len = at,
             // A read returns bytes; anything else counts as a failed read.
-            Ok(DiskValue::Done | DiskValue::Listing(_))
+            Ok(DiskValue::Done | DiskValue::Listing(_) | DiskValue::Space(_))
             | Err(DiskError::Io | DiskError::Denied | DiskError::NoSpace | DiskError::Exists) => {
                 if next_len > SECTOR_BYTES && at >= self.by_sector_upto {
                     self.by_sector_upto = at + next_len;

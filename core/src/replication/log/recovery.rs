@@ -137,7 +137,7 @@ impl Recovery {
         match std::mem::replace(&mut self.work, RecoveryWork::Idle) {
             RecoveryWork::Listing(_) => match result {
                 Ok(DiskValue::Listing(files)) => self.listed(files),
-                Ok(DiskValue::Done | DiskValue::Bytes(_)) => {
+                Ok(DiskValue::Done | DiskValue::Bytes(_) | DiskValue::Space(_)) => {
                     return Err(StoreError::NotListed);
                 }
                 Err(failure) => return Err(failure.fatal("recovery")),

@@ -8,7 +8,8 @@
 //!
 //! The store retains the configured number of snapshots, and the log back to the oldest of them
 //! (row D11). When older snapshots are deleted, the two newest are known to be valid, because this
-//! process has either written them or verified them during recovery (ZOOKEEPER-3231).
+//! process has either written them or verified them during recovery (ZOOKEEPER-3231). On a
+//! disk that is nearly full it retains fewer (see `space`).
 
 use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
@@ -213,6 +214,8 @@ pub(super) enum SnapshotProgress {
     InstallNamed(u64),
     /// The leader's snapshot could not be written.
     InstallFailed,
+    /// See [`Snapshots::confirm_newest`].
+    Confirmed,
 }
 
 /// All snapshots in the directory, and up to two that are being written.
@@ -222,6 +225,11 @@ pub(super) struct Snapshots {
     unsynced_max: usize,
     /// The finished snapshots, by generation and zxid.
     files: BTreeSet<(u64, Zxid)>,
+    /// The size of the newest of them, if this process has written it.
+    newest_bytes: Option<u64>,
+    /// True once the newest of them may be the only one; see [`Snapshots::confirm_newest`].
+    is_confirmed: bool,
+    confirming: Option<JobId>,
     local: Option<SnapshotWriter>,
     install: Option<SnapshotWriter>,
     next_generation: u64,
@@ -243,6 +251,9 @@ impl Snapshots {
             kept,
             unsynced_max,
             files,
+            newest_bytes: None,
+            is_confirmed: false,
+            confirming: None,
             local: None,
             install: None,
             next_generation,
@@ -275,6 +286,21 @@ impl Snapshots {
         if let Some(local) = &mut self.local {
             local.end();
         }
+    }
+
+    /// The bytes of the local snapshot in progress that have been submitted to the disk.
+    pub fn written_bytes(&self) -> u64 {
+        self.local.as_ref().map_or(0, |local| local.offset)
+    }
+
+    /// The number of finished snapshots.
+    pub fn count(&self) -> usize {
+        self.files.len()
+    }
+
+    /// The size of the last snapshot that this process has written or installed, if any.
+    pub fn newest_bytes(&self) -> Option<u64> {
+        self.newest_bytes
     }
 
     /// True while a snapshot of this server is being written.
@@ -332,6 +358,7 @@ impl Snapshots {
             .map(|(g, z)| names::snapshot(*g, *z))
             .collect();
         self.files.insert((install.generation, install.zxid));
+        (self.newest_bytes, self.is_confirmed) = (Some(install.offset), true);
         if !obsolete.is_empty() {
             jobs.start(DiskLane::Snapshot, vec![delete_files(obsolete)], out);
         }
@@ -346,6 +373,13 @@ impl Snapshots {
         jobs: &mut Jobs,
         out: &mut StoreOut,
     ) -> Option<Result<SnapshotProgress, StoreError>> {
+        if self.confirming.take_if(|id| *id == job).is_some() {
+            self.is_confirmed = true;
+            return Some(match result {
+                Ok(_) => Ok(SnapshotProgress::Confirmed),
+                Err(failure) => Err(failure.fatal("snapshot")),
+            });
+        }
         let (local, writer) = if self.local.as_mut().is_some_and(|w| w.finished(job, result)) {
             (true, self.local.as_mut()?)
         } else if self
@@ -366,11 +400,12 @@ impl Snapshots {
         if writer.stage != SnapshotStage::Named {
             return Some(Ok(SnapshotProgress::None));
         }
-        let (generation, zxid) = (writer.generation, writer.zxid);
+        let (generation, zxid, bytes) = (writer.generation, writer.zxid, writer.offset);
         if !local {
             return Some(Ok(SnapshotProgress::InstallNamed(generation)));
         }
         self.files.insert((generation, zxid));
+        (self.newest_bytes, self.is_confirmed) = (Some(bytes), true);
         self.local = None;
         Some(Ok(SnapshotProgress::LocalNamed(zxid)))
     }
@@ -385,10 +420,45 @@ impl Snapshots {
         }
     }
 
+    /// Prepares a snapshot that recovery has found for being the only one. After a failed sync of
+    /// the directory (row D5) its name may be visible without being durable, so the file is renamed
+    /// away and back. If the process crashes in between, recovery uses the previous snapshot and the
+    /// log, which begins after `log_base`. If the log does not reach back that far, the older files
+    /// are useless and nothing has to be done.
+    pub fn confirm_newest(&mut self, log_base: Zxid, jobs: &mut Jobs, out: &mut StoreOut) {
+        let mut files = self.files.iter().rev().copied();
+        let Some((generation, zxid)) = files.next() else {
+            return;
+        };
+        self.is_confirmed |= log_base > files.next().map_or(Zxid::ZERO, |(_, zxid)| zxid);
+        if self.is_confirmed || self.confirming.is_some() {
+            return;
+        }
+        let name = names::snapshot(generation, zxid);
+        let temp = names::snapshot_temp(generation, zxid, self.serial());
+        let rename = |from: &String, to: &String| DiskOp::Rename {
+            from: from.clone(),
+            to: to.clone(),
+        };
+        let ops = [rename(&name, &temp), rename(&temp, &name), DiskOp::SyncDir];
+        self.confirming = Some(jobs.all(DiskLane::Snapshot, ops, out));
+    }
+
+    pub fn is_confirming(&self) -> bool {
+        self.confirming.is_some()
+    }
+
     /// Removes the snapshots beyond the retention count. Returns their names and the zxid from
     /// which the log is still needed, or `None` while there are fewer snapshots than that count.
-    pub fn retire(&mut self) -> Option<(Vec<String>, Zxid)> {
-        let oldest = *self.files.iter().rev().nth(self.kept - 1)?;
+    ///
+    /// If `is_tight`, only the newest snapshot is retained, once it is confirmed.
+    pub fn retire(&mut self, is_tight: bool) -> Option<(Vec<String>, Zxid)> {
+        let kept = if is_tight {
+            2 - usize::from(self.is_confirmed)
+        } else {
+            self.kept
+        };
+        let oldest = *self.files.iter().rev().nth(kept - 1)?;
         let newer = self.files.split_off(&oldest);
         let old = std::mem::replace(&mut self.files, newer);
         let names = old.iter().map(|(g, z)| names::snapshot(*g, *z)).collect();

@@ -12,9 +12,10 @@ use super::high_water_mark::HighWaterMarkWriter;
 use super::jobs::{JobId, JobResult, Jobs, delete_files};
 use super::recovery::{RecoveredStore, Recovery};
 use super::snapshot_files::{SnapshotProgress, Snapshots};
+use super::space::{SpaceMonitor, Usage};
 use super::writer::LogWriter;
 use super::{LogCommand, LogEvent, StoreCommand, StoreConfig, StoreError, StoreEvent, StoreOut};
-use crate::base::disk::{DiskDone, DiskLane};
+use crate::base::disk::{DiskDone, DiskLane, DiskSpace};
 use crate::base::ids::Zxid;
 use crate::base::time::{Mono, earlier};
 use bytes::Bytes;
@@ -25,6 +26,7 @@ struct RunningStore {
     snapshots: Snapshots,
     epochs: EpochSaver,
     mark: HighWaterMarkWriter,
+    space: SpaceMonitor,
 }
 
 #[derive(Clone, Debug)]
@@ -104,6 +106,9 @@ impl Store {
                 running.epochs.timer(now, jobs, out);
                 let end = running.log.durable_end();
                 running.mark.timer(now, end, jobs, out);
+                if running.space.deadline().is_some_and(|at| at <= now) {
+                    running.space.measure(running.usage(), jobs, out);
+                }
             }
             StorePhase::Failed => {}
         }
@@ -116,7 +121,10 @@ impl Store {
             StorePhase::Recovering(recovery) => recovery.deadline(),
             StorePhase::Running(running) => {
                 let log = earlier(running.log.deadline(), running.epochs.deadline());
-                earlier(log, running.mark.deadline())
+                earlier(
+                    earlier(log, running.space.deadline()),
+                    running.mark.deadline(),
+                )
             }
             StorePhase::Failed => None,
         }
@@ -160,12 +168,46 @@ impl Store {
         });
     }
 
+    /// Applies the disk reserve to the current state, whose snapshot would take `state_bytes`. A
+    /// store on which this is never called neither measures the free space nor purges early.
+    pub fn keep_reserve(&mut self, reserve_bytes: u64, state_bytes: u64, out: &mut StoreOut) {
+        if let StorePhase::Running(running) = &mut self.phase {
+            running.space.configure(reserve_bytes, state_bytes);
+            running.review_space(&mut self.jobs, out);
+        }
+    }
+
+    /// True while the free space is below the reserve.
+    pub fn is_low(&self) -> bool {
+        self.running().is_some_and(|running| running.space.is_low())
+    }
+
+    /// The last measurement of the free space.
+    pub fn space(&self) -> Option<DiskSpace> {
+        self.running()?.space.last_measurement()
+    }
+
+    /// True if a snapshot is expected to fit on the disk.
+    pub fn has_snapshot_space(&self) -> bool {
+        (self.running()).is_some_and(|running| running.space.has_snapshot_space(running.usage()))
+    }
+
+    /// True if the disk is nearly full, and a snapshot at `zxid` would free space.
+    pub fn wants_snapshot(&self, zxid: Zxid) -> bool {
+        let running = self.running().filter(|running| running.space.is_tight());
+        running.is_some_and(|running| {
+            let (log_bytes, count) = (running.log.covered_bytes(zxid), running.snapshots.count());
+            (running.space).wants_snapshot(running.usage(), log_bytes, count as u64)
+        })
+    }
+
     /// Starts a snapshot of this server's state at `zxid`. Only one may be written at a time
     /// ([`Store::snapshot_busy`]).
     pub fn snapshot_begin(&mut self, zxid: Zxid, out: &mut StoreOut) {
         self.with(|running, jobs| {
             let generation = running.log.generation();
             running.snapshots.begin(zxid, generation, jobs, out);
+            running.review_space(jobs, out);
         });
     }
 
@@ -236,7 +278,10 @@ impl Store {
             ),
             epochs: EpochSaver::new(ready.epochs),
             mark: HighWaterMarkWriter::new(repair.mark),
+            space: SpaceMonitor::default(),
         };
+        let snapshot = ready.report.snapshot.as_ref();
+        running.space.snapshot_bytes = snapshot.map_or(0, |(_, body)| body.len() as u64);
         running.mark.durable(running.log.durable_end().0, now);
         running.retire(&mut self.jobs, out);
         self.phase = StorePhase::Running(Box::new(running));
@@ -248,6 +293,7 @@ impl Store {
         let full = match &mut self.phase {
             StorePhase::Recovering(recovery) => recovery.full(),
             StorePhase::Running(running) => {
+                running.review_space(&mut self.jobs, out);
                 running.log.start_next(&mut self.jobs, out);
                 running
                     .snapshots
@@ -276,6 +322,7 @@ impl RunningStore {
         if let Some(outcome) = self.log.finished(job, result, now, jobs, out) {
             if outcome?.is_some() {
                 self.snapshots.installed(jobs, out);
+                self.space.invalidate(self.usage(), jobs, out);
             }
             return Ok(());
         }
@@ -288,6 +335,9 @@ impl RunningStore {
         if let Some(outcome) = self.snapshots.finished(job, result, jobs, out) {
             let progress = outcome?;
             self.snapshot_progressed(progress, jobs, out);
+            return Ok(());
+        }
+        if self.space.finished(job, result, now) {
             return Ok(());
         }
         // An operation of a dropped snapshot, or a deletion.
@@ -308,16 +358,50 @@ impl RunningStore {
             SnapshotProgress::LocalNamed(zxid) => {
                 self.log.raise_floor(zxid);
                 out.events.push(StoreEvent::SnapshotDurable { zxid });
-                self.retire(jobs, out);
+                self.purge(jobs, out);
             }
+            SnapshotProgress::Confirmed => self.purge(jobs, out),
             SnapshotProgress::InstallNamed(generation) => self.log.install_ready(generation),
             SnapshotProgress::InstallFailed => self.log.install_failed(out),
         }
     }
 
+    fn usage(&self) -> Usage {
+        Usage {
+            logged: self.log.logged_bytes(),
+            queued: self.log.queued_bytes(),
+            snapshot: self.snapshots.written_bytes(),
+        }
+    }
+
+    /// Applies the rules of the disk reserve. The disk is reported low only after the purge has
+    /// been measured.
+    fn review_space(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
+        let usage = self.usage();
+        self.space.update_writing(usage);
+        if let Some(bytes) = self.snapshots.newest_bytes() {
+            self.space.snapshot_bytes = bytes;
+        }
+        if self.space.update_tight(usage) {
+            self.snapshots.confirm_newest(self.log.base(), jobs, out);
+            self.purge(jobs, out);
+        }
+        if !self.snapshots.is_confirming() {
+            self.space.update_low(usage);
+        }
+        let segment_bytes_max = self.space.segment_bytes_max(usage);
+        (self.log).restrict(segment_bytes_max, self.space.delays_appends(usage));
+    }
+
+    /// Deletes the files that are not needed any more, and measures the result.
+    fn purge(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
+        self.retire(jobs, out);
+        self.space.invalidate(self.usage(), jobs, out);
+    }
+
     /// Deletes snapshots and segments that are not needed any more.
     fn retire(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
-        let Some((mut names, zxid)) = self.snapshots.retire() else {
+        let Some((mut names, zxid)) = self.snapshots.retire(self.space.is_tight()) else {
             return;
         };
         names.extend(self.log.retire(zxid));

@@ -148,6 +148,7 @@ impl TestDisk {
             DiskOp::Rename { from, to } => self.store.rename(from, to)?,
             DiskOp::Delete { file } => self.store.delete(file)?,
             DiskOp::SyncDir => self.store.sync_dir(),
+            DiskOp::Space => {}
             DiskOp::Read { file, offset, len } => {
                 return self.store.read(file, *offset, *len).map(DiskValue::Bytes);
             }
@@ -174,7 +175,8 @@ impl TestDisk {
             | DiskOp::Rename { .. }
             | DiskOp::Delete { .. }
             | DiskOp::Read { .. }
-            | DiskOp::List => Ok(()),
+            | DiskOp::List
+            | DiskOp::Space => Ok(()),
         }
     }
 }

@@ -115,6 +115,14 @@ pub(super) struct LogWriter {
     /// While a truncation is queued, nothing after this zxid is reported durable, because it will
     /// be removed.
     limit: Option<Zxid>,
+    /// The size of all records that this process has made durable, and of those that are queued or
+    /// being written, in bytes.
+    logged_bytes: u64,
+    queued_bytes: u64,
+    /// The size at which a segment is closed, in bytes.
+    segment_bytes: u64,
+    /// True while appends wait for a snapshot that frees disk space.
+    is_delayed: bool,
 }
 
 impl LogWriter {
@@ -130,6 +138,10 @@ impl LogWriter {
             filled: layout.active_end,
             reported: layout.last,
             limit: None,
+            logged_bytes: 0,
+            queued_bytes: 0,
+            segment_bytes: config.segment_bytes,
+            is_delayed: false,
             layout,
         }
     }
@@ -160,13 +172,33 @@ impl LogWriter {
         self.full
     }
 
+    /// The zxid before the first record that is retained.
+    pub fn base(&self) -> Zxid {
+        let first = self.layout.closed.first();
+        first.map_or(self.layout.active.base, |first| first.base)
+    }
+
+    pub fn logged_bytes(&self) -> u64 {
+        self.logged_bytes
+    }
+
+    pub fn queued_bytes(&self) -> u64 {
+        self.queued_bytes
+    }
+
+    /// Applies the decisions of the disk reserve: a smaller segment size, and a delay of appends.
+    pub fn restrict(&mut self, segment_bytes_max: Option<u64>, is_delayed: bool) {
+        self.segment_bytes = (self.config.segment_bytes).min(segment_bytes_max.unwrap_or(u64::MAX));
+        self.is_delayed = is_delayed;
+    }
+
     /// When [`LogWriter::timer`] is needed next.
     pub fn deadline(&self) -> Option<Mono> {
         match &self.work {
             LogWork::Full { until, .. } => Some(*until),
             // Due immediately, so that records that arrived together form one batch.
             LogWork::Idle if matches!(self.queue.front(), Some(LogCommand::Append(_))) => {
-                Some(Mono(0))
+                (!self.is_delayed).then_some(Mono(0))
             }
             LogWork::Idle
             | LogWork::Batch { .. }
@@ -182,6 +214,7 @@ impl LogWriter {
                 let (last, next) = (self.last, entry.zxid);
                 assert!(last.precedes(next), "{next:?} appended after {last:?}");
                 self.last = next;
+                self.queued_bytes += record::span(entry.payload.len());
             }
             LogCommand::Truncate { after } => self.limit_to(*after),
             LogCommand::Install { zxid } => {
@@ -210,9 +243,24 @@ impl LogWriter {
         while matches!(self.queue.back(), Some(LogCommand::Append(e)) if e.zxid > after) {
             self.queue.pop_back();
         }
+        self.count_queued();
         self.last = after;
         self.reported = self.reported.min(after);
         self.limit = Some(self.limit.map_or(after, |l| l.min(after)));
+    }
+
+    /// Recomputes `queued_bytes` after queued appends were dropped.
+    fn count_queued(&mut self) {
+        let writing = match &self.work {
+            LogWork::Batch { entries, .. } => &entries[..],
+            _ => &[],
+        };
+        let queued = self.queue.iter().filter_map(|command| match command {
+            LogCommand::Append(entry) => Some(entry),
+            LogCommand::Truncate { .. } | LogCommand::Install { .. } => None,
+        });
+        let span = |entry: &Entry| record::span(entry.payload.len());
+        self.queued_bytes = queued.chain(writing).map(span).sum();
     }
 
     /// Allows the log to be replaced, because the leader's snapshot is durable.
@@ -228,6 +276,7 @@ impl LogWriter {
             return;
         };
         self.queue.truncate(at);
+        self.count_queued();
         self.last = self.queue.iter().fold(self.written_last(), |_, c| match c {
             LogCommand::Append(entry) => entry.zxid,
             LogCommand::Truncate { after: zxid } | LogCommand::Install { zxid } => *zxid,
@@ -245,21 +294,27 @@ impl LogWriter {
         }
     }
 
+    /// The oldest segments that have no record after `zxid`.
+    fn covered(&self, zxid: Zxid) -> impl Iterator<Item = &Closed> {
+        let closed = &self.layout.closed;
+        let next_bases = closed.iter().skip(1).map(|next| next.base);
+        // A truncation may still be shortening the last closed segment.
+        let is_clearing = matches!(self.work, LogWork::Clearing { .. });
+        let next_bases = next_bases.chain((!is_clearing).then_some(self.layout.active.base));
+        (closed.iter().zip(next_bases))
+            .take_while(move |(_, next)| *next <= zxid)
+            .map(|(segment, _)| segment)
+    }
+
+    /// The size of the segments that a snapshot at `zxid` would make obsolete, in bytes.
+    pub fn covered_bytes(&self, zxid: Zxid) -> u64 {
+        self.covered(zxid).map(|segment| segment.end).sum()
+    }
+
     /// Removes the segments without a record after `zxid` and returns their names.
     pub fn retire(&mut self, zxid: Zxid) -> Vec<String> {
-        let mut names = Vec::new();
-        while let Some(first) = self.layout.closed.first() {
-            let next = self
-                .layout
-                .closed
-                .get(1)
-                .map_or(self.layout.active.base, |c| c.base);
-            if next > zxid {
-                break;
-            }
-            names.push(names::segment(first.id));
-            self.layout.closed.remove(0);
-        }
+        let names: Vec<String> = self.covered(zxid).map(|c| names::segment(c.id)).collect();
+        self.layout.closed.drain(..names.len());
         names
     }
 
@@ -268,9 +323,8 @@ impl LogWriter {
         while matches!(self.work, LogWork::Idle) {
             match self.queue.front() {
                 None => return,
-                Some(LogCommand::Append(_))
-                    if self.layout.active_end >= self.config.segment_bytes =>
-                {
+                Some(LogCommand::Append(_)) if self.is_delayed => return,
+                Some(LogCommand::Append(_)) if self.layout.active_end >= self.segment_bytes => {
                     self.open(OpenReason::Roll, None, jobs, out);
                 }
                 Some(LogCommand::Append(_)) => self.begin_batch(jobs, out),
@@ -412,7 +466,7 @@ impl LogWriter {
     /// during the preallocation, the last free blocks then go to the batch.
     fn fill(&mut self, file: &str, start: u64, len: u64) -> Option<JobStep> {
         let end = start + len;
-        let until = (start + ZEROES.len() as u64).min(self.config.segment_bytes);
+        let until = (start + ZEROES.len() as u64).min(self.segment_bytes);
         if end <= self.filled || until <= end {
             return None;
         }
@@ -428,7 +482,10 @@ impl LogWriter {
         for entry in entries {
             assert!(self.layout.last.precedes(entry.zxid), "a gap in the log");
             self.layout.last = entry.zxid;
-            self.layout.active_end += record::span(entry.payload.len());
+            let bytes = record::span(entry.payload.len());
+            self.layout.active_end += bytes;
+            self.logged_bytes += bytes;
+            self.queued_bytes -= bytes;
             self.index.push_back(Indexed {
                 zxid: entry.zxid,
                 end: LogPosition {
@@ -467,6 +524,10 @@ impl LogWriter {
             offset: self.layout.active_end,
         };
         let (follows, base, generation) = match reason {
+            // Replace an empty segment, so that the retries do not accumulate files.
+            OpenReason::AfterFullDisk if end.offset == HEADER_BYTES => {
+                (head.follows, head.base, head.generation)
+            }
             OpenReason::Roll | OpenReason::AfterFullDisk => {
                 (end, self.layout.last, head.generation)
             }
@@ -526,11 +587,16 @@ impl LogWriter {
         out: &mut StoreOut,
     ) {
         let layout = &mut self.layout;
-        layout.closed.push(Closed {
-            id: layout.active.id,
-            base: layout.active.base,
-            end: layout.active_end,
-        });
+        if reason == OpenReason::AfterFullDisk && header.follows.segment != layout.active.id {
+            let replaced = delete_files([names::segment(layout.active.id)]);
+            jobs.start(DiskLane::Log, vec![replaced], out);
+        } else {
+            layout.closed.push(Closed {
+                id: layout.active.id,
+                base: layout.active.base,
+                end: layout.active_end,
+            });
+        }
         layout.active = header;
         layout.active_end = header.sealed;
         self.filled = header.sealed;

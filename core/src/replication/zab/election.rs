@@ -51,6 +51,7 @@ impl Election {
         out: &mut Vec<ZabOutput>,
     ) -> Transition {
         local.backoff_until.take_if(|until| *until <= now.mono);
+        local.successor.take_if(|(_, until)| *until <= now.mono);
         self.listens_until =
             bootstrap::listens_until(local, now.mono).or(dials_until(local, now.mono));
         bootstrap::try_bootstrap(local, now, out);
@@ -107,9 +108,26 @@ pub(super) fn has_quorum(local: &LocalState) -> bool {
     })
 }
 
-/// Chooses the candidate with the most recent log, or with the highest server id among equals.
+/// Chooses the candidate with the most recent log. Among equals it chooses the successor that the
+/// last leader has named, and otherwise the highest server id.
 fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> {
     if !local.is_available() {
+        return None;
+    }
+    let successor = local.successor.map(|(replica, _)| replica);
+    // Abstain until the successor has noticed the election, so that no other server wins first.
+    let is_late = |peer: &Status| {
+        matches!(
+            peer.state,
+            PeerState::Following { .. }
+                | PeerState::Unavailable
+                | PeerState::Looking { vote: None, .. }
+        )
+    };
+    if successor
+        .and_then(|replica| local.peer(replica))
+        .is_some_and(is_late)
+    {
         return None;
     }
     let candidates = local.peers().filter_map(|peer| match peer.state {
@@ -120,7 +138,11 @@ fn choose_vote(local: &LocalState, may_be_candidate: bool) -> Option<ReplicaId> 
     });
     let own =
         (may_be_candidate && is_candidate(local)).then(|| (local.position(), local.replica()));
-    candidates.chain(own).max().map(|(_, replica)| replica)
+    let rank = |&(position, replica): &_| (position, Some(replica) == successor, replica);
+    candidates
+        .chain(own)
+        .max_by_key(rank)
+        .map(|(_, replica)| replica)
 }
 
 /// True if this server may lead, and a quorum of its configuration is able to follow it.

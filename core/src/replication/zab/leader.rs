@@ -19,14 +19,18 @@
 //! | [`broadcast`] | proposals, acknowledgements, commits |
 //! | [`membership`] | when the leader begins to serve, and when it proposes a configuration |
 //! | [`heartbeat`] | pings, and when the leader steps down |
+//! | [`handover`] | the transfer of the leadership |
 //!
 //! In ZooKeeper: `Leader` and `LearnerHandler`.
 
 mod broadcast;
+mod handover;
 mod heartbeat;
 mod learner_progress;
 mod membership;
 mod sync;
+
+pub use handover::TransferError;
 
 use super::ZabOutput;
 use super::local_state::{LocalState, Transition};
@@ -35,6 +39,7 @@ use super::status::{PeerState, Status};
 use crate::base::event::Notice;
 use crate::base::{Epoch, Event, LinkId, Mono, Now, ReplicaId, ServerId, Zxid};
 use crate::committed_log::{SnapshotReader, Update};
+use handover::Handover;
 use learner_progress::{LearnerProgress, SyncStage};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -90,6 +95,9 @@ pub struct Leader {
     /// When a quorum of other servers completed the current phase. From then on, the leader is
     /// waiting only for its own disk.
     overtaken_at: Option<Mono>,
+    handover: Option<Handover>,
+    /// The last [`Update::RejectGrowth`].
+    rejects_growth: bool,
 }
 
 impl Leader {
@@ -110,6 +118,8 @@ impl Leader {
             progress_at: now.mono,
             elected_at: now.mono,
             overtaken_at: None,
+            handover: None,
+            rejects_growth: false,
         }
     }
 
@@ -171,7 +181,39 @@ impl Leader {
         {
             return Transition::Elect("a quorum follows another leader");
         }
-        self.reconfigure(local, now, out)
+        self.review_disks(local, now, out);
+        match self.reconfigure(local, now, out) {
+            Transition::None => self.advance_handover(local, now, out),
+            next => next,
+        }
+    }
+
+    /// Rejects growth while every quorum of the responsive voters includes one whose disk is low.
+    fn review_disks(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        let timeout_ms = local.config.quorum_timeout_ms();
+        let window_bytes = local.config.limits.window_bytes;
+        let is_low = |voter: ReplicaId| {
+            if voter == local.replica() {
+                return Some(local.is_disk_low);
+            }
+            let learner = self.learner(voter)?;
+            // The report of a learner that lags by more than its window is out of date.
+            let is_responsive = learner.stage >= SyncStage::NewLeaderAcked
+                && (learner.sent >= self.committed || learner.has_capacity(window_bytes))
+                && learner.last_contact.plus_ms(timeout_ms) > now.mono;
+            is_responsive.then_some(learner.is_disk_low)
+        };
+        let voters = local.voters();
+        // Without a responsive quorum nothing is known, and the last decision stays.
+        if !voters.is_quorum(|voter| is_low(voter).is_some()) {
+            return;
+        }
+        let rejects = !voters.is_quorum(|voter| is_low(voter) == Some(false));
+        if std::mem::replace(&mut self.rejects_growth, rejects) != rejects {
+            out.extend(rejects.then(|| Event::Probe("growth rejected on low disks").into()));
+            out.push(Event::Notice(Notice::GrowthRejected(rejects)).into());
+            out.push(Update::RejectGrowth(rejects).into());
+        }
     }
 
     /// True if a replica is this leader or its learner, or is going to connect to it.
@@ -360,6 +402,11 @@ impl Leader {
             (Message::Pong { round, sent }, _) => {
                 (learner.pong, learner.ping_sent_at) = (round, sent);
                 self.count_pongs(local, now, out);
+                Transition::None
+            }
+            (Message::DiskLow(is_low), _) => {
+                learner.is_disk_low = is_low;
+                local.is_changed = true;
                 Transition::None
             }
             (Message::App(_), _) if learner.dismissal.is_some() => Transition::None,

@@ -70,6 +70,8 @@ pub struct Learner {
     committed: Zxid,
     /// This server has committed entries that the leader lacks.
     is_ahead: bool,
+    /// The last value of [`Message::DiskLow`] that the leader was sent.
+    is_reported_low: bool,
     /// When the learner times out. During discovery, this is one deadline for the whole phase.
     /// Afterwards it is the deadline for the leader's next message.
     timeout_at: Mono,
@@ -101,6 +103,7 @@ impl Learner {
             epoch: Epoch::ZERO,
             committed: Zxid::ZERO,
             is_ahead: false,
+            is_reported_low: false,
             timeout_at: local.after_ticks(now.mono, local.config.init_limit),
             pong: (
                 Message::Pong {
@@ -166,6 +169,15 @@ impl Learner {
             return self.reject_leader(local);
         }
         Transition::None
+    }
+
+    /// Sends the state of the disk reserve if it has changed. Called after every input, so the
+    /// leader knows it before it counts on this learner.
+    pub(super) fn report_disk(&mut self, local: &LocalState, out: &mut Vec<ZabOutput>) {
+        if self.is_reported_low != local.is_disk_low && !self.is_connecting() {
+            self.is_reported_low = local.is_disk_low;
+            local.send(self.link, Message::DiskLow(local.is_disk_low), out);
+        }
     }
 
     pub(super) fn deadline(&self, local: &LocalState) -> Mono {
@@ -301,6 +313,8 @@ impl Learner {
                 Transition::None
             }
             (Message::Propose(entries), stage) if stage.takes_entries() => {
+                // A leader that proposes again has abandoned its transfer.
+                local.successor = None;
                 for entry in entries {
                     if !local.log.accepts(entry.zxid) {
                         return Transition::Elect("a gap in the leader's proposals");
@@ -344,6 +358,13 @@ impl Learner {
                     }
                     .into(),
                 );
+                Transition::None
+            }
+            (
+                Message::Successor(replica),
+                LearnerStage::CatchingUp { .. } | LearnerStage::Serving,
+            ) => {
+                local.prefer(replica, now.mono);
                 Transition::None
             }
             (_, _) => Transition::Elect("unexpected message from the leader"),

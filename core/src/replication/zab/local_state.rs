@@ -53,6 +53,11 @@ pub struct LocalState {
     pub(super) durable: Zxid,
     /// True if the entries after `durable` are waiting for disk space.
     pub(super) disk_full: bool,
+    /// True while the free disk space is below the reserve.
+    pub(super) is_disk_low: bool,
+    /// The voter to which the leader has transferred the leadership, and until when elections
+    /// prefer it.
+    pub(super) successor: Option<(ReplicaId, Mono)>,
     /// When the disk last made progress. It is `None` while no write is outstanding.
     pub(super) disk_waiting_since: Option<Mono>,
     /// The end of the backoff after a disk problem. Until then this server takes part in no
@@ -107,6 +112,8 @@ impl LocalState {
             recovered_commit: boot.committed,
             durable: log.last(),
             disk_full: false,
+            is_disk_low: false,
+            successor: None,
             disk_waiting_since: None,
             backoff_until: None,
             log,
@@ -371,6 +378,12 @@ impl LocalState {
         );
         let is_stale = leads && self.suspects.contains(&peer.replica.server);
         !is_stale && !self.is_contradicted_by(peer)
+    }
+
+    /// Prefers a voter in elections, for long enough that the leader can step down and the voter
+    /// can notice it.
+    pub(super) fn prefer(&mut self, successor: ReplicaId, now: Mono) {
+        self.successor = Some((successor, now.plus_ms(2 * self.config.leader_timeout_ms())));
     }
 
     pub(super) fn is_contradicted_by(&self, peer: &Status) -> bool {

@@ -5,7 +5,7 @@
 
 use super::status::Status;
 use crate::base::time::Mono;
-use crate::base::{EnsembleId, Epoch, Incarnation, ProcessId, Zxid};
+use crate::base::{EnsembleId, Epoch, Incarnation, ProcessId, ReplicaId, Zxid};
 use crate::committed_log::Entry;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -112,4 +112,9 @@ pub enum Message {
     },
     /// Both directions, between synchronised servers: a message of the service.
     App(Bytes),
+    /// Learner to leader: the learner's disk space is below its reserve (true), or has recovered
+    /// (false). A new link starts with false.
+    DiskLow(bool),
+    /// Leader to learner: the leader is about to step down, and this voter should succeed it.
+    Successor(ReplicaId),
 }

@@ -51,7 +51,7 @@ mod test_invariants;
 mod test_schedule;
 
 pub use boot::{Boot, BootError};
-pub use leader::SyncedLearner;
+pub use leader::{SyncedLearner, TransferError};
 pub use roles::Zab;
 pub use server_file::ServerFile;
 pub(super) use status_cache::StatusCache;
@@ -156,6 +156,10 @@ pub enum ZabInput {
         message: Message,
     },
     Log(LogEvent),
+    /// The free disk space has fallen below the reserve (true), or has recovered (false).
+    DiskLow(bool),
+    /// See [`Input::TransferLeadership`](crate::base::Input::TransferLeadership).
+    Transfer(ServerId),
     /// See [`Input::FileRewritten`](crate::base::Input::FileRewritten).
     FileRewritten(Members),
     /// The chunk requested by [`Update::SnapshotNext`].

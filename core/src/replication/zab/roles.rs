@@ -1,7 +1,7 @@
 //! [`Zab`]: the current role of one server, and the transitions between roles.
 
 use super::election::{self, Election};
-use super::leader::{Leader, SyncedLearner};
+use super::leader::{Leader, SyncedLearner, TransferError};
 use super::learner::Learner;
 use super::local_state::{LocalState, Transition};
 use super::message::Message;
@@ -129,7 +129,12 @@ impl Zab {
         }
         let committed = match &mut self.state {
             RoleState::Looking(election) => return election.decide(local, now, out),
-            RoleState::Learning(learner) => learner.committed(),
+            RoleState::Learning(learner) => {
+                if self.stepping_down.is_none() {
+                    learner.report_disk(local, out);
+                }
+                learner.committed()
+            }
             RoleState::Leading(leader) => leader.committed(),
         };
         match &mut self.state {
@@ -138,6 +143,7 @@ impl Zab {
                 Transition::Elect("the disk is full, and a quorum has space")
             }
             _ if is_disk_stalled => Transition::Elect("local disk stalled"),
+            RoleState::Leading(leader) if !is_changed => leader.advance_handover(local, now, out),
             _ if !is_changed => Transition::None,
             _ if local.is_fenced() => Transition::Elect("fenced by another ensemble"),
             RoleState::Looking(_) => Transition::None,
@@ -219,6 +225,18 @@ impl Zab {
                 Transition::None
             }
             ZabInput::Log(event) => self.log_event(event, now, out),
+            ZabInput::DiskLow(is_low) => {
+                (self.local.is_disk_low, self.local.is_changed) = (is_low, true);
+                Transition::None
+            }
+            ZabInput::Transfer(to) => {
+                if let RoleState::Leading(leader) = &mut self.state
+                    && leader.serves()
+                {
+                    leader.begin_handover(&self.local, to, now, out);
+                }
+                Transition::None
+            }
             ZabInput::FileRewritten(members) => {
                 self.local.file_rewritten(members);
                 Transition::None
@@ -489,7 +507,13 @@ impl Zab {
             return None;
         }
         let state = match &self.state {
-            RoleState::Looking(election) => earlier(election.deadline(), self.local.backoff_until),
+            RoleState::Looking(election) => {
+                let preferred_until = self.local.successor.map(|(_, until)| until);
+                earlier(
+                    earlier(election.deadline(), preferred_until),
+                    self.local.backoff_until,
+                )
+            }
             RoleState::Learning(learner) if self.stepping_down.is_none() => {
                 Some(learner.deadline(&self.local))
             }
@@ -551,6 +575,30 @@ impl Zab {
         };
         if let Some(link) = link {
             self.local.send(link, Message::App(message), out);
+        }
+    }
+
+    /// Checks that this server leads and that server `to` can take over.
+    ///
+    /// # Errors
+    /// Why [`ZabInput::Transfer`] would be ignored.
+    pub fn check_transfer(&self, to: ServerId, now: Now) -> Result<(), TransferError> {
+        match (&self.state, self.role) {
+            (RoleState::Leading(leader), Role::Leading { .. }) => {
+                leader.check_transfer(&self.local, to, now).map(drop)
+            }
+            (_, Role::Following { leader, .. } | Role::Observing { leader, .. }) => {
+                Err(TransferError::NotLeader(leader))
+            }
+            _ => Err(TransferError::NoLeader),
+        }
+    }
+
+    /// The server to which this leader is transferring the leadership.
+    pub fn successor(&self) -> Option<ServerId> {
+        match &self.state {
+            RoleState::Leading(leader) => leader.successor(),
+            RoleState::Looking(_) | RoleState::Learning(_) => None,
         }
     }
 

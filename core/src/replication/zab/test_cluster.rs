@@ -779,6 +779,8 @@ impl TestCluster {
             Update::Followed { .. }
             | Update::Message { .. }
             | Update::Pinged
+            | Update::Pause(_)
+            | Update::RejectGrowth(_)
             | Update::Prospect(_)
             | Update::Confirmed { .. } => {}
             Update::Load { .. } | Update::Restore => unreachable!("unexpected output from Zab"),

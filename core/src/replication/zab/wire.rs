@@ -7,7 +7,7 @@
 
 use super::message::{LeaderInfo, LearnerInfo, Message};
 use super::status::Status;
-use crate::base::{EnsembleId, Epoch, Incarnation, Mono, ProcessId, Zxid};
+use crate::base::{EnsembleId, Epoch, Incarnation, Mono, ProcessId, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Entry;
 use crate::jute::{JuteError, Reader, Writer};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -36,6 +36,12 @@ pub fn encode(message: &Message) -> Bytes {
             return out.finish();
         }
         Message::Duplicate => b.put_u8(20),
+        Message::DiskLow(is_low) => b.put_slice(&[21, u8::from(*is_low)]),
+        Message::Successor(replica) => {
+            b.put_u8(22);
+            b.put_u16(replica.server.0);
+            b.put_i64(replica.incarnation.to_wire());
+        }
         Message::LearnerInfo(info) => {
             b.put_u8(2);
             b.put_u32(info.accepted.0);
@@ -118,6 +124,8 @@ fn bytes_of(message: &Message) -> usize {
         // A status is encoded in a separate buffer.
         Message::Status(_) => 0,
         Message::Duplicate => 1,
+        Message::DiskLow(_) => 2,
+        Message::Successor(_) => 1 + 2 + 8,
         Message::LearnerInfo(_) => EPOCH + 3 * 8,
         Message::LeaderInfo(info) => EPOCH + 12 + 8 * info.epoch_ends.len(),
         Message::AckEpoch { history, .. } => EPOCH + 5 + 8 * history.len(),
@@ -215,6 +223,11 @@ pub fn decode(bytes: &Bytes) -> Result<Message, MessageError> {
         },
         19 => Message::App(b),
         20 => Message::Duplicate,
+        21 => Message::DiskLow(flag(&mut b)?),
+        22 => Message::Successor(ReplicaId {
+            server: ServerId(b.try_get_u16().map_err(|_| MessageError::Short)?),
+            incarnation: id_of(&mut b, Incarnation::from_wire)?,
+        }),
         kind => return Err(MessageError::Kind(kind)),
     })
 }
@@ -276,7 +289,6 @@ fn flag(b: &mut Bytes) -> Result<bool, MessageError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::{ReplicaId, ServerId};
     use crate::members::Members;
     use crate::replication::zab::status::{PeerState, Position};
     use proptest::prelude::*;
@@ -332,6 +344,8 @@ mod tests {
         prop_oneof![
             status().prop_map(|status| Message::Status(status.into())),
             Just(Message::Duplicate),
+            any::<bool>().prop_map(Message::DiskLow),
+            status().prop_map(|status| Message::Successor(status.replica)),
             (any::<u32>(), any::<[u64; 3]>()).prop_map(|(epoch, [a, b, c])| {
                 Message::LearnerInfo(LearnerInfo {
                     accepted: Epoch(epoch),

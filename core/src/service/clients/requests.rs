@@ -317,6 +317,7 @@ impl ClientConnections {
             cost_bytes: bytes + surcharge_bytes(&waiting),
             xid: header.xid,
             op: header.op,
+            path: waiting.path().cloned(),
             received_at: c.received_at,
             bytes,
             waiting,

@@ -1,8 +1,9 @@
 //! Responses: when a pending request becomes ready, and what is sent to its client.
 
 use super::{ClientConnections, Serving};
+use crate::base::event::{Notice, SlowRequest};
 use crate::base::limits::{SMALL_RESPONSE_BYTES, immediate_response_bytes, unread_bytes};
-use crate::base::{ConnId, Mono, Outbox, Output, Zxid, work};
+use crate::base::{ConnId, Event, Mono, Outbox, Output, Zxid, work};
 use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, OpCode, ReadRequest, Response, WriteRequest, xid};
 use crate::service::conn::{Conn, ConnectionStage};
@@ -389,8 +390,9 @@ impl ClientConnections {
                     break;
                 }
             };
+            let response_bytes = frame.len();
             self.send(conn, frame, out.outbox);
-            self.finish_first(conn, zxid, out.now.mono);
+            self.finish_first(conn, response_bytes, out);
         }
         true
     }
@@ -413,6 +415,7 @@ impl ClientConnections {
             database: out.database,
             watches: &mut self.watches,
             descendant_counts: &mut self.descendant_counts,
+            namespaces: &mut self.traffic.namespaces,
             work_max: self.limits.request_work,
             capacity,
             conn,
@@ -497,7 +500,8 @@ impl ClientConnections {
 
     /// Removes the completed request at the front of a connection's queue and updates the
     /// statistics.
-    fn finish_first(&mut self, conn: ConnId, zxid: Zxid, now: Mono) {
+    fn finish_first(&mut self, conn: ConnId, response_bytes: usize, out: &mut StepContext<'_>) {
+        let (zxid, now) = (out.database.last_zxid(), out.now.mono);
         let c = self.conns.get_mut(&conn).expect("the connection exists");
         let done = c.queue.pop().expect("the connection has a request");
         self.queued_bytes -= done.bytes;
@@ -510,6 +514,22 @@ impl ClientConnections {
         };
         let was_write = matches!(done.waiting, Waiting::Written(_));
         c.traffic.completed(last, was_write, &mut self.traffic);
+        let latency_ms = last.latency_ns / 1_000_000;
+        if self.slow_request_ms.is_some_and(|ms| latency_ms >= ms)
+            && let Some(op) = OpCode::from_wire(done.op)
+        {
+            self.traffic.slow_requests += 1;
+            let slow = Box::new(SlowRequest {
+                addr: c.addr,
+                session: c.session,
+                op,
+                path: done.path,
+                request_bytes: done.bytes,
+                response_bytes,
+                latency_ms,
+            });
+            (out.outbox).push(Output::Event(Event::Notice(Notice::SlowRequest(slow))));
+        }
     }
 
     /// Updates the statistics for a completed ping.

@@ -9,6 +9,7 @@
 
 use super::PathHasher;
 use super::digest::Mix;
+use crate::base::limits::SNAPSHOT_ACLS_MAX;
 use crate::base::work::{self, Meter};
 use crate::proto::{Acl, Id};
 use crate::service::auth::grants::Grants;
@@ -58,6 +59,12 @@ impl AclList {
     /// The approximate memory of the list, in bytes.
     pub fn memory_bytes(&self) -> usize {
         size_of::<AclList>() + self.len() * ENTRY_BYTES + self.bytes
+    }
+
+    /// An upper bound of the size of the list in a snapshot, in bytes.
+    pub fn encoded_bytes(&self) -> usize {
+        // The count, and for each entry the permissions, two lengths and the scheme.
+        4 + self.len() * (12 + "digest".len()) + self.bytes
     }
 
     /// The work of freeing the list.
@@ -114,6 +121,9 @@ const TAG_ACL: u64 = 2;
 pub(super) struct AclTable {
     /// By keyed hash and serial number.
     lists: BTreeMap<(u64, u64), (Arc<AclList>, usize)>,
+    /// The encoded size of all lists, counted once each and once for each use.
+    distinct_bytes: usize,
+    used_bytes: usize,
     last_serial: u64,
     hash_key: u64,
 }
@@ -150,7 +160,12 @@ impl AclTable {
     /// Counts another use of a list that this table has created.
     pub fn share(&mut self, list: Arc<AclList>) -> Arc<AclList> {
         let entry = self.lists.entry((list.key, list.serial));
-        entry.or_insert_with(|| (list.clone(), 0)).1 += 1;
+        let (_, uses) = entry.or_insert_with(|| (list.clone(), 0));
+        if *uses == 0 {
+            self.distinct_bytes += list.encoded_bytes();
+        }
+        *uses += 1;
+        self.used_bytes += list.encoded_bytes();
         list
     }
 
@@ -159,11 +174,22 @@ impl AclTable {
         let entry = self.lists.get_mut(&(list.key, list.serial));
         let (_, uses) = entry.expect("a node's list is in the table");
         *uses -= 1;
+        self.used_bytes -= list.encoded_bytes();
         if *uses > 0 {
             return 0;
         }
         self.lists.remove(&(list.key, list.serial));
+        self.distinct_bytes -= list.encoded_bytes();
         list.free_work()
+    }
+
+    /// An upper bound of the size of all lists in a snapshot, in bytes.
+    pub fn snapshot_bytes(&self) -> usize {
+        if self.len() <= SNAPSHOT_ACLS_MAX as usize {
+            self.distinct_bytes
+        } else {
+            self.used_bytes
+        }
     }
 
     pub fn len(&self) -> usize {

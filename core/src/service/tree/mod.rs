@@ -161,6 +161,11 @@ impl DataTree {
         self.ephemerals.values().map(BTreeSet::len).sum()
     }
 
+    /// An upper bound of the size of the ACLs in a snapshot, in bytes.
+    pub fn acl_bytes(&self) -> usize {
+        self.acls.snapshot_bytes()
+    }
+
     pub fn acl_count(&self) -> usize {
         self.acls.len()
     }

@@ -5,6 +5,7 @@
 #![allow(dead_code)] // Tests and benchmarks use different parts of it.
 
 use bytes::Bytes;
+use gamekeeper_core::base::disk::{DiskSpace, Volume};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::{Limits, PEER_FRAME_BYTES_MAX};
 use gamekeeper_core::base::{
@@ -21,13 +22,53 @@ use std::net::{IpAddr, SocketAddr};
 
 #[derive(Default)]
 pub struct MemDisk {
-    files: BTreeMap<String, Vec<u8>>,
+    pub files: BTreeMap<String, Vec<u8>>,
+    /// The size of the volume, and of a separate one for the log. Unlimited by default.
+    pub capacity: Option<u64>,
+    pub log_capacity: Option<u64>,
+    /// The number of writes that have failed for lack of space.
+    pub failed_writes: u64,
 }
 
 impl MemDisk {
+    /// The volume that holds a file.
+    pub fn volume(&self, file: &str) -> Volume {
+        let is_apart = |name: &str| self.log_capacity.is_some() && name.starts_with("log.");
+        let capacity = if is_apart(file) {
+            self.log_capacity
+        } else {
+            self.capacity
+        };
+        let files = self
+            .files
+            .iter()
+            .filter(|(name, _)| is_apart(name) == is_apart(file));
+        let used: u64 = files.map(|(_, bytes)| bytes.len() as u64).sum();
+        let total_bytes = capacity.unwrap_or(1 << 40);
+        Volume {
+            free_bytes: total_bytes.saturating_sub(used),
+            total_bytes,
+        }
+    }
+
     fn execute_op(&mut self, op: DiskOp) -> Result<DiskValue, DiskError> {
+        if let DiskOp::Write { file, offset, data } = &op
+            && self.capacity.is_some()
+            && let len = self.files.get(file).map_or(0, Vec::len) as u64
+            && offset + data.len() as u64 > len + self.volume(file).free_bytes
+        {
+            self.failed_writes += 1;
+            return Err(DiskError::NoSpace);
+        }
         let files = &mut self.files;
         match op {
+            DiskOp::Space => {
+                let (data, log) = (
+                    self.volume("snap."),
+                    self.log_capacity.map(|_| self.volume("log.")),
+                );
+                return Ok(DiskValue::Space(DiskSpace { data, log }));
+            }
             DiskOp::Create { file } => {
                 if files.contains_key(&file) {
                     return Err(DiskError::Exists);
@@ -170,6 +211,19 @@ impl Cluster {
 
     fn host(&mut self, id: ServerId) -> &mut Host {
         self.hosts.get_mut(&id).expect("a member")
+    }
+
+    pub fn disk(&mut self, id: ServerId) -> &mut MemDisk {
+        &mut self.host(id).disk
+    }
+
+    /// Queues an input for a server.
+    pub fn input(&mut self, to: ServerId, input: Input) {
+        self.queue.push_back((to, input));
+    }
+
+    pub fn now(&self) -> Now {
+        self.now
     }
 
     pub fn boot(&mut self, id: ServerId) {

@@ -5,16 +5,17 @@ use super::store::{self, ServerData};
 use super::{ReadOptions, at, own_dir};
 use crate::zoo_cfg::ZooCfg;
 use gamekeeper_core::base::Zxid;
+use gamekeeper_core::base::limits::DISK_RESERVE_BYTES;
 use gamekeeper_core::replication::log::{
     FileContent, MissingFile, StoreConfig, check_complete, read_file,
 };
 use gamekeeper_core::txn::{self, TxnHeader};
-use gamekeeper_tokio::disk::TokioDisk;
+use gamekeeper_tokio::disk::{TokioDisk, volume_of};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read};
 use std::iter;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use tracing::warn;
 
@@ -141,6 +142,7 @@ impl StoreDirs {
 
     /// Copies the files. The copy is crash-consistent.
     fn copy(&self, within: &Path, prefix: &str) -> io::Result<TempDir> {
+        self.check_space(within)?;
         for tries in 1.. {
             let to = TempDir::create(within, prefix)?;
             match self.copy_once(to.path()) {
@@ -149,6 +151,33 @@ impl StoreDirs {
             }
         }
         unreachable!("the loop returns")
+    }
+
+    /// Fails if a copy on the server's own file system would take the space of the disk reserve,
+    /// which the server needs for its next snapshot and its log.
+    fn check_space(&self, within: &Path) -> io::Result<()> {
+        let device = |dir: &Path| fs::metadata(dir).ok().map(|found| found.dev());
+        let is_shared = self.dirs().any(|dir| device(dir) == device(within));
+        let Some(volume) =
+            (File::open(within).and_then(|dir| volume_of(&dir)).ok()).filter(|_| is_shared)
+        else {
+            return Ok(());
+        };
+        let files = self.files().into_values();
+        let sizes: Vec<u64> = files
+            .flat_map(fs::metadata)
+            .map(|file| file.len())
+            .collect();
+        let margin = DISK_RESERVE_BYTES.min(volume.total_bytes / 4) / 2;
+        let needed = sizes.iter().chain(sizes.iter().max()).sum::<u64>() + margin;
+        if volume.free_bytes >= needed {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "the copy and the server's reserve need {needed} bytes, but {} are free: free some space, or run \
+             `gamekeeper export` with --to on another file system",
+            volume.free_bytes
+        )))
     }
 
     fn copy_once(&self, to: &Path) -> io::Result<()> {

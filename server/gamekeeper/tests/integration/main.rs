@@ -2,6 +2,7 @@
 
 mod binary;
 mod container;
+mod control;
 mod data;
 mod deployment;
 mod floods;

@@ -1,7 +1,9 @@
 //! Turns an action into steps, and decides whether it is safe at the moment.
 
 use super::client::Change;
+use super::transfer::Transfer;
 use super::{Operator, Step};
+use crate::run::config::disk_reserve_bytes;
 use crate::run::deployment::{Roster, ServerFile};
 use crate::run::run_state::RunState;
 use crate::run::voter_sets::VoterSet;
@@ -89,6 +91,8 @@ impl Situation<'_> {
                 Step::StopCopy,
             ]),
             Action::CorruptCandidate {} => self.corrupt_candidate(),
+            Action::Transfer { target } => self.transfer(ServerId(self.nemesis.resolve(target))),
+            Action::LowDisk { target, all } => Ok(self.low_disk(self.member(target), all)),
         }
     }
 
@@ -424,6 +428,30 @@ impl Situation<'_> {
             self.downtime(),
             Step::Start(server),
         ]
+    }
+
+    fn transfer(&mut self, to: ServerId) -> Steps {
+        let transfer = Transfer::begin(to, self.state, self.nemesis);
+        Ok(vec![Step::AwaitTransfer(
+            transfer.ok_or(Obstacle::Temporary("no leader"))?,
+        )])
+    }
+
+    fn low_disk(&mut self, target: ServerId, all: bool) -> Vec<Step> {
+        let mut servers = self.shuffled_members();
+        servers.retain(|server| all || *server == target);
+        let reserve = disk_reserve_bytes(self.scenario);
+        let mut steps = Vec::new();
+        for server in &servers {
+            // A purge frees most of the used space, so the limit covers only a part of that.
+            let used_permille = self.rng.log_range(1, 1000);
+            let spare_bytes = self.rng.log_range(reserve / 4, reserve * 3);
+            steps.push(Step::LimitDisk(*server, Some((used_permille, spare_bytes))));
+        }
+        steps.push(Step::Sleep(self.rng.range(1_500, 8_000)));
+        steps.extend(servers.iter().map(|server| Step::LimitDisk(*server, None)));
+        steps.push(Step::AwaitGrowth);
+        steps
     }
 
     fn corrupt_candidate(&mut self) -> Steps {

@@ -9,6 +9,7 @@ mod actions;
 mod client;
 mod copy;
 mod recovery;
+mod transfer;
 
 use super::deployment::ServerFile;
 use super::hosts::WorldBuilder;
@@ -91,6 +92,11 @@ enum Step {
     },
     AwaitCopy,
     StopCopy,
+    AwaitTransfer(transfer::Transfer),
+    /// Sets the soft limit of a disk to a part of its used space, in thousandths, plus some bytes.
+    LimitDisk(ServerId, Option<(u64, u64)>),
+    /// Waits until no leader rejects writes that grow the data.
+    AwaitGrowth,
 }
 
 pub struct Operator {
@@ -293,7 +299,7 @@ impl Operator {
     fn wait_ms(&self, step: &Step) -> Option<u64> {
         match step {
             Step::Sleep(ms) | Step::AwaitServing(_, ms) => Some(*ms),
-            Step::AwaitClaim { .. } => Some(self.election_ms()),
+            Step::AwaitClaim { .. } | Step::AwaitTransfer(_) => Some(self.election_ms()),
             Step::AwaitCopy => Some(3 * self.election_ms()),
             _ => None,
         }
@@ -394,6 +400,21 @@ impl Operator {
                 return false;
             }
             Step::AwaitCopy => return self.copy.as_ref().is_none_or(|copy| copy.check(is_over)),
+            Step::AwaitTransfer(transfer) => {
+                return transfer.check(&self.builder.state, nemesis) || is_over;
+            }
+            Step::LimitDisk(server, limit) => {
+                let disk = self.builder.world.disk(self.host(*server));
+                let bytes = |(permille, spare)| disk.used_bytes() * permille / 1000 + spare;
+                disk.set_soft_limit(limit.map(bytes));
+            }
+            Step::AwaitGrowth => {
+                return !self
+                    .state()
+                    .statuses
+                    .values()
+                    .any(|status| status.rejects_growth);
+            }
             Step::StopCopy => self.copy.take().into_iter().for_each(RestoredCopy::stop),
         }
         true

@@ -68,7 +68,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     let all = [ROOT, &root, QUOTAS, &quota, &limits, &usage].map(String::from);
     actor.ensure_exist(&all).await;
     let mut known = None;
-    while actor.should_continue() {
+    'steps: while actor.should_continue() {
         actor.think().await;
         let Some(mut nodes) = known.take() else {
             known = read_nodes(actor, &root).await;
@@ -77,6 +77,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         let depth = actor.rng.random_range(1..=actor.spec.pipeline);
         let generated = (0..depth).map(|_| generate(actor, &root, [&limits, &usage], &mut nodes));
         let (pipeline, expected): (Vec<Request>, Vec<Expected>) = generated.unzip();
+        let low_disk_ns = actor.recorder.low_disk_until_ns();
         let outcomes = actor.submit_all(pipeline.clone()).await;
         // After a request with an unknown outcome the nodes are unknown too.
         let replies: Vec<_> = outcomes.into_iter().map_while(reply_of).collect();
@@ -85,6 +86,12 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         }
         for ((request, expected), reply) in pipeline.iter().zip(&expected).zip(&replies) {
             if !is_expected(expected, reply) {
+                // A low disk may reject any write, which invalidates the model.
+                if *reply == Err(ErrorCode::QuotaExceeded)
+                    && actor.recorder.low_disk_until_ns() > low_disk_ns
+                {
+                    continue 'steps;
+                }
                 let client = actor.index;
                 let error = format!(
                     "client {client} is the only user of {root}, but got {reply:?} for {request:?} instead of {expected:?}"

@@ -86,6 +86,15 @@ impl DiskControl {
         });
     }
 
+    /// Limits the size from which the disk computes its free space. Writes beyond it still succeed,
+    /// as they do for root on a file system with reserved blocks.
+    pub fn set_soft_limit(&self, bytes: Option<u64>) {
+        self.with(|directory, env| {
+            Self::trace(env, self.host, format_args!("soft limit {bytes:?}"));
+            directory.soft_limit_bytes = bytes;
+        });
+    }
+
     /// Makes the disk full except for `spare_bytes`.
     pub fn fill(&self, spare_bytes: u64) {
         self.set_space(Some(self.used_bytes() + spare_bytes));

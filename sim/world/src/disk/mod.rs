@@ -17,6 +17,7 @@ use super::conn::Env;
 use super::host_id::HostId;
 use super::latency::LatencyModel;
 use super::timers::{NEVER, Waiter};
+use gamekeeper_io::disk::{DiskSpace, Volume};
 use gamekeeper_io::simulated::{Error, Key, Store};
 use gamekeeper_io::{DiskDone, DiskError, DiskLane, DiskOp, DiskRequest, DiskValue};
 use gamekeeper_reports::rundir::TraceKind;
@@ -25,6 +26,9 @@ use std::collections::{BTreeSet, VecDeque};
 /// Maximum file size. A larger file indicates a bug in the system under test, and must not exhaust
 /// the simulator's memory.
 const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// The size of the file system that a disk reports.
+const VOLUME_BYTES: u64 = 1 << 40;
 
 /// Maximum number of lost changes that are logged for one power loss.
 const LOST_CHANGES_LOGGED: usize = 4;
@@ -101,6 +105,8 @@ pub(super) struct Directory {
     extra_ns: u64,
     armed: Vec<Armed>,
     space_bytes: Option<u64>,
+    /// See [`control::DiskControl::set_soft_limit`].
+    soft_limit_bytes: Option<u64>,
     faults_hit: u64,
 }
 
@@ -124,6 +130,7 @@ impl Directory {
             extra_ns: 0,
             armed: Vec::new(),
             space_bytes: None,
+            soft_limit_bytes: None,
             faults_hit: 0,
         }
     }
@@ -177,6 +184,7 @@ impl Directory {
             | DiskOp::Rename { .. }
             | DiskOp::Delete { .. }
             | DiskOp::Read { .. }
+            | DiskOp::Space
             | DiskOp::List => &self.config.write,
         };
         let extra_ns = key.and(3).upto(self.extra_ns);
@@ -305,6 +313,15 @@ impl Directory {
                 self.store.read(file, *offset, *len).map(DiskValue::Bytes)
             }
             DiskOp::List => Ok(DiskValue::Listing(self.store.list())),
+            DiskOp::Space => {
+                let limits = self.space_bytes.into_iter().chain(self.soft_limit_bytes);
+                let limit = limits.min().unwrap_or(VOLUME_BYTES);
+                let data = Volume {
+                    free_bytes: limit.saturating_sub(self.store.used()),
+                    total_bytes: VOLUME_BYTES,
+                };
+                Ok(DiskValue::Space(DiskSpace { data, log: None }))
+            }
         }
     }
 

@@ -37,6 +37,9 @@ impl Leader {
         self.count_pongs(local, now, out);
         self.drop_unresponsive(local, now, out);
         self.dismiss_excluded(local, now, out);
+        if self.serves {
+            self.review_disks(local, now, out);
+        }
         self.check_quorum(local, now)
     }
 

@@ -70,6 +70,8 @@ pub(super) struct LearnerProgress {
     pub(super) ping_sent_at: Mono,
     pub(super) last_contact: Mono,
     pub(super) dismissal: Option<Dismissal>,
+    /// The learner's disk space is below its reserve.
+    pub(super) is_disk_low: bool,
 }
 
 impl LearnerProgress {
@@ -88,6 +90,7 @@ impl LearnerProgress {
             ping_sent_at: Mono(0),
             last_contact: now,
             dismissal: None,
+            is_disk_low: false,
         }
     }
 

@@ -1,0 +1,242 @@
+//! The disk reserve: decides from the free space when to purge, when to write a snapshot, and when
+//! the disk is low.
+//!
+//! Deleting znodes frees disk space only through a new snapshot, which must fit beside the old one.
+//! The store therefore treats the size of the next snapshot as taken, and calls the rest of the
+//! free space its *headroom*. The headroom is compared with a *margin*:
+//!
+//! | headroom below | the store |
+//! |---|---|
+//! | two margins | keeps only the newest snapshot, and writes another as soon as that frees enough space |
+//! | one margin | reports a low disk, so that the leader can reject writes that grow the data |
+//! | half a margin | paces appends while it writes a snapshot, so that the log cannot take that snapshot's space |
+//! | zero | begins no snapshot, because it would fail and block the log |
+//!
+//! Nothing here is stored, so a restart reaches the same decisions.
+
+use super::StoreOut;
+use super::jobs::{JobId, JobResult, Jobs};
+use crate::base::disk::{DiskLane, DiskOp, DiskSpace, DiskValue, Volume};
+use crate::base::limits::SPACE_CHECK_MS;
+use crate::base::time::Mono;
+
+/// The reserve takes at most one part in this many of a volume.
+const VOLUME_PARTS: u64 = 4;
+
+/// The number of measurements for which a disk still counts as tight after it has recovered. The
+/// rest of an operator's deletes then free their space too, and do not wait for ordinary snapshots.
+const TIGHT_CHECKS: u32 = 60;
+
+/// The lower bound of the segment size on a disk that is nearly full, in bytes.
+const SEGMENT_BYTES_MIN: u64 = 4096;
+
+/// The store's own writes, in bytes. They update a measurement until the next one arrives.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Usage {
+    /// All records that this process has made durable.
+    pub logged: u64,
+    /// The records that are not durable yet.
+    pub queued: u64,
+    /// The part of the local snapshot in progress that has been submitted to the disk.
+    pub snapshot: u64,
+}
+
+/// The headroom of one volume, in bytes.
+#[derive(Clone, Copy, Debug)]
+struct Headroom {
+    bytes: i128,
+    /// The space that writes which are already accepted will take.
+    pending: i128,
+    margin: i128,
+}
+
+impl Headroom {
+    /// True if fewer than this many quarters of the margin remain after the pending writes.
+    fn is_below(self, quarters: i128) -> bool {
+        self.bytes - self.pending < self.margin * quarters / 4
+    }
+
+    fn is_tight(self) -> bool {
+        self.is_below(8)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct SpaceMonitor {
+    /// The configured reserve. Nothing is measured while it is 0.
+    reserve_bytes: u64,
+    /// The estimated size of a snapshot of the current state.
+    state_bytes: u64,
+    /// The values of `state_bytes` and [`Usage::logged`] when the current snapshot began. They are
+    /// kept until the deletions after that snapshot have been measured.
+    writing: Option<(u64, u64)>,
+    /// The size of the newest snapshot.
+    pub snapshot_bytes: u64,
+    /// The last measurement, and the usage when it was requested. `None` if the space is unknown,
+    /// which counts as unlimited.
+    measured: Option<(DiskSpace, Usage)>,
+    job: Option<(JobId, Usage)>,
+    due: Mono,
+    /// Files have been added or deleted since the last measurement.
+    is_stale: bool,
+    /// The number of measurements for which the disk still counts as tight.
+    tight_checks: u32,
+    is_low: bool,
+}
+
+impl SpaceMonitor {
+    pub fn configure(&mut self, reserve_bytes: u64, state_bytes: u64) {
+        (self.reserve_bytes, self.state_bytes) = (reserve_bytes, state_bytes);
+    }
+
+    /// When the next measurement is due.
+    pub fn deadline(&self) -> Option<Mono> {
+        (self.reserve_bytes > 0 && self.job.is_none()).then_some(self.due)
+    }
+
+    /// Requests a measurement, which supersedes one in flight. It uses the lane of the snapshots,
+    /// so it reflects exactly the snapshot writes and deletions that were submitted before.
+    pub fn measure(&mut self, usage: Usage, jobs: &mut Jobs, out: &mut StoreOut) {
+        if self.reserve_bytes > 0 {
+            self.job = Some((jobs.all(DiskLane::Snapshot, [DiskOp::Space], out), usage));
+        }
+    }
+
+    /// Like [`SpaceMonitor::measure`], and postpones all decisions until the result arrives.
+    pub fn invalidate(&mut self, usage: Usage, jobs: &mut Jobs, out: &mut StoreOut) {
+        self.measure(usage, jobs, out);
+        self.is_stale = self.job.is_some();
+    }
+
+    /// Handles a finished job. Returns false if the job belongs to another module.
+    pub fn finished(&mut self, job: JobId, result: &JobResult, now: Mono) -> bool {
+        let Some((_, usage)) = self.job.take_if(|(id, _)| *id == job) else {
+            return false;
+        };
+        self.measured = match result {
+            Ok(DiskValue::Space(space)) => Some((*space, usage)),
+            Ok(_) | Err(_) => None,
+        };
+        self.tight_checks = self.tight_checks.saturating_sub(1);
+        (self.due, self.is_stale) = (now.plus_ms(SPACE_CHECK_MS), false);
+        true
+    }
+
+    /// Records the start and the end of a local snapshot.
+    pub fn update_writing(&mut self, usage: Usage) {
+        if usage.snapshot > 0 {
+            self.writing.get_or_insert((self.state_bytes, usage.logged));
+        } else if !self.is_stale {
+            self.writing = None;
+        }
+    }
+
+    /// The headroom for snapshots and for the log. They are equal if both use one volume.
+    fn headroom(&self, usage: Usage) -> Option<[Headroom; 2]> {
+        let (space, then) = self.measured?;
+        let wide = i128::from;
+        let reserve =
+            |volume: Volume| wide(self.reserve_bytes.min(volume.total_bytes / VOLUME_PARTS));
+        let (logged, queued) = (wide(usage.logged - then.logged), wide(usage.queued));
+        let needed = self
+            .state_bytes
+            .max(self.writing.map_or(0, |(bytes, _)| bytes));
+        let mut data = Headroom {
+            bytes: wide(space.data.free_bytes) + wide(then.snapshot) - wide(needed),
+            // A queued record may add its size to the state.
+            pending: queued,
+            // The margin grows with the state, which bounds the cost of the snapshots.
+            margin: reserve(space.data) + wide(self.state_bytes / 8),
+        };
+        let Some(log) = space.log else {
+            data.bytes -= logged;
+            data.pending += queued;
+            return Some([data; 2]);
+        };
+        // On a shared volume, the log that a snapshot frees makes up for the snapshot's growth.
+        data.pending += wide(self.state_bytes.saturating_sub(self.snapshot_bytes));
+        let log = Headroom {
+            bytes: wide(log.free_bytes) - logged,
+            pending: queued,
+            margin: reserve(log),
+        };
+        Some([data, log])
+    }
+
+    /// Updates [`SpaceMonitor::is_tight`]. Returns true if it has become true.
+    pub fn update_tight(&mut self, usage: Usage) -> bool {
+        let mut volumes = self.headroom(usage).into_iter().flatten();
+        !self.is_stale
+            && volumes.any(Headroom::is_tight)
+            && std::mem::replace(&mut self.tight_checks, TIGHT_CHECKS) == 0
+    }
+
+    /// Updates [`SpaceMonitor::is_low`], with a hysteresis of a quarter of the margin.
+    pub fn update_low(&mut self, usage: Usage) {
+        let mut volumes = self.headroom(usage).into_iter().flatten();
+        let quarters = if self.is_low { 5 } else { 4 };
+        if !self.is_stale {
+            self.is_low = volumes.any(|volume| volume.is_below(quarters));
+        }
+    }
+
+    pub fn is_tight(&self) -> bool {
+        self.tight_checks > 0
+    }
+
+    pub fn is_low(&self) -> bool {
+        self.is_low
+    }
+
+    pub fn last_measurement(&self) -> Option<DiskSpace> {
+        self.measured.map(|(space, _)| space)
+    }
+
+    /// True if a snapshot of the current state is expected to fit.
+    pub fn has_snapshot_space(&self, usage: Usage) -> bool {
+        !self.is_stale && self.headroom(usage).is_none_or(|[data, _]| data.bytes >= 0)
+    }
+
+    /// True if appends must wait for the progress of the current snapshot. The log may use half of
+    /// its headroom in proportion to that progress. It must not stop for the whole snapshot,
+    /// because a server whose log stalls for `syncLimit` ends its role.
+    pub fn delays_appends(&self, usage: Usage) -> bool {
+        let (Some((total, logged)), Some([_, log])) = (self.writing, self.headroom(usage)) else {
+            return false;
+        };
+        let written = if usage.snapshot > 0 {
+            usage.snapshot
+        } else {
+            total
+        };
+        let allowed = log.bytes.max(0) / 2 * i128::from(written) / i128::from(total.max(1));
+        log.bytes < log.margin / 2 && i128::from(usage.logged - logged) > allowed
+    }
+
+    /// The space that a snapshot must free on a volume to be worth writing, in bytes.
+    fn gain_min(&self, volume: Headroom) -> u64 {
+        let bytes = (volume.margin / 4).min(volume.bytes / 2);
+        u64::try_from(bytes).unwrap_or(0).max(self.state_bytes / 32)
+    }
+
+    /// The size at which a segment is closed early, because only closed segments can be deleted.
+    pub fn segment_bytes_max(&self, usage: Usage) -> Option<u64> {
+        let [data, log] = self.headroom(usage)?;
+        // On a full volume, the preallocated end of the active segment is all that is left.
+        (self.is_tight() && data.bytes >= 0).then(|| SEGMENT_BYTES_MIN.max(self.gain_min(log) / 2))
+    }
+
+    /// True if a snapshot would free enough space on a tight disk. It would make `log_bytes` of
+    /// the log obsolete, and replace `snapshots` snapshots.
+    pub fn wants_snapshot(&self, usage: Usage, log_bytes: u64, snapshots: u64) -> bool {
+        let (Some([data, log]), Some((space, _))) = (self.headroom(usage), self.measured) else {
+            return false;
+        };
+        let replaced = (snapshots * self.snapshot_bytes).saturating_sub(self.state_bytes);
+        let is_worth = |volume, gain| gain > self.gain_min(volume);
+        match space.log {
+            Some(_) => is_worth(data, replaced) || is_worth(log, log_bytes),
+            None => is_worth(data, replaced + log_bytes),
+        }
+    }
+}

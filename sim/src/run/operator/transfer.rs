@@ -1,0 +1,74 @@
+//! The transfer of the leadership, and the `Succession` invariant: if the cluster is calm and no
+//! fault interferes, the next leader is the server that the operator has named.
+//!
+//! `Liveness` checks that the clients keep their connections.
+
+use crate::run::healthy_quorum::ClusterHealth;
+use crate::run::run_state::{RunState, RunStateHandle};
+use gamekeeper_core::base::event::Role;
+use gamekeeper_core::base::{Epoch, Input, ServerId};
+use gamekeeper_runner::nemesis::Nemesis;
+
+#[derive(Clone, Debug)]
+pub(super) struct Transfer {
+    from: ServerId,
+    to: ServerId,
+    epoch: Epoch,
+    /// The faults at the start, if the cluster was calm.
+    calm: Option<ClusterHealth>,
+    /// The values of [`counts`] at the start.
+    counts: [u64; 2],
+}
+
+/// How many transfers have ended with the leader stepping down, and how many were abandoned.
+fn counts(state: &RunState) -> [u64; 2] {
+    ["leadership transferred", "leadership transfer abandoned"]
+        .map(|name| state.probes.get(name).copied().unwrap_or_default())
+}
+
+fn leader(state: &RunState) -> Option<(ServerId, Epoch)> {
+    let leader = state.leader()?;
+    match state.statuses[&leader].role? {
+        Role::Leading { epoch } => Some((leader, epoch)),
+        _ => None,
+    }
+}
+
+impl Transfer {
+    /// Sends the command to the leader. Returns `None` if there is no leader.
+    pub fn begin(to: ServerId, state: &mut RunState, nemesis: &Nemesis) -> Option<Transfer> {
+        let (from, epoch) = leader(state)?;
+        state.status(from).command = Some(Input::TransferLeadership(to));
+        Some(Transfer {
+            from,
+            to,
+            epoch,
+            calm: state.is_calm.then(|| nemesis.cluster_health()),
+            counts: counts(state),
+        })
+    }
+
+    /// Checks the outcome. Returns false while it is open.
+    pub fn check(&self, handle: &RunStateHandle, nemesis: &Nemesis) -> bool {
+        let (from, to, state) = (self.from, self.to, handle.lock());
+        let [transferred, abandoned] = counts(&state);
+        let is_fit = to != from && matches!(state.statuses[&to].role, Some(Role::Following { .. }));
+        let Some((leader, epoch)) = leader(&state) else {
+            return self.calm != Some(nemesis.cluster_health());
+        };
+        let is_undisturbed = self.calm == Some(nemesis.cluster_health());
+        if epoch == self.epoch {
+            let is_pending = is_fit || state.statuses[&from].command.is_some();
+            return !is_undisturbed || abandoned > self.counts[1] || !is_pending;
+        }
+        drop(state);
+        let is_next = transferred > self.counts[0] && epoch.0 == self.epoch.0 + 1;
+        if is_undisturbed && is_next && leader != to {
+            let what = format!(
+                "server {from} transferred the leadership to server {to}, but server {leader} leads epoch {epoch}"
+            );
+            handle.violated("Succession", vec![what]);
+        }
+        true
+    }
+}
