@@ -25,11 +25,13 @@ SETTINGS = "reconfigEnabled=true\nstandaloneEnabled=false\ninitLimit=10\nsyncLim
 def apache(*flags):
     java, *_, main = APACHE
     jars = f"{JARS}:/usr/share/java/snappy-java.jar"
-    return [java, "-XX:TieredStopAtLevel=1", "-Dzookeeper.snapCount=100", *flags, "-cp", jars, main]
+    small = ["-Dzookeeper.snapCount=100", "-Dzookeeper.preAllocSize=16"]
+    return [java, "-XX:TieredStopAtLevel=1", *small, *flags, "-cp", jars, main]
 
 
 def connect():
-    client = KazooClient([f"127.0.0.1:{PORT}"] * 5, timeout=40, connection_retry={"max_tries": -1})
+    retry = {"max_tries": -1, "max_delay": 1}
+    client = KazooClient([f"127.0.0.1:{PORT}"] * 5, timeout=40, connection_retry=retry)
     client.start(timeout=120)
     connected(client)
     return client
