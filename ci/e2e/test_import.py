@@ -88,6 +88,7 @@ def metric(name):
 def test_import_is_exact(tmp_path, compression, lists_paths):
     # Only the nightly run installs this package, and every run imports this module.
     from zookeeper_utils.snapshot import read_zookeeper_snapshot
+    from zookeeper_utils.txlog import get_transaction_ranges
 
     rng = random.Random(os.environ.get("SEED", "1"))
     member = f"server.1=127.0.0.1:{PORT + 1}:{PORT + 2};127.0.0.1:{PORT}"
@@ -120,6 +121,7 @@ def test_import_is_exact(tmp_path, compression, lists_paths):
     gamekeeper("export", tmp_path / "new.cfg", "--to", tmp_path / "back")
     parsed = read_zookeeper_snapshot(next((tmp_path / "back").glob("*/snapshot.*")), lambda _: True)
     assert {node["path"] or "/" for node in parsed["nodes"]} >= {path for path, *_ in expected}
+    assert get_transaction_ranges(list((tmp_path / "back").glob("*/log.*"))) == []
     with Server(apache(), config(tmp_path, "back", "4lw.commands.whitelist=mntr\n")):
         connected(client)
         assert tree(client) == expected

@@ -130,7 +130,7 @@ impl History {
             warn!(%error, "importing incomplete data");
             Ok(())
         };
-        let mut state = State::from(&self.snapshot);
+        let mut state = State::of_snapshot(&self.snapshot, &self.txns);
         let mut is_verified = match self.snapshot.digest {
             Some(digest) if digest.zxid == self.start => Some(digest.value == state.digest()),
             // The snapshot is named after the start of an epoch, and its digest may be outdated.

@@ -300,7 +300,7 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
         return Err(at(file, format!("--until needs a transaction log: {hint}")));
     }
     let snapshot = Snapshot::read(file).map_err(|error| at(file, error))?;
-    let state = State::from(&snapshot);
+    let state = State::of_snapshot(&snapshot, &[]);
     if snapshot.digest.is_some_and(|it| it.value != state.digest()) {
         warn!(
             file = %file.display(),
@@ -365,7 +365,7 @@ fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
     let mut state: State<'_> = state;
     for node in initial.nodes() {
         let (path, new) = (node.path(), StoredNode::from(node));
-        match state.nodes().get(path).copied() {
+        match state.system_node(path) {
             // Old ZooKeeper versions lack some of the system nodes.
             None => state.insert(path, new),
             // The membership comes from the new `zoo.cfg`. The ACL says who may change it.
@@ -382,11 +382,11 @@ fn database_of(state: State<'_>, last: Zxid) -> Result<Database, String> {
             Some(_) => {}
         }
     }
-    if let Some((path, _)) = state.nodes().iter().find(|(_, node)| node.acl.is_empty()) {
+    if let Some(path) = state.find_missing_acl() {
         return Err(format!("the ACL of {path:?} is missing: {hint}"));
     }
-    let nodes = state.nodes().iter();
-    let nodes = nodes.map(|(path, node)| (*path, node.data, node.acl, node.stat));
+    let nodes = state.nodes();
+    let nodes = nodes.map(|(path, node)| (path, node.data, node.acl, node.stat));
     let database = Database::of_nodes(last, nodes, state.sessions.clone());
     database.map_err(|error| format!("{error}: {hint}"))
 }

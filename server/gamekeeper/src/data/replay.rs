@@ -8,7 +8,7 @@
 //!
 //! In ZooKeeper: `FileTxnSnapLog.restore` and `DataTree.processTxn`.
 
-use super::zookeeper::{Snapshot, StoredNode};
+use super::zookeeper::{LoggedTxn, Snapshot, StoredNode};
 use gamekeeper_core::base::{SessionId, Zxid};
 use gamekeeper_core::proto::CreateOp;
 use gamekeeper_core::service::database::Database;
@@ -16,75 +16,152 @@ use gamekeeper_core::service::session::SessionTable;
 use gamekeeper_core::service::tree::{Owner, StoredStat, path};
 use gamekeeper_core::txn::{CreateTxn, Txn, TxnHeader};
 use indexmap::IndexMap;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-/// Nodes and sessions that need not form a tree yet. The nodes borrow their content from the
-/// snapshot and the log, because a copy of millions of nodes would prolong a migration's downtime.
-#[derive(Clone, Default)]
+type PathAndNode<'a> = (&'a str, StoredNode<'a>);
+
+/// The nodes from which a state starts.
+enum Source<'a> {
+    File(&'a Snapshot),
+    List(Vec<PathAndNode<'a>>),
+}
+
+impl<'a> Source<'a> {
+    fn nodes(&self) -> Box<dyn Iterator<Item = PathAndNode<'a>> + '_> {
+        match self {
+            Source::File(snapshot) => Box::new(Snapshot::nodes(snapshot)),
+            Source::List(nodes) => Box::new(nodes.iter().copied()),
+        }
+    }
+}
+
+/// Nodes and sessions that need not form a tree yet.
+///
+/// Copying or indexing millions of nodes would prolong a migration's downtime. The nodes therefore
+/// borrow their content from the snapshot and the log, and only those that may change are indexed.
 pub struct State<'a> {
+    source: Source<'a>,
+    /// For each node of the source, whether it is final and therefore not in `nodes`.
+    is_final: Vec<bool>,
+    /// The greatest zxid in the final nodes.
+    newest_final: Zxid,
     /// The order depends only on the input, so servers that import the same files get equal trees.
     nodes: IndexMap<&'a str, StoredNode<'a>>,
     /// The ephemeral nodes of each session.
     ephemerals: BTreeMap<SessionId, BTreeSet<&'a str>>,
-    /// ZooKeeper's digest of the nodes.
+    /// ZooKeeper's digest of all nodes.
     digest: u64,
     pub sessions: SessionTable,
-}
-
-impl<'a> From<&'a Snapshot> for State<'a> {
-    fn from(snapshot: &'a Snapshot) -> State<'a> {
-        State::new(snapshot.nodes(), snapshot.node_count, &snapshot.sessions)
-    }
 }
 
 impl<'a> From<&'a Database> for State<'a> {
     fn from(database: &'a Database) -> State<'a> {
         let nodes = database.tree().nodes().into_iter();
-        let nodes = nodes.map(|node| (node.path(), node.into()));
-        State::new(nodes, database.tree().node_count(), database.sessions())
+        let nodes = nodes.map(|node| (node.path(), node.into())).collect();
+        State::new(Source::List(nodes), database.sessions(), [])
+    }
+}
+
+/// Adds the paths of the nodes that `txn` names, and of their parents.
+fn add_paths<'a>(txn: &'a Txn, all: &mut HashSet<&'a str>) {
+    let mut add = |path: &'a str| all.extend(path::parent(path).into_iter().chain([path]));
+    match txn {
+        Txn::Create(CreateTxn { path, .. })
+        | Txn::Delete { path }
+        | Txn::DeleteContainer { path }
+        | Txn::SetData { path, .. }
+        | Txn::SetAcl { path, .. } => add(path),
+        Txn::CloseSession { paths } => paths.iter().flatten().for_each(|path| add(path)),
+        Txn::Multi(parts) => parts.iter().for_each(|part| add_paths(part, all)),
+        Txn::CreateSession { .. }
+        | Txn::Error { .. }
+        | Txn::Check { .. }
+        | Txn::Configuration(_) => {}
+    }
+}
+
+/// The greatest zxid in a node. The data zxid of `/zookeeper/config` does not count, because
+/// ZooKeeper sets it to the version in its configuration file at every start.
+fn newest_in(path: &str, stat: StoredStat) -> Zxid {
+    let structure = stat.czxid.max(stat.pzxid);
+    if path == path::CONFIG {
+        structure
+    } else {
+        structure.max(stat.mzxid)
     }
 }
 
 impl<'a> State<'a> {
-    fn new(
-        nodes: impl Iterator<Item = (&'a str, StoredNode<'a>)>,
-        count: usize,
-        sessions: &SessionTable,
-    ) -> State<'a> {
-        let mut state = State {
-            // The spare capacity is for the nodes that the log creates.
-            nodes: IndexMap::with_capacity(count + count / 4),
-            sessions: sessions.clone(),
-            ..State::default()
-        };
-        nodes.for_each(|(path, node)| state.insert(path, node));
-        state
+    /// Creates the state of a snapshot. Only the transactions in `log` may be applied to it.
+    pub fn of_snapshot(snapshot: &'a Snapshot, log: &'a [LoggedTxn]) -> State<'a> {
+        let log = log.iter().map(|logged| &logged.txn);
+        State::new(Source::File(snapshot), &snapshot.sessions, log)
     }
 
-    pub fn nodes(&self) -> &IndexMap<&'a str, StoredNode<'a>> {
-        &self.nodes
+    fn new(
+        source: Source<'a>,
+        sessions: &SessionTable,
+        log: impl IntoIterator<Item = &'a Txn>,
+    ) -> State<'a> {
+        let mut named = HashSet::from([path::ROOT, path::ZOOKEEPER, path::QUOTA, path::CONFIG]);
+        log.into_iter().for_each(|txn| add_paths(txn, &mut named));
+        let mut state = State {
+            source: Source::List(Vec::new()),
+            is_final: Vec::new(),
+            newest_final: Zxid::ZERO,
+            nodes: IndexMap::with_capacity(named.len()),
+            ephemerals: BTreeMap::new(),
+            digest: 0,
+            sessions: sessions.clone(),
+        };
+        for (path, node) in source.nodes() {
+            // The end of a session changes its ephemeral nodes and their parents without naming them.
+            let is_final = node.stat.session() == SessionId::NONE
+                && { node.stat.cversion } == 0
+                && !node.acl.is_empty()
+                && !named.contains(path);
+            state.is_final.push(is_final);
+            if is_final {
+                state.digest = state.digest.wrapping_add(node.digest(path));
+                state.newest_final = state.newest_final.max(newest_in(path, node.stat));
+            } else {
+                state.insert(path, node);
+            }
+        }
+        State { source, ..state }
+    }
+
+    /// All nodes, the root first.
+    pub fn nodes(&self) -> impl Iterator<Item = PathAndNode<'a>> {
+        let source = self.source.nodes().zip(&self.is_final);
+        let unchanged = source.filter_map(|(node, is_final)| is_final.then_some(node));
+        let indexed = self.nodes.iter().map(|(path, node)| (*path, *node));
+        indexed.chain(unchanged)
+    }
+
+    /// Looks up one of the nodes that every tree has.
+    pub fn system_node(&self, path: &str) -> Option<StoredNode<'a>> {
+        self.nodes.get(path).copied()
+    }
+
+    /// The path of a node whose ACL is neither in the snapshot nor in the log.
+    pub fn find_missing_acl(&self) -> Option<&'a str> {
+        let found = self.nodes.iter().find(|(_, node)| node.acl.is_empty());
+        found.map(|(path, _)| *path)
     }
 
     pub fn digest(&self) -> u64 {
         self.digest
     }
 
-    /// The greatest zxid in the nodes. The data zxid of `/zookeeper/config` does not count, because
-    /// ZooKeeper sets it to the version in its configuration file at every start.
+    /// The greatest zxid in the nodes.
     pub fn newest_change(&self) -> Zxid {
-        let changes = self.nodes.iter().map(|(path, node)| {
-            let stat = node.stat;
-            let structure = stat.czxid.max(stat.pzxid);
-            if *path == path::CONFIG {
-                structure
-            } else {
-                structure.max(stat.mzxid)
-            }
-        });
-        changes.max().unwrap_or(Zxid::ZERO)
+        let changes = self.nodes.iter();
+        let changes = changes.map(|(path, node)| newest_in(path, node.stat));
+        changes.fold(self.newest_final, Zxid::max)
     }
 
-    /// Adds or replaces a node, whether it has a parent or not.
+    /// Adds or replaces a node that is not final, whether it has a parent or not.
     pub fn insert(&mut self, path: &'a str, node: StoredNode<'a>) {
         if let Some(old) = self.nodes.insert(path, node) {
             self.forget(path, &old);
@@ -310,16 +387,17 @@ mod tests {
     }
 
     /// Takes a snapshot as ZooKeeper does: depth first, while time advances through `databases`.
-    fn take_fuzzy_snapshot<'a>(rng: &mut StdRng, databases: &'a [Database]) -> State<'a> {
+    fn take_fuzzy_snapshot<'a>(
+        rng: &mut StdRng,
+        databases: &'a [Database],
+        log: &'a [(TxnHeader, Txn)],
+    ) -> State<'a> {
         let mut now = 0;
         let mut advance = || {
             now = (now + rng.random_range(0..6)).min(databases.len() - 1);
             &databases[now]
         };
-        let mut state = State {
-            sessions: advance().sessions().clone(),
-            ..State::default()
-        };
+        let (sessions, mut nodes) = (advance().sessions(), Vec::new());
         let known = advance().tree().nodes();
         let mut left = vec![path::ROOT.to_string()];
         while let Some(path) = left.pop() {
@@ -331,11 +409,15 @@ mod tests {
             if !known.iter().any(|known| known.acl() == node.acl()) {
                 stored.acl = &[];
             }
-            state.insert(node.path(), stored);
+            nodes.push((node.path(), stored));
             let names = tree.child_names(node).into_iter();
             left.extend(names.map(|name| format!("{}/{name}", path.trim_end_matches('/'))));
         }
-        state
+        State::new(
+            Source::List(nodes),
+            sessions,
+            log.iter().map(|(_, txn)| txn),
+        )
     }
 
     #[test]
@@ -344,12 +426,17 @@ mod tests {
             let rng = &mut StdRng::seed_from_u64(seed);
             let (log, databases) = generate_history(rng);
             let start = rng.random_range(0..log.len());
-            let mut state = take_fuzzy_snapshot(rng, &databases[start..]);
+            let mut state = take_fuzzy_snapshot(rng, &databases[start..], &log[start..]);
             for (header, txn) in &log[start..] {
                 state.apply(header, txn);
             }
             let expected = State::from(&databases[log.len()]);
-            assert_eq!(state.nodes, expected.nodes, "seed {seed}");
+            let sorted = [&state, &expected].map(|state| {
+                let mut nodes: Vec<_> = state.nodes().collect();
+                nodes.sort_by_key(|(path, _)| *path);
+                nodes
+            });
+            assert_eq!(sorted[0], sorted[1], "seed {seed}");
             assert_eq!(state.sessions, expected.sessions, "seed {seed}");
             assert_eq!(state.digest, expected.digest, "seed {seed}");
             assert_eq!(state.end_lost_sessions(Zxid::ZERO), 0, "seed {seed}");

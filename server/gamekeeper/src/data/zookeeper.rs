@@ -92,7 +92,6 @@ pub struct Snapshot {
     acls: BTreeMap<i64, Vec<Acl>>,
     /// The offset of the first node.
     nodes_at: usize,
-    pub node_count: usize,
     pub sessions: SessionTable,
     /// The digest at the moment when the last node had been written. Since ZooKeeper 3.6.
     pub digest: Option<Digest>,
@@ -128,9 +127,7 @@ impl Snapshot {
             snapshot.acls.insert(number, acl);
         }
         snapshot.nodes_at = bytes.len() - from.left();
-        while snapshot.next_node(&mut from)?.is_some() {
-            snapshot.node_count += 1;
-        }
+        while snapshot.next_node(&mut from)?.is_some() {}
         let end = bytes.len() - from.left();
         let sum = adler2::adler32_slice(&bytes[..end]);
         if from.long()? != i64::from(sum) {
@@ -275,8 +272,12 @@ pub fn snapshot_of(database: &Database) -> Bytes {
     file.into()
 }
 
-/// A log file without transactions.
+/// A log file without transactions. Third-party readers need the zeros that end every log.
 pub fn empty_log() -> Bytes {
+    [&log_header()[..], &[0; 4096]].concat().into()
+}
+
+pub fn log_header() -> Bytes {
     let mut out = Writer::new();
     out.raw(LOG_MAGIC);
     out.int(VERSION);
@@ -300,7 +301,7 @@ pub struct LoggedTxn {
 pub fn read_log(path: &Path) -> Result<Vec<LoggedTxn>, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     // A server that stopped while it created the file leaves no complete header (ZOOKEEPER-2332).
-    let is_unwritten = bytes.len() < HEADER_BYTES && empty_log().starts_with(&bytes);
+    let is_unwritten = bytes.len() < HEADER_BYTES && log_header().starts_with(&bytes);
     if is_unwritten || without_zeros(&bytes).is_empty() {
         return Ok(Vec::new());
     }

@@ -13,7 +13,7 @@ const EPOCH: u64 = 1 << 32;
 
 fn log(zxids: &[u64]) -> Vec<u8> {
     let mut out = Writer::new();
-    out.raw(&zookeeper::empty_log());
+    out.raw(&zookeeper::log_header());
     for zxid in zxids {
         let header = TxnHeader {
             session: SessionId(1),
@@ -136,7 +136,7 @@ impl Apache {
     /// Writes a log file. The time of a transaction in seconds is the counter of its zxid.
     fn log(&mut self, first: u64, txns: &[Txn]) {
         let mut out = Writer::new();
-        out.raw(&zookeeper::empty_log());
+        out.raw(&zookeeper::log_header());
         for (zxid, txn) in (first..).map(Zxid).zip(txns) {
             let header = TxnHeader {
                 session: SessionId(1),
