@@ -214,13 +214,9 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             let from = from.as_ref().unwrap_or(&cfg.data_dir);
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
             let (until, accept_loss) = (*until, *accept_loss);
-            let summary = if until.is_some() || accept_loss {
-                let options = ReadOptions { until, accept_loss };
-                data::restore(&cfg, store(&cfg), from, from_logs, *end_sessions, options).await?
-            } else {
-                data::import(&cfg, store(&cfg), from, from_logs, *end_sessions).await?
-            };
-            print_line(&summary);
+            let options = ReadOptions { until, accept_loss };
+            let import = data::import(&cfg, store(&cfg), from, from_logs, *end_sessions, options);
+            print_line(&import.await?);
         }
         Command::UndoTakeover { config } => print_line(&takeover::undo(&read(config)?)?),
         Command::Export {

@@ -125,7 +125,9 @@ impl History {
     pub fn replay(&self, accept_loss: bool) -> Result<(State<'_>, Zxid), String> {
         let report_loss = |error: String| {
             if !accept_loss {
-                return Err(format!("{error}, or continue with --accept-loss"));
+                return Err(format!(
+                    "{error}, or accept the loss with `gamekeeper import --accept-loss`"
+                ));
             }
             warn!(%error, "importing incomplete data");
             Ok(())

@@ -121,25 +121,12 @@ pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
     become_user().map_err(|error| at(&cfg.data_dir, failed(error)))
 }
 
-/// Converts all data of a stopped Apache ZooKeeper server, or a backup, into this server's data.
-/// See [`restore`] for the arguments.
-pub async fn import(
-    cfg: &ZooCfg,
-    config: StoreConfig,
-    from: &Path,
-    from_logs: &Path,
-    ends_sessions: bool,
-) -> Result<String, String> {
-    let options = ReadOptions::default();
-    restore(cfg, config, from, from_logs, ends_sessions, options).await
-}
-
 /// Converts the files of another server into this server's data.
 ///
 /// `from` is a directory `version-2` or `gamekeeper`, or its parent, and so is `from_logs`, which
 /// differs if the logs are stored separately. Alternatively, `from` is a single snapshot, as
 /// returned by `/commands/snapshot`.
-pub async fn restore(
+pub async fn import(
     cfg: &ZooCfg,
     config: StoreConfig,
     from: &Path,

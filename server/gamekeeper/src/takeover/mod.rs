@@ -165,7 +165,8 @@ fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
 async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     let fingerprint = apache::fingerprint(cfg)?;
     let logs = cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir);
-    let result = data::import(cfg, store, &cfg.data_dir, logs, false).await?;
+    let options = data::ReadOptions::default();
+    let result = data::import(cfg, store, &cfg.data_dir, logs, false, options).await?;
     if apache::fingerprint(cfg)? != fingerprint {
         let why = "the files changed during the import, so Apache ZooKeeper is still running";
         return Err(at(&apache::log_dir(cfg), why));
