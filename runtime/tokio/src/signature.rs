@@ -62,7 +62,10 @@ pub(crate) static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(|| {
         let id = algorithm.signature_alg_id();
         if ecdsa.contains(&id) {
             let id = AlgorithmIdentifier::from_slice([id.as_ref(), &NULL].concat().leak());
-            all.push(Box::leak(Box::new(Alias { id, algorithm })));
+            all.push(Box::leak(Box::new(Adapter {
+                id,
+                ..Adapter::new(algorithm)
+            })));
         }
     }
     provider.signature_verification_algorithms = WebPkiSupportedAlgorithms {
@@ -75,21 +78,39 @@ pub(crate) static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(|| {
 /// The encoded parameter that Java 8's `keytool` adds to the identifiers of ECDSA signatures.
 const NULL: [u8; 2] = [5, 0];
 
-/// A signature algorithm that is accepted under an alternative algorithm identifier.
+/// A signature algorithm that accepts another encoding than the one that it wraps.
 #[derive(Debug)]
-struct Alias {
-    id: AlgorithmIdentifier,
-    algorithm: Algorithm,
+pub(crate) struct Adapter<'a> {
+    pub(crate) algorithm: Algorithm,
+    /// The identifier under which the algorithm is accepted.
+    pub(crate) id: AlgorithmIdentifier,
+    /// A converted message, and the original over which its signature is verified.
+    pub(crate) converted: Option<(&'a [u8], &'a [u8])>,
 }
 
-impl SignatureVerificationAlgorithm for Alias {
+impl Adapter<'_> {
+    /// Creates an adapter that changes nothing.
+    pub(crate) fn new(algorithm: Algorithm) -> Self {
+        Adapter {
+            algorithm,
+            id: algorithm.signature_alg_id(),
+            converted: None,
+        }
+    }
+}
+
+impl SignatureVerificationAlgorithm for Adapter<'_> {
     fn verify_signature(
         &self,
         key: &[u8],
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        self.algorithm.verify_signature(key, message, signature)
+        let signed = match self.converted {
+            Some((converted, original)) if message == converted => original,
+            Some(_) | None => message,
+        };
+        self.algorithm.verify_signature(key, signed, signature)
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

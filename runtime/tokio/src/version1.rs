@@ -5,12 +5,10 @@
 //! is verified over the original bytes. Only the peer's own certificate is converted, so a version 1
 //! certificate can never act as an intermediate CA.
 
-use crate::signature::Algorithm;
+use crate::signature::{Adapter, Algorithm};
 use der::asn1::Any;
 use der::{Decode, Encode, Sequence, Tag};
-use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
-};
+use rustls::pki_types::CertificateDer;
 
 /// The encoded version field of a version 3 certificate.
 const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
@@ -49,39 +47,10 @@ impl Version3 {
     }
 
     /// Adapts an algorithm so that it verifies this certificate's signature over the original.
-    pub(crate) fn adapt(&self, algorithm: Algorithm) -> impl SignatureVerificationAlgorithm {
-        Adapted {
-            converted: self,
-            algorithm,
+    pub(crate) fn adapt(&self, algorithm: Algorithm) -> Adapter<'_> {
+        Adapter {
+            converted: Some((&self.fields, &self.original)),
+            ..Adapter::new(algorithm)
         }
-    }
-}
-
-#[derive(Debug)]
-struct Adapted<'a> {
-    converted: &'a Version3,
-    algorithm: Algorithm,
-}
-
-impl SignatureVerificationAlgorithm for Adapted<'_> {
-    fn verify_signature(
-        &self,
-        key: &[u8],
-        message: &[u8],
-        signature: &[u8],
-    ) -> Result<(), InvalidSignature> {
-        let Version3 {
-            fields, original, ..
-        } = self.converted;
-        let signed = if message == fields { original } else { message };
-        self.algorithm.verify_signature(key, signed, signature)
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.public_key_alg_id()
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.signature_alg_id()
     }
 }
