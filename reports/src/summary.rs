@@ -220,7 +220,8 @@ impl Summary {
 
     fn print_elections(&self, out: &mut String) {
         out.push_str(
-            "\nelections\n  epoch  leader  established       led for   leaderless  commits  history up to  learners\n",
+            "\nelections   (s2 #3 is the third process of server 2: each restart begins a new one)\n  \
+             epoch  leader  established       led for   leaderless  commits  history up to  learners\n",
         );
         for election in &self.elections {
             *out += &format!(
