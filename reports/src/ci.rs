@@ -7,7 +7,7 @@ use crate::sweep::{Failure, SweepSummary};
 /// failures are marked as skipped.
 pub fn junit(summary: &SweepSummary) -> String {
     let known = summary.failures.iter().filter(|f| f.known).count();
-    let missing = !summary.not_run.is_empty();
+    let missing = !summary.is_complete();
     let failed = summary.failures.len() - known + usize::from(missing);
     let mut out = format!(
         "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n\
@@ -56,7 +56,7 @@ pub fn annotations(summary: &SweepSummary) -> String {
         line(level, &failure.signature, &failure.to_string())
     };
     let mut lines = String::new();
-    if !summary.not_run.is_empty() {
+    if !summary.is_complete() {
         lines += &line("error", "runs are missing", &missing_runs(summary));
     }
     lines.extend(summary.failures.iter().map(of_failure));
@@ -69,6 +69,7 @@ fn missing_runs(summary: &SweepSummary) -> String {
     let left = summary.not_run.iter();
     let lines: Vec<String> = left
         .map(|(command, n)| format!("{n} runs are missing; to continue: {command}"))
+        .chain(summary.other_gaps())
         .collect();
     lines.join("\n")
 }
@@ -94,6 +95,7 @@ mod tests {
     #[test]
     fn failures_are_errors_and_known_ones_are_not() {
         let summary = SweepSummary {
+            runs: 2,
             failures: vec![failure(HOSTILE, false), failure("P5: a, b", true)],
             ..SweepSummary::default()
         };

@@ -108,13 +108,23 @@ impl RunArguments {
     }
 }
 
-/// Writes to standard output.
+/// Writes to standard output and flushes it.
 pub fn print(text: &str) -> Result<(), String> {
-    match io::stdout().lock().write_all(text.as_bytes()) {
+    check_output(io::stdout().write_all(text.as_bytes()))
+}
+
+/// Flushes standard output after a write to it, and describes a failure of either.
+pub fn check_output(written: io::Result<()>) -> Result<(), String> {
+    match written.and_then(|()| io::stdout().flush()) {
         // The reader of a pipe, such as `head`, may close it early.
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(format!("standard output: {error}"))
+            Err(format!("cannot write to standard output: {error}"))
         }
         Ok(()) | Err(_) => Ok(()),
     }
+}
+
+/// Writes a line to standard error. A failure is ignored, because there is nowhere to report it.
+pub fn print_error(line: &str) {
+    let _ = writeln!(io::stderr(), "{line}");
 }

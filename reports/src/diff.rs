@@ -1,7 +1,7 @@
 //! Compares two sweeps by their failures and by the fingerprint and verdict of each run.
 
 use crate::results::SweepRun;
-use crate::rundir::Error;
+use crate::rundir::{Error, counted};
 use crate::sweep::{Failure, SweepSummary, merge};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -59,11 +59,33 @@ impl Difference {
         })
     }
 
-    /// Returns 1 if the failures differ or any run changed, and 0 otherwise, like `diff`.
+    /// Returns 1 if the failures differ or any run changed, like `diff`. Otherwise returns 3 if
+    /// a run could not be compared, and 0 if every run was.
     pub fn exit_code(&self) -> u8 {
         let mut failures = self.new.failures.iter();
         let is_same = self.gone.is_empty() && failures.all(|failure| failure.seen.is_some());
-        u8::from(!is_same || !self.changed.is_empty())
+        if !is_same || !self.changed.is_empty() {
+            1
+        } else if self.gaps().is_empty() {
+            0
+        } else {
+            3
+        }
+    }
+
+    /// Describes the runs that could not be compared.
+    fn gaps(&self) -> Vec<String> {
+        let mut gaps = Vec::new();
+        for (name, sweep) in [("old", &self.old), ("new", &self.new)] {
+            if !sweep.is_complete() {
+                gaps.push(format!("the {name} sweep is incomplete"));
+            }
+            if sweep.runs > self.in_both {
+                let runs = counted(sweep.runs - self.in_both, "run");
+                gaps.push(format!("only the {name} sweep has {runs}"));
+            }
+        }
+        gaps
     }
 }
 
@@ -78,6 +100,9 @@ impl fmt::Display for Difference {
         writeln!(f, "changed    {changed} of {both} common runs")?;
         for replay in self.changed.iter().take(RUNS_LISTED) {
             writeln!(f, "           {replay}")?;
+        }
+        for gap in self.gaps() {
+            writeln!(f, "unmatched  {gap}")?;
         }
         Ok(())
     }
@@ -103,6 +128,19 @@ mod tests {
 
     fn between(old: &Directory, new: &Directory) -> Difference {
         Difference::between(old.path(), new.path()).unwrap()
+    }
+
+    #[test]
+    fn sweeps_are_equal_only_if_every_run_was_compared() {
+        let old = results(0, ["P1"; 3]);
+        for first in [1, 3] {
+            let difference = between(&old, &results(first, ["P1"; 3]));
+            assert_eq!(difference.exit_code(), 3, "{difference}");
+        }
+        let unstarted = Directory::new();
+        let sweep = Sweep::new("sim sweep".into(), "abc", (0, 3), (0, 1));
+        ResultsWriter::open(unstarted.path(), &sweep, false, |_| ()).unwrap();
+        assert_eq!(between(&unstarted, &unstarted).exit_code(), 3);
     }
 
     #[test]

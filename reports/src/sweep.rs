@@ -18,6 +18,8 @@ use std::path::{Path, PathBuf};
 const KEPT_PER_SIGNATURE: usize = 5;
 const SEEDS_LISTED: usize = 8;
 const SHARDS_LISTED: usize = 8;
+const EMPTY_FILE: &str =
+    "has no complete line, as after a full disk; run its sweep again, or delete the file";
 
 /// All runs with the same signature.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -51,6 +53,9 @@ pub struct SweepSummary {
     pub runs: u64,
     /// The number of missing runs, keyed by the command that completes them.
     pub not_run: BTreeMap<String, u64>,
+    /// Results files that lack their first line, so that it is unknown which runs they should have.
+    #[serde(default)]
+    pub empty_files: Vec<String>,
     pub verdicts: BTreeMap<String, u64>,
     /// The share of runs with a leader change, a recovery, a partition and a disk fault, per mille.
     pub coverage_permille: BTreeMap<String, u64>,
@@ -105,11 +110,26 @@ impl SweepSummary {
         let mut open = self.failures.iter().filter(|failure| !failure.known);
         if open.clone().any(|failure| failure.verdict == "invalid") {
             1
-        } else if open.next().is_some() || !self.not_run.is_empty() {
+        } else if open.next().is_some() || !self.is_complete() {
             3
         } else {
             0
         }
+    }
+
+    /// Returns whether there is at least one run, and none is missing.
+    pub fn is_complete(&self) -> bool {
+        self.not_run.is_empty() && self.other_gaps().is_empty()
+    }
+
+    /// Describes the missing results for which no command is known.
+    pub(crate) fn other_gaps(&self) -> Vec<String> {
+        let files = self.empty_files.iter();
+        let mut gaps: Vec<String> = files.map(|file| format!("{file}: {EMPTY_FILE}")).collect();
+        if self.runs == 0 && self.not_run.is_empty() {
+            gaps.push("there is no seed to run; use more seeds or fewer shards".into());
+        }
+        gaps
     }
 
     pub fn to_json(&self) -> String {
@@ -121,7 +141,7 @@ impl SweepSummary {
         let signatures = self.failures.iter().map(|f| f.signature.clone());
         NightlyRun {
             name: name.into(),
-            complete: self.not_run.is_empty(),
+            complete: self.is_complete(),
             failures: signatures.collect(),
         }
     }
@@ -385,8 +405,11 @@ pub fn merge(
     mut each: impl FnMut(&SweepRun),
 ) -> Result<SweepSummary, Error> {
     let mut tally = Tally::default();
-    for path in find(paths)? {
-        let Some(results) = Results::open(&path)? else {
+    let mut files = find(paths)?;
+    files.sort();
+    for path in &files {
+        let Some(results) = Results::open(path)? else {
+            tally.summary.empty_files.push(path.display().to_string());
             continue;
         };
         let place = path.parent().filter(|place| *place != Path::new(""));
@@ -398,7 +421,10 @@ pub fn merge(
             tally.add(part, run);
         }
     }
-    Ok(tally.summary())
+    match files.first() {
+        Some(first) if tally.parts.is_empty() => Err(Error::file(first, EMPTY_FILE)),
+        _ => Ok(tally.summary()),
+    }
 }
 
 impl fmt::Display for SweepSummary {
@@ -413,6 +439,9 @@ impl fmt::Display for SweepSummary {
             if let Some(more) = self.not_run.len().checked_sub(SHARDS_LISTED + 1) {
                 writeln!(f, "           and {} more shards", more + 1)?;
             }
+        }
+        for gap in self.other_gaps() {
+            writeln!(f, "not run    {gap}")?;
         }
         // Coverage is printed only if no run failed. `--json` always includes it.
         if self.failures.is_empty() {
@@ -529,7 +558,9 @@ impl SweepSummary {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::sweep_run as run;
+    use crate::ci::{annotations, junit};
+    use crate::results::ResultsWriter;
+    use crate::testing::{Directory, sweep_run as run};
 
     fn stale(seed: u64) -> Verdict {
         Verdict::invalid("P5", vec![format!("session {seed} read old data")])
@@ -573,6 +604,31 @@ mod tests {
         assert_eq!(some.exit_code(), 3);
         let all = (1..10).map(|seed| run(seed, Verdict::Valid)).collect();
         assert_eq!(summary(all).exit_code(), 0);
+    }
+
+    #[test]
+    fn empty_results_are_never_a_success() {
+        let dir = Directory::new();
+        let write = |seeds| {
+            let sweep = Sweep::new("sim sweep".into(), "abc", (0, seeds), (0, 1));
+            ResultsWriter::open(dir.path(), &sweep, false, |_| ()).unwrap()
+        };
+        let merged = || merge(&[dir.path()], |_| ());
+        write(0);
+        assert_eq!(merged().unwrap().exit_code(), 3);
+        write(1).add(&run(0, Verdict::Valid)).unwrap();
+        assert_eq!(merged().unwrap().exit_code(), 0);
+        for content in ["", "{\"version\":1,"] {
+            let path = dir.path().join("results-0-of-2.jsonl");
+            fs::write(&path, content).unwrap();
+            let summary = merged().unwrap();
+            assert_eq!(summary.exit_code(), 3);
+            assert!(!summary.nightly_run("1").complete);
+            for text in [summary.to_string(), junit(&summary), annotations(&summary)] {
+                assert!(text.contains("results-0-of-2.jsonl: has no"), "{text}");
+            }
+            assert!(merge(&[path], |_| ()).is_err());
+        }
     }
 
     #[test]

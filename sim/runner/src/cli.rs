@@ -13,16 +13,16 @@ use crate::shrink;
 use crate::sweep::{self, SweepOptions};
 use crate::{Inspection, Keep, Run, System};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use gamekeeper_reports::cli::RunArguments;
+use gamekeeper_reports::cli::{RunArguments, check_output, print, print_error};
 use gamekeeper_reports::lanes::Lanes;
 use gamekeeper_reports::results::SHARDS_MAX;
 use gamekeeper_reports::rundir::{RunDir, counted, seconds};
 use gamekeeper_reports::summary::Summary;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 use std::thread;
 
 macro_rules! out {
@@ -33,13 +33,13 @@ macro_rules! outln {
     ($($text:tt)*) => { put(format_args!("{}\n", format_args!($($text)*))) };
 }
 
-/// Writes to standard output. A broken pipe, as caused by `head`, is not an error.
+/// The first failure to write to standard output. It is reported when the command ends, so that the
+/// run directory of a failure is still saved.
+static OUTPUT_ERROR: OnceLock<String> = OnceLock::new();
+
 fn put(text: std::fmt::Arguments<'_>) {
-    match std::io::stdout().write_fmt(text) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-            panic!("cannot write to standard output: {error}")
-        }
-        _ => {}
+    if let Err(error) = print(&text.to_string()) {
+        OUTPUT_ERROR.get_or_init(|| error);
     }
 }
 
@@ -181,13 +181,12 @@ pub fn main_with(execute: impl FnOnce(&Cli) -> Result<u8, String>) -> ExitCode {
             Err("options other than --system must follow the subcommand (see --help)".into())
         }
         Ok(cli) => execute(&cli),
-        Err(error) if !error.use_stderr() => {
-            // `--help` and `--version` are not errors.
-            let _ = error.print();
-            Ok(0)
-        }
+        // `--help` and `--version` are not errors.
+        Err(error) if !error.use_stderr() => check_output(error.print()).map(|()| 0),
         Err(error) => Err(parse_error_line(&error.to_string())),
     };
+    let printed = OUTPUT_ERROR.get().cloned().map_or(Ok(()), Err);
+    let done = done.and_then(|code| verdict_or_error(code, printed));
     done.map_or_else(|what| usage_error(&what), ExitCode::from)
 }
 
@@ -226,7 +225,7 @@ impl Cli {
 }
 
 fn usage_error(what: &str) -> ExitCode {
-    eprintln!("{}: {what}", binary_name());
+    print_error(&format!("{}: {what}", binary_name()));
     ExitCode::from(EXIT_USAGE)
 }
 
@@ -326,11 +325,11 @@ fn keep_run<S: System>(
 }
 
 /// Returns the exit code. The code of a failed run or sweep takes precedence over an error in
-/// saving it.
+/// saving or printing it.
 fn verdict_or_error(code: u8, kept: Result<(), String>) -> Result<u8, String> {
     match kept {
         Err(what) if code != 0 => {
-            eprintln!("{}: {what}", binary_name());
+            print_error(&format!("{}: {what}", binary_name()));
             Ok(code)
         }
         kept => kept.map(|()| code),
@@ -588,7 +587,7 @@ fn shrink_with_bar<S: System>(
         on_smaller(best);
         let left = sizes(&smallest);
         if bar.is_hidden() {
-            eprintln!("run {}: {left} left", best.runs);
+            print_error(&format!("run {}: {left} left", best.runs));
         }
         bar.set_message(format!("{left} left"));
     });

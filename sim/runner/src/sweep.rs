@@ -6,16 +6,19 @@
 
 use crate::plan::Family;
 use crate::rundir::{self, REVISION};
-use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, replay_line};
+use crate::scenario::{INTENSITY_NORMAL, Scenario, ScenarioFile, binary_name, replay_line};
 use crate::{Keep, Run, System};
+use gamekeeper_reports::cli::print_error;
 use gamekeeper_reports::results::{ResultsWriter, Sweep, SweepRun};
 use gamekeeper_reports::rundir::{Outcome, Verdict};
 use gamekeeper_reports::sweep::{SweepSummary, Tally};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -23,6 +26,9 @@ use std::time::{Duration, Instant};
 /// A sweep of executables repeats one in this many valid runs, starting with its first seed. The
 /// number is prime, so that every shard repeats some.
 const REPEATED_ONE_IN: u64 = 11;
+
+/// How often a sweep checks whether it has been interrupted.
+const INTERRUPTION_POLL: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug)]
 pub struct SweepOptions {
@@ -87,28 +93,43 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         let is_stopped = interrupted.load(Ordering::Relaxed) || stopped.load(Ordering::Relaxed);
         !is_stopped && deadline.is_none_or(|at| Instant::now() < at)
     };
+    let running = Mutex::new(BTreeSet::new());
+    let running = || running.lock().expect("a worker does not panic");
     let work = || {
         while should_continue() {
             let next = todo.lock().expect("a worker does not panic").next();
             let Some((seed, named)) = next else {
                 break;
             };
-            if run_one(system, options, seed, named, &results, &bar)? {
+            let run = (seed, named.map(|(name, _)| name.as_str()));
+            running().insert(run);
+            let is_last = run_one(system, options, seed, named, &results, &bar);
+            running().remove(&run);
+            if is_last? {
                 stopped.store(true, Ordering::Relaxed);
             }
         }
         Ok(())
     };
     thread::scope(|scope| {
-        let workers: Vec<_> = (0..options.jobs)
-            .map(|_| {
+        // The channel is disconnected once every worker has ended.
+        let (alive, ended) = mpsc::channel::<()>();
+        let workers: Vec<_> = std::iter::repeat_n(alive, options.jobs)
+            .map(|alive| {
                 scope.spawn(|| {
                     let done: Result<(), String> = work();
                     stopped.fetch_or(done.is_err(), Ordering::Relaxed);
+                    drop(alive);
                     done
                 })
             })
             .collect();
+        while ended.recv_timeout(INTERRUPTION_POLL) == Err(RecvTimeoutError::Timeout) {
+            if interrupted.load(Ordering::Relaxed) {
+                bar.suspend(|| report_running(&running()));
+                break;
+            }
+        }
         let mut done = Ok(());
         for worker in workers {
             done = done.and(worker.join().expect("a worker does not panic"));
@@ -118,6 +139,17 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
     bar.finish_and_clear();
     let results = results.into_inner().expect("a worker does not panic");
     Ok(results.tally.summary())
+}
+
+/// Names the runs in progress, because the process may be killed before a stalled run ends.
+fn report_running(running: &BTreeSet<(u64, Option<&str>)>) {
+    for (seed, file) in running {
+        let file = file.map_or(String::new(), |file| format!(" of {file}"));
+        let name = binary_name();
+        print_error(&format!(
+            "{name}: interrupted; waiting for seed {seed}{file} to end"
+        ));
+    }
 }
 
 /// Returns a flag that SIGINT or SIGTERM sets, so that the sweep stops starting runs and prints its

@@ -4,7 +4,7 @@
 //! command exits with code 2 and one line on standard error if a file cannot be read or written.
 
 use clap::{Args, Parser, Subcommand};
-use gamekeeper_reports::cli::{RunArguments, print};
+use gamekeeper_reports::cli::{RunArguments, check_output, print, print_error};
 use gamekeeper_reports::diff::Difference;
 use gamekeeper_reports::sweep::merge;
 use gamekeeper_reports::{ci, nightly};
@@ -31,7 +31,8 @@ enum Command {
     Merge(MergeArguments),
     /// Compare two sweeps: list new failures, and runs whose fingerprint or verdict changed.
     ///
-    /// Exit code: 0 if there are no differences, and 1 otherwise.
+    /// Exit code: 1 if there is a difference, 3 if a run is missing from either sweep, and 0
+    /// otherwise.
     Diff {
         /// The results of `sim sweep`: a file or a directory.
         old: PathBuf,
@@ -70,19 +71,24 @@ struct MergeArguments {
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let done = match (&cli.command, &cli.run) {
+    let done = match Cli::try_parse() {
+        Ok(cli) => execute(&cli),
+        Err(error) if error.use_stderr() => error.exit(),
+        // `--help` and `--version` are not errors.
+        Err(help) => check_output(help.print()).map(|()| 0),
+    };
+    ExitCode::from(done.unwrap_or_else(|reason| {
+        print_error(&format!("report: {reason}"));
+        2
+    }))
+}
+
+fn execute(cli: &Cli) -> Result<u8, String> {
+    match (&cli.command, &cli.run) {
         (Some(Command::Merge(arguments)), _) => report_merged(arguments),
         (Some(Command::Diff { old, new, json }), _) => report_difference(old, new, *json),
         (None, Some(arguments)) => gamekeeper_sim::report(arguments),
         (None, None) => Err("no run directory was given (see --help)".into()),
-    };
-    match done {
-        Ok(code) => ExitCode::from(code),
-        Err(reason) => {
-            eprintln!("report: {reason}");
-            ExitCode::from(2)
-        }
     }
 }
 

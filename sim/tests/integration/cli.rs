@@ -306,3 +306,24 @@ fn help_is_not_an_error() {
         assert!(!output.stdout.is_empty() && output.stderr.is_empty());
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn failed_write_of_the_output_is_an_error() {
+    let dir = TempDir::new().unwrap();
+    let short = write_in(&dir, "short.toml", "[phases]\nchaos_ms = 3000");
+    let [sim, report] = [env!("CARGO_BIN_EXE_sim"), env!("CARGO_BIN_EXE_report")];
+    for (binary, args) in [
+        (sim, &["--help"][..]),
+        (sim, &["--scenario", &short, "--intensity", "0"]),
+        (report, &["--version"]),
+    ] {
+        let mut command = Command::new(binary);
+        let full = fs::File::create("/dev/full").unwrap();
+        let output = command.current_dir(&dir).args(args).stdout(full).output();
+        let output = output.expect("the binary runs");
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{args:?}: {text}");
+        assert!(text.contains("standard output: No space"), "{text}");
+    }
+}

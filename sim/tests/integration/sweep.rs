@@ -3,6 +3,7 @@
 use gamekeeper_reports::results::{Results, SweepRun};
 use gamekeeper_reports::sweep::{SweepSummary, merge};
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
@@ -129,4 +130,32 @@ fn shards_and_a_killed_and_resumed_sweep_equal_a_whole_one() {
         results(&killed) == whole,
         "a run is missing, repeated or changed"
     );
+}
+
+#[test]
+fn interrupted_sweep_names_the_run_in_progress() {
+    let temp = TempDir::new().unwrap();
+    let dir = temp.path();
+    fs::create_dir(dir.join("s")).unwrap();
+    for (name, ms) in [("a", 1000), ("b", 3_000_000)] {
+        let text = format!("[phases]\nchaos_ms = {ms}");
+        fs::write(dir.join(format!("s/{name}.toml")), text).unwrap();
+    }
+    let mut child = Command::new(env!("CARGO_BIN_EXE_sim"))
+        .current_dir(dir)
+        .args(["sweep", "--seeds", "17..18", "--intensity", "0"])
+        .args(["--jobs", "2", "--scenario", "s"])
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the command runs");
+    let results = dir.join("runs/results.jsonl");
+    while fs::read_to_string(&results).map_or(0, |text| text.lines().count()) < 2 {
+        thread::park_timeout(Duration::from_millis(1));
+    }
+    let sent = Command::new("kill").arg(child.id().to_string()).status();
+    assert!(sent.expect("the command runs").success());
+    let line = BufReader::new(child.stderr.take().unwrap()).lines().next();
+    child.kill().and_then(|()| child.wait()).unwrap();
+    let line = line.expect("a line").unwrap();
+    assert!(line.contains("seed 17 of s/b.toml"), "{line}");
 }
