@@ -25,14 +25,6 @@ pub struct Checked {
 /// Finds the operation that wrote the value that another operation read.
 type Source<M> = fn(&ModelHistory<M>, usize) -> Option<usize>;
 
-struct Context<'a> {
-    file: &'a File,
-    limit: &'a linear::Budget,
-    /// The reduction budget, if an explanation was requested.
-    budget: Option<Budget>,
-    judge: &'a dyn Fn(Verdict) -> Verdict,
-}
-
 /// Reads and checks a history. With a `budget`, explains a violation.
 ///
 /// # Errors
@@ -43,37 +35,27 @@ pub fn check(
     budget: Option<Budget>,
 ) -> Result<Checked, FormatError> {
     let file = read(bytes, settings)?;
-    let judge = |verdict| file.judge(verdict, bytes, settings);
-    let context = Context {
-        file: &file,
-        limit: &settings.budget,
-        budget,
-        judge: &judge,
+    let report = file.check(settings);
+    let (Verdict::Invalid(found), Some(budget)) = (&report.verdict, budget) else {
+        let explanation = None;
+        return Ok(Checked {
+            report,
+            explanation,
+        });
     };
-    Ok(match &file.operations {
-        Operations::Register(input) => checked(context, input, writer),
-        Operations::KeyValue(input) => checked(context, input, |_, _| None),
-        Operations::Set(input) => checked(context, input, |_, _| None),
-        Operations::Queue(input) => checked(context, input, |_, _| None),
-        Operations::Mutex(input) => checked(context, input, |_, _| None),
-        Operations::Lock(input) => checked(context, input, |_, _| None),
-        Operations::Counter(input) => checked(context, input, |_, _| None),
-    })
-}
-
-fn checked<M: Model>(context: Context, input: &ModelHistory<M>, source: Source<M>) -> Checked {
-    let (verdict, _) = check_within(&input.model, &input.history, context.limit);
-    let verdict = (context.judge)(verdict);
-    let explanation = match (&verdict, context.budget) {
-        (Verdict::Invalid(violation), Some(budget)) => {
-            Some(explain(context.file, input, violation, budget, source))
-        }
-        _ => None,
-    };
-    Checked {
-        report: Report::new(input, verdict),
+    let explanation = Some(match &file.operations {
+        Operations::Register(input) => explain(&file, input, found, budget, writer),
+        Operations::KeyValue(input) => explain(&file, input, found, budget, |_, _| None),
+        Operations::Set(input) => explain(&file, input, found, budget, |_, _| None),
+        Operations::Queue(input) => explain(&file, input, found, budget, |_, _| None),
+        Operations::Mutex(input) => explain(&file, input, found, budget, |_, _| None),
+        Operations::Lock(input) => explain(&file, input, found, budget, |_, _| None),
+        Operations::Counter(input) => explain(&file, input, found, budget, |_, _| None),
+    });
+    Ok(Checked {
+        report,
         explanation,
-    }
+    })
 }
 
 fn explain<M: Model>(

@@ -224,6 +224,7 @@ impl History {
                     .as_ref()
                     .map_or("nil".into(), Value::to_string),
             ),
+            any_start: false,
             ignore_zxid: false,
             budget: Budget {
                 configurations: CONFIGURATIONS_MAX,

@@ -103,7 +103,12 @@ pub(super) fn read(
     line: usize,
     mut take: impl FnMut(usize, Form) -> Result<(), FormatError>,
 ) -> Result<(), FormatError> {
-    let mut reader = Reader { bytes, at: 0, line };
+    let mut reader = Reader {
+        bytes,
+        at: 0,
+        line,
+        form_line: None,
+    };
     reader.skip(0)?;
     let inside = matches!(reader.first(), Some(b'[' | b'('));
     reader.at += usize::from(inside);
@@ -112,7 +117,11 @@ pub(super) fn read(
         let line = reader.line;
         match reader.first() {
             Some(b']' | b')') if inside => break,
-            Some(_) => take(line, reader.form(0)?)?,
+            Some(_) => {
+                reader.form_line = Some(line);
+                take(line, reader.form(0)?)?;
+                reader.form_line = None;
+            }
             None if inside => return Err(reader.error("the input ends inside a sequence")),
             None => return Ok(()),
         }
@@ -129,6 +138,8 @@ struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
     line: usize,
+    /// The line on which the current top-level form begins.
+    form_line: Option<usize>,
 }
 
 impl Reader<'_> {
@@ -138,11 +149,11 @@ impl Reader<'_> {
 
     fn form(&mut self, depth: usize) -> Result<Form, FormatError> {
         if depth > DEPTH_MAX {
-            return Err(self.error(&format!("forms nested deeper than {DEPTH_MAX}")));
+            return Err(self.unclosed(&format!("forms nested deeper than {DEPTH_MAX}")));
         }
         self.skip(depth)?;
         let Some(first) = self.first() else {
-            return Err(self.error("the input ends inside a form"));
+            return Err(self.unclosed("the input ends inside a form"));
         };
         match (first, self.bytes.get(self.at + 1)) {
             (b'[', _) => Ok(Form::Seq(self.until(b']', depth)?)),
@@ -204,6 +215,7 @@ impl Reader<'_> {
                 (Some(b'"'), _) => break,
                 (Some(b'\\'), Some(escaped)) => {
                     self.at += 1;
+                    self.line += usize::from(*escaped == b'\n');
                     match escaped {
                         b'n' => bytes.push(b'\n'),
                         b't' => bytes.push(b'\t'),
@@ -218,7 +230,7 @@ impl Reader<'_> {
                     self.line += usize::from(other == b'\n');
                     bytes.push(other);
                 }
-                (None, _) => return Err(self.error("the input ends inside a string")),
+                (None, _) => return Err(self.unclosed("the input ends inside a string")),
             }
         }
         self.at += 1;
@@ -235,6 +247,7 @@ impl Reader<'_> {
         let rest = &self.bytes[self.at..];
         self.at += rest.iter().position(ends_token).unwrap_or(rest.len());
         let token = &self.bytes[begin..self.at];
+        self.line += usize::from(token.contains(&b'\n'));
         match std::str::from_utf8(token) {
             Ok("nil" | "null") => Ok(Form::Nil),
             Ok(token) => Ok(Form::Atom(plain(token))),
@@ -271,6 +284,15 @@ impl Reader<'_> {
     }
 
     fn error(&self, reason: &str) -> FormatError {
+        let begins = self.form_line.filter(|line| *line != self.line);
+        let begins = begins.map(|line| format!(", in the event that begins on line {line}"));
+        let reason = format!("{reason}{}", begins.unwrap_or_default());
         FormatError::new(self.line, "form", reason)
+    }
+
+    /// Returns an error that a missing closing delimiter causes. Such an error is noticed far from
+    /// the mistake, so it names the line on which the form begins.
+    fn unclosed(&self, reason: &str) -> FormatError {
+        FormatError::new(self.form_line.unwrap_or(self.line), "form", reason)
     }
 }

@@ -29,6 +29,8 @@ pub(super) enum Completion {
 pub(super) struct Call {
     /// Line of the invocation.
     pub(super) line: usize,
+    /// Line of the completion, or of the invocation if there is none.
+    pub(super) end_line: usize,
     pub(super) process: u32,
     /// The positions of the invocation and the completion in the order of events.
     pub(super) call: i64,
@@ -44,6 +46,7 @@ impl Call {
     pub(super) fn at_start(f: &str, value: Form) -> Call {
         Call {
             line: 0,
+            end_line: 0,
             process: 0,
             call: 0,
             ret: None,
@@ -52,6 +55,13 @@ impl Call {
             argument: value,
             completion: Completion::Info,
         }
+    }
+
+    /// Returns whether the call returned a single value where a set would return a list. In a
+    /// history of additions, this identifies a counter.
+    pub(super) fn returns_sum(&self) -> bool {
+        matches!(self.f.as_str(), "read" | "increment")
+            && matches!(self.completion, Completion::Ok(Form::Atom(_)))
     }
 }
 
@@ -224,11 +234,9 @@ fn nanoseconds(event: &Event, time: &Form) -> Result<i128, FormatError> {
         _ => "",
     };
     let whole = text.parse::<i64>().map(|whole| i128::from(whole) * SCALE);
-    let parsed = whole.or_else(|_| {
-        text.parse::<f64>()
-            .map(|time| (time * SCALE as f64) as i128)
-    });
-    parsed.map_err(|_| {
+    let fraction = || text.parse::<f64>().ok().filter(|time| time.is_finite());
+    let fraction = || fraction().map(|time| (time * SCALE as f64) as i128);
+    whole.ok().or_else(fraction).ok_or_else(|| {
         let shown = quoted(time.show());
         let reason =
             format!("{shown} is not a number; omit the times to use the order of the lines");
@@ -250,6 +258,7 @@ impl Calls {
             self.open.insert(process, self.calls.len());
             self.calls.push(Call {
                 line: event.line,
+                end_line: event.line,
                 process,
                 call: time,
                 ret: None,
@@ -277,6 +286,14 @@ impl Calls {
             );
             return Err(FormatError::new(event.line, ":f", reason));
         }
+        if event.kind == Kind::Ok && event.key.is_some() && event.key != call.key {
+            let reason = format!(
+                "differs from the key of the invocation on line {}",
+                call.line
+            );
+            return Err(FormatError::new(event.line, ":key", reason));
+        }
+        call.end_line = event.line;
         call.completion = match event.kind {
             Kind::Info | Kind::Invoke => return Ok(()),
             Kind::Ok => Completion::Ok(event.value),
@@ -328,7 +345,7 @@ fn of_map(form: &Form, line: usize) -> Result<Event, FormatError> {
         kind,
         time: form.get("time").filter(|time| **time != Form::Nil).cloned(),
         f,
-        key: form.get("key").cloned(),
+        key: form.get("key").filter(|key| **key != Form::Nil).cloned(),
         value: form.get("value").cloned().unwrap_or(Form::Nil),
     })
 }

@@ -72,9 +72,7 @@ const WITHOUT_ARGUMENT: [&str; 5] = ["read", "dequeue", "drain", "acquire", "rel
 /// Infers the model that supports all of the calls.
 pub(super) fn model_of(calls: &[Call]) -> Result<ModelName, FormatError> {
     // Sets and counters both have `:add` and `:read`, but reading a set returns a list.
-    let reads = calls.iter().filter(|call| call.f == "read");
-    let is_sum = |call: &Call| matches!(&call.completion, Completion::Ok(Form::Atom(_)));
-    let counts = reads.clone().any(is_sum);
+    let counts = calls.iter().any(Call::returns_sum);
     let mut models = REQUESTS.iter();
     let model = models.find(|(model, requests)| {
         (*model != ModelName::Set || !counts)
@@ -114,27 +112,18 @@ fn invalid(call: &Call, field: &str, reason: impl Into<String>) -> FormatError {
     FormatError::new(call.line, field, reason)
 }
 
-/// Normalises calls. Detects `jepsen.independent` histories, in which operations such as `:read`
-/// have the value `[key nil]`, and splits each of their values `[key value]` into key and value.
-/// Expands each `:drain` into one concurrent `:dequeue` per returned element.
+/// Returns an error in the value of a call's completion.
+fn invalid_result(call: &Call, reason: impl Into<String>) -> FormatError {
+    FormatError::new(call.end_line, ":value", reason)
+}
+
+/// Normalises calls. Splits each value `[key value]` of a `jepsen.independent` history into key and
+/// value. Expands each `:drain` into one concurrent `:dequeue` per returned element.
 pub(super) fn normalise(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> {
-    let mut queries = calls
-        .iter()
-        .filter(|call| WITHOUT_ARGUMENT.contains(&&*call.f))
-        .peekable();
-    let asks_key = |call: &Call| matches!(&call.argument, Form::Seq(pair) if matches!(&pair[..], [_, Form::Nil]));
-    if queries.peek().is_some()
-        && queries.all(asks_key)
-        && calls.iter().all(|call| call.key.is_none())
-    {
-        for call in &mut calls {
-            let (key, argument) = pair(call, &call.argument)?;
-            if let Completion::Ok(response) = &call.completion {
-                call.completion = Completion::Ok(pair(call, response)?.1);
-            }
-            (call.key, call.argument) = (Some(key), argument);
-        }
+    if is_independent(&calls)? {
+        calls.iter_mut().try_for_each(split_key)?;
     }
+    calls.iter().try_for_each(check_completion)?;
     if calls.iter().any(|call| call.f == "drain") {
         expand_drains(calls)
     } else {
@@ -142,12 +131,106 @@ pub(super) fn normalise(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> 
     }
 }
 
-fn pair(call: &Call, form: &Form) -> Result<(Form, Form), FormatError> {
+/// Returns whether the values include a key: if operations such as `:read` are invoked with
+/// `[key nil]` or, if there are none, every `:cas` has a key.
+///
+/// # Errors
+/// Only some of the reads look as if they had a key, so that either interpretation is a guess.
+fn is_independent(calls: &[Call]) -> Result<bool, FormatError> {
+    if calls.iter().any(|call| call.key.is_some()) {
+        return Ok(false);
+    }
+    let with_f = |names: &'static [&str]| calls.iter().filter(move |it| names.contains(&&*it.f));
+    let asks_key = |call: &Call| matches!(elements_of(&call.argument), [_, Form::Nil]);
+    if with_f(&WITHOUT_ARGUMENT).next().is_none() {
+        let has_key = |cas: &Call| match elements_of(&cas.argument) {
+            [_, _, _] => true,
+            [Form::Atom(_) | Form::Text(_), Form::Seq(change)] => change.len() == 2,
+            _ => false,
+        };
+        return Ok(with_f(&["cas"]).next().is_some() && with_f(&["cas"]).all(has_key));
+    }
+    if with_f(&WITHOUT_ARGUMENT).all(asks_key) {
+        return Ok(true);
+    }
+    let reads = || with_f(&["read", "dequeue", "drain"]);
+    let is_pair = |call: &Call| elements_of(&call.argument).len() == 2;
+    let may_have_keys = reads().any(asks_key) || reads().all(is_pair);
+    match reads().find(|call| may_have_keys && !asks_key(call)) {
+        Some(call) => {
+            let reason = format!(
+                "{} leaves it open whether the values include a key; invoke every :{} with [key nil] if they do, and with nil otherwise",
+                quoted(call.argument.show()),
+                call.f
+            );
+            Err(invalid(call, ":value", reason))
+        }
+        None => Ok(false),
+    }
+}
+
+/// Returns the elements of a list or vector, and none for any other form.
+fn elements_of(form: &Form) -> &[Form] {
     match form {
-        Form::Seq(pair) if pair.len() == 2 => Ok((pair[0].clone(), pair[1].clone())),
+        Form::Seq(elements) => elements,
+        _ => &[],
+    }
+}
+
+/// Moves the key out of a call's values: `[key value]`, or `[key old new]` for a `:cas`.
+fn split_key(call: &mut Call) -> Result<(), FormatError> {
+    let is_cas = call.f == "cas";
+    let split = |form: &Form, line: usize| match elements_of(form) {
+        [key, change @ ..] if is_cas && change.len() == 2 => {
+            Ok((key.clone(), Form::Seq(change.to_vec())))
+        }
+        _ => pair(form, line),
+    };
+    let (key, argument) = split(&call.argument, call.line)?;
+    if let Completion::Ok(response) = &call.completion {
+        let (returned, response) = split(response, call.end_line)?;
+        if returned != key {
+            let (returned, line) = (quoted(returned.show()), call.line);
+            let reason = format!("{returned} is not the key of the invocation on line {line}");
+            return Err(invalid_result(call, reason));
+        }
+        call.completion = Completion::Ok(response);
+    }
+    (call.key, call.argument) = (Some(key), argument);
+    Ok(())
+}
+
+/// Rejects an `:ok` completion that contradicts its invocation, because the models would ignore its
+/// value.
+fn check_completion(call: &Call) -> Result<(), FormatError> {
+    let Completion::Ok(response) = &call.completion else {
+        return Ok(());
+    };
+    let is_false = matches!(response, Form::Atom(token) if token == "false");
+    match call.f.as_str() {
+        "cas" | "acquire" if is_false => {
+            let reason = "an operation with the type :ok has succeeded, but its value is false; use the type :fail if it had no effect";
+            Err(invalid_result(call, reason))
+        }
+        "write" | "put" | "append" | "add" | "enqueue"
+            if call.argument == Form::Nil && *response != Form::Nil =>
+        {
+            let (value, line) = (quoted(response.show()), call.line);
+            let reason = format!(
+                "is {value}, but nil in the invocation on line {line}; put the written value in both events"
+            );
+            Err(invalid_result(call, reason))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn pair(form: &Form, line: usize) -> Result<(Form, Form), FormatError> {
+    match elements_of(form) {
+        [first, second] => Ok((first.clone(), second.clone())),
         _ => {
             let reason = format!("{} is not a pair", quoted(form.show()));
-            Err(invalid(call, ":value", reason))
+            Err(FormatError::new(line, ":value", reason))
         }
     }
 }
@@ -180,7 +263,7 @@ fn expand_drains(argument: Vec<Call>) -> Result<Vec<Call>, FormatError> {
             Completion::Ok(other) => {
                 let found = quoted(other.show());
                 let reason = format!("expected a list as the result, found {found}");
-                return Err(invalid(&call, ":value", reason));
+                return Err(invalid_result(&call, reason));
             }
             Completion::Info => drop(indeterminate.entry(queue_of(&call)).or_insert((call, 0))),
         }
@@ -276,7 +359,7 @@ pub(super) fn registers(calls: &[Call]) -> Result<ModelHistory<Keyed<Register>>,
             "read" => RegisterOp::Read,
             "write" => RegisterOp::Write(symbol(symbols, &call.argument)),
             _ => {
-                let (from, to) = pair(call, &call.argument)?;
+                let (from, to) = pair(&call.argument, call.line)?;
                 RegisterOp::Cas(symbol(symbols, &from), symbol(symbols, &to))
             }
         };
@@ -327,7 +410,8 @@ pub(super) fn sets(calls: &[Call]) -> Result<ModelHistory<Keyed<Set>>, FormatErr
             _ => SetOp::Contains(symbol(symbols, &call.argument)),
         };
         let outcome = match (&op, response) {
-            (_, None) | (SetOp::Read, Some(Form::Nil)) => None,
+            (_, None) => None,
+            (SetOp::Read, Some(Form::Nil)) => Some(elements(symbols, &[])),
             (SetOp::Add(_) | SetOp::Remove(_), Some(_)) => Some(SetOutcome::Done),
             (SetOp::Contains(_), Some(Form::Atom(observed)))
                 if observed == "true" || observed == "false" =>
@@ -340,7 +424,7 @@ pub(super) fn sets(calls: &[Call]) -> Result<ModelHistory<Keyed<Set>>, FormatErr
                     "{} is not a valid result for a set; for a counter, use --model counter",
                     quoted(response.show())
                 );
-                return Err(invalid(call, ":value", reason));
+                return Err(invalid_result(call, reason));
             }
         };
         Ok((op, outcome))
@@ -444,26 +528,26 @@ pub(super) fn counters(calls: &[Call]) -> Result<ModelHistory<Keyed<Counter>>, F
         let observed = match response {
             None => None,
             Some(_) if call.f == "add" => Some(None),
-            Some(Form::Nil) => Some(None),
+            Some(Form::Nil) => Some((call.f == "read").then_some(0)),
             Some(same) if call.f == "increment" && *same == call.argument => Some(None),
-            Some(sum) => Some(Some(number(call, sum)?)),
+            Some(sum) => Some(Some(number(sum, call.end_line)?)),
         };
         let added = match call.f.as_str() {
-            "add" => number(call, &call.argument)?,
+            "add" => number(&call.argument, call.line)?,
             "increment" if call.argument == Form::Nil => 1,
-            "increment" => number(call, &call.argument)?,
+            "increment" => number(&call.argument, call.line)?,
             _ => 0,
         };
         Ok((added, observed))
     })
 }
 
-fn number(call: &Call, form: &Form) -> Result<i64, FormatError> {
+fn number(form: &Form, line: usize) -> Result<i64, FormatError> {
     if let Form::Atom(token) = form
         && let Ok(number) = token.parse()
     {
         return Ok(number);
     }
     let reason = format!("{} is not an integer", quoted(form.show()));
-    Err(invalid(call, ":value", reason))
+    Err(FormatError::new(line, ":value", reason))
 }

@@ -11,6 +11,7 @@
 
 mod edn;
 mod events;
+mod failed;
 mod jepsen;
 mod read;
 mod report;
@@ -32,8 +33,9 @@ pub struct ModelHistory<M: Model> {
     pub lines: Vec<u32>,
 }
 
+/// An error in a field of a line, or in a command-line option such as `--start`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}, {field}: {reason}")]
+#[error("{}: {reason}", self.place())]
 pub struct FormatError {
     pub line: usize,
     pub field: String,
@@ -47,6 +49,14 @@ impl FormatError {
             line,
             field: field.into(),
             reason: reason.into(),
+        }
+    }
+
+    fn place(&self) -> String {
+        if self.field.starts_with("--") {
+            self.field.clone()
+        } else {
+            format!("line {}, {}", self.line, self.field)
         }
     }
 }

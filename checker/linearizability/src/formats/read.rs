@@ -2,9 +2,10 @@
 
 use super::events::{self, Call, Kind};
 use super::report::Report;
+use super::start::Inferable;
 use super::{FormatError, ModelHistory, jepsen, quoted, start, tsv};
+use crate::Budget;
 use crate::models::{Counter, Keyed, Lock, Mutex, Queue, Register, Set, Text};
-use crate::{Budget, Model, Verdict, check_within};
 
 /// Declares an enum whose variants have names on the command line.
 macro_rules! named {
@@ -109,6 +110,8 @@ pub struct Settings {
     /// With `None`, objects start empty, but a history that is valid only with a different initial
     /// state is reported as unknown instead of invalid.
     pub start: Option<String>,
+    /// Without `start`: accept any initial state, which may differ between objects.
+    pub any_start: bool,
     /// Accept a tab-separated file that has zxids, and ignore them.
     pub ignore_zxid: bool,
     pub budget: Budget,
@@ -138,26 +141,7 @@ pub struct File {
 /// # Errors
 /// As [`read`].
 pub fn check(bytes: &[u8], settings: &Settings) -> Result<Report, FormatError> {
-    let file = read(bytes, settings)?;
-    let judge = |verdict| file.judge(verdict, bytes, settings);
-    fn linearizable<M: Model>(
-        case: &ModelHistory<M>,
-        budget: &Budget,
-        judge: impl Fn(Verdict) -> Verdict,
-    ) -> Report {
-        let (verdict, _) = check_within(&case.model, &case.history, budget);
-        Report::new(case, judge(verdict))
-    }
-    let budget = &settings.budget;
-    Ok(match &file.operations {
-        Operations::Register(case) => linearizable(case, budget, judge),
-        Operations::KeyValue(case) => linearizable(case, budget, judge),
-        Operations::Set(case) => linearizable(case, budget, judge),
-        Operations::Queue(case) => linearizable(case, budget, judge),
-        Operations::Mutex(case) => linearizable(case, budget, judge),
-        Operations::Lock(case) => linearizable(case, budget, judge),
-        Operations::Counter(case) => linearizable(case, budget, judge),
-    })
+    Ok(read(bytes, settings)?.check(settings))
 }
 
 /// Parses a history and selects its model.
@@ -215,31 +199,21 @@ fn of_calls(calls: Vec<Call>, settings: &Settings) -> Result<File, FormatError> 
 }
 
 impl File {
-    /// Returns `verdict`, or `Unknown` if a violation depends on an unspecified initial state.
-    pub fn judge(&self, verdict: Verdict, bytes: &[u8], settings: &Settings) -> Verdict {
-        if settings.start.is_some() || !matches!(verdict, Verdict::Invalid(_)) {
-            return verdict;
+    /// Checks the history. The verdict is `Unknown` if it depends on an unspecified initial state.
+    pub fn check(&self, settings: &Settings) -> Report {
+        match &self.operations {
+            Operations::Register(case) => self.report(case, settings),
+            Operations::KeyValue(case) => self.report(case, settings),
+            Operations::Set(case) => self.report(case, settings),
+            Operations::Queue(case) => self.report(case, settings),
+            Operations::Mutex(case) => self.report(case, settings),
+            Operations::Lock(case) => self.report(case, settings),
+            Operations::Counter(case) => self.report(case, settings),
         }
-        let configurations = settings
-            .budget
-            .configurations
-            .min(start::CONFIGURATIONS_MAX);
-        let explains = |start: &String| {
-            let settings = Settings {
-                start: Some(start.clone()),
-                budget: Budget {
-                    configurations,
-                    ..settings.budget
-                },
-                ..settings.clone()
-            };
-            matches!(check(bytes, &settings), Ok(report) if report.code() == 0)
-        };
-        let mut candidates = start::candidates(&self.operations).into_iter();
-        match candidates.find(explains) {
-            Some(start) => Verdict::Unknown(start::ambiguity_message(&start)),
-            None => verdict,
-        }
+    }
+
+    fn report<M: Inferable>(&self, case: &ModelHistory<Keyed<M>>, settings: &Settings) -> Report {
+        Report::new(case, start::check(case, &self.calls, settings))
     }
 
     /// Serializes the operations with the given indices as a separate file: registers as

@@ -1,143 +1,400 @@
-//! Infers the initial state of objects that were not empty when the history began.
+//! Decides whether a violation depends on the initial state of its object.
 //!
 //! Few histories state their initial state. A history that is invalid with empty objects may be
-//! valid with a different initial state, and only its author knows which is correct. The checker
-//! therefore tries the values that were observed before any operation wrote them.
+//! valid with a different initial state, and only its author knows which is correct. For each
+//! object with a violation, the checker therefore tries the values that were observed before any
+//! operation wrote them. A value that a failed operation tried to write is evidence that the
+//! operation took effect, so it does not count as a possible initial value.
 
-use super::{ModelHistory, Operations};
-use crate::models::{Keyed, RegisterOp, RegisterOutcome, Symbol, TextOutcome};
-use crate::{Access, Model, Operation, OperationOf};
-use std::collections::BTreeMap;
+use super::events::Call;
+use super::failed::FailedWrites;
+use super::{ModelHistory, Settings, quoted};
+use crate::models::{
+    Counter, Keyed, Lock, Mutex, NIL, Queue, QueueOp, QueueOutcome, Register, RegisterOp,
+    RegisterOutcome, Set, SetOp, SetOutcome, Symbol, Symbols, Text, TextOp, TextOutcome,
+};
+use crate::{Budget, Linearization, Model, OperationOf, Verdict, Violation, check_within};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of initial states to try.
-const CANDIDATES_MAX: usize = 8;
-/// Maximum number of configurations that the search may visit per candidate.
-pub(super) const CONFIGURATIONS_MAX: u64 = 1_000_000;
+/// Maximum number of initial states to try that the violation itself does not suggest.
+const UNLIKELY_STARTS_MAX: usize = 8;
+/// Maximum number of configurations that the search may visit for each of those states.
+const UNLIKELY_CONFIGURATIONS_MAX: u64 = 1_000_000;
+/// Maximum number of keys that a message lists.
+const KEYS_LISTED_MAX: usize = 4;
 
-/// Returns the message for a history that is valid with the initial state `start`, but invalid with
-/// empty objects.
-pub(super) fn ambiguity_message(start: &str) -> String {
-    let start = format!("'{}'", start.replace('\'', r"'\''"));
-    format!(
-        "valid with --start {start}, invalid with --start nil: the value was observed before any write of it; specify the initial state with --start"
-    )
+/// The operations on one object.
+type Object<M> = [OperationOf<Keyed<M>>];
+
+/// A possible initial state of an object.
+pub(super) struct Start<S> {
+    state: S,
+    /// The state as an argument of `--start`.
+    text: String,
+    /// The values in the state, each with the index of the operation that observed it.
+    observed: Vec<(String, usize)>,
 }
 
-/// Returns the possible initial states, most likely first.
-pub(super) fn candidates(operations: &Operations) -> Vec<String> {
-    let mut found = match operations {
-        Operations::Register(case) => {
-            let name = |value: &Symbol| case.model.symbols.name(*value);
-            seen_first(case, |one| match (&one.op.1, &one.outcome) {
-                (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => Some(name(value)),
-                (RegisterOp::Cas(from, _), Some(RegisterOutcome::Swapped(true))) => {
-                    Some(name(from))
-                }
-                _ => None,
-            })
+impl<S> Start<S> {
+    fn single(state: S, text: String, observer: usize) -> Start<S> {
+        Start {
+            state,
+            observed: vec![(text.clone(), observer)],
+            text,
         }
-        Operations::KeyValue(case) => seen_first(case, |one| match &one.outcome {
-            Some(TextOutcome::Text(text)) => Some(format!("{text:?}")),
-            _ => None,
-        }),
-        Operations::Counter(case) => sums(&case.history),
-        Operations::Set(case) => preexisting_elements(case, ["#{", "}"]),
-        Operations::Queue(case) => preexisting_elements(case, ["[", "]"]),
-        Operations::Mutex(_) => vec!["held".to_owned()],
-        // A failed acquire reveals nothing about the holder.
-        Operations::Lock(_) => Vec::new(),
+    }
+
+    fn was_observed_by(&self, operation: usize) -> bool {
+        self.observed.iter().any(|(_, by)| *by == operation)
+    }
+}
+
+/// A model whose initial state can be inferred from a history.
+pub(super) trait Inferable: Model<Key = ()> + Clone {
+    /// Returns the possible initial states of an object. `violating` is the index of the operation
+    /// that cannot be linearized if the object starts empty.
+    fn starts(object: &Object<Self>, violating: usize, names: &Symbols) -> Vec<Start<Self::State>>;
+}
+
+/// Checks a history, and takes the uncertainty about its initial state into account.
+pub(super) fn check<M: Inferable>(
+    case: &ModelHistory<Keyed<M>>,
+    calls: &[Call],
+    settings: &Settings,
+) -> Verdict {
+    let mut objects: BTreeMap<Symbol, Vec<usize>> = BTreeMap::new();
+    for (index, operation) in case.history.iter().enumerate() {
+        objects.entry(operation.op.0).or_default().push(index);
+    }
+    let mut judge = Judge {
+        case,
+        settings,
+        failed: FailedWrites::new(calls),
+        left: settings.budget.configurations,
+        assumed: Vec::new(),
     };
-    found.truncate(CANDIDATES_MAX);
-    found
+    let (mut order, mut unknown) = (Linearization::default(), None);
+    for indices in objects.values() {
+        match judge.check_object(indices) {
+            Verdict::Valid(found) => {
+                let found = found.operations.into_iter();
+                (order.operations).extend(found.map(|place| indices[place as usize] as u32));
+            }
+            Verdict::Unknown(reason) => drop(unknown.get_or_insert(reason)),
+            Verdict::Invalid(mut violation) => {
+                let with = violation.with.iter_mut().map(|(place, _)| place);
+                for place in with.chain([&mut violation.operation]) {
+                    *place = indices[*place];
+                }
+                return Verdict::Invalid(violation);
+            }
+            Verdict::Malformed { index, reason } => {
+                let index = indices[index];
+                return Verdict::Malformed { index, reason };
+            }
+        }
+    }
+    order.visited = settings.budget.configurations - judge.left;
+    let unknown = unknown.or_else(|| judge.describe_ambiguity());
+    unknown.map_or(Verdict::Valid(order), Verdict::Unknown)
 }
 
-/// Returns the values observed by operations that were called before any operation on the same
-/// object returned, because only those can be linearized first. The most frequent value comes
-/// first.
-fn seen_first<M: Model<Key = ()>>(
-    case: &ModelHistory<Keyed<M>>,
-    seen: impl Fn(&OperationOf<Keyed<M>>) -> Option<String>,
-) -> Vec<String> {
-    let mut returned: BTreeMap<Symbol, i64> = BTreeMap::new();
-    for one in &case.history {
-        let first = returned.entry(one.op.0).or_insert(i64::MAX);
-        *first = one.ret.map_or(*first, |ret| ret.min(*first));
-    }
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    let early = case
-        .history
-        .iter()
-        .filter(|one| one.call <= returned[&one.op.0]);
-    for value in early.filter_map(seen) {
-        *counts.entry(value).or_default() += 1;
-    }
-    let mut values: Vec<(String, usize)> = counts.into_iter().collect();
-    values.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    values.into_iter().map(|(value, _)| value).collect()
+struct Judge<'a, M: Inferable> {
+    case: &'a ModelHistory<Keyed<M>>,
+    settings: &'a Settings,
+    failed: FailedWrites<'a>,
+    /// The number of configurations that the search may still visit.
+    left: u64,
+    /// The keys that are valid only if they had these initial states.
+    assumed: Vec<(Symbol, Start<M::State>)>,
 }
 
-/// Returns the elements that were observed before any operation was invoked to insert them, in
-/// order of observation and enclosed in the given brackets.
-fn preexisting_elements<M: Model<Key = ()>>(
-    case: &ModelHistory<Keyed<M>>,
+impl<M: Inferable> Judge<'_, M> {
+    /// Checks operations within the remaining budget, but at most `most` configurations. Without a
+    /// `start`, objects begin as the settings say.
+    fn search(&mut self, history: &Object<M>, start: Option<&M::State>, most: u64) -> Verdict {
+        let mut model = self.case.model.clone();
+        model.start = start.cloned().or(model.start);
+        let budget = Budget {
+            configurations: self.left.min(most),
+            ..self.settings.budget
+        };
+        let (verdict, visited) = check_within(&model, history, &budget);
+        self.left = self.left.saturating_sub(visited);
+        verdict
+    }
+
+    /// Checks the operations with these indices. The verdict refers to positions in `indices`.
+    fn check_object(&mut self, indices: &[usize]) -> Verdict {
+        let case = self.case;
+        let object: Vec<_> = (indices.iter().map(|at| case.history[*at].clone())).collect();
+        let mut violation = match self.search(&object, None, u64::MAX) {
+            Verdict::Invalid(violation) => violation,
+            verdict => return verdict,
+        };
+        let violating = violation.operation;
+        let mut starts = match self.settings.start {
+            None => M::starts(&object, violating, &case.model.symbols),
+            Some(_) => Vec::new(),
+        };
+        starts.sort_by_key(|start| !start.was_observed_by(violating));
+        let likely = starts.partition_point(|start| start.was_observed_by(violating));
+        starts.truncate(likely + UNLIKELY_STARTS_MAX);
+        let (mut aborted_read, mut undecided, mut note) = (None, None, None);
+        for start in starts {
+            let is_likely = start.was_observed_by(violating);
+            let most = if is_likely {
+                u64::MAX
+            } else {
+                UNLIKELY_CONFIGURATIONS_MAX
+            };
+            let mut observed = start.observed.iter().filter(|_| !self.settings.any_start);
+            let failed = observed.find_map(|(value, by)| {
+                Some((self.failed.describe_writer(indices[*by], value)?, *by))
+            });
+            match (self.search(&object, Some(&start.state), most), failed) {
+                (Verdict::Valid(_) | Verdict::Unknown(_), Some(failed)) => {
+                    aborted_read.get_or_insert(failed);
+                }
+                (Verdict::Valid(order), None) => {
+                    self.assumed.push((object[0].op.0, start));
+                    return Verdict::Valid(order);
+                }
+                (Verdict::Unknown(reason), None) if is_likely => {
+                    let start = quoted(&start.text);
+                    undecided = Some(format!(
+                        "invalid with --start nil, and undecided with the initial state {start}: {reason}"
+                    ));
+                }
+                (Verdict::Invalid(other), _) if is_likely && other.operation != violating => {
+                    let (start, line) = (quoted(&start.text), case.lines[indices[other.operation]]);
+                    note.get_or_insert(format!(
+                        "; with the initial state {start}, line {line} is invalid instead"
+                    ));
+                }
+                _ => {}
+            }
+        }
+        if let Some(reason) = undecided {
+            return Verdict::Unknown(reason);
+        }
+        let only_writer = || self.failed.describe_only_writer(indices[violating]);
+        if let Some((writer, by)) = aborted_read.or_else(|| Some((only_writer()?, violating))) {
+            if by != violating {
+                let reason = "the result contains a value that was never written";
+                *violation = Violation::new(&[by as u32], reason);
+            }
+            violation.reason = format!("{writer}: {}", violation.reason);
+        }
+        violation.reason.extend(note);
+        Verdict::Invalid(violation)
+    }
+
+    /// Returns the reason for the verdict `unknown` if an initial state had to be assumed.
+    fn describe_ambiguity(&mut self) -> Option<String> {
+        let (case, assumed) = (self.case, std::mem::take(&mut self.assumed));
+        let (_, first) = assumed.first().filter(|_| !self.settings.any_start)?;
+        let is_common = assumed.iter().all(|(_, start)| start.state == first.state)
+            && matches!(
+                self.search(&case.history, Some(&first.state), u64::MAX),
+                Verdict::Valid(_)
+            );
+        if is_common {
+            let start = format!("'{}'", first.text.replace('\'', r"'\''"));
+            return Some(format!(
+                "valid with --start {start}, invalid with --start nil: the value was observed before any write of it; specify the initial state with --start"
+            ));
+        }
+        let keys = assumed.iter().take(KEYS_LISTED_MAX).map(|(key, start)| {
+            let key = case.model.symbols.name(*key);
+            format!("{} in key {}", quoted(&start.text), quoted(key))
+        });
+        let mut keys: Vec<String> = keys.collect();
+        let more = assumed.len() - keys.len();
+        keys.extend((more > 0).then(|| format!("and {more} more")));
+        Some(format!(
+            "valid only if the keys had different initial values ({}); pass --any-start if they could hold earlier data, or --start nil if they were empty",
+            keys.join(", ")
+        ))
+    }
+}
+
+/// Returns the operations that can observe the initial state, with their indices: those called
+/// before the first return of an operation that `settles` the state. `violating` comes first.
+fn early<M: Inferable>(
+    object: &Object<M>,
+    violating: usize,
+    settles: impl Fn(&OperationOf<Keyed<M>>) -> bool,
+) -> Vec<(usize, &OperationOf<Keyed<M>>)> {
+    let settling = object.iter().filter(|one| settles(one));
+    let end = settling.filter_map(|one| one.ret).min().unwrap_or(i64::MAX);
+    let all = object.iter().enumerate();
+    let mut early: Vec<_> = all.filter(|(_, one)| one.call <= end).collect();
+    early.sort_by_key(|(index, _)| *index != violating);
+    early
+}
+
+impl Inferable for Register {
+    fn starts(object: &Object<Self>, violating: usize, names: &Symbols) -> Vec<Start<Symbol>> {
+        let mismatch = Some(RegisterOutcome::Swapped(false));
+        let mut seen = BTreeSet::from([NIL]);
+        let early = early::<Self>(object, violating, |one| one.outcome != mismatch);
+        let starts = early.into_iter().filter_map(|(index, one)| {
+            let value = match (one.op.1, one.outcome) {
+                (RegisterOp::Read, Some(RegisterOutcome::Value(value))) => value,
+                (RegisterOp::Cas(from, _), outcome) if outcome != mismatch => from,
+                _ => return None,
+            };
+            let is_new = seen.insert(value);
+            is_new.then(|| Start::single(value, names.name(value), index))
+        });
+        starts.collect()
+    }
+}
+
+impl Inferable for Text {
+    /// The initial text is what an early `get` returned, or the part of that before an append.
+    fn starts(object: &Object<Self>, violating: usize, _: &Symbols) -> Vec<Start<Self::State>> {
+        let early = early::<Self>(object, violating, |one| {
+            !matches!(one.op.1, TextOp::Append(_))
+        });
+        let (mut starts, mut seen) = (Vec::new(), BTreeSet::from([""]));
+        for (index, get) in early {
+            let Some(TextOutcome::Text(text)) = &get.outcome else {
+                continue;
+            };
+            let before = object.iter().filter(|one| Some(one.call) <= get.ret);
+            let appended = before.filter_map(|one| match &one.op.1 {
+                TextOp::Append(more) => Some(text.match_indices(&**more).map(|(at, _)| at)),
+                TextOp::Get | TextOp::Put(_) => None,
+            });
+            let ends: BTreeSet<usize> = appended.flatten().chain([text.len()]).collect();
+            for start in ends.into_iter().map(|end| &text[..end]) {
+                if seen.insert(start) {
+                    starts.push(Start::single(start.into(), format!("{start:?}"), index));
+                }
+            }
+            if starts.len() > UNLIKELY_STARTS_MAX {
+                break;
+            }
+        }
+        starts
+    }
+}
+
+impl Inferable for Set {
+    fn starts(object: &Object<Self>, _: usize, names: &Symbols) -> Vec<Start<Self::State>> {
+        let inserted = |op: &SetOp| match op {
+            SetOp::Add(element) => Some(*element),
+            SetOp::Remove(_) | SetOp::Contains(_) | SetOp::Read => None,
+        };
+        let observed = |op: &SetOp, outcome: &SetOutcome| match (op, outcome) {
+            (SetOp::Contains(element), SetOutcome::Returned(true)) => vec![*element],
+            (_, SetOutcome::Elements(elements)) => elements.iter().copied().collect(),
+            _ => Vec::new(),
+        };
+        preexisting::<Self>(object, names, ["#{", "}"], inserted, observed)
+    }
+}
+
+impl Inferable for Queue {
+    fn starts(object: &Object<Self>, _: usize, names: &Symbols) -> Vec<Start<Self::State>> {
+        let inserted = |op: &QueueOp| match op {
+            QueueOp::Enqueue(element) => Some(*element),
+            QueueOp::Dequeue => None,
+        };
+        let observed = |_: &QueueOp, outcome: &QueueOutcome| match outcome {
+            QueueOutcome::Element(element) => vec![*element],
+            QueueOutcome::Done | QueueOutcome::Empty => Vec::new(),
+        };
+        preexisting::<Self>(object, names, ["[", "]"], inserted, observed)
+    }
+}
+
+/// Returns the state with the elements that were observed before any operation was invoked to
+/// insert them, in order of observation, unless there are none.
+fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
+    object: &Object<M>,
+    names: &Symbols,
     [open, close]: [&str; 2],
-) -> Vec<String> {
-    let model = &case.model.model;
-    let mut inserted_at: BTreeMap<u32, i64> = BTreeMap::new();
-    for one in &case.history {
-        if let Some(Access::Add(element) | Access::Enqueue(element)) = model.access(&one.op.1, None)
-        {
+    inserted: impl Fn(&M::Op) -> Option<Symbol>,
+    observed: impl Fn(&M::Op, &M::Outcome) -> Vec<Symbol>,
+) -> Vec<Start<M::State>> {
+    let mut inserted_at: BTreeMap<Symbol, i64> = BTreeMap::new();
+    for one in object {
+        if let Some(element) = inserted(&one.op.1) {
             let first = inserted_at.entry(element).or_insert(one.call);
             *first = one.call.min(*first);
         }
     }
-    let mut completed: Vec<&OperationOf<Keyed<M>>> = case.history.iter().collect();
-    completed.sort_by_key(|one| one.ret);
-    let mut names: Vec<String> = Vec::new();
-    for one in completed {
-        let observed = match model.access(&one.op.1, one.outcome.as_ref()) {
-            Some(Access::Elements(elements)) => elements,
-            Some(Access::Dequeue(element)) => vec![element],
-            _ => continue,
-        };
-        for element in observed {
-            let name = case.model.symbols.name(Symbol(element));
+    let mut by_return: Vec<_> = object.iter().enumerate().collect();
+    by_return.sort_by_key(|(_, one)| one.ret);
+    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
+    for (index, one) in by_return {
+        let outcome = one.outcome.iter();
+        for element in outcome.flat_map(|outcome| observed(&one.op.1, outcome)) {
             let inserted = inserted_at.get(&element);
-            if inserted.is_none_or(|call| one.ret < Some(*call)) && !names.contains(&name) {
-                names.push(name);
+            if inserted.is_none_or(|call| one.ret < Some(*call)) && seen.insert(element) {
+                found.push((element, index));
             }
         }
     }
-    if names.is_empty() {
-        Vec::new()
-    } else {
-        vec![format!("{open}{}{close}", names.join(" "))]
+    if found.is_empty() {
+        return Vec::new();
+    }
+    let observed = found.iter().map(|(it, by)| (names.name(*it), *by));
+    let observed: Vec<(String, usize)> = observed.collect();
+    let listed: Vec<&str> = observed.iter().map(|(name, _)| name.as_str()).collect();
+    vec![Start {
+        state: found.iter().map(|(element, _)| *element).collect(),
+        text: format!("{open}{}{close}", listed.join(" ")),
+        observed,
+    }]
+}
+
+impl Inferable for Counter {
+    /// Returns the initial values that are consistent with the first observed sum, depending on
+    /// which concurrent additions it includes. Negative values are excluded, because they would mask
+    /// a counter that loses additions.
+    fn starts(object: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<i64>> {
+        let all = object.iter().enumerate();
+        let sums = all.filter_map(|(index, one)| Some((index, one, one.outcome??)));
+        let Some((observer, first, mut start)) = sums.min_by_key(|(_, one, _)| one.ret) else {
+            return Vec::new();
+        };
+        let mut concurrent = Vec::new();
+        for one in object.iter().filter(|one| Some(one.call) <= first.ret) {
+            match one.ret {
+                _ if std::ptr::eq(one, first) => start = start.wrapping_sub(one.op.1),
+                Some(ret) if ret < first.call => start = start.wrapping_sub(one.op.1),
+                _ => concurrent.push(one.op.1),
+            }
+        }
+        let mut starts = vec![start];
+        for added in concurrent {
+            starts.extend([start.wrapping_sub(added), starts[0].wrapping_sub(added)]);
+            start = start.wrapping_sub(added);
+        }
+        let mut seen = BTreeSet::new();
+        starts.retain(|start| *start > 0 && seen.insert(*start));
+        let start = |sum: i64| Start::single(sum, sum.to_string(), observer);
+        starts.into_iter().map(start).collect()
     }
 }
 
-/// Returns the initial values of a counter that are consistent with the first observed sum,
-/// depending on which concurrent additions it includes. Negative values are excluded, because they
-/// would mask a counter that loses additions.
-fn sums(history: &[Operation<(Symbol, i64), Option<i64>>]) -> Vec<String> {
-    let observed = history.iter().filter(|one| one.outcome.flatten().is_some());
-    let Some(first) = observed.min_by_key(|one| one.ret) else {
-        return Vec::new();
-    };
-    let mut start = first.outcome.flatten().unwrap_or_default();
-    let mut concurrent = Vec::new();
-    for one in history.iter().filter(|one| Some(one.call) <= first.ret) {
-        match one.ret {
-            _ if std::ptr::eq(one, first) => start = start.wrapping_sub(one.op.1),
-            Some(ret) if ret < first.call => start = start.wrapping_sub(one.op.1),
-            _ => concurrent.push(one.op.1),
-        }
+impl Inferable for Mutex {
+    fn starts(_: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<bool>> {
+        vec![Start {
+            state: true,
+            text: "held".to_owned(),
+            observed: Vec::new(),
+        }]
     }
-    let mut starts = vec![start];
-    for added in concurrent {
-        start = start.wrapping_sub(added);
-        starts.push(start);
+}
+
+impl Inferable for Lock {
+    /// Every operation that is legal on a held lock is also legal on a free one.
+    fn starts(_: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<Self::State>> {
+        Vec::new()
     }
-    starts.retain(|start| *start > 0);
-    starts.dedup();
-    starts.iter().map(i64::to_string).collect()
 }

@@ -363,3 +363,139 @@ fn depth_is_bounded() {
         assert!(error.reason.contains("deeper"), "{deep}: {error}");
     }
 }
+
+/// Formats a request that failed as two EDN events.
+fn failed(f: &str, value: &str) -> String {
+    request(2, update(f, value)).replace(":ok", ":fail")
+}
+
+/// Returns the report on a history without a stated initial state.
+fn report(text: &str) -> String {
+    checked_from(text, None).expect(text).to_string()
+}
+
+#[test]
+fn observed_effect_of_a_failed_write_is_a_violation_that_names_the_write() {
+    let keyed = |text: String| text.replace(":value", ":key 1, :value");
+    let read = |value| request(0, ("read", "nil", value));
+    let dequeue = |value| request(0, ("dequeue", "nil", value));
+    for text in [
+        failed("write", "3") + &read("3"),
+        failed("write", "3") + &request(0, update("cas", "[3 4]")),
+        failed("write", "3") + &request(0, update("write", "1")) + &read("3"),
+        failed("write", "[:k 3]") + &request(0, ("read", "[:k nil]", "[:k 3]")),
+        failed("cas", "[nil 3]") + &read("3"),
+        failed("cas", "[1 3]") + &request(0, update("write", "1")) + &read("3"),
+        failed("add", "3") + &read("#{0 3}"),
+        failed("add", "3") + &request(0, ("contains", "3", "true")),
+        failed("add", "3") + &request(0, update("add", "3")) + &read("6"),
+        failed("increment", "nil") + &read("1"),
+        failed("enqueue", "3") + &dequeue("0") + &dequeue("3"),
+        keyed(failed("put", "\"a\"") + &request(0, ("get", "nil", "\"a\""))),
+        keyed(failed("append", "\"a\"") + &request(0, ("get", "nil", "\"a\""))),
+    ] {
+        let report = report(&text);
+        let is_named = report.contains(" on line 1 failed, but ");
+        assert!(report.starts_with("invalid") && is_named, "{text}{report}");
+    }
+    let twice = failed("add", "2").repeat(2) + &read("4");
+    assert!(report(&twice).contains("line 3 failed"), "{twice}");
+    // These failed operations cannot be the source of the value.
+    for text in [
+        read("3") + &failed("write", "3") + &read("3"),
+        failed("cas", "[1 3]") + &read("3"),
+        failed("write", "[:a 3]") + &request(0, ("read", "[:b nil]", "[:b 3]")),
+    ] {
+        assert!(report(&text).starts_with("unknown"), "{text}");
+    }
+    let text = failed("write", "3") + &read("3");
+    assert_eq!(checked_from(&text, Some("3")).unwrap().code(), 0);
+}
+
+#[test]
+fn each_key_may_have_its_own_initial_state() {
+    let any_start = Settings {
+        any_start: true,
+        ..Settings::default()
+    };
+    let code = |text: &str| check(text.as_bytes(), &any_start).expect(text).code();
+    let get = |key, value| request(0, ("get", "nil", value)).replace(":f", key);
+    let append = request(0, update("append", "\"y\"")).replace(":f", ":key 1, :f");
+    let both = |f, a, b| requests(&[(f, "[:a nil]", a), (f, "[:b nil]", b)]);
+    for text in [
+        both("read", "[:a 1]", "[:b 2]"),
+        both("read", "[:a 1]", "[:b nil]"),
+        both("read", "[:a 1]", "[:b 2]") + &request(0, update("add", "[:a 1]")),
+        both("read", "[:a #{1}]", "[:b #{2}]") + &request(0, update("add", "[:a 3]")),
+        both("dequeue", "[:a 1]", "[:b 2]"),
+        requests(&[update("release", "[:a nil]"), update("acquire", "[:b nil]")]),
+        append + &get(":key 1, :f", "\"xy\"") + &get(":key 2, :f", "\"z\""),
+        "#\n0\t1\t2\tr\ta\t-\t-\tx\t-1\n0\t3\t4\tr\tb\t-\t-\ty\t-1\n".to_owned(),
+    ] {
+        let report = report(&text);
+        let has_hint = report.contains("--any-start");
+        assert!(report.starts_with("unknown") && has_hint, "{text}{report}");
+        assert_eq!((code(&text), verdict(&text)), (0, "invalid"), "{text}");
+    }
+    // The evidence is the key that no initial state explains.
+    let text = both("read", "[:a 1]", "[:b 2]") + &request(0, ("read", "[:b nil]", "[:b 3]"));
+    let report = report(&text);
+    assert_eq!(code(&text), 1);
+    assert!(report.contains("\n  line 3: "), "{report}");
+    assert!(report.contains("line 5 is invalid instead"), "{report}");
+}
+
+#[test]
+fn compare_and_set_may_have_its_key_in_either_form() {
+    let (write, read) = (update("write", "[:a 1]"), ("read", "[:a nil]", "[:a 2]"));
+    for cas in ["[:a 1 2]", "[:a [1 2]]"].map(|value| update("cas", value)) {
+        assert_eq!(verdict(&requests(&[write, cas, read])), "valid");
+        assert_eq!(verdict(&requests(&[write, cas])), "valid");
+        assert_eq!(verdict(&requests(&[write, cas, cas])), "invalid");
+    }
+}
+
+#[test]
+fn read_of_nil_observes_an_empty_set_or_counter() {
+    let nil = ("read", "nil", "nil");
+    for write in [update("add", "1"), update("increment", "1")] {
+        assert_eq!(verdict(&requests(&[nil, write])), "valid");
+        assert_eq!(verdict(&requests(&[write, nil])), "invalid");
+    }
+}
+
+#[test]
+fn unusable_or_ambiguous_value_is_reported_on_its_own_line() {
+    let (keyed, increment) = (update("read", "[1 nil]"), update("increment", "1"));
+    for (list, line) in [
+        ([keyed, ("read", "[1 nil]", "3")], 4),
+        ([keyed, ("read", "[1 nil]", "[2 3]")], 4),
+        ([keyed, ("write", "3", "[1 3]")], 3),
+        ([keyed, update("read", "nil")], 3),
+        ([update("write", "[1 2]"), update("read", "[1 2]")], 3),
+        ([increment, ("read", "nil", "\"x\"")], 4),
+        ([increment, update("add", ":x")], 3),
+        ([update("add", "1"), ("contains", "1", "1")], 4),
+        ([update("enqueue", "1"), ("drain", "nil", "3")], 4),
+        ([update("enqueue", "1"), ("enqueue", "nil", "2")], 4),
+        ([update("write", "1"), ("cas", "[2 3]", "false")], 4),
+    ] {
+        let (number, field, reason) = parse_error(&requests(&list));
+        assert_eq!((number, &*field), (line, ":value"), "{list:?}: {reason}");
+    }
+    let good = request(0, update("write", "1"));
+    for (bad, line) in [
+        ("{:process 0\n", 3),
+        ("{:process 0 :type :info :f :x :value \"\n", 3),
+        ("{:process 0 :type :info :f :x :value \"\\\n\"}\n7\n", 5),
+        ("{:process 1 :type :invoke :f :read :time NaN}\n", 3),
+        (
+            "{:process 1 :type :invoke :f :read :key 1}\n{:process 1 :type :ok :f :read :key 2}\n",
+            4,
+        ),
+    ] {
+        assert_eq!(parse_error(&format!("{good}{bad}{good}")).0, line, "{bad}");
+    }
+    let error = checked_from(&good, Some("]")).unwrap_err().to_string();
+    assert!(error.starts_with("--start: "), "{error}");
+}

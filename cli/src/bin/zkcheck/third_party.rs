@@ -27,6 +27,9 @@ pub struct ThirdPartyArguments {
     /// #{1 2}, or `nil` for empty. For a lock, give the holder.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub start: Option<String>,
+    /// Accept any initial state in a third-party history, which may differ between keys.
+    #[arg(long, conflicts_with = "start")]
+    pub any_start: bool,
     /// Check a tab-separated history for linearizability although it has zxids.
     #[arg(long)]
     pub ignore_zxid: bool,
@@ -42,6 +45,7 @@ impl ThirdPartyArguments {
             format: self.format.as_deref().and_then(Format::of_name),
             model: self.model.as_deref().and_then(ModelName::of_name),
             start: self.start.clone(),
+            any_start: self.any_start,
             ignore_zxid: self.ignore_zxid,
             budget: Budget {
                 configurations: self.configurations.unwrap_or(budget.configurations),
@@ -87,7 +91,7 @@ pub fn check(
         Ok(checked) => checked,
         Err(error) => return named(error.to_string()),
     };
-    if checked.report.operations == 0 {
+    if checked.report.operations == checked.report.indeterminate {
         return Ok(Some(Outcome::Empty));
     }
     if let Some(explanation) = &checked.explanation {

@@ -360,3 +360,9 @@ fn history_without_a_response_is_unknown() {
         }
     }
 }
+
+#[test]
+fn third_party_history_without_a_response_is_not_valid() {
+    let output = run_piped(&[], b"{:process 0, :type :invoke, :f :write, :value 1}\n");
+    assert_eq!(output.status.code(), Some(3), "{}", text(&output.stdout));
+}
