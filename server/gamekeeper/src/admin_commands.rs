@@ -7,13 +7,13 @@ use crate::listing::{self, Format, Listing, Part};
 use crate::log_level;
 use crate::metrics::{rows, snake_case};
 use crate::server_stats::{
-    NOT_SERVING, VERSION, dir_sizes, mean_ms, mode, ms, node_count, op_name, outstanding,
-    proposal_bytes, unix_ms, votes,
+    NOT_SERVING, TRACE_MASK, VERSION, dir_sizes, is_serving, is_standalone, mean_ms, mode, ms,
+    node_count, op_name, outstanding, proposal_bytes, unix_ms, votes,
 };
 use crate::zoo_cfg::{MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::{Input, Now, ServerId};
-use gamekeeper_core::members::Member;
+use gamekeeper_core::members::{Member, join_host};
 use gamekeeper_core::replication::zab::Zab;
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::conn::Conn;
@@ -27,6 +27,7 @@ pub const COMMANDS: &[&[&str]] = &[
     &["dirs"],
     &["dump"],
     &["environment", "env", "envi"],
+    &["get_trace_mask", "gtmk"],
     &["hash"],
     &["initial_configuration", "icfg"],
     &["is_read_only", "isro"],
@@ -34,6 +35,7 @@ pub const COMMANDS: &[&[&str]] = &[
     &["leader", "lead"],
     &["log_level"],
     &["monitor", "mntr"],
+    &["observer_connection_stat_reset", "orst"],
     &["observers", "obsr"],
     &["ruok"],
     &["server_stats", "srvr"],
@@ -58,20 +60,18 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing,
             None,
         );
     };
-    let needs_service = ![
-        "environment",
-        "log_level",
-        "monitor",
-        "system_properties",
-        "zabstate",
-    ]
-    .contains(&command);
-    if needs_service && !server.role().serves() {
+    let needs_service = !matches!(
+        command,
+        "environment"
+            | "get_trace_mask"
+            | "log_level"
+            | "monitor"
+            | "system_properties"
+            | "zabstate"
+    );
+    if needs_service && !is_serving(server) {
         return (
-            object(
-                &json!({"command": command, "error": NOT_SERVING}),
-                Vec::new(),
-            ),
+            object(&json!({"command": name, "error": NOT_SERVING}), Vec::new()),
             None,
         );
     }
@@ -82,7 +82,7 @@ pub fn respond(name: &str, cfg: &ZooCfg, server: &Server, now: Now) -> (Listing,
     };
     let mut response = result(command, &cfg.with_current_members(server), server, now);
     response["command"] = json!(command);
-    response["error"] = Value::Null;
+    response["error"] = response["error"].take();
     (object(&response, lists(command)), input)
 }
 
@@ -155,6 +155,7 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
             let [data, log] = dir_sizes(cfg);
             json!({"datadir_size": data, "logdir_size": log})
         }
+        "get_trace_mask" => json!({"tracemask": TRACE_MASK}),
         "hash" => {
             let digests = server.statistics().digests.iter();
             let digests = digests.map(|(zxid, digest)| json!({"zxid": zxid.0, "digest": digest}));
@@ -164,10 +165,11 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
         "last_snapshot" => match server.statistics().last_snapshot {
             Some((zxid, taken_ms)) => {
                 let timestamp = taken_ms.map_or(-1, |ms| ms / 1000);
-                json!({"zxid": zxid.to_string(), "timestamp": timestamp})
+                json!({"zxid": format!("{:x}", zxid.0), "timestamp": timestamp})
             }
-            None => json!({"zxid": "0xffffffffffffffff", "timestamp": -1}),
+            None => json!({"zxid": "ffffffffffffffff", "timestamp": -1}),
         },
+        "leader" if !is_peer(server) => json!({"error": "server is not initialized"}),
         "leader" => {
             let leader = leader(server);
             let member = leader.and_then(|id| cfg.member(id));
@@ -186,27 +188,33 @@ fn result(command: &str, cfg: &ZooCfg, server: &Server, now: Now) -> Value {
                 json!({
                     "sid": observer.server.0,
                     "established": unix_ms(observer.since, now),
-                    "last_zxid": observer.sent.to_string(),
+                    "last_zxid": observer.sent.to_wire(),
                 })
             });
             let observers: Vec<Value> = observers.collect();
             json!({"synced_observers": observers.len(), "observers": observers})
         }
-        "server_stats" | "stats" => server_stats(server, now),
+        "server_stats" => server_stats(cfg, server, now),
+        "stats" => {
+            let mut stats = server_stats(cfg, server, now);
+            stats["secure_connections"] = json!([]);
+            stats
+        }
         "system_properties" => {
             let settings = cfg.settings.iter();
             settings
                 .map(|(key, value)| (format!("zookeeper.{key}"), json!(value)))
                 .collect()
         }
+        "voting_view" if !is_peer(server) => json!({"current_config": {}}),
         "voting_view" => {
             let voters = server.roles().voters;
             let views = voters.iter().filter_map(|id| {
-                let address = cfg.member(*id)?.name();
+                let member = cfg.member(*id)?;
                 let view = json!({
-                    "server_addresses": [address],
-                    "election_addresses": [address],
-                    "client_address": "",
+                    "server_addresses": [member.name()],
+                    "election_addresses": [join_host(&member.host, member.election_port)],
+                    "client_address": client_address(member).unwrap_or_default(),
                     "learner_type": "participant",
                 });
                 Some((id.to_string(), view))
@@ -257,7 +265,8 @@ fn connection(conn: &Conn, brief: bool, now: Now) -> Value {
     info
 }
 
-fn server_stats(server: &Server, now: Now) -> Value {
+fn server_stats(cfg: &ZooCfg, server: &Server, now: Now) -> Value {
+    let [data_bytes, log_bytes] = dir_sizes(cfg);
     let traffic = &server.clients().traffic().all;
     let mut stats = json!({
         "version": VERSION,
@@ -273,6 +282,10 @@ fn server_stats(server: &Server, now: Now) -> Value {
             "max_latency": ms(traffic.latency.max_ns),
             "last_processed_zxid": server.database().last_zxid().to_wire(),
             "uptime": ms(now.mono.0),
+            "data_dir_size": data_bytes,
+            "log_dir_size": log_bytes,
+            "auth_failed_count": server.clients().traffic().auth_failures,
+            "provider_null": false,
         },
         "node_count": node_count(server),
     });
@@ -291,24 +304,50 @@ fn leader(server: &Server) -> Option<ServerId> {
     }
 }
 
-fn zabstate(cfg: &ZooCfg, server: &Server) -> Value {
-    let zab = &server.config().zab;
-    let last = server.database().last_zxid();
-    let state = match server.role() {
-        Role::Recovering | Role::Looking | Role::Halted => "election",
-        Role::Electing { .. } => "synchronization",
-        Role::Leading { .. } | Role::Following { .. } | Role::Observing { .. } => "broadcast",
-    };
-    let address = cfg.member(zab.me).map(Member::name);
+/// Whether the server leads, follows or observes in an ensemble. Otherwise ZooKeeper reports nothing
+/// about the ensemble.
+fn is_peer(server: &Server) -> bool {
+    server.role().serves() && !is_standalone(server)
+}
+
+fn client_address(member: &Member) -> Option<String> {
+    let (host, port) = member.client.as_ref()?;
+    Some(join_host(host.as_deref().unwrap_or("0.0.0.0"), *port))
+}
+
+/// Formats an address as ZooKeeper serializes its class `MultipleAddresses`.
+fn addresses(host: &str, port: u16) -> Value {
+    let address = join_host(host, port);
     json!({
-        "myid": zab.me.0,
-        "is_leader": leader(server) == Some(zab.me),
-        "quorum_address": address,
-        "election_address": address,
+        "empty": false,
+        "one": address,
+        "reachable_address": address,
+        "reachable_or_one": address,
+        "all_addresses": [address],
+        "all_reachable_addresses": [address],
+        "all_reachable_addresses_or_all": [address],
+        "wildcard_addresses": [join_host("0.0.0.0", port)],
+        "all_host_strings": [host],
+        "all_ports": [port],
+    })
+}
+
+fn zabstate(cfg: &ZooCfg, server: &Server) -> Value {
+    if !is_peer(server) {
+        return json!({"voting": false, "zabstate": ""});
+    }
+    let me = server.config().zab.me;
+    let (last, member) = (server.database().last_zxid(), cfg.member(me));
+    json!({
+        "myid": me.0,
+        "is_leader": leader(server) == Some(me),
+        "quorum_address": member.map(|member| addresses(&member.host, member.port)),
+        "election_address": member.map(|member| addresses(&member.host, member.election_port)),
+        "client_address": member.and_then(client_address),
         "voting": votes(server),
         "last_zxid": last.to_string(),
         "zab_epoch": last.epoch().0,
         "zab_counter": last.counter(),
-        "zabstate": state,
+        "zabstate": "broadcast",
     })
 }

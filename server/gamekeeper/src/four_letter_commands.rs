@@ -8,10 +8,10 @@ use crate::environment::ENVIRONMENT;
 use crate::listing::{self, Format, Listing, Part, WatchCounts};
 use crate::metrics;
 use crate::server_stats::{
-    NOT_SERVING, VERSION, dir_sizes, mean_ms, mode, ms, node_count, op_name, outstanding,
-    proposal_bytes, unix_ms,
+    NOT_SERVING, TRACE_MASK, VERSION, dir_sizes, is_serving, mean_ms, mode, ms, node_count,
+    op_name, outstanding, proposal_bytes, unix_ms,
 };
-use crate::zoo_cfg::{FOUR_LETTER_COMMANDS, ZooCfg};
+use crate::zoo_cfg::{FOUR_LETTER_COMMANDS, MEMBERSHIP, ZooCfg};
 use gamekeeper_core::base::{Input, Mono, Now, SessionId, Zxid};
 use gamekeeper_core::server::Server;
 use gamekeeper_core::service::conn::Conn;
@@ -38,7 +38,7 @@ pub fn respond(
         return Some((Listing::new(vec![text.into()]), None));
     }
     let read_only = server.clients().is_read_only();
-    let serves = read_only || server.role().serves();
+    let serves = is_serving(server);
     if serves && let Some(parts) = list(word, server) {
         return Some((Listing::new(parts), None));
     }
@@ -49,15 +49,10 @@ pub fn respond(
         "envi" => write!(out, "{}", *ENVIRONMENT),
         "isro" if read_only => write!(out, "ro"),
         "isro" => write!(out, "{}", if serves { "rw" } else { "null" }),
-        // ZooKeeper's default trace mask. Gamekeeper has no trace mask.
-        "gtmk" => write!(out, "306"),
+        "gtmk" => write!(out, "{TRACE_MASK}"),
         "stmk" => writeln!(out, "{word} is not supported by this server."),
         _ if !serves => writeln!(out, "{NOT_SERVING}"),
-        "conf" => write!(
-            out,
-            "{}",
-            cfg.with_current_members(server).conf(dir_sizes(cfg))
-        ),
+        "conf" => conf(&mut out, cfg, server),
         "srvr" => write!(out, "{}{}", version(server), totals(server)),
         "mntr" => mntr(&mut out, server, now),
         "hash" => {
@@ -122,6 +117,21 @@ fn text(write: impl FnOnce(&mut String) -> Written) -> String {
     let mut out = String::new();
     write(&mut out).expect("writing to a string succeeds");
     out
+}
+
+/// Writes the settings and, unless the server is standalone or read-only, the membership with its
+/// version.
+fn conf(out: &mut String, cfg: &ZooCfg, server: &Server) -> Written {
+    let conf = cfg.with_current_members(server).conf(dir_sizes(cfg));
+    match conf.split_once(MEMBERSHIP) {
+        None => write!(out, "{conf}"),
+        Some((settings, _)) if server.clients().is_read_only() => write!(out, "{settings}"),
+        Some(_) => {
+            let configuration = server.database().configuration();
+            let version = configuration.map_or(Zxid::ZERO, |current| current.version);
+            write!(out, "{conf}\nversion={:x}", version.0)
+        }
+    }
 }
 
 /// The lines of `srvr` and `stat` before the list of clients.

@@ -39,7 +39,7 @@ use std::io::{self, IsTerminal, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{self, Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
@@ -178,12 +178,22 @@ enum LogFormat {
 fn main() -> ExitCode {
     // Data files, logs and exports contain session passwords.
     umask(Mode::S_IRWXG | Mode::S_IRWXO);
-    let arguments = Arguments::parse();
-    open_log(&arguments);
-    let ended = match &arguments.command {
-        Some(command) => execute(command),
-        None => start(&arguments),
+    let ended = match Arguments::try_parse() {
+        Ok(arguments) => {
+            open_log(&arguments);
+            match &arguments.command {
+                Some(command) => execute(command),
+                None => start(&arguments),
+            }
+        }
+        Err(error) if error.use_stderr() => error.exit(),
+        // `--help` and `--version` are not errors.
+        Err(help) => {
+            check_output(help.print());
+            Ok(ExitCode::SUCCESS)
+        }
     };
+    let ended = ended.and_then(|code| OUTPUT_ERROR.get().cloned().map_or(Ok(code), Err));
     match ended {
         Ok(code) => code,
         Err(error) => {
@@ -285,8 +295,23 @@ fn check_keys(cfg: &ZooCfg) -> Result<(), String> {
     Ok(())
 }
 
+/// The first failure to write to standard output. It is reported when the command ends, so that it
+/// cannot interrupt a change to the data directory.
+static OUTPUT_ERROR: OnceLock<String> = OnceLock::new();
+
 fn print_line(line: &str) {
-    let _ = writeln!(io::stdout(), "{line}");
+    check_output(writeln!(io::stdout(), "{line}"));
+}
+
+/// Flushes standard output after a write to it, and records a failure of either. A closed pipe is
+/// not an error, because a reader such as `head` closes it once it has read enough.
+fn check_output(written: io::Result<()>) {
+    if let Err(error) = written.and_then(|()| io::stdout().flush())
+        && error.kind() != io::ErrorKind::BrokenPipe
+    {
+        let text = format!("the command has run, but cannot write to standard output: {error}");
+        OUTPUT_ERROR.get_or_init(|| text);
+    }
 }
 
 fn start(arguments: &Arguments) -> Result<ExitCode, String> {

@@ -4,8 +4,7 @@
 //! In ZooKeeper: `ZooKeeperServer.registerMetrics`, `ServerMetrics`, `PrometheusMetricsProvider`.
 
 use crate::server_stats::{
-    VERSION, is_single_member, mean_ms, mode, ms, node_count, outstanding, peer_state,
-    proposal_bytes,
+    VERSION, is_standalone, mean_ms, mode, ms, node_count, outstanding, peer_state, proposal_bytes,
 };
 use gamekeeper_core::base::{Mono, Now};
 use gamekeeper_core::proto::OpCode;
@@ -259,7 +258,7 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
         ("version".to_string(), version),
         ("server_state".to_string(), json!(mode(server))),
     ];
-    if !is_single_member(server) {
+    if !is_standalone(server) {
         rows.push(("peer_state".to_string(), json!(peer_state(server))));
     }
     for (name, metric) in metrics(server, now) {

@@ -15,20 +15,30 @@ pub const VERSION: &str = concat!("3.9.4-gamekeeper-", env!("CARGO_PKG_VERSION")
 
 pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
 
+/// ZooKeeper's default trace mask. Gamekeeper has no trace mask.
+pub const TRACE_MASK: u32 = 306;
+
+/// Whether the server serves clients, possibly in read-only mode.
+pub fn is_serving(server: &Server) -> bool {
+    server.role().serves() || server.clients().is_read_only()
+}
+
 fn observes(server: &Server) -> bool {
     !server.roles().voters.contains(&server.config().zab.me)
 }
 
-/// True if the ensemble has one member.
-pub fn is_single_member(server: &Server) -> bool {
+/// True if ZooKeeper would run in standalone mode: the server is the only member, and either has no
+/// `server.N` line or `standaloneEnabled` is set.
+pub fn is_standalone(server: &Server) -> bool {
     let roles = server.roles();
-    roles.voters.len() + roles.observers.len() == 1
+    let is_enabled = server.config().service.members.voters_min > 1;
+    roles.voters.len() + roles.observers.len() == 1 && (is_enabled || server.members().0.is_empty())
 }
 
 /// The server's role in ZooKeeper's terms.
 pub fn mode(server: &Server) -> &'static str {
     match server.role() {
-        Role::Leading { .. } if is_single_member(server) => "standalone",
+        Role::Leading { .. } if is_standalone(server) => "standalone",
         Role::Leading { .. } => "leader",
         Role::Observing { .. } if observes(server) => "observer",
         Role::Following { .. } | Role::Observing { .. } => "follower",
@@ -111,8 +121,8 @@ pub fn node_count(server: &Server) -> usize {
     server.database().tree().node_count() + 1
 }
 
-/// Sizes of the last, the smallest and the largest proposal, if this server is the leader of an
-/// ensemble with other members.
+/// Sizes of the last, the smallest and the largest proposal, if this server is a leader and not
+/// standalone.
 pub fn proposal_bytes(server: &Server) -> Option<[i64; 3]> {
     let proposer = server.proposer().filter(|_| mode(server) == "leader")?;
     let sizes = proposer.proposal_bytes();

@@ -91,7 +91,8 @@ pub fn status(cfg: &ZooCfg) -> Result<(String, bool), String> {
     for (who, problem) in &problems {
         text += &format!("warning: {who}: {problem}\n");
     }
-    let is_healthy = |(role, _): &(String, Zxid)| !role.ends_with("(non-voting)");
+    let is_healthy =
+        |(role, _): &(String, Zxid)| role != "read-only" && !role.ends_with("(non-voting)");
     let all = responses
         .iter()
         .all(|(_, _, state)| state.as_ref().is_ok_and(is_healthy));
@@ -126,12 +127,11 @@ fn client_address(id: ServerId, member: &Member, cfg: &ZooCfg) -> (String, u16) 
 
 /// Sends a four-letter command and returns the response.
 fn ask(at: &(String, u16), word: &str) -> io::Result<String> {
-    let unknown = || io::Error::other("the host name resolves to no address");
-    let addr = (at.0.as_str(), at.1)
-        .to_socket_addrs()?
-        .next()
-        .ok_or_else(unknown)?;
-    let mut stream = TcpStream::connect_timeout(&addr, RESPONSE_TIMEOUT)?;
+    let mut connected = Err(io::Error::other("the host name resolves to no address"));
+    for addr in (at.0.as_str(), at.1).to_socket_addrs()? {
+        connected = connected.or_else(|_| TcpStream::connect_timeout(&addr, RESPONSE_TIMEOUT));
+    }
+    let mut stream = connected?;
     stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.write_all(word.as_bytes())?;
     let mut response = String::new();

@@ -421,7 +421,7 @@ impl ZooCfg {
             ("initLimit", self.init_limit.to_string()),
             ("syncLimit", self.sync_limit.to_string()),
             ("electionAlg", "3".to_string()),
-            ("electionPort", this_server.port.to_string()),
+            ("electionPort", this_server.election_port.to_string()),
             ("quorumPort", this_server.port.to_string()),
             ("peerType", u8::from(this_server.observes).to_string()),
         ]);

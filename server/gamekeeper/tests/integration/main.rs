@@ -10,6 +10,7 @@ mod floods;
 mod free_addr;
 mod identity;
 mod membership;
+mod monitoring;
 mod operator;
 mod quorum_auth;
 mod reconfig;

@@ -330,7 +330,7 @@ async fn admin_server_supports_zookeepers_commands() {
 
     assert_eq!(command(http, "conf")["client_port"], site.clients.port());
     assert_eq!(command(http, "mntr")["ephemerals_count"], 1);
-    assert_eq!(command(http, "lead")["is_leader"], true);
+    assert_eq!(command(http, "lead")["error"], "server is not initialized");
     let session = command(http, "cons")["connections"][0]["session_id"].to_string();
     let watched = format!("/session_id_to_watched_paths/{session}/0");
     let ephemeral = format!("/session_id_to_ephemeral_paths/{session}/0");
