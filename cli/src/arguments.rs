@@ -19,7 +19,8 @@ pub struct Arguments {
 /// Options of the shell. ZooKeeper's single-dash spellings work too: see [`accept_single_dashes`].
 #[derive(Args, Debug, Clone)]
 pub struct ShellOptions {
-    /// Connect to host:port[,host:port][/chroot]. All paths are relative to the chroot.
+    /// Connect to host[:port][,host[:port]][/chroot]. The default port is 2181, and all paths are
+    /// relative to the chroot.
     #[arg(long, default_value = "localhost:2181")]
     pub server: String,
     /// Request this session timeout, in milliseconds.
@@ -28,7 +29,7 @@ pub struct ShellOptions {
     /// Allow connecting to a read-only server that has lost contact with the quorum.
     #[arg(short)]
     pub read_only: bool,
-    /// Keep trying to connect for the whole session timeout, instead of trying each server once.
+    /// Keep trying to connect for the whole session timeout, instead of trying each address once.
     #[arg(long)]
     pub waitforconnection: bool,
     /// Connect with TLS, using the PEM files that this file names as

@@ -1,68 +1,200 @@
-//! Resolves the servers of a connect string, `host:port,host:port`. Unlike in ZooKeeper's connect
-//! strings, the chroot is passed separately.
+//! Parses and resolves connect strings: `host[:port][,host[:port]][/chroot]`.
+//!
+//! In ZooKeeper: `ConnectStringParser`.
 
+use crate::console::print_error;
+use gamekeeper_protocol::path;
 use gamekeeper_workload::Server;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
+use std::{fmt, io};
 use tokio::net::lookup_host;
 
 pub const HOSTS_MAX: usize = 256;
+const DEFAULT_PORT: u16 = 2181;
 
-/// Resolves `h1:2181,h2:2181`. The servers get ids from 1, in the order given.
-///
-/// # Errors
-///
-/// An entry is not `host:port` or cannot be resolved, or there are too many entries.
-pub async fn resolve(hosts: &str) -> Result<Vec<Server>, String> {
-    let names: Vec<&str> = hosts.split(',').map(str::trim).collect();
-    if names.len() > HOSTS_MAX {
-        return Err(format!(
-            "--hosts: {} servers, at most {HOSTS_MAX} are allowed",
-            names.len()
-        ));
-    }
-    let mut servers = Vec::with_capacity(names.len());
-    for (id, name) in (1..).zip(names) {
-        let addr = address(name).await?;
-        servers.push(Server { id, addr });
-    }
-    Ok(servers)
+/// One entry of a connect string.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Host {
+    /// A host name, or an IP address without brackets.
+    pub name: String,
+    pub port: u16,
 }
 
-/// Resolves `host:port`, preferring IPv4.
+impl Host {
+    /// Parses `host`, `host:port`, `[address]` or `[address]:port`. As in ZooKeeper, the last colon
+    /// of an IPv6 address without brackets begins the port, and an empty host is the local one.
+    ///
+    /// # Errors
+    ///
+    /// The brackets or the port are malformed.
+    pub fn parse(text: &str) -> Result<Host, String> {
+        let invalid = || format!("{text:?} is not host:port, as in localhost:2181 or [::1]:2181");
+        let is_ipv6 = |text: &str| text.parse::<Ipv6Addr>().is_ok();
+        let (name, port) = match (text.strip_prefix('['), text.rsplit_once(':')) {
+            (Some(bracketed), _) => match bracketed.split_once(']') {
+                Some((name, "")) if !name.is_empty() => (name, ""),
+                Some((name, rest)) if !name.is_empty() && rest != ":" => {
+                    (name, rest.strip_prefix(':').ok_or_else(invalid)?)
+                }
+                Some(_) | None => return Err(invalid()),
+            },
+            (None, Some((name, _))) if is_ipv6(text) && !is_ipv6(name) => (text, ""),
+            (None, split) => split.unwrap_or((text, "")),
+        };
+        Ok(Host {
+            name: if name.is_empty() { "localhost" } else { name }.to_owned(),
+            port: match port {
+                "" => DEFAULT_PORT,
+                port => port.parse().map_err(|_| invalid())?,
+            },
+        })
+    }
+
+    /// Returns the current addresses of the host. There is at least one.
+    ///
+    /// # Errors
+    ///
+    /// The name cannot be resolved. The error has the kind `NotFound` and names the host.
+    pub async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        let found = lookup_host((self.name.as_str(), self.port)).await;
+        let reason = match found.map(Vec::from_iter) {
+            Ok(found) if !found.is_empty() => return Ok(found),
+            Ok(_) => "it has no address".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let error = format!("cannot resolve {:?}: {reason}", self.name);
+        Err(io::Error::new(io::ErrorKind::NotFound, error))
+    }
+
+    /// Returns the IPv4 addresses of the host or, if it has none, its IPv6 addresses, so that a
+    /// server with both is returned once.
+    ///
+    /// # Errors
+    ///
+    /// The name cannot be resolved.
+    pub async fn resolve_one_family(&self) -> Result<Vec<SocketAddr>, String> {
+        let mut found = self.resolve().await.map_err(|error| error.to_string())?;
+        if found.iter().any(SocketAddr::is_ipv4) {
+            found.retain(SocketAddr::is_ipv4);
+        }
+        found.sort_unstable();
+        found.dedup();
+        Ok(found)
+    }
+}
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.name.contains(':') {
+            write!(f, "[{}]:{}", self.name, self.port)
+        } else {
+            write!(f, "{}:{}", self.name, self.port)
+        }
+    }
+}
+
+#[derive(PartialEq, Eq, Debug)]
+pub struct ConnectString {
+    /// At least one host.
+    pub hosts: Vec<Host>,
+    /// An absolute path, or the empty string for the root.
+    pub chroot: String,
+}
+
+impl ConnectString {
+    /// Parses a connect string. Spaces around an entry and empty entries are ignored.
+    ///
+    /// # Errors
+    ///
+    /// An entry or the chroot is malformed, or there are no entries or too many.
+    pub fn parse(text: &str) -> Result<ConnectString, String> {
+        let (hosts, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
+        let chroot = if chroot == "/" { "" } else { chroot };
+        if !chroot.is_empty() {
+            let checked = path::validate(chroot);
+            checked.map_err(|error| format!("invalid chroot {chroot:?}: {error}"))?;
+        }
+        let entries = hosts.split(',').map(str::trim);
+        let hosts = entries.filter(|entry| !entry.is_empty()).map(Host::parse);
+        let hosts: Vec<Host> = hosts.collect::<Result<_, _>>()?;
+        if hosts.is_empty() || hosts.len() > HOSTS_MAX {
+            return Err(format!(
+                "{text:?} must list 1 to {HOSTS_MAX} servers as host:port,host:port"
+            ));
+        }
+        let chroot = chroot.to_owned();
+        Ok(ConnectString { hosts, chroot })
+    }
+}
+
+/// Resolves hosts for a recorder. Each address is a server, with ids from 1 in the order given. A
+/// host that cannot be resolved takes one id, and is left out with a warning.
 ///
 /// # Errors
 ///
-/// The name is not `host:port`, or cannot be resolved.
-pub async fn address(name: &str) -> Result<SocketAddr, String> {
-    let port = name.rsplit_once(':').map(|(_, port)| port.parse::<u16>());
-    if !matches!(port, Some(Ok(_))) {
-        return Err(format!("{name:?} is not host:port, as in localhost:2181"));
+/// No host can be resolved.
+pub async fn resolve(hosts: &[Host]) -> Result<Vec<Server>, String> {
+    let (mut servers, mut errors) = (Vec::new(), Vec::new());
+    for host in hosts {
+        let first = (servers.len() + errors.len()) as u32 + 1;
+        match host.resolve_one_family().await {
+            Ok(found) => servers.extend((first..).zip(found).map(|(id, addr)| Server { id, addr })),
+            Err(error) => errors.push(error),
+        }
     }
-    let found = lookup_host(name).await;
-    let found = found.map_err(|error| format!("cannot resolve {name:?}: {error}"))?;
-    let found: Vec<SocketAddr> = found.collect();
-    let first = found.iter().find(|addr| addr.is_ipv4()).or(found.first());
-    first
-        .copied()
-        .ok_or_else(|| format!("{name:?} resolves to no address"))
+    if servers.is_empty() {
+        return Err(errors.join("; "));
+    }
+    for error in errors {
+        print_error(&format!(
+            "zkcli: {error}; continuing with the other servers"
+        ));
+    }
+    Ok(servers)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[tokio::test]
-    async fn servers_are_numbered_in_order() {
-        let servers = resolve("127.0.0.1:2181, [::1]:2182").await.unwrap();
-        assert_eq!(servers[0].id, 1);
-        assert_eq!(servers[1].addr, "[::1]:2182".parse().unwrap());
+    #[test]
+    fn connect_strings_are_parsed_as_in_zookeeper() {
+        for (text, expected) in [
+            ("a", "a:2181"),
+            ("a:/", "a:2181"),
+            (" a:1 ,, b,/x/y", "a:1,b:2181/x/y"),
+            (":7", "localhost:7"),
+            ("[::1],[::2]:7/a,b:c", "[::1]:2181,[::2]:7/a,b:c"),
+            ("0:0:0:0:0:0:0:1:7,::1:7", "[0:0:0:0:0:0:0:1]:7,[::1]:7"),
+            ("::1,2001:db8::a", "[::1]:2181,[2001:db8::a]:2181"),
+            ("[fe80::1%eth0]:7", "[fe80::1%eth0]:7"),
+        ] {
+            let parsed = ConnectString::parse(text).expect(text);
+            let hosts: Vec<String> = parsed.hosts.iter().map(Host::to_string).collect();
+            assert_eq!(hosts.join(",") + &parsed.chroot, expected);
+        }
+    }
+
+    #[test]
+    fn error_explains_what_is_malformed() {
+        for bad in [
+            "", ",/a", "a:x", "a:65536", "[::1", "[]", "[::1]7", "[::1]:",
+        ] {
+            let error = ConnectString::parse(bad).expect_err(bad);
+            assert!(error.contains("host:port"), "{error}");
+        }
+        for bad in ["a/b/", "a//b", "a/b/.."] {
+            let error = ConnectString::parse(bad).expect_err(bad);
+            assert!(error.starts_with("invalid chroot"), "{error}");
+        }
     }
 
     #[tokio::test]
-    async fn error_explains_the_format_of_an_address() {
-        for bad in ["", "here", "here:", "here:port", "127.0.0.1:2181,,"] {
-            let error = resolve(bad).await.expect_err(bad);
-            assert!(error.contains("host:port"), "{error}");
-        }
+    async fn servers_keep_their_ids_if_a_name_does_not_resolve() {
+        let hosts = ConnectString::parse("127.0.0.1,no\0name,[::1]:2182").unwrap();
+        let servers = resolve(&hosts.hosts).await.unwrap();
+        let servers: Vec<_> = servers.iter().map(|s| (s.id, s.addr.port())).collect();
+        assert_eq!(servers, [(1, 2181), (3, 2182)]);
+        assert!(resolve(&hosts.hosts[1..2]).await.is_err());
     }
 }

@@ -6,45 +6,43 @@
 
 use clap::Parser;
 use gamekeeper_cli::arguments::{Arguments, Command, accept_single_dashes, parse_error_line};
-use gamekeeper_cli::{proxy, record, shell};
+use gamekeeper_cli::{console, proxy, record, shell};
+use std::fmt::Display;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let arguments = match Arguments::try_parse_from(accept_single_dashes(std::env::args_os())) {
         Ok(arguments) => arguments,
-        Err(error) if !error.use_stderr() => {
-            // If printing fails, there is no way to report the failure either.
-            let _ = error.print();
-            return ExitCode::SUCCESS;
-        }
+        Err(error) if !error.use_stderr() => return finish(console::check_output(error.print())),
         Err(error) => return fail(&parse_error_line(&error.to_string())),
     };
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&format!("cannot start threads: {error}")),
     };
-    let outcome = match arguments.command {
+    let print = |summary: &dyn Display| console::print(format!("{summary}\n"));
+    let code = match arguments.command {
         Some(Command::Proxy(arguments)) => {
             let done = runtime.block_on(proxy::run(arguments));
-            done.map(|done| done.to_string())
+            finish(done.and_then(|summary| print(&summary)))
         }
         Some(Command::Record(arguments)) => {
             let done = runtime.block_on(record::run(arguments));
-            done.map(|done| done.to_string())
+            finish(done.and_then(|summary| print(&summary)))
         }
-        Some(Command::Shell(command)) => return shell::run(&runtime, arguments.shell, &command),
-        None => return shell::run(&runtime, arguments.shell, &[]),
+        Some(Command::Shell(command)) => shell::run(&runtime, arguments.shell, &command),
+        None => shell::run(&runtime, arguments.shell, &[]),
     };
-    match outcome {
-        Ok(message) => {
-            println!("{message}");
-            ExitCode::SUCCESS
-        }
-        Err(error) => fail(&error),
-    }
+    // Do not wait for a name lookup that has timed out.
+    runtime.shutdown_background();
+    code
+}
+
+fn finish(done: Result<(), String>) -> ExitCode {
+    done.map_or_else(|error| fail(&error), |()| ExitCode::SUCCESS)
 }
 
 fn fail(message: &str) -> ExitCode {
-    eprintln!("zkcli: {message}");
+    console::print_error(&format!("zkcli: {message}"));
     ExitCode::from(2)
 }

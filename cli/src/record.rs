@@ -6,7 +6,7 @@
 
 use crate::arguments::{RecordArguments, ShellOptions};
 use crate::history_file::HistoryFile;
-use crate::hosts;
+use crate::hosts::{self, ConnectString, Host};
 use crate::shell::{Failure, session::Session};
 use crate::stop::until_stopped;
 use gamekeeper_checker::history::{Start, StartNode, Value, World};
@@ -74,8 +74,18 @@ impl fmt::Display for RecordSummary {
 /// # Errors
 ///
 /// The cluster does not respond, the chroot does not exist, or the file cannot be written.
-pub async fn run(arguments: RecordArguments) -> Result<RecordSummary, String> {
-    let servers = hosts::resolve(&arguments.hosts).await?;
+pub async fn run(mut arguments: RecordArguments) -> Result<RecordSummary, String> {
+    let ConnectString { hosts, chroot } = ConnectString::parse(&arguments.hosts)?;
+    if !arguments.chroot.is_empty() && !arguments.chroot.starts_with('/') {
+        let chroot = &arguments.chroot;
+        return Err(format!(
+            "--chroot: {chroot:?} is not an absolute path, as in /tests"
+        ));
+    }
+    // From here on, every path is absolute.
+    arguments.chroot.insert_str(0, &chroot);
+    arguments.hosts = Vec::from_iter(hosts.iter().map(Host::to_string)).join(",");
+    let servers = hosts::resolve(&hosts).await?;
     let specs = specs(&arguments)?;
     let rt = TokioRuntime::new();
     let (root, start) = open_root(&rt, &servers, &arguments).await?;
@@ -174,11 +184,6 @@ async fn open_root(
     arguments: &RecordArguments,
 ) -> Result<(Chroot, Start), String> {
     let chroot = arguments.chroot.trim_end_matches('/');
-    if !chroot.is_empty() && !chroot.starts_with('/') {
-        return Err(format!(
-            "--chroot: {chroot:?} is not an absolute path, as in /tests"
-        ));
-    }
     // Check the file first, so that a failure leaves no node behind.
     HistoryFile::check_writable(&arguments.out)?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -295,7 +300,7 @@ async fn try_delete(arguments: &RecordArguments, root_path: &str) -> Result<(), 
         client_configuration: None,
         json: false,
     };
-    let session = Session::open(&options, Arc::new(|_| ())).await?;
+    let session = Session::open(&options, Arc::new(|_| ()))?;
     let deleted = async {
         for (user, password) in USERS {
             let added = session

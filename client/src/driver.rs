@@ -5,6 +5,7 @@
 //! irreproducible. The session makes all decisions; the driver passes each output to the session's
 //! observer, the [`Tap`], and then executes it.
 
+use crate::address::{Address, Dial};
 use crate::error::ClientError;
 use crate::frame::FrameDecoder;
 use crate::limits::{OUTSTANDING_MAX, READ_CHUNK_BYTES, READS_PER_WAKE_MAX};
@@ -15,9 +16,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use gamekeeper_protocol::Request;
 use gamekeeper_runtime::{Runtime, Timer};
 use std::collections::BTreeMap;
-use std::future::{Future, poll_fn};
-use std::io;
-use std::net::SocketAddr;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -49,9 +48,6 @@ enum Waiter {
     Auth(oneshot::Sender<Result<(), ClientError>>),
 }
 
-type Dial<R> =
-    Pin<Box<dyn Future<Output = io::Result<(<R as Runtime>::Read, <R as Runtime>::Write)>> + Send>>;
-
 /// A connection with its receive and send buffers.
 struct Connection<R: Runtime> {
     read: R::Read,
@@ -64,7 +60,7 @@ struct Connection<R: Runtime> {
 
 pub(crate) struct Driver<R: Runtime, T: Tap> {
     rt: R,
-    servers: Vec<SocketAddr>,
+    servers: Vec<Box<dyn Address<R>>>,
     session: ClientSession,
     tap: T,
     commands: mpsc::Receiver<Command>,
@@ -80,16 +76,18 @@ pub(crate) struct Driver<R: Runtime, T: Tap> {
 impl<R: Runtime, T: Tap> Driver<R, T> {
     pub(crate) fn new(
         rt: R,
-        config: ClientConfig,
+        config: ClientConfig<impl Address<R>>,
         tap: T,
         commands: mpsc::Receiver<Command>,
         shared: Arc<Shared>,
     ) -> Driver<R, T> {
+        let session = ClientSession::new(config.without_addresses());
+        let servers = config.servers.into_iter();
         Driver {
             timer: rt.timer(),
             rt,
-            servers: config.servers.clone(),
-            session: ClientSession::new(config),
+            servers: servers.map(|server| Box::new(server) as _).collect(),
+            session,
             tap,
             commands,
             shared,
@@ -139,16 +137,13 @@ impl<R: Runtime, T: Tap> Driver<R, T> {
 
     fn execute(&mut self, output: Output) {
         match output {
-            Output::Connect { server } => {
-                let (rt, addr) = (self.rt.clone(), self.servers[server]);
-                self.dial = Some(Box::pin(async move { rt.connect(addr).await }));
-            }
+            Output::Connect { server } => self.dial = Some(self.servers[server].dial(&self.rt)),
             Output::Send { frame, .. } => {
                 let connection = self.connection.as_mut().expect("sent without a connection");
                 connection.unsent.extend_from_slice(&frame);
             }
             Output::Drop { server, reason } => {
-                tracing::debug!(server = %self.servers[server], ?reason, "connection closed");
+                tracing::debug!(server = ?self.servers[server], ?reason, "connection closed");
                 self.dial = None;
                 self.connection = None;
             }

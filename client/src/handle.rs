@@ -5,6 +5,7 @@
 //! the first poll of any other method) submitted them. To pipeline requests, call `send` for each
 //! and await the responses later.
 
+use crate::address::Address;
 use crate::driver::{Command, Driver};
 use crate::error::ClientError;
 use crate::limits::COMMANDS_MAX;
@@ -62,7 +63,11 @@ impl Client {
     /// # Panics
     ///
     /// When the configuration has no server.
-    pub fn open<R: Runtime, T: Tap>(rt: &R, config: ClientConfig, tap: T) -> (Client, Events) {
+    pub fn open<R: Runtime, T: Tap>(
+        rt: &R,
+        config: ClientConfig<impl Address<R>>,
+        tap: T,
+    ) -> (Client, Events) {
         let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
         let shared = Shared::new();
         let driver = Driver::new(rt.clone(), config, tap, receiver, shared.clone());

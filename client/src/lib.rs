@@ -15,6 +15,7 @@
 //! A request is never sent twice, no decision depends on the wall clock, and sockets and the
 //! executor are accessed only through `gamekeeper_runtime`.
 
+mod address;
 mod driver;
 pub mod error;
 pub mod frame;
@@ -24,6 +25,7 @@ pub mod session;
 mod shared;
 pub mod tap;
 
+pub use address::{Address, Dial};
 pub use error::ClientError;
 pub use handle::{Client, InFlight};
 pub use session::{

@@ -22,8 +22,9 @@ mod start;
 pub use session_registry::ProxySummary;
 
 use crate::arguments::ProxyArguments;
+use crate::console::print_error;
 use crate::history_file::HistoryFile;
-use crate::hosts;
+use crate::hosts::{self, Host};
 use crate::stop::until_stopped;
 use gamekeeper_checker::history::{Start, World};
 use gamekeeper_tokio::TokioRuntime;
@@ -65,8 +66,8 @@ impl Proxy {
                     "--listen: {route:?} is not ADDRESS=HOST:PORT, as in 127.0.0.1:3181=h1:2181"
                 ));
             };
-            let listen_addr = hosts::address(listen_addr).await?;
-            let server = hosts::address(server).await?;
+            let listen_addr = Host::parse(listen_addr)?.resolve_one_family().await?[0];
+            let server = Host::parse(server)?;
             let listener = TcpListener::bind(listen_addr).await;
             let listener = listener
                 .map_err(|error| format!("--listen: cannot listen on {listen_addr}: {error}"))?;
@@ -74,7 +75,9 @@ impl Proxy {
         }
         HistoryFile::check_writable(&arguments.out)?;
         let rt = TokioRuntime::new();
-        let servers: Vec<SocketAddr> = routes.iter().map(|(_, server)| *server).collect();
+        let servers: Vec<Host> = routes.iter().map(|(_, server)| server.clone()).collect();
+        let servers = hosts::resolve(&servers).await?;
+        let servers: Vec<SocketAddr> = servers.iter().map(|server| server.addr).collect();
         let (world, start) = if arguments.exclusive {
             let file = arguments.auth_file.as_deref();
             let credentials = file.map_or(Ok(Vec::new()), start::credentials)?;
@@ -105,7 +108,7 @@ impl Proxy {
                 tokio::time::sleep(WRITE_EVERY).await;
                 if let Err(error) = registry.flush() {
                     // Connections are still forwarded.
-                    eprintln!("zkcli: {error}; recording has stopped");
+                    print_error(&format!("zkcli: {error}; recording has stopped"));
                     return;
                 }
             }
@@ -128,7 +131,7 @@ impl Proxy {
 /// Accepts connections for one server.
 async fn accept(
     listener: TcpListener,
-    server: SocketAddr,
+    server: Host,
     id: u32,
     registry: SessionRegistry,
     permits: Arc<Semaphore>,
@@ -139,7 +142,7 @@ async fn accept(
         let permit = permits.clone().acquire_owned().await;
         match listener.accept().await {
             Ok((client, _)) => {
-                let registry = registry.clone();
+                let (server, registry) = (server.clone(), registry.clone());
                 connections.spawn(async move {
                     relay(client, server, id, registry).await;
                     drop(permit);
@@ -159,7 +162,7 @@ pub async fn run(arguments: ProxyArguments) -> Result<ProxySummary, String> {
     let proxy = Proxy::open(&arguments).await?;
     for (listen_addr, route) in proxy.addrs.iter().zip(&arguments.listen) {
         let server = route.split_once('=').map_or("", |(_, server)| server);
-        eprintln!("zkcli: {listen_addr} forwards to {server}");
+        print_error(&format!("zkcli: {listen_addr} forwards to {server}"));
     }
     until_stopped(arguments.seconds).await;
     proxy.close().await

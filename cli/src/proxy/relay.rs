@@ -7,8 +7,8 @@
 
 use super::decoder::Decoder;
 use super::session_registry::SessionRegistry;
+use crate::hosts::Host;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -51,13 +51,10 @@ impl ConnectionRecorder {
 }
 
 /// Forwards until both directions are closed.
-pub(super) async fn relay(
-    client: TcpStream,
-    server: SocketAddr,
-    id: u32,
-    registry: SessionRegistry,
-) {
-    let Ok(Ok(upstream)) = timeout(DIAL_WAIT, TcpStream::connect(server)).await else {
+pub(super) async fn relay(client: TcpStream, server: Host, id: u32, registry: SessionRegistry) {
+    // The name is resolved for every connection, because the server may have moved.
+    let connect = TcpStream::connect((server.name, server.port));
+    let Ok(Ok(upstream)) = timeout(DIAL_WAIT, connect).await else {
         // Closing the connection signals to the client that the server is unreachable.
         return;
     };

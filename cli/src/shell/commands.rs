@@ -82,6 +82,8 @@ pub const COMMANDS: &[Command] = &[
         |line| Ok(Request::Read(ReadRequest::GetEphemerals { prefix: line.args.first().map_or("/", |path| path).into() }))),
     sends("getAllChildrenNumber", "path", "count a node's descendants",
         |line| Ok(Request::Read(ReadRequest::GetAllChildrenNumber { path: line.path() }))),
+    local("du", "[-n count] [-d depth] path",
+        "list the largest subtrees, by nodes and by bytes of data; -n: this many (default 10), -d: at most this far below the path"),
     sends("addWatch", "[-m mode] path", "add a persistent watch; mode: PERSISTENT, or PERSISTENT_RECURSIVE (default)",
         add_watch),
     sends("removewatches", "path [-c|-d|-a]", "remove watches; -c: child watches, -d: data watches, -a: all (default)",

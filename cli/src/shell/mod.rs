@@ -5,18 +5,23 @@
 //! | [`commands`] | the table of commands, and how their lines are parsed |
 //! | `output` | formats responses and errors as text or JSON |
 //! | [`session`] | the connection to the servers |
+//! | `endpoint` | chooses the address of each connection attempt |
+//! | `usage` | `du`: the largest subtrees |
 //! | [`quota`] | the quota commands |
 //! | [`prompt`] | reads commands from a terminal or a pipe |
 
 pub mod commands;
+mod endpoint;
 mod output;
 mod prompt;
 mod quota;
 pub(crate) mod session;
+mod usage;
 
 pub use output::Failure;
 
 use crate::arguments::ShellOptions;
+use crate::console;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use commands::Line;
 use gamekeeper_protocol::path::CONFIG;
@@ -24,10 +29,9 @@ use gamekeeper_protocol::{Request, Response};
 use output::Reply;
 use serde_json::json;
 use session::{Print, Session};
-use std::io::Write;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::runtime::Runtime;
 
 struct Shell {
@@ -38,10 +42,14 @@ struct Shell {
     print_watches: Arc<AtomicBool>,
     history: Vec<String>,
     has_quit: bool,
+    /// The first failure to write a result or a notice. No command runs after it, because a script
+    /// may delete what it has just printed.
+    output_error: Arc<OnceLock<String>>,
 }
 
 /// Runs one command or, without one, the commands on standard input. Returns the exit code of the
-/// last command: 0 for success, 1 if the server rejected it, 2 for a usage error.
+/// last command: 0 for success, 1 if the server rejected it, 2 for a usage error. If the output
+/// cannot be written, the exit code is 2.
 pub fn run(runtime: &Runtime, options: ShellOptions, command: &[String]) -> ExitCode {
     let mut shell = Shell {
         options,
@@ -50,6 +58,7 @@ pub fn run(runtime: &Runtime, options: ShellOptions, command: &[String]) -> Exit
         print_watches: Arc::new(AtomicBool::new(true)),
         history: Vec::new(),
         has_quit: false,
+        output_error: Arc::default(),
     };
     let code = match command {
         [] => prompt::run(runtime, &mut shell),
@@ -61,13 +70,16 @@ pub fn run(runtime: &Runtime, options: ShellOptions, command: &[String]) -> Exit
         }),
     };
     runtime.block_on(shell.close());
-    ExitCode::from(code)
+    match shell.output_error.get() {
+        Some(error) => ExitCode::from(shell.report_error(Failure::Usage(error.clone()))),
+        None => ExitCode::from(code),
+    }
 }
 
 impl Shell {
     async fn connect(&mut self) -> Result<(), Failure> {
         self.close().await;
-        self.session = Some(Session::open(&self.options, self.print.clone()).await?);
+        self.session = Some(Session::open(&self.options, self.print.clone())?);
         Ok(())
     }
 
@@ -104,17 +116,19 @@ impl Shell {
             Ok(line) => self.reply(&line).await,
             Err(error) => Err(error),
         };
-        let text = match reply {
-            Ok(Reply { json, .. }) if self.options.json && !json.is_null() => {
-                format!("{json}\n").into_bytes()
-            }
-            Ok(Reply { text, .. }) => text,
+        let reply = match reply {
+            Ok(reply) => reply,
             Err(error) => return self.report_error(error),
         };
-        let mut out = std::io::stdout().lock();
-        // A reader such as `head` may have closed the pipe.
-        let _ = out.write_all(&text).and_then(|()| out.flush());
-        0
+        let text = if self.options.json && !reply.json.is_null() {
+            format!("{}\n", reply.json).into_bytes()
+        } else {
+            reply.text
+        };
+        if let Err(error) = console::print(text) {
+            self.output_error.get_or_init(|| error);
+        }
+        reply.failure.map_or(0, |error| self.report_error(error))
     }
 
     async fn reply(&mut self, line: &Line) -> Result<Reply, Failure> {
@@ -137,6 +151,7 @@ impl Shell {
                 self.session()?.delete_subtree(first).await?;
                 done
             }
+            "du" => usage::run(line, self.session()?, first).await,
             "setquota" | "listquota" | "delquota" => {
                 let (session, path) = self.session()?.at_root(first);
                 quota::run(line, &session, &path).await
@@ -164,8 +179,9 @@ impl Shell {
                 Ok(Reply::of(response, line.has('s')))
             }
             "addauth" => {
-                let added = self.session()?.add_auth(first, line.args[1].clone());
-                added.await.map_err(|error| Failure::of(error, first))?;
+                let session = self.session()?;
+                let added = session.add_auth(first, line.args[1].clone()).await;
+                added.map_err(|error| session.explain(error, first))?;
                 done
             }
             "printwatches" => {
@@ -231,9 +247,9 @@ impl Shell {
             Failure::Usage(line) => (line, 2),
         };
         if self.options.json {
-            eprintln!("{}", json!({ "error": line }))
+            console::print_error(&json!({ "error": line }).to_string())
         } else {
-            eprintln!("{line}")
+            console::print_error(&line)
         }
         code
     }

@@ -13,7 +13,7 @@ use serde_json::json;
 pub enum Failure {
     /// The server rejected the command, or no server was reachable: exit code 1.
     Rejected(String),
-    /// A usage error: exit code 2.
+    /// A usage error, or the output cannot be written: exit code 2.
     Usage(String),
 }
 
@@ -68,13 +68,19 @@ impl Failure {
 pub struct Reply {
     pub text: Vec<u8>,
     pub json: serde_json::Value,
+    /// Why the result is incomplete. It is reported after the result.
+    pub failure: Option<Failure>,
 }
 
 impl Reply {
     pub fn new(text: impl Into<Vec<u8>>, json: serde_json::Value) -> Reply {
         let mut text = text.into();
         text.push(b'\n');
-        Reply { text, json }
+        Reply {
+            text,
+            json,
+            failure: None,
+        }
     }
 
     /// Formats one path per line.

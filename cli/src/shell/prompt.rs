@@ -3,6 +3,7 @@
 use super::commands::COMMANDS;
 use super::session::Session;
 use super::{Failure, Shell};
+use crate::console;
 use gamekeeper_client::State;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
@@ -14,7 +15,6 @@ use rustyline::{
     Cmd, CompletionType, ConditionalEventHandler, Config, Context, Editor, Event, EventContext,
     EventHandler, ExternalPrinter, Helper, KeyCode, KeyEvent, Modifiers,
 };
-use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
         let handler = EventHandler::Conditional(Box::new(Paste(is_pasting.clone())));
         editor.bind_sequence(KeyEvent(key, Modifiers::NONE), handler);
     }
-    let on = shell.print_watches.clone();
+    let (on, output_error) = (shell.print_watches.clone(), shell.output_error.clone());
     // There is no external printer if standard input is not a terminal.
     let printer = editor.create_external_printer().ok().map(Mutex::new);
     shell.print = Arc::new(move |notice| {
@@ -52,15 +52,18 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
                 let mut printer = printer.lock().expect("printing does not panic");
                 let _ = printer.print(notice);
             }
-            // A reader such as `head` may have closed the pipe.
-            None => drop(std::io::stdout().write_all(notice.as_bytes())),
+            None => {
+                if let Err(error) = console::print(notice) {
+                    output_error.get_or_init(|| error);
+                }
+            }
         }
     });
     if let Err(error) = runtime.block_on(shell.connect()) {
         return shell.report_error(error);
     }
     let mut code = 0;
-    while !shell.has_quit {
+    while !shell.has_quit && shell.output_error.get().is_none() {
         let state = match &shell.session {
             Some(session) => {
                 let connected = async {
@@ -83,7 +86,7 @@ pub(super) fn run(runtime: &Runtime, shell: &mut Shell) -> u8 {
         let number = shell.history.len();
         let prompt = format!("[zk: {}({state}) {number}] ", shell.options.server);
         match editor.readline(&prompt) {
-            Ok(line) if line.trim().is_empty() => {}
+            Ok(line) if line.trim().is_empty() || shell.output_error.get().is_some() => {}
             Ok(line) => {
                 let last = runtime.block_on(shell.line(line));
                 code = if shell.has_quit { code } else { last };

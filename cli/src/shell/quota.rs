@@ -6,6 +6,7 @@
 use super::commands::Line;
 use super::output::{Failure, Reply};
 use super::session::Session;
+use crate::console::print_error;
 use bytes::Bytes;
 use gamekeeper_client::{Client, ClientError};
 use gamekeeper_protocol::path::QUOTA;
@@ -79,7 +80,7 @@ pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Reply, Fa
     session
         .connected()
         .await
-        .map_err(|error| Failure::of(error, path))?;
+        .map_err(|error| session.explain(error, path))?;
     match (line.command.name, kind) {
         ("listquota", _) => list(&session.client, path).await,
         ("delquota", kind) => delete(&session.client, path, kind.map(|(_, name)| *name)).await,
@@ -152,7 +153,7 @@ async fn set(session: &Session, path: &str, name: &str, limit: i64) -> Result<Re
 
 async fn list(client: &Client, path: &str) -> Result<Reply, Failure> {
     let node = format!("{QUOTA}{path}{LIMITS}");
-    eprintln!("absolute path is {node}");
+    print_error(&format!("absolute path is {node}"));
     let limits = read(client, &node).await?;
     let stats = read(client, &format!("{QUOTA}{path}{STATS}")).await?;
     let (Some(limits), Some(stats)) = (limits, stats) else {

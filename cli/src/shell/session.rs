@@ -1,18 +1,17 @@
 //! The shell's session with the servers.
 
+use super::endpoint::Endpoint;
 use super::{Failure, ShellOptions};
-use crate::hosts;
-use gamekeeper_client::{Client, ClientConfig, ClientError, Output, State, Tap};
+use crate::hosts::ConnectString;
+use gamekeeper_client::{Client, ClientConfig, ClientError, InFlight, Output, State, Tap};
 use gamekeeper_protocol::{
     DeleteRequest, ErrorCode, MultiOp, MultiResult, Request, Response, WriteRequest,
 };
+use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::tls::{Store, Tls, TlsFiles};
-use gamekeeper_tokio::{Encrypted, TokioRuntime};
 use gamekeeper_workload::Chroot;
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use std::{fs, io};
 use tokio::sync::Notify;
@@ -23,12 +22,8 @@ const BACKOFF_MS: u32 = 500;
 /// Maximum number of nodes that are deleted in one transaction.
 const DELETES_MAX: usize = 500;
 
-/// Creates a runtime that connects to `hosts` with the TLS settings of a ZooKeeper client
-/// configuration file.
-fn secure_runtime(
-    path: &Path,
-    hosts: BTreeMap<SocketAddr, String>,
-) -> Result<TokioRuntime, String> {
+/// Loads the TLS settings of a ZooKeeper client configuration file, if it enables TLS.
+fn load_tls(path: &Path) -> Result<Option<Arc<Tls>>, String> {
     let text = fs::read_to_string(path);
     let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     let value = |key: &str| {
@@ -37,7 +32,7 @@ fn secure_runtime(
         found.next().map(|(_, value)| value.trim())
     };
     if value("zookeeper.client.secure") != Some("true") {
-        return Ok(TokioRuntime::new());
+        return Ok(None);
     }
     let store = |name: &str| {
         let get =
@@ -54,11 +49,7 @@ fn secure_runtime(
         names: value("zookeeper.ssl.hostnameVerification") != Some("false"),
         ..TlsFiles::default()
     })?;
-    Ok(TokioRuntime::with_tls(Encrypted {
-        connect: Some(Arc::new(tls)),
-        hosts,
-        ..Encrypted::default()
-    }))
+    Ok(Some(Arc::new(tls)))
 }
 
 #[derive(Clone)]
@@ -69,58 +60,48 @@ pub struct Session {
     unreachable: Arc<Notify>,
     /// The TLS error, if the client or a server rejected the handshake.
     tls_error: Arc<OnceLock<String>>,
+    /// The last failure to resolve a name since the session was connected.
+    lookup_error: Arc<Mutex<Option<String>>>,
     wait: Option<Duration>,
 }
 
 impl Session {
-    /// Starts connecting. The port defaults to 2181.
+    /// Starts connecting.
     ///
     /// # Errors
     ///
-    /// A server's name cannot be resolved.
-    pub async fn open(options: &ShellOptions, print: Print) -> Result<Session, Failure> {
-        let servers = &options.server;
-        let (hosts, chroot) = servers.split_at(servers.find('/').unwrap_or(servers.len()));
-        let with_port = |host: &str| match host.trim() {
-            host if host.contains(':') => host.to_owned(),
-            host => format!("{host}:2181"),
-        };
-        let names: Vec<String> = hosts.split(',').map(with_port).collect();
-        let servers = hosts::resolve(&names.join(",")).await;
-        let servers = servers.map_err(Failure::Usage)?;
+    /// The connect string or the TLS settings are invalid.
+    pub fn open(options: &ShellOptions, print: Print) -> Result<Session, Failure> {
+        let connect = ConnectString::parse(&options.server).map_err(Failure::Usage)?;
+        let file = options.client_configuration.as_deref();
+        let tls = file.map_or(Ok(None), load_tls).map_err(Failure::Usage)?;
         let config = ClientConfig {
-            servers: servers.iter().map(|server| server.addr).collect(),
+            servers: Endpoint::shuffled(connect.hosts, tls),
             timeout_ms: options.timeout,
             backoff_ms: BACKOFF_MS,
             read_only: options.read_only,
         };
         let unreachable = Arc::new(Notify::new());
         let tls_error = Arc::new(OnceLock::new());
-        let chroot = Chroot::new(chroot);
+        let lookup_error = Arc::new(Mutex::new(None));
+        let chroot = Chroot::new(&connect.chroot);
         let notices = Notices {
             print,
             chroot: chroot.clone(),
-            last_server: config.servers.len() - 1,
+            endpoints: config.servers.clone(),
             connected: false,
             unreachable: unreachable.clone(),
             tls_error: tls_error.clone(),
+            lookup_error: lookup_error.clone(),
         };
-        let runtime = match &options.client_configuration {
-            None => TokioRuntime::new(),
-            Some(path) => {
-                let hosts = names.iter().filter_map(|name| name.rsplit_once(':'));
-                let hosts = servers.iter().zip(hosts);
-                let hosts = hosts.map(|(server, (host, _))| (server.addr, host.to_string()));
-                secure_runtime(path, hosts.collect()).map_err(Failure::Usage)?
-            }
-        };
-        let (client, _) = Client::open(&runtime, config, notices);
+        let (client, _) = Client::open(&TokioRuntime::new(), config, notices);
         let wait = Duration::from_millis(options.timeout.into());
         Ok(Session {
             client,
             chroot,
             unreachable,
             tls_error,
+            lookup_error,
             wait: options.waitforconnection.then_some(wait),
         })
     }
@@ -159,20 +140,34 @@ impl Session {
         (session, path.trim_end_matches('/').to_owned())
     }
 
+    /// Submits a request without waiting for a connection or for the response. The chroot is not
+    /// removed from the paths in the response.
+    pub async fn send(&self, request: Request) -> Result<InFlight, ClientError> {
+        self.client.send(self.chroot.outward(request)).await
+    }
+
     /// Sends a request and waits for the response. Errors name the path.
     pub async fn ask(&self, path: &str, request: impl Into<Request>) -> Result<Response, Failure> {
         let reply = async {
             self.connected().await?;
-            let request = self.chroot.outward(request.into());
-            Ok(self.client.submit(request).await?.1)
+            self.send(request.into()).await?.outcome().await
         };
-        let reply: Result<Response, ClientError> = reply.await;
-        match (reply, self.tls_error.get()) {
-            (Ok(response), _) => Ok(self.chroot.inward(response)),
-            (Err(ClientError::NotSent), Some(tls_error)) => {
-                Err(Failure::Rejected(tls_error.clone()))
+        match reply.await {
+            Ok((_, response)) => Ok(self.chroot.inward(response)),
+            Err(error) => Err(self.explain(error, path)),
+        }
+    }
+
+    /// Describes a failed request. If there was no connection, includes the known cause.
+    pub fn explain(&self, error: ClientError, path: &str) -> Failure {
+        let was_not_sent = error == ClientError::NotSent;
+        let lookup_error = self.lookup_error.lock().expect("no holder panics").clone();
+        match (Failure::of(error, path), self.tls_error.get(), lookup_error) {
+            (_, Some(tls_error), _) if was_not_sent => Failure::Rejected(tls_error.clone()),
+            (Failure::Rejected(line), None, Some(cause)) if was_not_sent => {
+                Failure::Rejected(format!("{line} ({cause})"))
             }
-            (Err(error), _) => Err(Failure::of(error, path)),
+            (failure, _, _) => failure,
         }
     }
 
@@ -238,16 +233,23 @@ pub type Print = Arc<dyn Fn(String) + Send + Sync>;
 struct Notices {
     print: Print,
     chroot: Chroot,
-    last_server: usize,
+    endpoints: Vec<Endpoint>,
     connected: bool,
     unreachable: Arc<Notify>,
     tls_error: Arc<OnceLock<String>>,
+    lookup_error: Arc<Mutex<Option<String>>>,
 }
 
 impl Tap for Notices {
     fn on_error(&mut self, error: &io::Error) {
-        if error.kind() == io::ErrorKind::InvalidData {
-            self.tls_error.get_or_init(|| error.to_string());
+        match error.kind() {
+            io::ErrorKind::InvalidData => {
+                self.tls_error.get_or_init(|| error.to_string());
+            }
+            io::ErrorKind::NotFound => {
+                *self.lookup_error.lock().expect("no holder panics") = Some(error.to_string());
+            }
+            _ => {}
         }
     }
 
@@ -260,6 +262,10 @@ impl Tap for Notices {
             }
             Output::State(state) => {
                 self.connected = matches!(state, State::Connected { .. });
+                if self.connected {
+                    self.endpoints.iter().for_each(Endpoint::forget_attempts);
+                    *self.lookup_error.lock().expect("no holder panics") = None;
+                }
                 let state = match state {
                     State::Connected { .. } => "SyncConnected",
                     State::Disconnected => "Disconnected",
@@ -269,8 +275,9 @@ impl Tap for Notices {
                 };
                 (state, "None path:null".into())
             }
-            Output::Drop { server, .. } => {
-                if !self.connected && *server == self.last_server {
+            Output::Drop { .. } => {
+                if !self.connected && self.endpoints.iter().all(Endpoint::is_exhausted) {
+                    self.endpoints.iter().for_each(Endpoint::forget_attempts);
                     self.unreachable.notify_waiters();
                 }
                 return;

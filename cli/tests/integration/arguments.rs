@@ -61,3 +61,24 @@ fn help_lists_the_commands() {
         assert!(text.lines().any(begins), "{command}: {text}");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn failed_write_of_the_output_is_an_error() {
+    let full = || std::fs::File::create("/dev/full").expect("the device exists");
+    let [zkcli, zkcheck] = [env!("CARGO_BIN_EXE_zkcli"), env!("CARGO_BIN_EXE_zkcheck")];
+    for (binary, argument) in [
+        (zkcli, "--help"),
+        (zkcli, "version"),
+        (zkcheck, "--version"),
+        (zkcheck, "properties"),
+    ] {
+        let mut command = Command::new(binary);
+        let output = command.arg(argument).stdout(full()).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{argument}: {text}");
+        assert!(text.contains("standard output: No space"), "{text}");
+        let status = command.stderr(full()).status().unwrap();
+        assert_eq!(status.code(), Some(2), "{argument}");
+    }
+}

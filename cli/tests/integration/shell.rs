@@ -226,3 +226,60 @@ async fn each_line_that_is_pasted_or_typed_ahead_runs() {
     shell.one(&["get", "/d"], 0, "a\tb\n", "");
     shell.one(&["get", "/e"], 0, &format!("{long}\n"), "");
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn script_stops_if_its_output_cannot_be_written() {
+    let shell = Shell::new();
+    shell.one(&["create", "/a", "data"], 0, "Created /a\n", "");
+    let script = r#"printf 'get /a\ndelete /a\n' | "$0" -server "$1" >/dev/full"#;
+    let mut sh = Command::new("sh");
+    let sh = sh.args(["-c", script, env!("CARGO_BIN_EXE_zkcli"), &shell.servers]);
+    assert_eq!(sh.output().expect("sh runs").status.code(), Some(2));
+    shell.one(&["get", "/a"], 0, "data\n", "");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn names_that_do_not_resolve_are_skipped() {
+    let mut shell = Shell::new();
+    // No resolver sends a query for a name with an empty label.
+    shell.servers = format!("a..b, ,{},c..d:1/", shell.servers);
+    shell.one(&["ls", "/"], 0, "[zookeeper]\n", "");
+    let output = Command::new(env!("CARGO_BIN_EXE_zkcli"))
+        .args(["-server", "a..b,127.0.0.1:1", "ls", "/"])
+        .output()
+        .expect("the binary runs");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(text.contains("for / (cannot resolve \"a..b\""), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn du_lists_the_largest_subtrees_and_reports_unreadable_nodes() {
+    let mut shell = Shell::new();
+    let mut lines = "create /r\ncreate /r/many\ncreate /r/big 12345\n".to_owned();
+    lines += "create /r/big/x 1234567\ncreate /r/many/a\ncreate /r/many/b 1\n";
+    assert!(shell.run(&[], &lines).status.success());
+    shell.servers += "/r";
+    let expected = "     \
+     nodes          bytes  path
+         6             13  /
+
+Largest subtrees by nodes:
+         3              1  /many
+         2             12  /big
+
+Largest subtrees by bytes:
+         2             12  /big
+         1              7  /big/x
+";
+    shell.one(&["du", "-n", "2", "/"], 0, expected, "");
+    shell.one(&["du", "/none"], 1, "", "Node does not exist: /none\n");
+    shell.one(&["setAcl", "/many", "world:anyone:c"], 0, "", "");
+    let output = shell.run(&["--json", "du", "-d", "1", "/"], "");
+    let json: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let total = serde_json::json!({ "path": "/", "nodes": 4, "bytes": 12, "unreadable": 1 });
+    assert_eq!((&json["total"], output.status.code()), (&total, Some(1)));
+    assert_eq!(json["by_nodes"].as_array().map(Vec::len), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("permission : /many"));
+}

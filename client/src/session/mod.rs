@@ -55,7 +55,7 @@ use watches::ActiveWatches;
 
 #[derive(Debug)]
 pub struct ClientSession {
-    config: ClientConfig,
+    config: ClientConfig<()>,
     phase: ConnectionPhase,
     /// `NONE` before the first connect response.
     id: SessionId,
@@ -122,7 +122,7 @@ impl ClientSession {
     /// # Panics
     ///
     /// When there is no server.
-    pub fn new(config: ClientConfig) -> ClientSession {
+    pub fn new<A>(config: ClientConfig<A>) -> ClientSession {
         assert!(!config.servers.is_empty(), "a session needs a server");
         ClientSession {
             phase: ConnectionPhase::Idle,
@@ -139,7 +139,7 @@ impl ClientSession {
             credentials_sent: VecDeque::new(),
             watches: ActiveWatches::default(),
             closing: false,
-            config,
+            config: config.without_addresses(),
         }
     }
 

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 /// The servers and timeouts of a session.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ClientConfig {
+pub struct ClientConfig<A = SocketAddr> {
     /// The servers, in the order in which they are tried. Shuffle them, or all clients connect to
     /// the first.
-    pub servers: Vec<SocketAddr>,
+    pub servers: Vec<A>,
     /// The requested session timeout, in ms.
     pub timeout_ms: u32,
     /// Backoff after every server has been tried without success, in ms.
@@ -30,6 +30,18 @@ impl ClientConfig {
             timeout_ms,
             backoff_ms: 100,
             read_only: false,
+        }
+    }
+}
+
+impl<A> ClientConfig<A> {
+    /// Returns what the state machine needs, which knows a server only by its index.
+    pub(crate) fn without_addresses(&self) -> ClientConfig<()> {
+        ClientConfig {
+            servers: vec![(); self.servers.len()],
+            timeout_ms: self.timeout_ms,
+            backoff_ms: self.backoff_ms,
+            read_only: self.read_only,
         }
     }
 }

@@ -21,7 +21,7 @@ fn with_header(xid: i32, request: &Request) -> Bytes {
 }
 
 pub(super) fn connect(
-    config: &ClientConfig,
+    config: &ClientConfig<()>,
     session: SessionId,
     password: &Bytes,
     seen: Zxid,

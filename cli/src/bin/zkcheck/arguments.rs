@@ -26,7 +26,7 @@ Examples:
   zkcheck properties                        list the checked properties, P1 to P20
 
 Exit code:
-  0 valid    1 invalid    2 unreadable input or usage error    3 unknown: the budget ran out
+  0 valid    1 invalid    2 usage, input or output error    3 unknown: the budget ran out
   With several files, the worst result wins: 2, then 1, then 3.";
 
 /// Check recorded histories of a ZooKeeper service.

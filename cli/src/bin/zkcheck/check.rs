@@ -3,9 +3,10 @@
 use crate::arguments::CheckArguments;
 use crate::input::Input;
 use crate::outcome::Outcome;
-use crate::{EXIT_UNREADABLE, output_error, source, third_party};
+use crate::{EXIT_UNREADABLE, source, third_party};
 use gamekeeper_checker::txnlog::{self, Order};
 use gamekeeper_checker::{Options, Verdict, check, check_verified};
+use gamekeeper_cli::console;
 use std::path::PathBuf;
 
 /// Checks all files. Returns the exit code.
@@ -31,7 +32,7 @@ pub fn run(arguments: &CheckArguments) -> Result<u8, String> {
             Ok(input) => outcome_of(input, &options, arguments, &orders)?,
             Err(reason) => Outcome::Unreadable(reason),
         };
-        outcome.print(file, arguments.json).or_else(output_error)?;
+        console::check_output(outcome.print(file, arguments.json))?;
         worst = worse(worst, outcome.code());
     }
     Ok(worst)
@@ -66,9 +67,9 @@ fn check_history(
                 .into(),
         );
     }
-    if arguments.third_party.start.is_some() {
+    if arguments.third_party.start.is_some() || arguments.third_party.any_start {
         return Err(
-            "--start applies only to third-party histories; the header of this history defines its initial state"
+            "--start and --any-start apply only to third-party histories; the header of this history defines its initial state"
                 .into(),
         );
     }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use gamekeeper_checker::txnlog::{self, Order, Server};
+use gamekeeper_cli::console::print_error;
 use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -29,10 +30,10 @@ impl LogArguments {
         let servers: Result<Vec<Server>, String> = servers.collect();
         let orders = txnlog::orders(&servers?);
         if let Some(zxid) = txnlog::first_divergence(&orders) {
-            eprintln!(
+            print_error(&format!(
                 "zkcheck: the servers' logs contain {} different orders, from {zxid:#x} on: the ensemble lost transactions, or replicas differ (Apache ZooKeeper 3.8 has a known bug that causes this: ZOOKEEPER-4643)",
                 orders.len()
-            );
+            ));
         }
         Ok(orders)
     }

@@ -29,19 +29,18 @@ mod third_party;
 use arguments::{Arguments, Command};
 use clap::Parser;
 use gamekeeper_checker::explain::describe::plain;
-use std::io;
+use gamekeeper_cli::console;
 use std::process::ExitCode;
 
-/// Exit code for usage errors and unreadable input.
+/// Exit code for usage errors, unreadable input and output that cannot be written.
 const EXIT_UNREADABLE: u8 = 2;
 
 fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) if !error.use_stderr() => {
-            // A failure to print the help cannot be reported either.
-            let _ = error.print();
-            return ExitCode::SUCCESS;
+            let printed = console::check_output(error.print());
+            return printed.map_or_else(|reason| report_error(&reason), |()| ExitCode::SUCCESS);
         }
         Err(error) => return report_error(&arguments::format_error(&error)),
     };
@@ -57,14 +56,6 @@ fn main() -> ExitCode {
 
 /// Prints one line to standard error and returns the exit code for it.
 fn report_error(line: &str) -> ExitCode {
-    eprintln!("zkcheck: {}", plain(line));
+    console::print_error(&format!("zkcheck: {}", plain(line)));
     ExitCode::from(EXIT_UNREADABLE)
-}
-
-/// Converts a write error on standard output into a message. A closed pipe is not an error.
-fn output_error(error: io::Error) -> Result<(), String> {
-    match error.kind() {
-        io::ErrorKind::BrokenPipe => Ok(()),
-        _ => Err(format!("standard output: {error}")),
-    }
 }

@@ -4,7 +4,7 @@ use crate::EXIT_UNREADABLE;
 use gamekeeper_checker::explain::{Explanation, describe};
 use gamekeeper_checker::history::World;
 use gamekeeper_checker::{KnownBug, Verdict, Violation};
-use gamekeeper_cli::third_party as operations;
+use gamekeeper_cli::{console, third_party as operations};
 use serde_json::{Value, json};
 use std::io::{self, Write};
 use std::path::Path;
@@ -69,7 +69,8 @@ impl Outcome {
             },
             Outcome::Explained(explanation) => writeln!(output, "{file}: {explanation}"),
             Outcome::Unreadable(reason) => {
-                writeln!(io::stderr().lock(), "zkcheck: {}", describe::plain(reason))
+                console::print_error(&format!("zkcheck: {}", describe::plain(reason)));
+                Ok(())
             }
         }
     }

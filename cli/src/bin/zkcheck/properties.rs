@@ -1,7 +1,7 @@
 //! `zkcheck properties`: lists the properties.
 
-use crate::output_error;
 use gamekeeper_checker::Property;
+use gamekeeper_cli::console;
 use std::io::{self, Write};
 
 /// Prints one line per property, and returns the exit code.
@@ -14,5 +14,5 @@ pub fn run() -> Result<u8, String> {
         let (code, name) = (property.code(), property.name());
         writeln!(output, "{code:<4}{name:<28} {}", property.demands())
     });
-    lines.or_else(output_error).map(|()| 0)
+    console::check_output(lines).map(|()| 0)
 }
