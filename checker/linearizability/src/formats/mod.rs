@@ -69,7 +69,11 @@ fn quoted(bytes: impl AsRef<[u8]>) -> String {
     let bytes = bytes.as_ref();
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_CHARS_MAX * 4)]);
     let letters = text.chars().take(QUOTED_CHARS_MAX);
-    let truncated: String = letters.flat_map(char::escape_debug).collect();
+    let escape = |letter: char| match letter {
+        '"' | '\'' | '\\' => letter.to_string(),
+        _ => letter.escape_debug().to_string(),
+    };
+    let truncated: String = letters.map(escape).collect();
     if text.chars().count() > QUOTED_CHARS_MAX {
         format!("`{truncated}…`")
     } else {
