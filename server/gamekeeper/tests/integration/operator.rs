@@ -330,7 +330,6 @@ async fn admin_server_supports_zookeepers_commands() {
 
     assert_eq!(command(http, "conf")["client_port"], site.clients.port());
     assert_eq!(command(http, "mntr")["ephemerals_count"], 1);
-    assert_eq!(command(http, "lead")["error"], "server is not initialized");
     let session = command(http, "cons")["connections"][0]["session_id"].to_string();
     let watched = format!("/session_id_to_watched_paths/{session}/0");
     let ephemeral = format!("/session_id_to_ephemeral_paths/{session}/0");
@@ -352,9 +351,11 @@ async fn admin_server_supports_zookeepers_commands() {
         .filter_map(|link| link.strip_prefix("/commands/"))
     {
         let response = command(http, name);
+        // As in ZooKeeper, a standalone server has no leader to report.
+        let error = (name == "leader").then_some("server is not initialized");
         assert_eq!(
             (&response["command"], &response["error"]),
-            (&name.into(), &Value::Null)
+            (&name.into(), &error.into())
         );
     }
 }
