@@ -68,7 +68,9 @@ def escape(binary, root, volumes):
     while added := flood([create] * 60):
         stored += added
     assert 50 < stored < 128, stored
-    assert flood([lambda client: client.set_async("/hot", VALUE)] * 300) == 300
+    # More than the free space, in rounds, because kazoo disconnects if its ping waits behind many writes.
+    for _ in range(6):
+        assert flood([lambda client: client.set_async("/hot", VALUE)] * 30) == 30
     for directory, is_exported in [(root / "dataDir1", False), (root, True)]:
         export = subprocess.run([binary, "export", root / "1.cfg", "--to", directory], capture_output=True)
         assert (export.returncode == 0) == is_exported, export.stderr

@@ -75,8 +75,8 @@ pub struct HealthyClients {
     link_fault_ns: BTreeMap<(ServerId, ServerId), u64>,
     /// The cluster's health at the last check.
     before: ClusterHealth,
-    /// The number of events other than faults that justify a role change: reconfigurations and
-    /// exhausted zxid counters.
+    /// The number of events other than faults that justify a role change: reconfigurations,
+    /// exhausted zxid counters and transfers of the leadership.
     causes: u64,
     /// The number of times that a server had stopped serving, as of the last check.
     role_losses: u64,
@@ -207,8 +207,9 @@ impl HealthyClients {
         }
         self.before.clone_from(observed.cluster_health);
         let probe = |name| state.probes.get(name).copied().unwrap_or_default();
-        let causes =
-            state.invariants.configuration_count() as u64 + probe("zxid counter exhausted");
+        let causes = state.invariants.configuration_count() as u64
+            + probe("zxid counter exhausted")
+            + probe("leadership transferred");
         if std::mem::replace(&mut self.causes, causes) != causes || !is_calm {
             self.calm_since_ns = now_ns;
         }
