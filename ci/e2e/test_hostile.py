@@ -18,7 +18,7 @@ from .test_tls import PORT, ensemble  # noqa: F401 (a fixture)
 
 SECONDS = float(os.environ.get("HOSTILE_SECONDS", "10"))
 CONNECT = struct.pack(">iiqiqi", 44, 0, 0, 30000, 0, 16) + bytes(16)
-HELLO = b"GKPW\0\x0a"
+HELLO = b"GKPW\0\x0b"
 TLS = b"\x16\x03\x01"
 OPERATIONS = [*range(-1, 23), *range(100, 108), -10, -11]
 # Maximum memory growth of a server over the test, in MB.

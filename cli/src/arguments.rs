@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 /// Run a ZooKeeper shell command. Without a command, read commands from standard input.
 #[derive(Parser, Debug)]
-#[command(name = "zkcli", version, about, disable_help_subcommand = true)]
+#[command(name = "zkcli", version = env!("GAMEKEEPER_VERSION"), about, disable_help_subcommand = true)]
 #[command(override_usage = "zkcli [-server host:port] [OPTIONS] [COMMAND]")]
 #[command(after_help = format!("Shell commands:\n{}", crate::shell::commands::help()))]
 pub struct Arguments {

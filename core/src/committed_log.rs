@@ -5,7 +5,7 @@
 //! replayed log, an import or another ensemble, can replace replication.
 
 use crate::base::limits::EPOCH_ENDS_MAX;
-use crate::base::{Epoch, Incarnation, LinkId, Mono, ServerId, SessionId, Zxid};
+use crate::base::{Epoch, FeatureLevel, Incarnation, LinkId, Mono, ServerId, SessionId, Zxid};
 use crate::members::Configuration;
 use crate::txn::{self, Txn, TxnError, TxnHeader};
 use bytes::Bytes;
@@ -48,6 +48,12 @@ impl Entry {
     pub fn configuration(&self) -> Result<Option<Arc<Configuration>>, TxnError> {
         txn::decode_configuration(&self.payload)
     }
+
+    /// The feature level of a configuration entry, even if a later release wrote it. Returns `None`
+    /// for every other kind.
+    pub fn level(&self) -> Option<FeatureLevel> {
+        Configuration::read_level(&mut txn::configuration_body(&self.payload)?).ok()
+    }
 }
 
 /// A summary of the log entries that a snapshot replaces. It is stored in the snapshot, because
@@ -61,6 +67,12 @@ pub struct Lineage {
 }
 
 impl Lineage {
+    /// The feature level of the last configuration.
+    pub fn level(&self) -> FeatureLevel {
+        let last = self.configuration.as_ref();
+        last.map_or(FeatureLevel::FIRST, |last| last.level)
+    }
+
     /// Records that the entry `next` follows the entry `last`.
     pub fn advance(&mut self, last: Zxid, next: Zxid) {
         if last.epoch() != next.epoch() {
@@ -171,6 +183,8 @@ pub enum Command {
     /// Send a message to the leader, or to a server that follows this one. It arrives in order with
     /// the log entries, or is lost if the learner's link to the leader ends first.
     Send { to: ServerId, message: Bytes },
+    /// Close the link on which this server has sent a message that the service cannot decode.
+    Disconnect(ServerId),
     SnapshotChunk {
         reader: SnapshotReader,
         chunk: Bytes,

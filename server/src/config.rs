@@ -1,6 +1,6 @@
 //! Addresses and limits of a server's connections.
 
-use crate::hello::Hello;
+use crate::hello::{Hello, Versions};
 use crate::peer_auth::PeerAuth;
 use gamekeeper_core::base::{LinkKind, ServerId, limits};
 use std::net::SocketAddr;
@@ -98,6 +98,7 @@ impl HostConfig {
             to,
             kind,
             authenticates: (self.peer_auth.as_ref()).is_some_and(|auth| auth.login.is_some()),
+            versions: Versions::SUPPORTED,
         }
     }
 }

@@ -1,14 +1,15 @@
 //! The hello: the first message in either direction of a connection between servers.
 //!
-//! The hello detects misconfiguration, such as a wrong address or a version mismatch. The ensemble
-//! is identified by the status message that follows. The hello does not authenticate the peer;
-//! [`crate::peer_auth`] and TLS do. The layout is in `docs/FORMATS.md`.
+//! The hello negotiates the protocol version, and detects misconfiguration, such as a wrong address.
+//! The ensemble is identified by the status message that follows. The hello does not authenticate
+//! the peer; [`crate::peer_auth`] and TLS do. The layout is in `docs/FORMATS.md`, and is the same in
+//! every release.
 
 use crate::peer_auth::AuthError;
 use bytes::{Buf, BufMut};
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::replication::zab::LinkKind;
-use std::io;
+use std::{fmt, io};
 use thiserror::Error;
 
 /// The first bytes of a hello.
@@ -17,8 +18,39 @@ pub const HELLO_MAGIC: u32 = u32::from_be_bytes(*b"GKPW");
 /// The first three bytes of a TLS connection: a handshake, in the format of TLS 1.0.
 const TLS_PREFIX: u32 = 0x16_03_01;
 
-/// Version of the peer protocol. Servers with different versions do not connect.
-pub const PEER_WIRE_VERSION: u16 = 10;
+/// The versions of the peer protocol that a server speaks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Versions {
+    pub oldest: u16,
+    pub newest: u16,
+}
+
+impl Versions {
+    /// The versions of this release. They must include the newest version of the previous release.
+    pub const SUPPORTED: Versions = Versions {
+        oldest: 11,
+        newest: 11,
+    };
+
+    /// Returns the version of a link, which is the newest one that both servers speak.
+    pub fn negotiate(self, peer: Versions) -> Result<u16, HelloError> {
+        let version = self.newest.min(peer.newest);
+        if version < self.oldest.max(peer.oldest) {
+            return Err(HelloError::Version { own: self, peer });
+        }
+        Ok(version)
+    }
+}
+
+impl fmt::Display for Versions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.oldest == self.newest {
+            write!(f, "version {}", self.newest)
+        } else {
+            write!(f, "versions {} to {}", self.oldest, self.newest)
+        }
+    }
+}
 
 /// Length of an encoded hello.
 pub const HELLO_BYTES: usize = 24;
@@ -33,6 +65,8 @@ pub struct Hello {
     pub kind: LinkKind,
     /// The dialling server asks for password authentication, or the reply agrees to it.
     pub authenticates: bool,
+    /// The sender's protocol versions.
+    pub versions: Versions,
 }
 
 /// Why a hello was rejected.
@@ -45,8 +79,11 @@ pub enum HelloError {
     Tls,
     #[error("checksum mismatch in the peer's hello")]
     Checksum,
-    #[error("the peer uses protocol version {0}, but this server uses version {PEER_WIRE_VERSION}")]
-    Version(u16),
+    #[error(
+        "the peer speaks protocol {peer}, but this server speaks {own}: upgrade or roll back one \
+         release at a time"
+    )]
+    Version { own: Versions, peer: Versions },
     #[error("the peer requested unknown link kind {0}")]
     Kind(u8),
     /// The `dialled` flag is wrong.
@@ -117,19 +154,20 @@ impl Hello {
         let mut bytes = [0; HELLO_BYTES];
         let mut out = &mut bytes[..];
         out.put_u32(HELLO_MAGIC);
-        out.put_u16(PEER_WIRE_VERSION);
+        out.put_u16(self.versions.newest);
         out.put_u8(kind_byte(self.kind));
         out.put_u8(u8::from(self.dialled));
         out.put_u16(self.from.0);
         out.put_u16(self.to.0);
         out.put_u8(u8::from(self.authenticates));
+        out.put_u16(self.versions.oldest);
         let crc = crc32fast::hash(&bytes[..HELLO_BYTES - 4]);
         bytes[HELLO_BYTES - 4..].copy_from_slice(&crc.to_be_bytes());
         bytes
     }
 
-    /// Decodes a hello. Checks the magic number, then the version, then the checksum, so that the
-    /// most helpful error is reported.
+    /// Decodes a hello. Checks the magic number before the checksum, so that the most helpful
+    /// error is reported.
     pub fn decode(bytes: &[u8; HELLO_BYTES]) -> Result<Hello, HelloError> {
         let mut input = &bytes[..];
         match input.get_u32() {
@@ -137,14 +175,14 @@ impl Hello {
             begin if begin >> 8 == TLS_PREFIX => return Err(HelloError::Tls),
             _ => return Err(HelloError::Magic),
         }
-        let version = input.get_u16();
-        if version != PEER_WIRE_VERSION {
-            return Err(HelloError::Version(version));
-        }
+        let newest = input.get_u16();
         let (kind, direction) = (input.get_u8(), input.get_u8());
         let (from, to) = (ServerId(input.get_u16()), ServerId(input.get_u16()));
         let method = input.get_u8();
-        input.advance(7);
+        // Builds that did not negotiate sent zero here.
+        let oldest = Some(input.get_u16()).filter(|oldest| *oldest != 0);
+        let oldest = oldest.unwrap_or(newest);
+        input.advance(5);
         if input.get_u32() != crc32fast::hash(&bytes[..HELLO_BYTES - 4]) {
             return Err(HelloError::Checksum);
         }
@@ -160,6 +198,7 @@ impl Hello {
             from,
             to,
             kind: kind_of(kind)?,
+            versions: Versions { oldest, newest },
         })
     }
 
@@ -176,12 +215,13 @@ impl Hello {
         }
     }
 
-    /// The expected reply to this hello.
+    /// This release's reply to this hello.
     pub fn reply(&self) -> Hello {
         Hello {
             dialled: false,
             from: self.to,
             to: self.from,
+            versions: Versions::SUPPORTED,
             ..*self
         }
     }
@@ -200,7 +240,7 @@ impl Hello {
         } else if reply.kind != wanted.kind {
             Err(HelloError::OtherKind)
         } else {
-            Ok(())
+            self.versions.negotiate(reply.versions).map(drop)
         }
     }
 }
@@ -233,6 +273,10 @@ mod tests {
             to: ME,
             kind: LinkKind::Learner,
             authenticates: true,
+            versions: Versions {
+                oldest: 11,
+                newest: 300,
+            },
         }
     }
 
@@ -257,12 +301,20 @@ mod tests {
             Hello::decode(b"\x16\x03\x01 \x00 the rest is secret"),
             Err(HelloError::Tls)
         );
-        let mut later = hello().encode();
-        later[5] += 1;
-        assert_eq!(
-            Hello::decode(&later),
-            Err(HelloError::Version(PEER_WIRE_VERSION + 1))
-        );
+    }
+
+    #[test]
+    fn both_servers_choose_the_newest_common_version() {
+        let range = |(oldest, newest)| Versions { oldest, newest };
+        for (a, b, expected) in [
+            ((11, 11), (11, 12), Some(11)),
+            ((11, 13), (12, 14), Some(13)),
+            ((11, 11), (12, 13), None),
+            ((11, 13), (13, 11), None),
+        ] {
+            assert_eq!(range(a).negotiate(range(b)).ok(), expected);
+            assert_eq!(range(b).negotiate(range(a)).ok(), expected);
+        }
     }
 
     #[test]

@@ -268,10 +268,13 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
                 id_list(seats.filter_map(|(id, seat)| seat.incarnation.map(|_| id)))
             };
             let (zxid, ensemble) = (configuration.zxid, configuration.ensemble);
+            let feature_level = configuration.level.0;
             let new = voters(&configuration.members);
             match configuration.outgoing.as_ref().map(voters) {
                 Some(old) => info!(%zxid, %ensemble, %old, %new, "entering joint configuration"),
-                None => info!(%zxid, %ensemble, voters = %new, "using configuration"),
+                None => {
+                    info!(%zxid, %ensemble, feature_level, voters = %new, "using configuration")
+                }
             }
         }
         // The binary rewrites the files.

@@ -203,13 +203,13 @@ struct Transcript(Hmac<Sha256>);
 impl Transcript {
     fn new(
         login: &Login,
-        hello: Hello,
+        [hello, reply]: [Hello; 2],
         acceptor_nonce: &Block,
         dialler_nonce: &Block,
     ) -> Transcript {
         let mut mac = keyed(&login.key);
         mac.update(&hello.encode());
-        mac.update(&hello.reply().encode());
+        mac.update(&reply.encode());
         mac.update(acceptor_nonce);
         mac.update(dialler_nonce);
         mac.update(&hash_of(&login.user));
@@ -271,7 +271,7 @@ pub(crate) async fn dial(
         (Some(login), true) => login,
     };
     let nonce = nonces.generate(now);
-    let transcript = Transcript::new(login, hello, &receive(read).await?, &nonce);
+    let transcript = Transcript::new(login, [hello, reply], &receive(read).await?, &nonce);
     let proof = transcript.derive(Label::DiallerProof);
     send(write, &[&nonce, &hash_of(&login.user), &proof]).await?;
     match receive(read).await {
@@ -302,8 +302,10 @@ pub(crate) async fn accept(
         authenticates: auth.is_some(),
         ..hello.reply()
     };
-    let Some(auth) = auth.filter(|_| hello.authenticates) else {
+    let version = reply.versions.negotiate(hello.versions);
+    let Some(auth) = auth.filter(|_| hello.authenticates && version.is_ok()) else {
         send(write, &[&reply.encode()]).await?;
+        version?;
         return match (hello.authenticates, reply.authenticates) {
             (false, false) => Ok(LinkKeys::default()),
             (false, true) => Err(AuthError::Required(peer).into()),
@@ -317,7 +319,7 @@ pub(crate) async fn accept(
     let transcript = failures.throttle(source, clock().mono, || {
         let login = auth.accepted.get(&user);
         let login = login.ok_or(AuthError::UnknownUser(peer))?;
-        let transcript = Transcript::new(login, hello, &nonce, &dialler_nonce);
+        let transcript = Transcript::new(login, [hello, reply], &nonce, &dialler_nonce);
         if !transcript.is_proof_valid(Label::DiallerProof, &proof) {
             let user = login.user.clone();
             return Err(AuthError::WrongPassword { peer, user });

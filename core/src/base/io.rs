@@ -5,6 +5,7 @@
 
 use super::disk::{DiskDone, DiskRequest};
 use super::event::Event;
+use super::feature_level::FeatureLevel;
 use super::ids::{ConnId, LinkId, ServerId};
 use super::time::Mono;
 use crate::members::{Member, Members};
@@ -86,6 +87,9 @@ pub enum Input {
     AdminRejected {
         addr: SocketAddr,
     },
+    /// The operator confirms an upgrade. The input is ignored unless
+    /// [`Zab::check_raise`](crate::replication::zab::Zab::check_raise) succeeds.
+    RaiseLevel(FeatureLevel),
     /// The operator resets the server's request counters.
     ResetServerStats,
     /// The operator resets the counters of every connection.

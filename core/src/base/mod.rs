@@ -3,6 +3,7 @@
 
 pub mod event;
 pub mod fair_queue;
+pub mod feature_level;
 pub mod ids;
 pub mod io;
 pub mod limits;
@@ -16,6 +17,7 @@ pub use gamekeeper_io::{
 pub use gamekeeper_io::{disk, time};
 
 pub use event::Event;
+pub use feature_level::FeatureLevel;
 pub use ids::{
     ConnId, EnsembleId, Epoch, Incarnation, LinkId, ProcessId, ReplicaId, ServerId, SessionId,
     SessionOwner, Xid, Zxid,

@@ -1,12 +1,27 @@
 //! Membership problems that need an operator's attention.
 
-use super::ServerId;
+use super::{FeatureLevel, ServerId};
 use crate::members::{Roles, id_list};
 use thiserror::Error;
 
 /// A persistent problem. The log, `/readyz`, the metrics and `gamekeeper status` all report it.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Problem {
+    #[error(
+        "the ensemble is at feature level {level}, but this release supports only levels up to {level_max}, so this \
+         server cannot join it. Install the release that the other servers run"
+    )]
+    ReleaseTooOld {
+        level: FeatureLevel,
+        level_max: FeatureLevel,
+    },
+    #[error(
+        "servers {} run a release that does not support feature level {}, so they cannot follow this server or its \
+         leader. Upgrade them",
+        id_list(.0),
+        .1
+    )]
+    PeersTooOld(Vec<ServerId>, FeatureLevel),
     #[error(
         "this server is empty and waits for servers {}: bootstrap needs every voter in zoo.cfg",
         id_list(.0)

@@ -9,7 +9,7 @@
 
 use super::{Fingerprint, Member, Members, Roles};
 use crate::base::limits::MEMBERS_MAX;
-use crate::base::{EnsembleId, Incarnation, ReplicaId, ServerId, Zxid};
+use crate::base::{EnsembleId, FeatureLevel, Incarnation, ReplicaId, ServerId, Zxid};
 use crate::jute::{JuteError, Reader, Writer};
 use std::collections::BTreeMap;
 
@@ -49,6 +49,7 @@ pub struct FormerMember {
 /// The bits of a configuration's flags.
 const IS_JOINT: u8 = 1;
 const HAS_REMOVED: u8 = 2;
+const HAS_LEVEL: u8 = 4;
 
 /// The content of a configuration entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,6 +61,8 @@ pub struct Configuration {
     pub ensemble: EnsembleId,
     /// The ensembles that `gamekeeper recover` replaced with this one, oldest first.
     pub retired: Vec<EnsembleId>,
+    /// The feature level. Only the operator raises it, and it never decreases.
+    pub level: FeatureLevel,
     /// The members. In a joint configuration these are the incoming members.
     pub members: Seats,
     /// The previous members, in a joint configuration.
@@ -77,6 +80,7 @@ impl Configuration {
             version: zxid,
             ensemble,
             retired: Vec::new(),
+            level: FeatureLevel::FIRST,
             members,
             outgoing: None,
             removed: Vec::new(),
@@ -94,6 +98,7 @@ impl Configuration {
         removed.retain(|former| former.server != survivor.server);
         Configuration {
             removed,
+            level: self.level,
             retired: [&self.retired[kept..], &[self.ensemble]].concat(),
             ..Configuration::first(zxid, id, [(survivor.server, seat)].into())
         }
@@ -232,7 +237,15 @@ impl Configuration {
         out.long(self.ensemble.to_wire());
         out.vector(&self.retired, |out, id| out.long(id.to_wire()));
         let has_removed = !self.removed.is_empty();
-        out.byte(u8::from(self.is_joint()) * IS_JOINT + u8::from(has_removed) * HAS_REMOVED);
+        let has_level = self.level > FeatureLevel::FIRST;
+        out.byte(
+            u8::from(self.is_joint()) * IS_JOINT
+                + u8::from(has_removed) * HAS_REMOVED
+                + u8::from(has_level) * HAS_LEVEL,
+        );
+        if has_level {
+            self.level.write(out);
+        }
         for seats in self.sides() {
             out.count(seats.len());
             for (id, seat) in seats {
@@ -248,6 +261,16 @@ impl Configuration {
         }
     }
 
+    /// Decodes only the feature level. The fields up to the level are the same in every release.
+    ///
+    /// # Errors
+    /// If those fields are malformed.
+    pub fn read_level(from: &mut Reader<'_>) -> Result<FeatureLevel, JuteError> {
+        from.take(3 * 8)?;
+        from.vector(|from| from.long())?;
+        Ok(read_flags(from)?.1)
+    }
+
     /// Decodes what [`Configuration::write`] wrote.
     ///
     /// # Errors
@@ -260,8 +283,8 @@ impl Configuration {
         };
         let ensemble = read_id(from)?;
         let retired = from.vector(read_id)?.unwrap_or_default();
-        let flags = from.byte()?;
-        if flags & !(IS_JOINT | HAS_REMOVED) != 0 {
+        let (flags, level) = read_flags(from)?;
+        if flags & !(IS_JOINT | HAS_REMOVED | HAS_LEVEL) != 0 {
             return Err(JuteError::BadValue(flags.into(), "configuration flags"));
         }
         let (is_joint, has_removed) = (flags & IS_JOINT != 0, flags & HAS_REMOVED != 0);
@@ -274,6 +297,7 @@ impl Configuration {
             version,
             ensemble,
             retired,
+            level,
             members: read_seats(from)?,
             outgoing: is_joint.then(|| read_seats(from)).transpose()?,
             removed: if has_removed {
@@ -305,6 +329,12 @@ impl Seat {
             files: from.vector(read_file)?.unwrap_or_default(),
         })
     }
+}
+
+fn read_flags(from: &mut Reader<'_>) -> Result<(u8, FeatureLevel), JuteError> {
+    let flags = from.byte()?;
+    let level = (flags & HAS_LEVEL != 0).then(|| FeatureLevel::read(from));
+    Ok((flags, level.transpose()?.unwrap_or_default()))
 }
 
 fn write_line(line: Option<&Member>, out: &mut Writer) {
@@ -404,13 +434,20 @@ mod tests {
 
     #[test]
     fn a_configuration_round_trips_and_a_truncated_one_is_rejected() {
-        let old = configuration(3, 1).successor(Zxid(5), EnsembleId::new(3), replica(2, 8));
+        let raised = Configuration {
+            level: FeatureLevel(7),
+            ..configuration(3, 1)
+        };
+        let old = raised.successor(Zxid(5), EnsembleId::new(3), replica(2, 8));
         let joint = old.joint(&Members::numbered(2, 1).roles(), &BTreeMap::new());
+        assert_eq!(joint.level, raised.level);
         for configuration in [configuration(3, 1), joint] {
             let mut out = Writer::new();
             configuration.write(&mut out);
             let bytes = out.finish();
             let read = |bytes| Configuration::read(&mut Reader::new(bytes));
+            let level = Configuration::read_level(&mut Reader::new(&bytes));
+            assert_eq!(level, Ok(configuration.level));
             assert_eq!(read(&bytes), Ok(configuration));
             assert!((0..bytes.len()).all(|len| read(&bytes[..len]).is_err()));
         }

@@ -10,8 +10,8 @@ pub mod zab;
 
 use crate::base::event::{DiskCondition, Notice, Role};
 use crate::base::{
-    DiskDone, Event, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output, ServerId, Zxid,
-    earlier,
+    DiskDone, Event, FeatureLevel, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output,
+    ServerId, Zxid, earlier,
 };
 use crate::committed_log::{Command, Lineage, LoadFailure, Loaded, SnapshotReader, Update};
 use crate::members::Members;
@@ -165,7 +165,9 @@ impl Replication {
         match self.codec.decode(message) {
             Ok(message) => self.step(now, ZabInput::Message { link, message }),
             Err(_) => {
-                // The checksum was valid, so the sender must be running another protocol version.
+                // The checksum was valid, so the sender does not keep to the negotiated version.
+                let probe = "closed a link after a message that cannot be decoded";
+                out.extend(Event::warning(probe).map(Output::Event));
                 out.push(Output::LinkClose { link });
                 self.link_down(now, link);
             }
@@ -182,6 +184,10 @@ impl Replication {
 
     pub fn file_rewritten(&mut self, now: Now, members: Members) {
         self.step(now, ZabInput::FileRewritten(members));
+    }
+
+    pub fn raise_level(&mut self, now: Now, level: FeatureLevel) {
+        self.step(now, ZabInput::RaiseLevel(level));
     }
 
     pub fn transfer_leadership(&mut self, now: Now, to: ServerId) {
@@ -229,6 +235,12 @@ impl Replication {
             Command::Propose(entry) => {
                 if let Some(zab) = &mut self.zab {
                     zab.propose(now, entry, &mut self.outputs);
+                }
+            }
+            Command::Disconnect(server) => {
+                if let Some(link) = self.zab().and_then(|zab| zab.app_link(server)) {
+                    self.outputs.push(Output::LinkClose { link }.into());
+                    self.link_down(now, link);
                 }
             }
             Command::Confirm => {

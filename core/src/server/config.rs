@@ -1,7 +1,7 @@
 //! The configuration of one server.
 
 use crate::base::limits::{DISK_RESERVE_BYTES, FRAME_BYTES_MAX, Limits};
-use crate::base::{EnsembleId, Incarnation, ProcessId, ServerId};
+use crate::base::{EnsembleId, FeatureLevel, Incarnation, ProcessId, ServerId};
 use crate::members::Members;
 use crate::replication::log::StoreConfig;
 use crate::replication::zab::{ServerFile, ZabConfig};
@@ -35,6 +35,7 @@ impl ServerConfig {
                 process: ProcessId::new(session_seed),
                 new_ensemble: EnsembleId::new(session_seed),
                 origin: None,
+                level_max: FeatureLevel::LATEST,
                 tick_ms: u64::from(tick_ms),
                 init_limit: 10,
                 sync_limit: 5,
@@ -54,6 +55,7 @@ impl ServerConfig {
                 is_sole_voter: false,
                 new_incarnation: Incarnation::new(session_seed),
                 reads_format_1: false,
+                level_max: FeatureLevel::LATEST,
             },
             snapshot_txns: 100_000,
             snapshot_log_bytes: 4 << 30,

@@ -264,6 +264,7 @@ impl Machine for Server {
                 replication.disk_done(now, done);
             }
             Input::FileRewritten(members) => replication.file_rewritten(now, members),
+            Input::RaiseLevel(level) => replication.raise_level(now, level),
             Input::AdminRejected { addr } => service.admin_rejected(now, addr, out),
             Input::ResetServerStats => service.reset_server_stats(),
             Input::ResetConnectionStats => service.reset_connection_stats(),

@@ -501,7 +501,8 @@ impl Service {
             Leader::Other(_) | Leader::None => Ok(()),
         };
         if result.is_err() {
-            let probe = "forwarded request of another protocol version dropped";
+            self.commands.push(Command::Disconnect(from));
+            let probe = "closed a link after a forwarded message that cannot be decoded";
             out.extend(Event::warning(probe).map(Output::Event));
         }
     }

@@ -363,14 +363,16 @@ pub fn encode(header: &TxnHeader, txn: &Txn) -> Bytes {
     out.finish()
 }
 
+/// The body of a configuration entry, or `None` for any other entry.
+pub fn configuration_body(bytes: &[u8]) -> Option<Reader<'_>> {
+    let (header, body) = bytes.split_at_checked(HEADER_BYTES)?;
+    (header.ends_with(&CONFIGURATION.to_be_bytes())).then(|| Reader::new(body))
+}
+
 /// Decodes the body of a configuration entry. Reads only the kind of any other entry, and returns `None`.
 pub fn decode_configuration(bytes: &[u8]) -> Result<Option<Arc<Configuration>>, TxnError> {
-    match bytes.split_at_checked(HEADER_BYTES) {
-        Some((header, body)) if header.ends_with(&CONFIGURATION.to_be_bytes()) => {
-            Ok(Some(Configuration::read(&mut Reader::new(body))?.into()))
-        }
-        Some(_) | None => Ok(None),
-    }
+    let read = configuration_body(bytes).map(|mut body| Configuration::read(&mut body));
+    Ok(read.transpose()?.map(Arc::new))
 }
 
 /// Decodes a transaction. Trailing bytes are ignored, because ZooKeeper appends a digest of its

@@ -5,6 +5,7 @@
 //! | `/commands`, `/commands/NAME` | the commands of ZooKeeper's admin server, as JSON |
 //! | `/commands/snapshot` | all data, as an Apache ZooKeeper snapshot |
 //! | `/commands/transfer_leadership`, `/commands/set_log_level` | see [`control`] |
+//! | `/commands/raise_feature_level` | confirms an upgrade |
 //! | `/metrics` | Prometheus metrics |
 //! | `/healthz` | 200 as long as the process responds |
 //! | `/readyz` | 200 while this server serves clients and, if it is a voter, can vote; else 503 |
@@ -13,6 +14,7 @@
 //! machine, long ones in chunks as the client reads them. A snapshot is read from disk.
 
 mod control;
+mod feature_level;
 
 use crate::listing::{CHUNK_BYTES, Listing};
 use crate::server_stats::readiness;
@@ -156,6 +158,9 @@ impl Admin {
                 }
                 "/commands/transfer_leadership" | "/commands/set_log_level" if commands => {
                     Err(self.control(&request, client).await)
+                }
+                "/commands/raise_feature_level" if commands => {
+                    Err(self.raise_level(&request, client).await)
                 }
                 _ => Err(self.page(&request, commands).await),
             };

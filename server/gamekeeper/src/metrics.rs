@@ -38,6 +38,8 @@ disk_low: 1 while this server's disk is full or its free space is below the rese
 disk_rejects_growth: 1 while this leader rejects writes that grow the data
 election_time: time without a leader, ms
 ephemerals_count: ephemeral nodes
+feature_level: feature level of the last configuration in this server's log
+feature_level_max: highest feature level that this release supports
 fsynctime: time until written transactions are durable, ms
 global_sessions: sessions in the ensemble
 last_proposal_size: size of this leader's last proposal, bytes
@@ -81,6 +83,17 @@ watch_rejected: watches rejected because of a memory limit
 write_per_namespace: size of the writes below each child of the root, bytes
 znode_count: znodes in the tree";
 
+/// The version and the commit, as labels. `mntr` has both in `version`.
+const BUILD_INFO: &str = concat!(
+    "# HELP gamekeeper_build_info version and commit of this server; always 1\n",
+    "# TYPE gamekeeper_build_info gauge\n",
+    "gamekeeper_build_info{version=\"",
+    env!("CARGO_PKG_VERSION"),
+    "\",commit=\"",
+    env!("GAMEKEEPER_REVISION"),
+    "\"} 1\n"
+);
+
 pub enum Metric<'a> {
     /// A value that goes up and down.
     Gauge(Value),
@@ -94,6 +107,8 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
     let (clients, database, measured) = (server.clients(), server.database(), server.statistics());
     let (traffic, tree) = (clients.traffic(), database.tree());
     let latency = &traffic.all.latency;
+    let configuration = server.zab().and_then(|zab| zab.configuration());
+    let level = configuration.map(|last| last.level).unwrap_or_default();
     let mut gauges = vec![
         ("avg_latency", json!(mean_ms(latency))),
         ("max_latency", json!(ms(latency.max_ns))),
@@ -112,6 +127,8 @@ pub fn metrics(server: &Server, now: Now) -> Vec<(String, Metric<'_>)> {
         ("local_sessions", json!(0)),
         ("quorum_size", json!(server.roles().voters.len())),
         ("membership_problems", json!(server.problems(now).len())),
+        ("feature_level", json!(level.0)),
+        ("feature_level_max", json!(server.config().zab.level_max.0)),
     ];
     let store = server.replication().store();
     gauges.extend([
@@ -299,7 +316,7 @@ pub fn rows(server: &Server, now: Now) -> Vec<(String, Value)> {
 
 /// Formats the metrics in the Prometheus text format.
 pub fn prometheus(server: &Server, now: Now) -> String {
-    let mut out = String::new();
+    let mut out = BUILD_INFO.to_string();
     for (name, metric) in metrics(server, now) {
         let (kind, values) = match metric {
             Metric::Gauge(value) => ("gauge", format!("{name} {value}")),

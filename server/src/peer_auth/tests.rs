@@ -1,4 +1,5 @@
 use super::*;
+use crate::hello::{HelloError, Versions};
 use crate::records::RecordReader;
 use gamekeeper_core::base::LinkKind;
 use gamekeeper_core::service::throttle::BURST_MS;
@@ -10,6 +11,7 @@ const HELLO: Hello = Hello {
     to: ServerId(2),
     kind: LinkKind::Learner,
     authenticates: false,
+    versions: Versions::SUPPORTED,
 };
 
 /// The length of each message of the handshake.
@@ -39,6 +41,16 @@ struct Outcome {
 async fn relayed(
     dialler: Option<&PeerAuth>,
     acceptor: Option<&PeerAuth>,
+    change: impl FnMut(usize, &mut Vec<u8>),
+) -> Outcome {
+    relayed_from(Versions::SUPPORTED, dialler, acceptor, change).await
+}
+
+/// Like [`relayed`], with a dialler that speaks these protocol versions.
+async fn relayed_from(
+    versions: Versions,
+    dialler: Option<&PeerAuth>,
+    acceptor: Option<&PeerAuth>,
     mut change: impl FnMut(usize, &mut Vec<u8>),
 ) -> Outcome {
     let ((near, relay_near), (far, relay_far)) = (duplex(256), duplex(256));
@@ -46,6 +58,7 @@ async fn relayed(
         let (mut read, mut write) = split(near);
         let hello = Hello {
             authenticates: dialler.is_some_and(|auth| auth.login.is_some()),
+            versions,
             ..HELLO
         };
         dial(&mut read, &mut write, hello, dialler, Now::default()).await
@@ -193,6 +206,48 @@ async fn a_relay_cannot_change_the_servers_or_the_kind_of_a_link() {
             matches!(error, AuthError::WrongPassword { .. }),
             "{forged:?}"
         );
+    }
+}
+
+/// The versions of a release that still speaks this release's newest version.
+const NEXT_RELEASE: Versions = Versions {
+    oldest: Versions::SUPPORTED.newest,
+    newest: Versions::SUPPORTED.newest + 1,
+};
+
+#[tokio::test]
+async fn a_later_release_connects_if_it_has_a_version_in_common() {
+    for step in [0, 3] {
+        let (dialler, acceptor) = (at_step(step, 1), at_step(step, 2));
+        let (dialler, acceptor) = (dialler.as_ref(), acceptor.as_ref());
+        let done = relayed_from(NEXT_RELEASE, dialler, acceptor, |_, _| ()).await;
+        assert!(done.dialler.is_ok() && done.acceptor.is_ok());
+        let too_new = Versions {
+            oldest: NEXT_RELEASE.newest,
+            ..NEXT_RELEASE
+        };
+        let done = relayed_from(too_new, dialler, acceptor, |_, _| ()).await;
+        for end in [done.dialler, done.acceptor] {
+            let is_explained = matches!(end, Err(LinkError::Hello(HelloError::Version { .. })));
+            assert!(is_explained, "{:?}", end.err());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_relay_cannot_change_the_versions_in_either_hello() {
+    for (forged, versions) in [(0, Versions::SUPPORTED), (1, NEXT_RELEASE)] {
+        let forge = |index, message: &mut Vec<u8>| {
+            if index == forged {
+                let bytes = message.first_chunk_mut().expect("it begins with a hello");
+                let sent = Hello::decode(bytes).expect("it is valid");
+                *bytes = Hello { versions, ..sent }.encode();
+            }
+        };
+        let (dialler, acceptor) = (at_step(3, 1), at_step(3, 2));
+        let done = relayed_from(NEXT_RELEASE, dialler.as_ref(), acceptor.as_ref(), forge).await;
+        let error = auth_error(done.acceptor);
+        assert!(matches!(error, AuthError::WrongPassword { .. }), "{error}");
     }
 }
 

@@ -6,7 +6,7 @@ use gamekeeper_core::base::limits::PEER_FRAME_BYTES_MAX;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::{Either, Listener, Runtime, race};
 use gamekeeper_server::HostConfig;
-use gamekeeper_server::hello::{HELLO_BYTES, Hello};
+use gamekeeper_server::hello::{HELLO_BYTES, Hello, Versions};
 use gamekeeper_server::wire::put_peer_frame;
 use gamekeeper_tokio::TokioRuntime;
 use std::net::SocketAddr;
@@ -20,6 +20,7 @@ fn hello() -> Hello {
         to: ServerId(1),
         kind: LinkKind::Election,
         authenticates: false,
+        versions: Versions::SUPPORTED,
     }
 }
 

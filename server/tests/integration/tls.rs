@@ -5,7 +5,7 @@ use crate::free_addr::free_addr;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::replication::zab::LinkKind;
 use gamekeeper_runtime::{Listener, Runtime};
-use gamekeeper_server::hello::{HELLO_BYTES, Hello};
+use gamekeeper_server::hello::{HELLO_BYTES, Hello, Versions};
 use gamekeeper_tokio::TokioRuntime;
 use gamekeeper_tokio::tls::{ClientNames, Store, Tls, TlsFiles};
 use gamekeeper_tokio::{Encrypted, Encryption};
@@ -234,6 +234,7 @@ async fn member_is_accepted_only_with_its_own_certificate() {
             to: ServerId(1),
             kind: LinkKind::Election,
             authenticates: false,
+            versions: Versions::SUPPORTED,
         };
         let _ = write.write_all(&hello.encode()).await;
         let replied = read.read_exact(&mut [0; HELLO_BYTES]).await.is_ok();

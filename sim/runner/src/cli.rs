@@ -52,7 +52,7 @@ const EXIT_USAGE: u8 = 2;
 ///
 /// Exit code: 0 valid, 1 violation, 2 usage error or invalid input, 3 unknown or vacuous.
 #[derive(Parser, Debug)]
-#[command(version)]
+#[command(version = crate::VERSION)]
 pub struct Cli {
     /// Run the executables that this system file (TOML) describes, instead of Gamekeeper.
     #[arg(long, value_name = "FILE", global = true)]

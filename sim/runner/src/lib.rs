@@ -19,3 +19,6 @@ mod testing;
 pub use system::{
     CoverageGoals, Explanation, Inspection, Keep, Run, System, SystemParams, panicked,
 };
+
+/// The version and the commit, for `--version`.
+pub const VERSION: &str = env!("GAMEKEEPER_VERSION");

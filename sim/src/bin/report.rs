@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 /// Summarise a simulator run directory, or the results of sweeps.
 #[derive(Parser)]
-#[command(name = "report", version)]
+#[command(name = "report", version = gamekeeper_runner::VERSION)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 struct Cli {
     #[command(subcommand)]

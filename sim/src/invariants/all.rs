@@ -18,13 +18,15 @@ use gamekeeper_core::base::{Event, Incarnation, ServerId};
 use std::collections::BTreeMap;
 
 /// Probes that a server reports when it receives a message that no correct server sends. They
-/// cannot occur legitimately, because all servers run the same version and a frame corrupted in
+/// cannot occur legitimately, because all servers speak the same protocol and a frame corrupted in
 /// transit closes the link.
 pub const PROTOCOL_ERRORS: &[&str] = &[
     "a gap in the leader's proposals",
     "unexpected message from the leader",
     "unexpected message from a learner",
-    "forwarded request of another protocol version dropped",
+    "closed a link after a forwarded message that cannot be decoded",
+    "closed a link after a message that cannot be decoded",
+    "the leader proposed a configuration that this release cannot read",
     "the leader's snapshot was corrupted in transit",
 ];
 

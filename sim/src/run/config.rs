@@ -6,7 +6,7 @@ use super::start_state::first_zxid;
 use crate::scenario::{Feature, Scenario, TIMEOUT_TICKS_MAX, TIMEOUT_TICKS_MIN, Workload};
 use gamekeeper_checker::history::{Header, Start, SyncPromise, World as Openness};
 use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, Limits, WatchLimits};
-use gamekeeper_core::base::{EnsembleId, Incarnation, ProcessId, ServerId, Zxid};
+use gamekeeper_core::base::{EnsembleId, FeatureLevel, Incarnation, ProcessId, ServerId, Zxid};
 use gamekeeper_core::members::{Member, Members};
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::replication::zab::{self, ZabConfig};
@@ -57,6 +57,7 @@ pub fn server_config(
             process: ProcessId::new(rng.word()),
             new_ensemble: EnsembleId::new(rng.word()),
             origin: None,
+            level_max: FeatureLevel::LATEST,
             tick_ms: timing.tick_ms,
             init_limit: timing.init_limit,
             sync_limit: timing.sync_limit,
@@ -153,6 +154,7 @@ pub fn store_config(scenario: &Scenario) -> StoreConfig {
         is_sole_voter: false,
         new_incarnation: Incarnation::new(scenario.seed),
         reads_format_1: false,
+        level_max: FeatureLevel::LATEST,
     }
 }
 

@@ -38,7 +38,7 @@ Exit code:
 #[derive(Parser, Debug)]
 #[command(
     name = "zkcheck",
-    version,
+    version = env!("GAMEKEEPER_VERSION"),
     args_conflicts_with_subcommands = true,
     disable_help_subcommand = true,
     after_help = EXAMPLES

@@ -1,8 +1,9 @@
 //! The durable storage of one server: the write-ahead log, the snapshots and the epoch record. The
 //! store is a state machine that emits disk operations and consumes their completions.
 //!
-//! The store does not interpret payloads. [`Replication`](super::Replication) decides what to
-//! append or truncate, and when to take a snapshot.
+//! The store does not interpret payloads, except that recovery checks their feature level.
+//! [`Replication`](super::Replication) decides what to append or truncate, and when to take a
+//! snapshot.
 //!
 //! Invariants: nothing is reported durable ([`LogEvent`]) before the disk has confirmed it.
 //! Recovery keeps every record whose sync returned. It distinguishes a corrupt log from a torn tail
@@ -59,6 +60,7 @@ pub use missing_files::{MissingFile, check_complete};
 pub use record::span as record_bytes;
 pub use store::Store;
 
+use crate::base::FeatureLevel;
 use crate::base::disk::{DiskError, DiskRequest};
 use crate::base::event::DiskCondition;
 use crate::base::ids::{EnsembleId, Epoch, Incarnation, ServerId, Zxid};
@@ -108,6 +110,8 @@ pub struct StoreConfig {
     pub new_incarnation: Incarnation,
     /// Open a directory in format 1 instead of rejecting it. Only an export does that, on a copy.
     pub reads_format_1: bool,
+    /// Recovery rejects a directory with data of a higher feature level.
+    pub level_max: FeatureLevel,
 }
 
 impl StoreConfig {
@@ -240,6 +244,14 @@ pub enum StoreError {
         file: String,
         found: u32,
         supported: u32,
+    },
+    #[error(
+        "the data directory is at feature level {level}, but this release supports only levels up to \
+         {level_max}; nothing was changed. Do not delete the directory: start the release that wrote it"
+    )]
+    UnknownLevel {
+        level: FeatureLevel,
+        level_max: FeatureLevel,
     },
 }
 

@@ -16,10 +16,12 @@ use super::repair::{self, Listing, Repair};
 use super::segment::{self, HEADER_BYTES, SegmentHeader};
 use super::snapshot_files;
 use super::{Recovered, StoreConfig, StoreError, StoreEvent, StoreOut};
+use crate::base::FeatureLevel;
 use crate::base::disk::{DiskError, DiskLane, DiskOp, DiskValue};
 use crate::base::ids::Zxid;
 use crate::base::limits::LOG_RETRY_MS;
 use crate::base::time::Mono;
+use crate::committed_log::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A file to be read.
@@ -111,7 +113,7 @@ impl Recovery {
     /// Retries the repair after a disk-full error.
     pub fn timer(&mut self, now: Mono, jobs: &mut Jobs, out: &mut StoreOut) {
         if matches!(self.work, RecoveryWork::Full(until) if until <= now) {
-            self.repair(jobs, out);
+            self.repair(self.plan(), jobs, out);
         }
     }
 
@@ -236,14 +238,29 @@ impl Recovery {
                         .collect();
                 }
                 RecoveryStage::Segments => {
-                    self.repair(jobs, out);
+                    let plan = self.plan();
+                    self.check_level(&plan)?;
+                    self.repair(plan, jobs, out);
                     return Ok(());
                 }
             }
         }
     }
 
-    fn repair(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
+    /// Rejects data that only a later release can read. An uncommitted entry counts too, because
+    /// this server may have acknowledged it.
+    fn check_level(&self, plan: &RecoveryPlan) -> Result<(), StoreError> {
+        let snapshot = plan.snapshot.iter();
+        let snapshot = snapshot.map(|(_, body)| FeatureLevel::of_snapshot(body));
+        let levels = snapshot.chain(plan.tail.iter().filter_map(Entry::level));
+        let level_max = self.config.level_max;
+        match levels.max() {
+            Some(level) if level > level_max => Err(StoreError::UnknownLevel { level, level_max }),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn plan(&self) -> Box<RecoveryPlan> {
         // Recovery normally copies all records of a short last segment into the new segment, so
         // that restarts do not accumulate small files. If the disk is full, recovery copies only
         // the records that are not proven to be durable.
@@ -252,10 +269,13 @@ impl Recovery {
         } else {
             self.config.batch_bytes_max as u64
         };
-        let plan = Box::new(
+        Box::new(
             self.contents
                 .plan_recovery(moved_bytes_max, self.config.new_incarnation),
-        );
+        )
+    }
+
+    fn repair(&mut self, plan: Box<RecoveryPlan>, jobs: &mut Jobs, out: &mut StoreOut) {
         let mut repair = repair::plan_repair(&mut self.listing, &self.contents, &plan);
         let mut steps = std::mem::take(&mut repair.steps);
         if self.is_unrepaired(&plan) {

@@ -446,6 +446,8 @@ fn no_server_can_exhaust_the_epochs() {
         let (process, file) = (ProcessId::new(1), cluster.files[&ServerId(1)].clone());
         let vote = |sequence, leader, current| {
             let status = Status {
+                level: crate::base::FeatureLevel::FIRST,
+                level_max: crate::base::FeatureLevel::LATEST,
                 process,
                 sequence,
                 replica: replica(1),

@@ -156,7 +156,9 @@ fn is_candidate(local: &LocalState) -> bool {
         PeerState::Looking { position, .. } => position <= local.position(),
         PeerState::Following { .. } | PeerState::Elected { .. } | PeerState::Leading { .. } => true,
     };
-    let is_connected = |peer: &Status| may_vote(peer) && local.links.is_dialled_by(peer);
+    let is_connected = |peer: &Status| {
+        may_vote(peer) && peer.level_max >= local.level() && local.links.is_dialled_by(peer)
+    };
     local.may_lead()
         && configuration.is_quorum(|voter| {
             voter == local.replica() || local.peer(voter).is_some_and(is_connected)
@@ -191,5 +193,6 @@ pub(super) fn may_follow(local: &LocalState, peer: &Status) -> bool {
     is_eligible
         && ensemble.is_some()
         && peer.ensemble == ensemble
+        && peer.level <= local.config.level_max
         && local.links.can_dial(peer.replica.server)
 }

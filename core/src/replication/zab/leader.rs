@@ -18,6 +18,7 @@
 //! | [`sync`] | from the accepted epochs of a quorum to an established epoch |
 //! | [`broadcast`] | proposals, acknowledgements, commits |
 //! | [`membership`] | when the leader begins to serve, and when it proposes a configuration |
+//! | [`upgrade`] | raising the feature level, and learners whose release is too old |
 //! | [`heartbeat`] | pings, and when the leader steps down |
 //! | [`handover`] | the transfer of the leadership |
 //!
@@ -29,6 +30,9 @@ mod heartbeat;
 mod learner_progress;
 mod membership;
 mod sync;
+mod upgrade;
+
+pub use upgrade::RaiseError;
 
 pub use handover::TransferError;
 
@@ -160,6 +164,7 @@ impl Leader {
                 return next;
             }
         }
+        self.drop_too_old(local, now, out);
         if !self.is_established() {
             self.choose_epoch(local, out);
             if !local
@@ -233,7 +238,8 @@ impl Leader {
         };
         replica == local.replica()
             || self.learner(replica).is_some()
-            || local.peer(replica).is_some_and(is_coming)
+            || (local.peer(replica))
+                .is_some_and(|peer| is_coming(peer) && peer.level_max >= local.level())
     }
 
     /// The progress of a replica. A server has at most one admitted link.
@@ -305,8 +311,10 @@ impl Leader {
             server,
             incarnation,
         };
+        let status = local.links.peer(server);
+        let level_max = status.expect("only peers are admitted").level_max;
         self.learners
-            .insert(link, LearnerProgress::new(replica, now.mono));
+            .insert(link, LearnerProgress::new(replica, level_max, now.mono));
         self.info_received(local, link, info.accepted, out)
     }
 

@@ -319,9 +319,13 @@ impl Learner {
                     if !local.log.accepts(entry.zxid) {
                         return Transition::Elect("a gap in the leader's proposals");
                     }
-                    if !local.append(entry, out) {
-                        break;
+                    if !local.can_read(&entry) {
+                        local.back_off(now.mono);
+                        return Transition::Elect(
+                            "the leader proposed a configuration that this release cannot read",
+                        );
                     }
+                    local.append(entry, out);
                 }
                 Transition::None
             }

@@ -14,7 +14,8 @@ use super::{Boot, ZabConfig, ZabOutput};
 use crate::base::event::{Event, Notice};
 use crate::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
 use crate::base::{
-    Addresses, EnsembleId, Epoch, LinkId, Mono, Now, Output, ProcessId, ReplicaId, ServerId, Zxid,
+    Addresses, EnsembleId, Epoch, FeatureLevel, LinkId, Mono, Now, Output, ProcessId, ReplicaId,
+    ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, Update};
 use crate::members::{Configuration, Members};
@@ -177,6 +178,12 @@ impl LocalState {
     pub(super) fn committed_configuration(&self) -> Option<&Configuration> {
         let mut all = self.configurations().map(Arc::as_ref);
         all.find(|configuration| configuration.zxid <= self.committed())
+    }
+
+    /// The feature level of the last configuration in the log, committed or not. A server can follow
+    /// this one only if its release supports that level.
+    pub(super) fn level(&self) -> FeatureLevel {
+        (self.configuration()).map_or(FeatureLevel::FIRST, |last| last.level)
     }
 
     /// The configuration of a leader, which always has one.
@@ -406,6 +413,8 @@ impl LocalState {
             retired: configuration.map_or_else(Vec::new, |last| last.retired.clone()),
             origin: self.origin(),
             state,
+            level: self.level(),
+            level_max: self.config.level_max,
             members: seats().map(|(id, _)| *id).collect(),
             voters: seats()
                 .filter_map(|(id, seat)| seat.incarnation.and(Some(*id)))
@@ -498,8 +507,8 @@ impl LocalState {
         !self.is_writing() && !self.is_fenced() && self.backoff_until.is_none()
     }
 
-    /// Makes this server unavailable for a backoff period after a disk problem, so that it does not
-    /// retry in a tight loop.
+    /// Makes this server unavailable for a backoff period after a failed synchronisation, so that it
+    /// does not retry in a tight loop.
     pub(super) fn back_off(&mut self, now: Mono) {
         self.backoff_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
     }
@@ -509,9 +518,15 @@ impl LocalState {
         !self.is_log_durable() || self.saving.is_some()
     }
 
+    /// False for a configuration that does not parse, or whose level this release does not support.
+    pub(super) fn can_read(&self, entry: &Entry) -> bool {
+        let parsed = entry.configuration();
+        parsed.is_ok_and(|found| found.is_none_or(|found| found.level <= self.config.level_max))
+    }
+
     /// Appends an entry to the log on disk and in memory. A configuration that does not parse stops the server
-    /// instead, and the result is false.
-    pub(super) fn append(&mut self, entry: Entry, out: &mut Vec<ZabOutput>) -> bool {
+    /// instead.
+    pub(super) fn append(&mut self, entry: Entry, out: &mut Vec<ZabOutput>) {
         match entry.configuration() {
             Ok(None) => {}
             Ok(Some(configuration)) => {
@@ -520,13 +535,11 @@ impl LocalState {
             }
             Err(error) => {
                 let reason = format!("the configuration at zxid {}: {error}", entry.zxid);
-                out.push(ZabOutput::Halt { reason });
-                return false;
+                return out.push(ZabOutput::Halt { reason });
             }
         }
         self.log.push(entry.clone());
         out.push(LogCommand::Append(entry).into());
-        true
     }
 
     /// Removes everything after `after` from the log in memory.

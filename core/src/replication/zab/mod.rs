@@ -49,18 +49,19 @@ mod test_cluster;
 mod test_invariants;
 #[cfg(test)]
 mod test_schedule;
+#[cfg(test)]
+mod upgrade_test;
 
 pub use boot::{Boot, BootError};
-pub use leader::{SyncedLearner, TransferError};
+pub use leader::{RaiseError, SyncedLearner, TransferError};
 pub use roles::Zab;
 pub use server_file::ServerFile;
 pub(super) use status_cache::StatusCache;
 
-use crate::base::Event;
 pub use crate::base::LinkKind;
-use crate::base::Output;
 use crate::base::ids::{EnsembleId, LinkId, ProcessId, ServerId};
 use crate::base::limits::{LEADER_TIMEOUT_MS_MIN, Limits};
+use crate::base::{Event, FeatureLevel, Output};
 use crate::committed_log::Update;
 use crate::members::Members;
 use crate::replication::log::{LogCommand, LogEvent, StoreCommand};
@@ -81,6 +82,8 @@ pub struct ZabConfig {
     /// it came. The zxid of an import is derived from the clock, so it cannot tell which data is more
     /// recent. The position is zero if a takeover has fenced the old server, but found no log to import.
     pub origin: Option<Position>,
+    /// [`FeatureLevel::LATEST`], unless a test runs this server as an earlier release.
+    pub level_max: FeatureLevel,
     /// `tickTime`, ms.
     pub tick_ms: u64,
     /// `initLimit`, in ticks: the timeout for connecting, discovery and synchronisation.
@@ -162,6 +165,8 @@ pub enum ZabInput {
     Transfer(ServerId),
     /// See [`Input::FileRewritten`](crate::base::Input::FileRewritten).
     FileRewritten(Members),
+    /// See [`Input::RaiseLevel`](crate::base::Input::RaiseLevel).
+    RaiseLevel(FeatureLevel),
     /// The chunk requested by [`Update::SnapshotNext`].
     SnapshotChunk {
         link: LinkId,

@@ -16,6 +16,13 @@ pub(super) fn diagnose(local: &LocalState, role: Role, now: Mono) -> Vec<Problem
     if local.is_claimed() {
         problems.push(Problem::Claimed);
     }
+    let (level, level_max) = (local.level(), local.config.level_max);
+    let highest = links.peers().map(|peer| peer.level).max();
+    let unsupported = highest.filter(|highest| *highest > level_max && !role.serves());
+    problems.extend(unsupported.map(|level| Problem::ReleaseTooOld { level, level_max }));
+    let too_old = links.peers().filter(|peer| peer.level_max < level);
+    let too_old = some_of(too_old.map(|peer| peer.replica.server));
+    problems.extend(too_old.map(|servers| Problem::PeersTooOld(servers, level)));
     let is_removed = if role.serves() {
         local.is_removed()
     } else {

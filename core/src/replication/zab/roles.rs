@@ -1,7 +1,7 @@
 //! [`Zab`]: the current role of one server, and the transitions between roles.
 
 use super::election::{self, Election};
-use super::leader::{Leader, SyncedLearner, TransferError};
+use super::leader::{Leader, RaiseError, SyncedLearner, TransferError};
 use super::learner::Learner;
 use super::local_state::{LocalState, Transition};
 use super::message::Message;
@@ -9,7 +9,7 @@ use super::problems::diagnose;
 use super::status::{PeerState, Status};
 use super::{Boot, LinkKind, ServerFile, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{Event, Notice, Role};
-use crate::base::{LinkId, Mono, Now, Problem, ServerId, Zxid, earlier};
+use crate::base::{FeatureLevel, LinkId, Mono, Now, Problem, ServerId, Zxid, earlier};
 use crate::committed_log::{Entry, LeaderProspect, Lineage, Update};
 use crate::members::Configuration;
 use crate::replication::log::LogEvent;
@@ -239,6 +239,12 @@ impl Zab {
             }
             ZabInput::FileRewritten(members) => {
                 self.local.file_rewritten(members);
+                Transition::None
+            }
+            ZabInput::RaiseLevel(level) => {
+                if self.check_raise(level).is_ok() {
+                    Leader::raise(&self.local, level, out);
+                }
                 Transition::None
             }
             ZabInput::SnapshotChunk { link, chunk, last } => {
@@ -566,15 +572,35 @@ impl Zab {
     /// dropped if there is no link. That is safe because a server that loses its leader resends its
     /// clients' requests to the next one.
     pub fn send(&mut self, to: ServerId, message: Bytes, out: &mut Vec<ZabOutput>) {
-        let link = match &self.state {
+        if let Some(link) = self.app_link(to) {
+            self.local.send(link, Message::App(message), out);
+        }
+    }
+
+    /// The link that carries the messages between this server's service and another server's.
+    pub fn app_link(&self, to: ServerId) -> Option<LinkId> {
+        match &self.state {
             RoleState::Looking(_) => None,
             RoleState::Learning(learner) => {
                 (learner.leader() == to && learner.is_serving()).then(|| learner.link())
             }
             RoleState::Leading(leader) => leader.app_link(to),
-        };
-        if let Some(link) = link {
-            self.local.send(link, Message::App(message), out);
+        }
+    }
+
+    /// Checks that [`ZabInput::RaiseLevel`] would propose this level.
+    ///
+    /// # Errors
+    /// Why it would be ignored.
+    pub fn check_raise(&self, level: FeatureLevel) -> Result<(), RaiseError> {
+        match &self.state {
+            RoleState::Leading(leader) if leader.serves() => leader.check_raise(&self.local, level),
+            RoleState::Learning(learner) if learner.is_serving() => {
+                Err(RaiseError::NotLeader(learner.leader()))
+            }
+            RoleState::Looking(_) | RoleState::Learning(_) | RoleState::Leading(_) => {
+                Err(RaiseError::NoLeader)
+            }
         }
     }
 

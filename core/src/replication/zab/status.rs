@@ -4,7 +4,7 @@
 
 use super::server_file::FINGERPRINTS_MAX;
 use crate::base::{
-    Addresses, EnsembleId, Epoch, Incarnation, ProcessId, ReplicaId, ServerId, Zxid,
+    Addresses, EnsembleId, Epoch, FeatureLevel, Incarnation, ProcessId, ReplicaId, ServerId, Zxid,
 };
 use crate::jute::{JuteError, Reader, Writer};
 use crate::members::{Fingerprint, Members};
@@ -70,6 +70,10 @@ pub struct Status {
     pub state: PeerState,
     /// The zxid of the last configuration in the sender's log, or zero.
     pub configuration: Zxid,
+    /// The feature level of that configuration.
+    pub level: FeatureLevel,
+    /// The highest level that the sender's release supports.
+    pub level_max: FeatureLevel,
     /// The members of that configuration.
     pub members: Vec<ServerId>,
     /// The members that vote.
@@ -131,6 +135,8 @@ impl Status {
             write_position(origin, out);
         }
         write_state(self.state, out);
+        self.level.write(out);
+        self.level_max.write(out);
         out.vector(&self.members, |out, id| out.int(id.0.into()));
         out.vector(&self.voters, |out, id| out.int(id.0.into()));
         self.file.write(out);
@@ -155,6 +161,8 @@ impl Status {
             retired: read_list(from, |from| read_id(from, EnsembleId::from_wire))?,
             origin: from.bool()?.then(|| read_position(from)).transpose()?,
             state: read_state(from)?,
+            level: FeatureLevel::read(from)?,
+            level_max: FeatureLevel::read(from)?,
             members: read_list(from, ServerId::read)?,
             voters: read_list(from, ServerId::read)?,
             file: Members::read(from)?,

@@ -15,7 +15,8 @@ use super::{Boot, LinkKind, ServerFile, Zab, ZabConfig, ZabInput, ZabOutput};
 use crate::base::event::{DiskCondition, Event, Notice};
 use crate::base::limits::Limits;
 use crate::base::{
-    EnsembleId, Epoch, Incarnation, LinkId, Mono, Now, Output, ProcessId, ReplicaId, ServerId, Zxid,
+    EnsembleId, Epoch, FeatureLevel, Incarnation, LinkId, Mono, Now, Output, ProcessId, ReplicaId,
+    ServerId, Zxid,
 };
 use crate::committed_log::{Entry, Lineage, SnapshotReader, Update};
 use crate::members::{Configuration, Members, Roles};
@@ -239,6 +240,7 @@ impl TestCluster {
                 process: ProcessId::new(0),
                 new_ensemble: EnsembleId::new(0),
                 origin: None,
+                level_max: FeatureLevel::LATEST,
                 tick_ms: 100,
                 init_limit: 10,
                 sync_limit: 5,

@@ -289,6 +289,7 @@ fn flag(b: &mut Bytes) -> Result<bool, MessageError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::FeatureLevel;
     use crate::members::Members;
     use crate::replication::zab::status::{PeerState, Position};
     use proptest::prelude::*;
@@ -325,6 +326,8 @@ mod tests {
                     last: Zxid(d),
                 }),
                 state: states[state],
+                level: FeatureLevel(1 + a as u32 % 3),
+                level_max: FeatureLevel(1 + b as u32 % 3),
                 members: vec![server],
                 voters: vec![ServerId(2)],
                 fingerprints: vec![file.fingerprint()],
@@ -411,6 +414,14 @@ mod tests {
         #[test]
         fn messages_round_trip(message in message()) {
             prop_assert_eq!(decode(&encode(&message)), Ok(message));
+        }
+
+        /// A later release may append fields.
+        #[test]
+        fn bytes_after_a_status_are_ignored(status in status()) {
+            let message = Message::Status(status.into());
+            let longer = [&encode(&message)[..], b"later"].concat();
+            prop_assert_eq!(decode(&longer.into()), Ok(message));
         }
 
         #[test]

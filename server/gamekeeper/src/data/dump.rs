@@ -138,6 +138,7 @@ enum Body<'a> {
     },
     Configuration {
         ensemble: String,
+        feature_level: u32,
         members: Vec<Member>,
         outgoing: Option<Vec<Member>>,
     },
@@ -231,6 +232,7 @@ fn body(txn: &Txn) -> Body<'_> {
         },
         Txn::Configuration(ref configuration) => Body::Configuration {
             ensemble: configuration.ensemble.to_string(),
+            feature_level: configuration.level.0,
             members: members(&configuration.members),
             outgoing: configuration.outgoing.as_ref().map(members),
         },

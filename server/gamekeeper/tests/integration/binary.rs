@@ -193,6 +193,22 @@ fn server_responds_to_four_letter_commands() {
 }
 
 #[test]
+fn the_version_names_the_commit_and_has_the_form_that_collectors_parse() {
+    let (number, commit) = (env!("CARGO_PKG_VERSION"), env!("GAMEKEEPER_REVISION"));
+    let printed = format!("gamekeeper {number} (commit {commit})\n");
+    assert_eq!(run(&["--version"]), (Some(0), printed));
+    let (site, http) = crate::operator::admin_site("");
+    let srvr = site.start().ask("srvr");
+    let first = srvr.lines().next().expect("has lines");
+    let (version, date) = first.split_once(", built on ").expect(first);
+    assert!(version.ends_with(&format!("-{number}-{commit}")), "{first}");
+    assert_eq!(date.replace(char::is_numeric, "0"), "0000-00-00 00:00 UTC");
+    let _server = site.start();
+    let info = format!("gamekeeper_build_info{{version=\"{number}\",commit=\"{commit}\"}}");
+    assert_eq!(crate::operator::series(http)[&info], 1.0);
+}
+
+#[test]
 fn command_outside_the_whitelist_is_rejected() {
     let site = Site::new("4lw.commands.whitelist=isro");
     let response = "ruok is not executed because it is not in the whitelist.\n";

@@ -242,6 +242,8 @@ impl Machine for ScriptedMachine {
             | Input::FileRewritten(_)
             | Input::LinkActive { .. }
             | Input::AdminRejected { .. }
+            | Input::RaiseLevel(_)
+            | Input::TransferLeadership(_)
             | Input::ResetServerStats
             | Input::ResetConnectionStats => {}
             Input::Stop => out.push(Output::Halt { reason: None }),

@@ -25,6 +25,7 @@ pub const CONFIG: StoreConfig = StoreConfig {
     is_sole_voter: false,
     new_incarnation: Incarnation::new(77),
     reads_format_1: false,
+    level_max: crate::base::FeatureLevel::LATEST,
 };
 
 /// The expected content of the log.

@@ -7,7 +7,7 @@
 //!
 //! In ZooKeeper: `LearnerHandler`. In etcd's raft: `tracker.Progress`.
 
-use crate::base::{Mono, ReplicaId, Zxid};
+use crate::base::{FeatureLevel, Mono, ReplicaId, Zxid};
 use std::collections::VecDeque;
 
 /// The stages of a learner, from connecting to serving clients.
@@ -53,6 +53,8 @@ pub(super) struct Dismissal {
 #[derive(Clone, Debug)]
 pub(super) struct LearnerProgress {
     pub(super) replica: ReplicaId,
+    /// The highest feature level that the learner's release supports.
+    pub(super) level_max: FeatureLevel,
     pub(super) stage: SyncStage,
     /// The summary of the learner's log from its AckEpoch.
     pub(super) history: Vec<Zxid>,
@@ -75,9 +77,10 @@ pub(super) struct LearnerProgress {
 }
 
 impl LearnerProgress {
-    pub(super) fn new(replica: ReplicaId, now: Mono) -> LearnerProgress {
+    pub(super) fn new(replica: ReplicaId, level_max: FeatureLevel, now: Mono) -> LearnerProgress {
         LearnerProgress {
             replica,
+            level_max,
             stage: SyncStage::InfoReceived,
             history: Vec::new(),
             sent: Zxid::ZERO,

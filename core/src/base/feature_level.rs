@@ -1,0 +1,58 @@
+//! The feature level of an ensemble, which decides what its servers may write to their logs and
+//! snapshots. `docs/UPGRADING.md` has the policy.
+//!
+//! In Kafka: `metadata.version`. In etcd: the cluster version.
+
+use crate::jute::{JuteError, Reader, Writer};
+use std::fmt;
+
+/// The tag and the magic number of a snapshot body's first record. They follow the record's length
+/// and precede the version in every release.
+const SNAPSHOT_BEGIN: &[u8] = b"\x01GKSB";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct FeatureLevel(pub u32);
+
+impl FeatureLevel {
+    /// The level at which every ensemble starts.
+    pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// The highest level that this release supports.
+    pub const LATEST: FeatureLevel = FeatureLevel::FIRST;
+
+    /// The version of a snapshot body that is written at this level.
+    pub const fn snapshot_version(self) -> i32 {
+        self.0 as i32 + 2
+    }
+
+    /// The level that a release needs in order to load a snapshot body, even one of a later
+    /// release.
+    pub fn of_snapshot(body: &[u8]) -> FeatureLevel {
+        let version = (body.get(4..))
+            .and_then(|record| record.strip_prefix(SNAPSHOT_BEGIN)?.first_chunk())
+            .map_or(0, |version| u32::from_be_bytes(*version));
+        FeatureLevel(version.saturating_sub(2)).max(FeatureLevel::FIRST)
+    }
+
+    pub(crate) fn write(self, out: &mut Writer) {
+        out.int(self.0 as i32);
+    }
+
+    pub(crate) fn read(from: &mut Reader<'_>) -> Result<FeatureLevel, JuteError> {
+        match from.int()? {
+            level @ 1.. => Ok(FeatureLevel(level as u32)),
+            other => Err(JuteError::BadValue(other.into(), "feature level")),
+        }
+    }
+}
+
+impl Default for FeatureLevel {
+    fn default() -> FeatureLevel {
+        FeatureLevel::FIRST
+    }
+}
+
+impl fmt::Display for FeatureLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

@@ -1,0 +1,93 @@
+//! Raises the feature level, and disconnects learners whose release does not support it.
+//!
+//! Invariants: the leader proposes a higher level only while every member is connected and supports
+//! it; a learner is sent no entry and no snapshot once the leader's log has a level that the learner
+//! does not support.
+
+use super::Leader;
+use super::learner_progress::SyncStage;
+use crate::base::{Event, FeatureLevel, Now, ServerId};
+use crate::committed_log::Update;
+use crate::members::{Configuration, id_list};
+use crate::replication::zab::ZabOutput;
+use crate::replication::zab::local_state::LocalState;
+use std::collections::BTreeSet;
+use thiserror::Error;
+
+/// Why the feature level cannot be raised. Nothing was changed.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum RaiseError {
+    #[error("this server is not the leader: send the request to server {0}")]
+    NotLeader(ServerId),
+    #[error("this server has no leader: retry when the ensemble serves clients")]
+    NoLeader,
+    #[error("the ensemble is already at feature level {0}, and the level cannot be lowered")]
+    Reached(FeatureLevel),
+    #[error("a configuration entry is not committed yet: retry")]
+    Reconfiguring,
+    #[error(
+        "servers {} run a release that does not support feature level {}: upgrade them first",
+        id_list(.0),
+        .1
+    )]
+    Unsupported(Vec<ServerId>, FeatureLevel),
+    #[error(
+        "servers {} are not in sync with the leader, so their release is unknown: start them, or remove them from \
+         the ensemble",
+        id_list(.0)
+    )]
+    Absent(Vec<ServerId>),
+}
+
+impl Leader {
+    /// Checks that this leader, which must be serving, may raise the feature level now.
+    pub fn check_raise(&self, local: &LocalState, level: FeatureLevel) -> Result<(), RaiseError> {
+        let current = local.delivered_configuration();
+        let current = current.filter(|current| !current.is_joint());
+        let current = current.ok_or(RaiseError::Reconfiguring)?;
+        if level <= current.level {
+            return Err(RaiseError::Reached(current.level));
+        }
+        // A learner that is not a member counts too, because it is probably about to become one.
+        let learners = self.learners.values();
+        let unsupported: BTreeSet<ServerId> = learners
+            .map(|learner| (learner.replica.server, learner.level_max))
+            .chain([(local.me(), local.config.level_max)])
+            .filter_map(|(server, level_max)| (level_max < level).then_some(server))
+            .collect();
+        if !unsupported.is_empty() {
+            return Err(RaiseError::Unsupported(Vec::from_iter(unsupported), level));
+        }
+        let is_present = |server: ServerId| {
+            let mut learners = self.learners.values();
+            server == local.me()
+                || learners.any(|l| l.replica.server == server && l.stage == SyncStage::UpToDate)
+        };
+        let members = current.members.keys().copied();
+        let absent: Vec<ServerId> = members.filter(|server| !is_present(*server)).collect();
+        if !absent.is_empty() {
+            return Err(RaiseError::Absent(absent));
+        }
+        Ok(())
+    }
+
+    /// Drafts the configuration with the new level. [`Leader::check_raise`] must have succeeded.
+    pub fn raise(local: &LocalState, level: FeatureLevel, out: &mut Vec<ZabOutput>) {
+        let draft = Configuration {
+            level,
+            ..local.voters().clone()
+        };
+        out.push(Event::Probe("proposed a higher feature level").into());
+        out.push(Update::Configure(draft).into());
+    }
+
+    /// Disconnects the learners that cannot read this leader's log. A server does not follow such a
+    /// leader, but it may have chosen the leader from a status that was out of date.
+    pub fn drop_too_old(&mut self, local: &mut LocalState, now: Now, out: &mut Vec<ZabOutput>) {
+        let learners = self.learners.iter();
+        let too_old = learners.filter(|(_, learner)| learner.level_max < local.level());
+        for link in too_old.map(|(link, _)| *link).collect::<Vec<_>>() {
+            self.drop_learner(local, link, now, out);
+        }
+    }
+}
