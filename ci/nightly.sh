@@ -16,7 +16,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 known="sweeps logless scenarios zab determinism speed crashes changes leaders faults fuzz hostile waits"
-known+=" imports takeover disks deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
+known+=" imports takeover upgrade disks deployments chart kerberos page published porcupine compare rustdoc advisories examples mutants"
 parts=${*:-$known}
 for part in $parts; do
     case " $known " in
@@ -131,6 +131,11 @@ changes() {
     part changes e2e changes
     cat "$reports/changes.txt"
 }
+
+# Upgrades real servers from the previous release and rolls them back, while clients write. The part
+# `examples` does the same in the simulator.
+upgrade_tests() { ci/steps/previous-release.sh && e2e upgrade; }
+upgrade() { part upgrade upgrade_tests; }
 
 # Checks that a leader failure is invisible to clients of the other servers, including ClickHouse if
 # it is installed.

@@ -59,6 +59,7 @@ fi
 if [[ ${binaries[*]} == *target/release/* || -z ${SIM:-} || -z ${REPORT:-} ]]; then
     PROFILE=release ci/steps/build.sh >/dev/null
 fi
+[[ ${binaries[*]} != *gamekeeper-previous* ]] || ci/steps/previous-release.sh
 for binary in "${binaries[@]}"; do
     mkdir -p "$(dirname "$binary")"
     [ "$binary" -ef "$target/${binary#target/}" ] || ln -sf "$target/${binary#target/}" "$binary"

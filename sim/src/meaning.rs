@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 44] = [
+const INVARIANTS: [(&str, &str, &str); 46] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -27,6 +27,8 @@ const INVARIANTS: [(&str, &str, &str); 44] = [
     ("CopyIsolation", "a restored copy with its own zoo.cfg and the original never dial each other, and a server that inherits an address of another deployment does not join it", "addresses from the log that override those of zoo.cfg"),
     ("NoFalseDuplicate", "a server is rejected as a duplicate only if a second process of its deployment has its id", "a server of another deployment that was trusted because it responded at a member's old address"),
     ("ReconfigReply", "every reconfig request gets its own reply, which says whether it took effect", "a request that was resent, or a reply matched to another write"),
+    ("ReadableByRelease", "no server receives or stores data that its release cannot read, or that would prevent a rollback before the operator has confirmed the upgrade", "a format that does not depend on the feature level, or a learner whose release is not checked"),
+    ("FeatureLevel", "the feature level rises only once every member has been upgraded, and never falls", "a member that the leader does not check, or a configuration that does not inherit the level"),
     ("ExplainedCorruption", "a server reports corruption only after a fault has corrupted its disk", "a failed fsync that was ignored, or a directory entry that was not synced"),
     ("TreeDigest", "all trees and session tables are equal after the same zxid", "a transaction whose result depends on the server, or an incomplete snapshot"),
     ("MonotonicEpochs", "the epochs on a disk never decrease", "an epoch that was not written"),

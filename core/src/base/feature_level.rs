@@ -16,8 +16,10 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// The level at which every ensemble starts.
     pub const FIRST: FeatureLevel = FeatureLevel(1);
+    /// Snapshots omit the fields of a node's stat that have their initial values.
+    pub const COMPACT_STATS: FeatureLevel = FeatureLevel(2);
     /// The highest level that this release supports.
-    pub const LATEST: FeatureLevel = FeatureLevel::FIRST;
+    pub const LATEST: FeatureLevel = FeatureLevel::COMPACT_STATS;
 
     /// The version of a snapshot body that is written at this level.
     pub const fn snapshot_version(self) -> i32 {
@@ -30,6 +32,11 @@ impl FeatureLevel {
         let version = (body.get(4..))
             .and_then(|record| record.strip_prefix(SNAPSHOT_BEGIN)?.first_chunk())
             .map_or(0, |version| u32::from_be_bytes(*version));
+        FeatureLevel::of_snapshot_version(version)
+    }
+
+    /// The inverse of [`FeatureLevel::snapshot_version`]. Earlier versions belong to the first level.
+    pub fn of_snapshot_version(version: u32) -> FeatureLevel {
         FeatureLevel(version.saturating_sub(2)).max(FeatureLevel::FIRST)
     }
 

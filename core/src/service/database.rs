@@ -223,7 +223,7 @@ impl Database {
             id,
             BodyWriter::begin(&self.tree, &self.sessions, &self.lineage),
         );
-        self.tree.snapshot_open(id);
+        self.tree.snapshot_open(id, self.lineage.level());
         id
     }
 

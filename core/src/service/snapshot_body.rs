@@ -9,7 +9,7 @@
 
 use super::database::Database;
 use crate::base::limits::SNAPSHOT_RECORD_BYTES_MAX;
-use crate::base::{SessionId, Zxid};
+use crate::base::{FeatureLevel, SessionId, Zxid};
 use crate::committed_log::Lineage;
 use crate::jute::{JuteError, Reader, Writer};
 use crate::members::Configuration;
@@ -20,8 +20,9 @@ use crate::service::tree::{DataTree, SnapshotId, TreeLoader};
 use bytes::Bytes;
 
 const MAGIC: i32 = 0x474b_5342;
-/// Version 1 had the nodes in the order of their paths, and version 2 had no lineage.
-const VERSION: i32 = 3;
+/// Version 1 had the nodes in the order of their paths, and version 2 had no lineage. Each later
+/// version belongs to a feature level.
+const VERSION_MAX: i32 = FeatureLevel::LATEST.snapshot_version();
 
 const TAG_PAD: u8 = 0;
 const TAG_BEGIN: u8 = 1;
@@ -69,7 +70,7 @@ impl BodyWriter {
         out.framed(|out| {
             out.byte(TAG_BEGIN);
             out.int(MAGIC);
-            out.int(VERSION);
+            out.int(lineage.level().snapshot_version());
             out.long(tree.last_zxid().to_wire());
             out.long(wire_count(sessions.len()));
             out.long(sessions.digest() as i64);
@@ -257,7 +258,7 @@ fn read_begin(
         return Err(SnapshotError::NotASnapshot);
     }
     let version = from.int()?;
-    if !(1..=VERSION).contains(&version) {
+    if !(1..=VERSION_MAX).contains(&version) {
         return Err(SnapshotError::Version(version));
     }
     let zxid = Zxid::from_wire(from.long()?);
@@ -274,5 +275,6 @@ fn read_begin(
     if from.left() > 0 {
         return Err(SnapshotError::NotASnapshot);
     }
-    Ok((header, TreeLoader::new(zxid, tree_digest, hash_key)))
+    let level = FeatureLevel::of_snapshot_version(version as u32);
+    Ok((header, TreeLoader::new(zxid, tree_digest, level, hash_key)))
 }

@@ -12,5 +12,6 @@ mod server;
 mod sessions;
 mod testbed;
 mod transfer;
+mod upgrade;
 mod watches;
 mod work;

@@ -1,6 +1,7 @@
 //! What the operator controls: the servers' configuration files, their host names, and the desired
 //! membership.
 
+use super::releases::Releases;
 use crate::scenario::Operator;
 use gamekeeper_core::base::ServerId;
 use gamekeeper_core::members::{Member, Members};
@@ -67,6 +68,7 @@ pub struct Deployment {
     pub moving: Option<ServerId>,
     /// The machine that runs `gamekeeper recover` instead of the server at its next start.
     pub recovering: Option<ServerId>,
+    pub releases: Releases,
 }
 
 impl Deployment {
@@ -77,7 +79,11 @@ impl Deployment {
                 .map(ServerId)
                 .collect(),
         };
-        Deployment::named("zk", cluster.servers(), desired, settings)
+        let machines = (1..=cluster.servers()).map(ServerId);
+        Deployment {
+            releases: Releases::new(machines.filter(|_| settings.previous_release)),
+            ..Deployment::named("zk", cluster.servers(), desired, settings)
+        }
     }
 
     /// A deployment whose host names start with `prefix`, and whose files list `desired`.

@@ -2,6 +2,7 @@
 
 use super::cpu::{Cpu, WorkNs, compute};
 use super::message_counts::MessageCounts;
+use super::releases::ReleaseChecks;
 use super::run_state::{RunStateHandle, Signal};
 use super::server_io::ServerIo;
 use super::server_log::ServerLog;
@@ -131,7 +132,9 @@ impl WorldBuilder {
         let recovery_ms =
             fork(scenario.seed, &format!("recovery {label}")).range(0, recovery_ms_max);
         let work_ns = WorkNs::new((recovery_ms * NS_PER_MS).into());
-        let server_config = config::server_config(&scenario, server, &file, &label);
+        let mut server_config = config::server_config(&scenario, server, &file, &label);
+        let level_max = state.lock().deployment.releases.level_max(server);
+        (server_config.zab.level_max, server_config.store.level_max) = (level_max, level_max);
         let mut host_config = config::host_config(&scenario, server, &file, machine.ip);
         host_config.peer_auth = config::peer_auth(&scenario, &label);
         if state.lock().deployment.recovering == Some(server) {
@@ -143,6 +146,7 @@ impl WorldBuilder {
             server: Box::new(gamekeeper_core::server::Server::new(server_config)),
             message_counts,
             checks: ServiceChecks::new(server, state.clone()),
+            release_checks: ReleaseChecks::new(server, state.clone(), level_max),
             runtime: runtime.clone(),
             recorder,
             cpu: Cpu::new(server, state.clone(), work_ns.clone()),

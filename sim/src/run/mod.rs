@@ -7,6 +7,7 @@
 //! | `phases` | the conductor, which drives warm-up, faults, recovery and final reads |
 //! | `hosts` | the processes of servers and clients |
 //! | [`deployment`] | configuration files, host names and the desired membership |
+//! | [`releases`] | which release each machine has, and what it may receive and store |
 //! | `operator` | executes the operator's plan |
 //! | `offline` | import and recovery on the disk of a stopped server |
 //! | `voter_sets` | which servers the ensemble needs |
@@ -42,6 +43,7 @@ pub mod message_counts;
 mod offline;
 mod operator;
 mod phases;
+pub mod releases;
 pub mod run_state;
 pub mod server_io;
 pub mod server_log;

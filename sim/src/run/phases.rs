@@ -336,6 +336,9 @@ impl Conductor {
         if self.nemesis.has_name_outage() {
             add_unresolved(&mut cluster_health, &state);
         }
+        for (id, health) in &mut cluster_health {
+            health.works &= !state.deployment.releases.is_too_old(ServerId(*id));
+        }
         let observed = Observed {
             cluster_health: &cluster_health,
             is_operated: self.operator.is_busy(),

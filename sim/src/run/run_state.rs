@@ -10,7 +10,7 @@ use crate::invariants::ensembles::Ensembles;
 use crate::invariants::{EventSource, Invariant, Violation};
 use bytes::Bytes;
 use gamekeeper_core::base::event::{DiskCondition, Notice, Role};
-use gamekeeper_core::base::{Epoch, Event, Input, ServerId, SessionId, Zxid};
+use gamekeeper_core::base::{Epoch, Event, FeatureLevel, Input, ServerId, SessionId, Zxid};
 use gamekeeper_reports::rundir;
 use gamekeeper_server::Flow;
 use gamekeeper_world::lock;
@@ -68,6 +68,8 @@ pub struct ServerStatus {
     pub command: Option<Input>,
     /// This process leads, and rejects writes that grow the data.
     pub rejects_growth: bool,
+    /// The feature level of the last configuration in the log.
+    pub level: FeatureLevel,
 }
 
 impl ServerStatus {
@@ -464,10 +466,10 @@ impl RunState {
             // `Signal::Halted` is sent later, when the server's main task returns.
             Event::Halted { reason } => self.status(by.server).halted = Some(reason.clone()),
             Event::SessionExpiring(session) => self.ledger.expiring(*session),
+            Event::Configuration(last) => self.status(by.server).level = last.level,
             Event::Notice(_)
             | Event::EpochAccepted(_)
             | Event::EpochCurrent(_)
-            | Event::Configuration(_)
             | Event::RewriteFile { .. }
             | Event::Acked { .. }
             | Event::Delivered { .. }

@@ -16,6 +16,8 @@ use std::fmt;
 const OPERATED_PERMILLE: u64 = 700;
 /// Share of the operator plans whose run has no warm-up.
 const NO_WARMUP_PERMILLE: u64 = 400;
+/// Share of the operator plans that have upgrades.
+const UPGRADE_PERMILLE: u64 = 400;
 /// Maximum number of actions in a generated plan. A limit is needed because the plan is generated
 /// before the length of the fault phase is validated.
 const ACTIONS_MAX: usize = 1_000;
@@ -34,6 +36,8 @@ pub struct Operator {
     pub files_writable: bool,
     /// Each server's file has `0.0.0.0` in the server's own line.
     pub wildcard: bool,
+    /// Every machine starts with the previous release, which supports only the first feature level.
+    pub previous_release: bool,
     /// After the final reads a majority is lost permanently, and the operator runs
     /// `gamekeeper recover`.
     pub recover: bool,
@@ -111,6 +115,18 @@ pub enum Action {
         #[serde(default)]
         all: bool,
     },
+    /// Installs the current release on this many members, in a rolling restart.
+    Upgrade { count: u16 },
+    /// Installs the previous release on this many members, in a rolling restart. It is skipped once
+    /// the operator has tried to raise the feature level.
+    Rollback { count: u16 },
+    /// Asks the leader to raise the feature level, whether or not the upgrade is complete. Then
+    /// upgrades the remaining machines, and asks again.
+    RaiseLevel {
+        /// By mistake, this many members are rolled back soon after the first request.
+        #[serde(default)]
+        rollbacks: u16,
+    },
 }
 
 /// A fault that is timed to a reconfiguration. It hits the next server that creates a configuration
@@ -143,6 +159,9 @@ impl Action {
             Action::CorruptCandidate {} => "corrupt-candidate",
             Action::Transfer { .. } => "transfer",
             Action::LowDisk { .. } => "low-disk",
+            Action::Upgrade { .. } => "upgrade",
+            Action::Rollback { .. } => "rollback",
+            Action::RaiseLevel { .. } => "raise-level",
         }
     }
 
@@ -188,6 +207,7 @@ pub(super) fn generate_files(seed: u64) -> Operator {
         standalone_enabled: rng.chance(if reconfig_enabled { 200 } else { 700 }),
         files_writable: rng.chance(500),
         wildcard: rng.chance(200),
+        previous_release: false,
         recover: false,
         plan: Vec::new(),
     }
@@ -253,6 +273,14 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
         let aim = (reconfigures && rng.chance(500)).then(|| generate_aim(rng));
         operator.plan.push(PlannedAction { at_ms, action, aim });
         at_ms += rng.range(pause_ms / 4, pause_ms * 7 / 4);
+    }
+    let upgrades = &mut fork(scenario.seed, "upgrades");
+    if upgrades.chance(UPGRADE_PERMILLE) {
+        if !is_set("operator.previous_release") {
+            operator.previous_release = upgrades.chance(600);
+        }
+        operator.plan.extend(generate_upgrade(upgrades, chaos_ms));
+        operator.plan.sort_by_key(|planned| planned.at_ms);
     }
     // Sometimes add a voter just before the faults end. If a server then cannot find the leader, no
     // later fault causes a failover that would hide the bug.
@@ -342,6 +370,34 @@ fn generate_action(rng: &mut RandomStream, cluster: Cluster) -> Action {
         ),
     ];
     actions[rng.weighted(&actions.map(|(weight, _)| weight))].1
+}
+
+/// Generates upgrades and rollbacks, after which the operator usually raises the feature level.
+fn generate_upgrade(rng: &mut RandomStream, chaos_ms: u64) -> Vec<PlannedAction> {
+    let mut plan = Vec::new();
+    let mut at_ms = 0;
+    for index in 0..rng.range(0, 3) {
+        at_ms += rng.range(0, chaos_ms / 6);
+        let count = rng.pick(&[1, 2, MACHINES_MAX, MACHINES_MAX]);
+        let action = if index % 2 == 0 {
+            Action::Upgrade { count }
+        } else {
+            Action::Rollback { count }
+        };
+        let aim = None;
+        plan.push(PlannedAction { at_ms, action, aim });
+    }
+    if rng.chance(800) {
+        at_ms += rng.range(0, chaos_ms / 6);
+        let rollbacks = rng.pick(&[0, 1, 2, MACHINES_MAX]);
+        let action = Action::RaiseLevel { rollbacks };
+        let aim = rng.chance(500).then(|| Aim {
+            joint: false,
+            ..generate_aim(rng)
+        });
+        plan.push(PlannedAction { at_ms, action, aim });
+    }
+    plan
 }
 
 fn generate_aim(rng: &mut RandomStream) -> Aim {

@@ -120,6 +120,58 @@ impl Record for StoredStat {
     }
 }
 
+/// The encoding of [`FeatureLevel::COMPACT_STATS`](crate::base::FeatureLevel::COMPACT_STATS): czxid,
+/// ctime, a byte with a bit for each other field that differs from its value in a new persistent
+/// node, and then those fields.
+impl StoredStat {
+    pub fn write_compact(&self, out: &mut Writer) {
+        let czxid = self.czxid.to_wire();
+        let longs = [
+            (self.mzxid.to_wire(), czxid),
+            (self.mtime, self.ctime),
+            (self.ephemeral_owner, 0),
+            (self.pzxid.to_wire(), czxid),
+        ];
+        let longs = longs.map(|(value, initial)| (value != initial).then_some(value));
+        let ints = [self.version, self.cversion, self.aversion];
+        let ints = ints.map(|value| (value != 0).then_some(value));
+        let present = (longs.iter().map(Option::is_some)).chain(ints.iter().map(Option::is_some));
+        out.long(czxid);
+        out.long(self.ctime);
+        out.byte(present.rfold(0, |bits, is_present| bits << 1 | u8::from(is_present)));
+        longs
+            .into_iter()
+            .flatten()
+            .for_each(|value| out.long(value));
+        ints.into_iter().flatten().for_each(|value| out.int(value));
+    }
+
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn read_compact(from: &mut Reader<'_>) -> Result<StoredStat, JuteError> {
+        let (czxid, ctime, present) = (from.long()?, from.long()?, from.byte()?);
+        if present >> 7 != 0 {
+            return Err(JuteError::BadValue(present.into(), "fields of a stat"));
+        }
+        let has = |bit: u8| present >> bit & 1 == 1;
+        let mut long = |bit, initial| if has(bit) { from.long() } else { Ok(initial) };
+        let (mzxid, mtime) = (long(0, czxid)?, long(1, ctime)?);
+        let (ephemeral_owner, pzxid) = (long(2, 0)?, long(3, czxid)?);
+        let mut int = |bit| if has(bit) { from.int() } else { Ok(0) };
+        Ok(StoredStat {
+            czxid: Zxid::from_wire(czxid),
+            mzxid: Zxid::from_wire(mzxid),
+            ctime,
+            mtime,
+            version: int(4)?,
+            cversion: int(5)?,
+            aversion: int(6)?,
+            ephemeral_owner,
+            pzxid: Zxid::from_wire(pzxid),
+        })
+    }
+}
+
 /// The next version. It wraps around but skips -1, which means "any version" in a request.
 pub const fn next_version(version: i32) -> i32 {
     match version.wrapping_add(1) {

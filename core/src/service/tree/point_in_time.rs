@@ -13,8 +13,8 @@
 
 use super::node::{Node, StoredStat};
 use super::{AclList, DataTree, path};
-use crate::base::Zxid;
 use crate::base::limits::{SNAPSHOT_ACLS_MAX, SNAPSHOT_VISITS_MAX};
+use crate::base::{FeatureLevel, Zxid};
 use crate::jute::{JuteError, Reader, Record, Writer};
 use crate::proto::Acl;
 use std::collections::BTreeMap;
@@ -52,6 +52,8 @@ struct OpenSnapshot {
     saved: BTreeMap<u32, Option<Arc<Node>>>,
     /// The serial numbers of the ACLs written so far, and their numbers in the snapshot.
     acls: BTreeMap<u64, i32>,
+    /// The level when the snapshot was opened, which decides its format.
+    level: FeatureLevel,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -78,11 +80,12 @@ impl DataTree {
     ///
     /// # Panics
     /// When a snapshot with this id is open.
-    pub fn snapshot_open(&mut self, id: SnapshotId) {
+    pub fn snapshot_open(&mut self, id: SnapshotId, level: FeatureLevel) {
         let open = OpenSnapshot {
             left: 0..self.nodes.end(),
             saved: BTreeMap::new(),
             acls: BTreeMap::new(),
+            level,
         };
         let before = self.snapshots.open.insert(id, open);
         assert!(before.is_none(), "snapshot {id:?} is open already");
@@ -116,7 +119,11 @@ impl DataTree {
                 out.string(node.path());
                 out.buffer(node.data());
                 write_acl(node.acl(), &mut open.acls, out);
-                node.stored().write(out);
+                if open.level >= FeatureLevel::COMPACT_STATS {
+                    node.stored().write_compact(out);
+                } else {
+                    node.stored().write(out);
+                }
             });
             if out.len() >= bytes_max {
                 break;
@@ -205,15 +212,17 @@ pub struct TreeLoader {
     tree: DataTree,
     digest: u64,
     acls: Vec<Arc<AclList>>,
+    level: FeatureLevel,
 }
 
 impl TreeLoader {
     /// Creates a loader. `digest` is the expected digest of the tree at `zxid`.
-    pub fn new(zxid: Zxid, digest: u64, hash_key: u64) -> TreeLoader {
+    pub fn new(zxid: Zxid, digest: u64, level: FeatureLevel, hash_key: u64) -> TreeLoader {
         TreeLoader {
             tree: DataTree::empty(zxid, hash_key),
             digest,
             acls: Vec::new(),
+            level,
         }
     }
 
@@ -221,7 +230,11 @@ impl TreeLoader {
         let path = from.string()?;
         let data = from.slice()?;
         let acl = self.read_acl(from)?;
-        let stat = StoredStat::read(from)?;
+        let stat = if self.level >= FeatureLevel::COMPACT_STATS {
+            StoredStat::read_compact(from)?
+        } else {
+            StoredStat::read(from)?
+        };
         if path::validate(&path).is_err() {
             return Err(misplaced("the path is invalid", &path));
         }

@@ -9,8 +9,8 @@ use gamekeeper_core::base::disk::{DiskSpace, Volume};
 use gamekeeper_core::base::event::Role;
 use gamekeeper_core::base::limits::{Limits, PEER_FRAME_BYTES_MAX};
 use gamekeeper_core::base::{
-    ConnId, DiskDone, DiskError, DiskOp, DiskRequest, DiskValue, Event, LinkId, Mono, Now,
-    ServerId, SessionId, Zxid,
+    ConnId, DiskDone, DiskError, DiskOp, DiskRequest, DiskValue, Event, FeatureLevel, LinkId, Mono,
+    Now, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
@@ -291,6 +291,22 @@ impl Cluster {
             .retain(|(at, _), (other, _)| *at != id && *other != id);
     }
 
+    /// Sets the highest feature level that a server supports from its next start.
+    pub fn install(&mut self, id: ServerId, level_max: FeatureLevel) {
+        let config = &mut self.host(id).config;
+        (config.zab.level_max, config.store.level_max) = (level_max, level_max);
+    }
+
+    pub fn files(&self, id: ServerId) -> BTreeMap<String, Vec<u8>> {
+        self.hosts[&id].disk.files.clone()
+    }
+
+    /// The links of a server.
+    pub fn links(&self, id: ServerId) -> Vec<LinkId> {
+        let own = self.links.keys().filter(|(server, _)| *server == id);
+        own.map(|(_, link)| *link).collect()
+    }
+
     pub fn server(&self, id: ServerId) -> &Server {
         self.hosts[&id]
             .server
@@ -342,7 +358,7 @@ impl Cluster {
         next.filter(|(at, _)| *at <= end)
     }
 
-    fn step(&mut self, to: ServerId, input: Input) {
+    pub fn step(&mut self, to: ServerId, input: Input) {
         if let Some(waiting) = self.paused.get_mut(&to) {
             waiting.push(input);
             return;

@@ -50,7 +50,7 @@ pub struct Host {
     pub quorum: SocketAddr,
     pub clients: SocketAddr,
     election: SocketAddr,
-    admin: SocketAddr,
+    pub admin: SocketAddr,
     dir: TempDir,
     process: RefCell<Option<Child>>,
 }
@@ -273,7 +273,7 @@ impl Host {
     /// Runs requests in a session on this server. Retries in a new session until the server
     /// replies.
     #[track_caller]
-    fn request<T>(
+    pub fn request<T>(
         &self,
         requests: impl AsyncFn(&Client) -> Result<T, ClientError>,
     ) -> Result<T, ErrorCode> {

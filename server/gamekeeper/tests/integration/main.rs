@@ -18,3 +18,4 @@ mod recover;
 mod restore;
 mod takeover;
 mod tls;
+mod upgrade;

@@ -8,7 +8,7 @@ use crate::run::deployment::{Roster, ServerFile};
 use crate::run::run_state::RunState;
 use crate::run::voter_sets::VoterSet;
 use crate::scenario::{Action, PlannedAction, Scenario, election_ms_max};
-use gamekeeper_core::base::ServerId;
+use gamekeeper_core::base::{FeatureLevel, ServerId};
 use gamekeeper_runner::nemesis::Nemesis;
 use gamekeeper_runner::plan::{Fault, KillMode, Target};
 use gamekeeper_world::random::{RandomStream, fork};
@@ -93,6 +93,12 @@ impl Situation<'_> {
             Action::CorruptCandidate {} => self.corrupt_candidate(),
             Action::Transfer { target } => self.transfer(ServerId(self.nemesis.resolve(target))),
             Action::LowDisk { target, all } => Ok(self.low_disk(self.member(target), all)),
+            Action::Upgrade { count } => Ok(self.install(FeatureLevel::LATEST, count)),
+            Action::Rollback { .. } if self.state.deployment.releases.is_confirmed => {
+                Err(Obstacle::Lasting("the upgrade is confirmed"))
+            }
+            Action::Rollback { count } => Ok(self.install(FeatureLevel::FIRST, count)),
+            Action::RaiseLevel { rollbacks } => Ok(self.raise_level(rollbacks)),
         }
     }
 
@@ -451,6 +457,41 @@ impl Situation<'_> {
         steps.push(Step::Sleep(self.rng.range(1_500, 8_000)));
         steps.extend(servers.iter().map(|server| Step::LimitDisk(*server, None)));
         steps.push(Step::AwaitGrowth);
+        steps
+    }
+
+    /// Installs a release on at most `count` of the members that have the other one.
+    fn install(&mut self, level_max: FeatureLevel, count: u16) -> Vec<Step> {
+        let mut members = self.shuffled_members();
+        members.retain(|id| self.state.deployment.releases.level_max(*id) != level_max);
+        let restart = |server| self.restart(server, Step::Install(server, level_max));
+        members
+            .into_iter()
+            .take(count.into())
+            .flat_map(restart)
+            .collect()
+    }
+
+    fn raise_level(&mut self, rollbacks: u16) -> Vec<Step> {
+        self.state.deployment.releases.is_confirmed = true;
+        let mut steps = vec![Step::RaiseLevel(READY_MS_MAX), self.downtime()];
+        let mut mistaken = self.shuffled_members();
+        mistaken.truncate(rollbacks.into());
+        for &server in &mistaken {
+            let install = Step::Install(server, FeatureLevel::FIRST);
+            steps.extend([Step::Stop(server), install, Step::Start(server)]);
+        }
+        steps.push(Step::Sleep(self.rng.log_range(100, 4_000)));
+        for server in self.shuffled_members() {
+            let level_max = self.state.deployment.releases.level_max(server);
+            if level_max < FeatureLevel::LATEST || mistaken.contains(&server) {
+                steps.extend(self.restart(server, Step::Install(server, FeatureLevel::LATEST)));
+            }
+        }
+        // A removed server that is still running keeps the previous release until it restarts.
+        let outsiders = self.outsiders().into_iter();
+        steps.extend(outsiders.map(|server| Step::Install(server, FeatureLevel::LATEST)));
+        steps.push(Step::RaiseLevel(2 * READY_MS_MAX));
         steps
     }
 

@@ -16,7 +16,7 @@ use super::hosts::WorldBuilder;
 use super::run_state::RunState;
 use crate::scenario::{Aim, PlannedAction, election_ms_max};
 use copy::RestoredCopy;
-use gamekeeper_core::base::ServerId;
+use gamekeeper_core::base::{FeatureLevel, Input, ServerId};
 use gamekeeper_reports::rundir::OPERATOR_STOP;
 use gamekeeper_runner::nemesis::{FaultInjector, Nemesis};
 use gamekeeper_runner::plan::{Direction, Fault, KillMode, PlannedFault, Target};
@@ -50,6 +50,11 @@ enum Step {
     UpdateFile(ServerId),
     /// Gives a machine a new host name. The old one no longer resolves.
     Rename(ServerId),
+    /// Installs the release with this highest feature level, for the machine's next start.
+    Install(ServerId, FeatureLevel),
+    /// Asks the leader to raise the feature level until it has logged the new level, for at most this
+    /// many milliseconds.
+    RaiseLevel(u64),
     SetMoving(Option<ServerId>),
     ForbidBootstrap(ServerId),
     /// Allows a server to bootstrap if it is empty. Without `server.N` lines an empty server cannot
@@ -298,7 +303,7 @@ impl Operator {
     /// The maximum duration of a step, if it waits for a bounded time.
     fn wait_ms(&self, step: &Step) -> Option<u64> {
         match step {
-            Step::Sleep(ms) | Step::AwaitServing(_, ms) => Some(*ms),
+            Step::Sleep(ms) | Step::AwaitServing(_, ms) | Step::RaiseLevel(ms) => Some(*ms),
             Step::AwaitClaim { .. } | Step::AwaitTransfer(_) => Some(self.election_ms()),
             Step::AwaitCopy => Some(3 * self.election_ms()),
             _ => None,
@@ -331,6 +336,25 @@ impl Operator {
                 self.write(*server, file);
             }
             Step::Rename(server) => self.rename(*server),
+            Step::Install(server, level_max) => {
+                let what = format_args!("installs the release with feature level {level_max}");
+                self.log(self.host(*server), what);
+                self.state()
+                    .deployment
+                    .releases
+                    .install(*server, *level_max);
+            }
+            Step::RaiseLevel(_) => {
+                let mut state = self.state();
+                let Some(leader) = state.leader().filter(|_| !is_over) else {
+                    return is_over;
+                };
+                let status = state.status(leader);
+                if status.level < FeatureLevel::LATEST {
+                    status.command = Some(Input::RaiseLevel(FeatureLevel::LATEST));
+                    return false;
+                }
+            }
             Step::SetMoving(server) => self.state().deployment.moving = *server,
             Step::ForbidBootstrap(server) => {
                 self.state().invariants.allow_bootstrap(*server, false)

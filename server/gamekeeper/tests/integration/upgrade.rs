@@ -1,0 +1,195 @@
+//! Raising the feature level, and the data directories that each release has written.
+
+use crate::deployment::{
+    Host, assert_nodes, bootstrap, hosts, kill_all, leader, start_all, wait_for, wait_until,
+};
+use crate::operator::{EPHEMERAL, SUPER_DIGEST, get_as};
+use gamekeeper_client::{Client, ClientConfig, ClientError};
+use gamekeeper_core::base::FeatureLevel;
+use gamekeeper_core::proto::{Acl, CreateMode, Id, perms};
+use gamekeeper_tokio::TokioRuntime;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Command;
+
+const LATEST: u32 = FeatureLevel::LATEST.0;
+
+/// The archives of data directories, named `VERSION-level-N.tar.gz`. They are never replaced.
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/releases");
+
+/// The status and the whole text of the response to a request for a level.
+fn raise_as(password: &str, host: &Host, level: &str) -> (u16, String) {
+    let mut stream = TcpStream::connect(host.admin).expect("connects");
+    let request = format!(
+        "POST /commands/raise_feature_level?level={level} HTTP/1.0\r\n\
+         Authorization: digest super:{password}\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes()).expect("sends");
+    let mut text = String::new();
+    stream.read_to_string(&mut text).expect("receives");
+    (text[9..12].parse().expect("a status"), text)
+}
+
+#[track_caller]
+fn wait_response(host: &Host, level: u32, status: u16, text: &str) {
+    wait_until(text, || {
+        let response = raise_as("admin", host, &level.to_string());
+        response.0 == status && response.1.contains(text)
+    });
+}
+
+#[test]
+fn the_super_user_raises_the_level_on_the_leader_once_every_member_is_in_sync() {
+    let all = hosts::<3>();
+    bootstrap(&all, SUPER_DIGEST);
+    let leader = leader(&all);
+    let follower = all
+        .iter()
+        .find(|host| host.id != leader.id)
+        .expect("exists");
+    let latest = LATEST.to_string();
+    let path = format!("/commands/raise_feature_level?level={latest}");
+    assert_eq!(get_as("digest super:admin", leader.admin, &path).0, 405);
+    assert_eq!(raise_as("wrong", leader, &latest).0, 403);
+    assert_eq!(raise_as("admin", leader, "latest").0, 400);
+    wait_response(follower, LATEST, 409, "is not the leader");
+    wait_response(
+        leader,
+        LATEST + 1,
+        409,
+        "[1,2,3] run a release that does not",
+    );
+    follower.kill();
+    wait_until("its absence", || leader.metric("learners") == Some(1));
+    wait_response(leader, LATEST, 409, "are not in sync");
+    assert_eq!(leader.metric("feature_level"), Some(1));
+
+    follower.start();
+    wait_response(leader, LATEST, 200, "the feature level is");
+    wait_response(follower, LATEST, 200, "the feature level is");
+    wait_response(leader, 1, 409, "cannot be lowered");
+    kill_all(&all);
+    start_all(&all);
+    assert_nodes(&all, &["data"]);
+    for host in &all {
+        assert_eq!(host.metric("feature_level"), Some(LATEST.into()));
+    }
+}
+
+/// Every node with its data and its stat, as a client sees them. The server verifies the rest of a
+/// snapshot by its digest. The text is stored in the
+/// fixtures, so its format must not change.
+fn listing(host: &Host) -> String {
+    let listed = host.request(async |client| {
+        let (mut text, mut paths) = (String::new(), BTreeSet::from(["/fixture".to_string()]));
+        while let Some(path) = paths.pop_first() {
+            let (data, s) = client.get(&path, false).await?;
+            let data = String::from_utf8_lossy(data.as_deref().unwrap_or_default());
+            let longs = [
+                s.czxid.to_wire(),
+                s.mzxid.to_wire(),
+                s.pzxid.to_wire(),
+                s.ctime,
+                s.mtime,
+                s.owner.0,
+            ];
+            let ints = [s.version, s.cversion, s.aversion];
+            text += &format!("{path} {data} {longs:?} {ints:?}\n");
+            let children = client.children(&path, false).await?;
+            paths.extend(children.iter().map(|child| format!("{path}/{child}")));
+        }
+        Ok(text)
+    });
+    listed.expect("lists")
+}
+
+fn tar(arguments: &[&str], host: &Host) {
+    let status = Command::new("tar")
+        .args(arguments)
+        .current_dir(host.path("data"))
+        .status();
+    assert!(status.expect("runs").success());
+}
+
+#[test]
+fn the_files_of_every_release_are_read() {
+    let mut levels = BTreeSet::new();
+    for entry in fs::read_dir(FIXTURES).expect("lists") {
+        let archive = entry.expect("lists").path().display().to_string();
+        let [host] = hosts::<1>();
+        tar(&["--no-same-owner", "-xzf", &archive], &host);
+        host.configure("", "");
+        host.start();
+        assert_eq!(listing(&host), host.read("data/listing"), "{archive}");
+        let level = wait_for("the level", || host.metric("feature_level"));
+        assert!(archive.ends_with(&format!("-level-{level}.tar.gz")));
+        levels.insert(level as u32);
+    }
+    assert_eq!(levels, (1..=LATEST).collect(), "run write_fixtures");
+}
+
+/// Creates nodes whose stats differ in every field, in a session that outlives any test.
+async fn populate(host: &Host, root: &str) -> Result<(), ClientError> {
+    let config = ClientConfig::new(vec![host.clients], 3_600_000);
+    let (client, _events) = Client::open(&TokioRuntime::new(), config, ());
+    let path = |name: &str| format!("{root}{name}");
+    for name in ["", "/unchanged", "/set", "/acl", "/deleted"] {
+        let (path, mode) = (path(name), CreateMode::default());
+        client
+            .create(&path, path.clone(), mode, Acl::open())
+            .await?;
+    }
+    client
+        .create(&path("/ephemeral"), "", EPHEMERAL, Acl::open())
+        .await?;
+    client.set(&path("/set"), "changed", 0).await?;
+    let readable = Acl {
+        perms: perms::READ | perms::ADMIN,
+        id: Id::anyone(),
+    };
+    client.set_acl(&path("/acl"), vec![readable], 0).await?;
+    client.delete(&path("/deleted"), 0).await?;
+    assert!(client.delete(&path("/deleted"), 0).await.is_err());
+    // Dropping the client would close its session.
+    std::mem::forget(client);
+    Ok(())
+}
+
+#[test]
+#[ignore = "adds this release's fixtures to the repository"]
+fn write_fixtures() {
+    for level in 1..=LATEST {
+        let version = env!("CARGO_PKG_VERSION");
+        let archive = format!("{FIXTURES}/{version}-level-{level}.tar.gz");
+        assert!(!fs::exists(&archive).expect("looks"), "{archive} exists");
+        let [host] = hosts::<1>();
+        // The first nodes end up in a snapshot, and the others only in the log.
+        for (root, snap_count) in [("/fixture", 4), ("/fixture/logged", 100_000)] {
+            let settings =
+                format!("{SUPER_DIGEST}\nmaxSessionTimeout=3600000\nsnapCount={snap_count}");
+            host.configure("", &settings);
+            host.restart();
+            host.wait_ready();
+            wait_response(&host, level, 200, "the feature level is");
+            let runtime = tokio::runtime::Runtime::new().expect("starts");
+            runtime.block_on(populate(&host, root)).expect("writes");
+            let is_written = || snap_count > 4 || host.metric("cnt_snapshottime") > Some(3);
+            wait_until("snapshots", || !listing(&host).is_empty() && is_written());
+        }
+        fs::write(host.path("data/listing"), listing(&host)).expect("writes");
+        host.kill();
+        tar(
+            &[
+                "--owner=0",
+                "--group=0",
+                "-czf",
+                &archive,
+                "gamekeeper",
+                "listing",
+            ],
+            &host,
+        );
+    }
+}
