@@ -183,7 +183,7 @@ imports() {
 takeover_tests() { ci/steps/install-clients.sh && e2e takeover; }
 takeover() { part takeover takeover_tests; }
 
-# Fills real file systems, and escapes by deleting znodes.
+# Fills real file systems, and checks that deleting znodes makes the ensemble writable again.
 disks() { part disks e2e full_disks; }
 
 # Starts ensembles from the configurations that deployment tools generate.

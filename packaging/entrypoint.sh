@@ -45,7 +45,7 @@ if [ ! -e "$data/myid" ]; then
   case $listed in '' | *[!0-9]*) listed=1 ;; esac # No line has this host, or several do.
   echo "${ZOO_MY_ID:-$listed}" > "$data/myid"
 fi
-# A flag instead of a line, so that it also applies to a mounted zoo.cfg.
+# Use a JVM flag instead of a zoo.cfg line, so that the setting also applies to a mounted zoo.cfg.
 [ -z "${ZOO_TAKEOVER:-}" ] || export JVMFLAGS="${JVMFLAGS:-} -Dzookeeper.gamekeeper.takeover=$ZOO_TAKEOVER"
 
 for name in $(env | sed -nE 's/^(ZOO_[A-Za-z0-9_]*)=.*/\1/p'); do

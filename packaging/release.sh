@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the artifacts of a release, for this machine's architecture, in target/artifacts.
+# Builds the artifacts of a release, for the host's architecture, in target/artifacts.
 #
 #   packaging/release.sh            all steps but `image`
 #   packaging/release.sh STEP...    only these steps:

@@ -1,4 +1,4 @@
-"""Clients fill the real file systems of three servers, which then restart, and escape by deleting.
+"""Clients fill the real file systems of three servers, which then restart. Deletes must free the space.
 
 Needs root, ip, unshare and kazoo. The test runs this file in namespaces of its own, where it mounts tmpfs.
 """

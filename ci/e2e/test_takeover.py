@@ -134,7 +134,7 @@ class Writer(threading.Thread):
         assert KazooState.LOST not in self.states and self.is_alive()
 
 
-# The line of its log at which a server with recent data is killed and restarted.
+# A server with recent data is killed and restarted when it logs this line.
 STEPS = {
     "fence": "fenced Apache",
     "import": "took over Apache",

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Usage: upgrade.sh START_TIME
 # Runs the previous release, the current one, the previous one again, and finally the current one.
-# The release changes every three seconds, one second later on each server.
+# The release changes every three seconds, with an offset of one second between the servers.
 first=$(($1 + SIM_ID))
 while now=$(date +%s); step=$(((now - first) / 3)); [ $step -lt 3 ]; do
     release=./gamekeeper-previous

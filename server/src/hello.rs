@@ -1,9 +1,9 @@
 //! The hello: the first message in either direction of a connection between servers.
 //!
-//! The hello negotiates the protocol version, and detects misconfiguration, such as a wrong address.
-//! The ensemble is identified by the status message that follows. The hello does not authenticate
-//! the peer; [`crate::peer_auth`] and TLS do. The layout is in `docs/FORMATS.md`, and is the same in
-//! every release.
+//! The hello negotiates the protocol version, and detects misconfiguration, such as a wrong
+//! address. The ensemble is identified by the status message that follows. The hello does not
+//! authenticate the peer; [`crate::peer_auth`] and TLS do. The layout is in `docs/FORMATS.md`, and
+//! is the same in every release.
 
 use crate::peer_auth::AuthError;
 use bytes::{Buf, BufMut};

@@ -62,7 +62,7 @@ pub async fn run(line: &Line, session: &Session, path: &str) -> Result<Reply, Fa
         }
         let is_unreadable = outcome == Err(ClientError::Server(ErrorCode::NoAuth));
         if is_unreadable {
-            // Some servers return the stat without the permission to read.
+            // Some servers return the stat even if the client lacks the READ permission.
             outcome = read(session, Request::exists(&path, false)).await;
         }
         let added = tree.add(next, outcome, is_unreadable);

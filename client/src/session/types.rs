@@ -35,7 +35,7 @@ impl ClientConfig {
 }
 
 impl<A> ClientConfig<A> {
-    /// Returns what the state machine needs, which knows a server only by its index.
+    /// Returns the settings for the state machine, which identifies a server only by its index.
     pub(crate) fn without_addresses(&self) -> ClientConfig<()> {
         ClientConfig {
             servers: vec![(); self.servers.len()],

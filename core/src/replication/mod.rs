@@ -165,7 +165,8 @@ impl Replication {
         match self.codec.decode(message) {
             Ok(message) => self.step(now, ZabInput::Message { link, message }),
             Err(_) => {
-                // The checksum was valid, so the sender does not keep to the negotiated version.
+                // The checksum was valid, so the sender has violated the negotiated protocol
+                // version.
                 let probe = "closed a link after a message that cannot be decoded";
                 out.extend(Event::warning(probe).map(Output::Event));
                 out.push(Output::LinkClose { link });
@@ -336,7 +337,8 @@ impl Replication {
         let zxid = self.zab()?.delivered();
         let is_due = self.schedule.is_due()
             || self.schedule.has_changes() && self.store.wants_snapshot(zxid);
-        // The size of a snapshot is an estimate, so it is worth a try once the log is blocked.
+        // The size of a snapshot is an estimate, so try to write one anyway once the log is
+        // blocked.
         let may_fit = || self.schedule.log_full || self.store.has_snapshot_space();
         if !is_due || self.store.snapshot_busy() || !may_fit() {
             return None;

@@ -100,7 +100,8 @@ pub struct ServiceConfig {
     pub read_only_wait_ms: Option<u64>,
     /// Enables the audit log, with this name for the user that the server runs as.
     pub audit: Option<String>,
-    /// The latency from which a request is reported as slow, in ms; `None` disables the reports.
+    /// The latency at or above which a request is reported as slow, in ms; `None` disables the
+    /// reports.
     pub slow_request_ms: Option<u64>,
     /// Randomness for session ids. It must differ in every process, so that a restarted server does
     /// not hand out an id it handed out before.

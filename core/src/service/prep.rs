@@ -309,7 +309,8 @@ fn set_acl(
     check_acl(draft, &node.acl, perms::ADMIN, requester)?;
     quota_access::check_admin(draft, &r.path, &acl, requester)?;
     expect_version(r.version, node.aversion)?;
-    // Each distinct ACL takes space. An open one is allowed, because deleting may require it.
+    // Each distinct ACL takes space. A single `world` entry is allowed, because a client may have
+    // to open up a node before it can delete the node's children.
     check_space(
         draft,
         !matches!(&acl[..], [only] if &*only.id.scheme == "world"),

@@ -21,7 +21,7 @@ use bytes::Bytes;
 
 const MAGIC: i32 = 0x474b_5342;
 /// Version 1 had the nodes in the order of their paths, and version 2 had no lineage. Each later
-/// version belongs to a feature level.
+/// version corresponds to one feature level.
 const VERSION_MAX: i32 = FeatureLevel::LATEST.snapshot_version();
 
 const TAG_PAD: u8 = 0;

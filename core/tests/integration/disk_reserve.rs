@@ -1,4 +1,4 @@
-//! Clients fill the disks, and escape by deleting znodes.
+//! Clients fill the disks, and then delete znodes until all writes succeed again.
 
 use crate::server::{ONE, create, create_node};
 use crate::testbed::Cluster;

@@ -32,7 +32,7 @@ fn every_voter_can_take_over_while_all_clients_write() {
                     c.input(leader, Input::TransferLeadership(*to));
                 }
             }
-            // The clock stands still, so the transfer waits for no timeout.
+            // The clock does not advance, which shows that the transfer needs no timeout.
             c.run_until_idle();
             assert_eq!(c.leader(), Some(*to), "{voters} voters, round {round}");
             for (_, conn) in &conns {

@@ -69,7 +69,8 @@ jaas:
 networkPolicy:
   # Only the servers can reach the quorum port.
   enabled: true
-  # The peers that may reach the client ports and the metrics port. An empty list allows all.
+  # The NetworkPolicy peers that may reach the client ports and the metrics port. An empty list
+  # allows all.
   clients: []
   monitoring: []
 

@@ -10,8 +10,8 @@ use gamekeeper_core::service::traffic::Latency;
 use std::fs;
 use std::path::PathBuf;
 
-/// The ZooKeeper version whose protocol this server implements, followed by Gamekeeper's own version
-/// and commit. Collectors parse ZooKeeper's form `VERSION, built on DATE`.
+/// The ZooKeeper version whose protocol this server implements, followed by Gamekeeper's own
+/// version and commit. Collectors parse ZooKeeper's form `VERSION, built on DATE`.
 pub const VERSION: &str = concat!(
     "3.9.4-gamekeeper-",
     env!("CARGO_PKG_VERSION"),

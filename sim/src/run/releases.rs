@@ -21,7 +21,7 @@ const SNAP_CHUNK: u8 = 8;
 /// The bytes before the version of a snapshot body. As in `disk_corruption`, the format is parsed
 /// independently of the server's code.
 const BODY_BEGIN: &[u8] = b"\x01GKSB";
-/// How far into a message or a write the version of a body can end.
+/// The greatest offset in a message or a write at which the version of a snapshot body can end.
 const BODY_BEGIN_BYTES_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default)]

@@ -290,8 +290,8 @@ impl Reader<'_> {
         FormatError::new(self.line, "form", reason)
     }
 
-    /// Returns an error that a missing closing delimiter causes. Such an error is noticed far from
-    /// the mistake, so it names the line on which the form begins.
+    /// Returns the error for a missing closing delimiter. Such an error is noticed far from the
+    /// mistake, so it names the line on which the form begins.
     fn unclosed(&self, reason: &str) -> FormatError {
         FormatError::new(self.form_line.unwrap_or(self.line), "form", reason)
     }

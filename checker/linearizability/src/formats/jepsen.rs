@@ -131,8 +131,8 @@ pub(super) fn normalise(mut calls: Vec<Call>) -> Result<Vec<Call>, FormatError> 
     }
 }
 
-/// Returns whether the values include a key: if operations such as `:read` are invoked with
-/// `[key nil]` or, if there are none, every `:cas` has a key.
+/// Returns whether the values include a key. They do if operations such as `:read` are invoked with
+/// `[key nil]`. In a history without such operations, they do if every `:cas` has a key.
 ///
 /// # Errors
 /// Only some of the reads look as if they had a key, so that either interpretation is a guess.

@@ -16,7 +16,7 @@ use crate::models::{
 use crate::{Budget, Linearization, Model, OperationOf, Verdict, Violation, check_within};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of initial states to try that the violation itself does not suggest.
+/// Maximum number of initial states to try, besides those that the violating operation suggests.
 const UNLIKELY_STARTS_MAX: usize = 8;
 /// Maximum number of configurations that the search may visit for each of those states.
 const UNLIKELY_CONFIGURATIONS_MAX: u64 = 1_000_000;
@@ -110,8 +110,8 @@ struct Judge<'a, M: Inferable> {
 }
 
 impl<M: Inferable> Judge<'_, M> {
-    /// Checks operations within the remaining budget, but at most `most` configurations. Without a
-    /// `start`, objects begin as the settings say.
+    /// Checks operations within the remaining budget, visiting at most `most` configurations.
+    /// Without a `start`, the object has the model's initial state.
     fn search(&mut self, history: &Object<M>, start: Option<&M::State>, most: u64) -> Verdict {
         let mut model = self.case.model.clone();
         model.start = start.cloned().or(model.start);
@@ -311,8 +311,8 @@ impl Inferable for Queue {
     }
 }
 
-/// Returns the state with the elements that were observed before any operation was invoked to
-/// insert them, in order of observation, unless there are none.
+/// Returns a state that holds the elements that were observed before their insertion was invoked,
+/// in order of observation. Returns no state if there is no such element.
 fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
     object: &Object<M>,
     names: &Symbols,
@@ -354,8 +354,8 @@ fn preexisting<M: Inferable<State: FromIterator<Symbol>>>(
 
 impl Inferable for Counter {
     /// Returns the initial values that are consistent with the first observed sum, depending on
-    /// which concurrent additions it includes. Negative values are excluded, because they would mask
-    /// a counter that loses additions.
+    /// which concurrent additions it includes. Negative values are excluded, because they would
+    /// mask a counter that loses additions.
     fn starts(object: &Object<Self>, _: usize, _: &Symbols) -> Vec<Start<i64>> {
         let all = object.iter().enumerate();
         let sums = all.filter_map(|(index, one)| Some((index, one, one.outcome??)));

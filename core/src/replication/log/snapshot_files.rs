@@ -225,9 +225,9 @@ pub(super) struct Snapshots {
     unsynced_max: usize,
     /// The finished snapshots, by generation and zxid.
     files: BTreeSet<(u64, Zxid)>,
-    /// The size of the newest of them, if this process has written it.
+    /// The size of the newest snapshot, if this process has written it.
     newest_bytes: Option<u64>,
-    /// True once the newest of them may be the only one; see [`Snapshots::confirm_newest`].
+    /// True once it is safe to keep only the newest snapshot; see [`Snapshots::confirm_newest`].
     is_confirmed: bool,
     confirming: Option<JobId>,
     local: Option<SnapshotWriter>,
@@ -420,11 +420,12 @@ impl Snapshots {
         }
     }
 
-    /// Prepares a snapshot that recovery has found for being the only one. After a failed sync of
-    /// the directory (row D5) its name may be visible without being durable, so the file is renamed
-    /// away and back. If the process crashes in between, recovery uses the previous snapshot and the
-    /// log, which begins after `log_base`. If the log does not reach back that far, the older files
-    /// are useless and nothing has to be done.
+    /// Makes the newest snapshot durable if recovery found it, so that the older ones can be
+    /// deleted. After a failed sync of the directory (row D5), the snapshot's name may be visible
+    /// without being durable, so the file is renamed away and back. If the process crashes in
+    /// between, recovery uses the previous snapshot and the log, which begins after `log_base`. If
+    /// the log does not reach back that far, the older files are useless and nothing has to be
+    /// done.
     pub fn confirm_newest(&mut self, log_base: Zxid, jobs: &mut Jobs, out: &mut StoreOut) {
         let mut files = self.files.iter().rev().copied();
         let Some((generation, zxid)) = files.next() else {

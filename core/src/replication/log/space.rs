@@ -5,12 +5,13 @@
 //! The store therefore treats the size of the next snapshot as taken, and calls the rest of the
 //! free space its *headroom*. The headroom is compared with a *margin*:
 //!
-//! | headroom below | the store |
-//! |---|---|
-//! | two margins | keeps only the newest snapshot, and writes another as soon as that frees enough space |
-//! | one margin | reports a low disk, so that the leader can reject writes that grow the data |
-//! | half a margin | paces appends while it writes a snapshot, so that the log cannot take that snapshot's space |
-//! | zero | begins no snapshot, because it would fail and block the log |
+//! * Below two margins, the disk is *tight*. The store keeps only the newest snapshot, and writes
+//!   another as soon as that frees enough space.
+//! * Below one margin, the disk is *low*. The store reports this, so that the leader can reject
+//!   writes that grow the data.
+//! * Below half a margin, the store paces appends while it writes a snapshot, so that the log
+//!   cannot take that snapshot's space.
+//! * Below zero, the store begins no snapshot, because the snapshot would fail and block the log.
 //!
 //! Nothing here is stored, so a restart reaches the same decisions.
 
@@ -20,11 +21,12 @@ use crate::base::disk::{DiskLane, DiskOp, DiskSpace, DiskValue, Volume};
 use crate::base::limits::SPACE_CHECK_MS;
 use crate::base::time::Mono;
 
-/// The reserve takes at most one part in this many of a volume.
+/// The configured reserve is capped at the size of the volume divided by this number.
 const VOLUME_PARTS: u64 = 4;
 
-/// The number of measurements for which a disk still counts as tight after it has recovered. The
-/// rest of an operator's deletes then free their space too, and do not wait for ordinary snapshots.
+/// The number of measurements for which a disk still counts as tight after it has recovered. If an
+/// operator is still deleting znodes, the remaining deletes then also free their space without
+/// waiting for a regular snapshot.
 const TIGHT_CHECKS: u32 = 60;
 
 /// The lower bound of the segment size on a disk that is nearly full, in bytes.
@@ -51,7 +53,7 @@ struct Headroom {
 }
 
 impl Headroom {
-    /// True if fewer than this many quarters of the margin remain after the pending writes.
+    /// True if the headroom after the pending writes is less than `quarters` / 4 margins.
     fn is_below(self, quarters: i128) -> bool {
         self.bytes - self.pending < self.margin * quarters / 4
     }
@@ -197,9 +199,10 @@ impl SpaceMonitor {
         !self.is_stale && self.headroom(usage).is_none_or(|[data, _]| data.bytes >= 0)
     }
 
-    /// True if appends must wait for the progress of the current snapshot. The log may use half of
-    /// its headroom in proportion to that progress. It must not stop for the whole snapshot,
-    /// because a server whose log stalls for `syncLimit` ends its role.
+    /// True if appends must wait for the progress of the current snapshot. During a snapshot, the
+    /// log may use up to half of its headroom, in proportion to that progress. Appends must not
+    /// stop for the whole snapshot, because a server whose log stalls for `syncLimit` stops leading
+    /// or following.
     pub fn delays_appends(&self, usage: Usage) -> bool {
         let (Some((total, logged)), Some([_, log])) = (self.writing, self.headroom(usage)) else {
             return false;

@@ -374,8 +374,8 @@ impl RunningStore {
         }
     }
 
-    /// Applies the rules of the disk reserve. The disk is reported low only after the purge has
-    /// been measured.
+    /// Applies the rules of the disk reserve. The disk is reported as low only after the store has
+    /// purged old files and measured the free space again.
     fn review_space(&mut self, jobs: &mut Jobs, out: &mut StoreOut) {
         let usage = self.usage();
         self.space.update_writing(usage);

@@ -115,8 +115,9 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     }
 }
 
-/// Checks that every voter has fenced a server of the old ensemble, which a voter with a wrong disk
-/// has not. A majority must also have imported data, so that every old quorum is represented.
+/// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
+/// wrong disk fails this check. A majority must also have imported data, so that every old quorum
+/// is represented.
 fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     let ids = |is_wanted: fn(&InitialVoter) -> bool| -> Vec<ServerId> {
         let wanted = voters.iter().filter(|voter| is_wanted(voter));
@@ -159,7 +160,7 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
         .chain(observers.map(|observer| (observer, seat(true, None))));
     let last = local.log.last();
     // Older data has a higher zxid if it was imported later. The first configuration must exceed
-    // that zxid, or its holder would not vote for this server.
+    // that zxid, or the server with the older data would not vote for this server.
     let highest = highest.unwrap_or(last);
     let zxid = match last.counter().checked_add(1) {
         Some(counter) if last == highest => Zxid::new(last.epoch(), counter),

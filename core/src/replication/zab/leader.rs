@@ -209,7 +209,7 @@ impl Leader {
             is_responsive.then_some(learner.is_disk_low)
         };
         let voters = local.voters();
-        // Without a responsive quorum nothing is known, and the last decision stays.
+        // Without a responsive quorum the leader cannot decide, so it keeps its last decision.
         if !voters.is_quorum(|voter| is_low(voter).is_some()) {
             return;
         }

@@ -180,8 +180,8 @@ impl LocalState {
         all.find(|configuration| configuration.zxid <= self.committed())
     }
 
-    /// The feature level of the last configuration in the log, committed or not. A server can follow
-    /// this one only if its release supports that level.
+    /// The feature level of the last configuration in the log, committed or not. A server can
+    /// follow this one only if its release supports that level.
     pub(super) fn level(&self) -> FeatureLevel {
         (self.configuration()).map_or(FeatureLevel::FIRST, |last| last.level)
     }
@@ -388,7 +388,7 @@ impl LocalState {
     }
 
     /// Prefers a voter in elections, for long enough that the leader can step down and the voter
-    /// can notice it.
+    /// can notice the election.
     pub(super) fn prefer(&mut self, successor: ReplicaId, now: Mono) {
         self.successor = Some((successor, now.plus_ms(2 * self.config.leader_timeout_ms())));
     }
@@ -507,8 +507,8 @@ impl LocalState {
         !self.is_writing() && !self.is_fenced() && self.backoff_until.is_none()
     }
 
-    /// Makes this server unavailable for a backoff period after a failed synchronisation, so that it
-    /// does not retry in a tight loop.
+    /// Makes this server unavailable for a backoff period after a failed synchronisation, so that
+    /// it does not retry in a tight loop.
     pub(super) fn back_off(&mut self, now: Mono) {
         self.backoff_until = Some(now.plus_ms(self.config.quorum_timeout_ms()));
     }

@@ -78,9 +78,10 @@ pub struct ZabConfig {
     pub process: ProcessId,
     /// Random: the id of the ensemble if this process bootstraps one.
     pub new_ensemble: EnsembleId,
-    /// If the data directory was imported: the position that the data had in the ensemble from which
-    /// it came. The zxid of an import is derived from the clock, so it cannot tell which data is more
-    /// recent. The position is zero if a takeover has fenced the old server, but found no log to import.
+    /// If the data directory was imported: the position that the data had in the ensemble from
+    /// which it came. The zxid of an import is derived from the clock, so that zxid does not show
+    /// which data is more recent. The position is zero if a takeover has fenced the old server, but
+    /// found no log to import.
     pub origin: Option<Position>,
     /// [`FeatureLevel::LATEST`], unless a test runs this server as an earlier release.
     pub level_max: FeatureLevel,

@@ -604,7 +604,7 @@ impl Zab {
         }
     }
 
-    /// Checks that this server leads and that server `to` can take over.
+    /// Checks that this server leads and that server `to` can succeed it.
     ///
     /// # Errors
     /// Why [`ZabInput::Transfer`] would be ignored.

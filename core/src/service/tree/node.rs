@@ -120,9 +120,9 @@ impl Record for StoredStat {
     }
 }
 
-/// The encoding of [`FeatureLevel::COMPACT_STATS`](crate::base::FeatureLevel::COMPACT_STATS): czxid,
-/// ctime, a byte with a bit for each other field that differs from its value in a new persistent
-/// node, and then those fields.
+/// The encoding of [`FeatureLevel::COMPACT_STATS`](crate::base::FeatureLevel::COMPACT_STATS):
+/// czxid, ctime, a byte with a bit for each other field that differs from its value in a new
+/// persistent node, and then those fields.
 impl StoredStat {
     pub fn write_compact(&self, out: &mut Writer) {
         let czxid = self.czxid.to_wire();

@@ -110,7 +110,8 @@ needs the permission, and itself prevents a bootstrap without data.
 {{- if .Values.tls.quorum.secretName -}}
 {{- /*
 All pods share one certificate, so its names cannot identify a server. Checking the names of
-connecting peers would reject new pods until the others are restarted, which waits for the new pods.
+connecting peers would deadlock a scale-up: the old pods would reject the new ones until they are
+restarted, and Kubernetes restarts them only once the new pods are ready.
 */ -}}
 {{- $settings = merge $settings (dict
   "sslQuorum" true

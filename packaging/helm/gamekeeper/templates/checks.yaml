@@ -1,4 +1,4 @@
-{{- /* Rejects values that the schema cannot. This template renders nothing. */ -}}
+{{- /* Makes the checks that the schema cannot express. This template renders nothing. */ -}}
 {{- $name := include "gamekeeper.name" . }}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,44}$" $name) }}
 {{- fail (printf "the name %s must begin with a letter, and have no dots and at most 45 characters: set fullnameOverride" $name) }}

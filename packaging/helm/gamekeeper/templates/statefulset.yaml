@@ -24,7 +24,7 @@ spec:
       annotations:
         # A server reads zoo.cfg only when it starts, so a change must restart the pods.
         gamekeeper/config: {{ print (include "gamekeeper.zooCfg" .) (.Files.Get "files/start.sh") | sha256sum | quote }}
-        # The next upgrade looks up these two.
+        # The next `helm upgrade` looks up these two annotations.
         gamekeeper/voters: {{ include "gamekeeper.voters" . | quote }}
         gamekeeper/bootstrap: {{ include "gamekeeper.bootstrap" . | quote }}
         {{- with .Values.podAnnotations }}

@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a transfer waits for the election before it reports an unknown outcome.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The members of a response, or the status and the text of an error.
+/// The JSON fields of a response, or the status and the text of an error.
 type Outcome = Result<Value, (StatusCode, String)>;
 
 fn parameter<'a>(request: &'a Request<Incoming>, name: &str) -> Option<&'a str> {

@@ -183,10 +183,11 @@ impl StoreDirs {
     fn copy_once(&self, to: &Path) -> io::Result<()> {
         self.dirs().try_for_each(|dir| dir.read_dir().map(drop))?;
         let mut files: Vec<_> = self.files().into_iter().collect();
-        // Copy the high-water mark first: it states how long the log must be, and the log only grows.
+        // Copy the high-water mark first: it states how long the log must be, and the log only
+        // grows.
         files.sort_by_key(|(name, _)| name != "mark");
         for (name, path) in files.iter().filter(|(_, path)| !path.is_dir()) {
-            // The copy must be writable even if the original is not, so `fs::copy` does not do.
+            // The copy must be writable even if the original is not, so `fs::copy` is unsuitable.
             io::copy(
                 &mut File::open(path)?,
                 &mut File::create_new(to.join(name))?,

@@ -45,7 +45,7 @@ pub async fn export(
         reads_format_1: true,
         ..config
     };
-    // Ask first, so that the copy is at least as recent as the answer.
+    // Query the server first, so that the copy is at least as recent as its response.
     let quorum = status::check_quorum(cfg);
     let dirs = StoreDirs::of(cfg);
     let data = dirs.read_copy(config, to, EXPORT_COPY, options).await?;

@@ -19,8 +19,8 @@ pub struct History {
     /// The zxid in the snapshot's name.
     start: Zxid,
     txns: Vec<LoggedTxn>,
-    /// The transactions that begin both a file and an epoch. Their zxids cannot show that a log file
-    /// before them is missing.
+    /// The transactions that begin both a file and an epoch. Their zxids cannot show that a log
+    /// file before them is missing.
     restarts: Vec<Zxid>,
 }
 
@@ -90,7 +90,8 @@ impl History {
 
     /// Adds the transactions after the snapshot, up to `bound`. Returns the last zxid that it saw.
     fn read_logs(&mut self, logs: &Files, bound: Option<Zxid>) -> Result<Zxid, String> {
-        // Replay starts with the log file that should hold the first transaction after the snapshot.
+        // Replay starts with the log file that should hold the first transaction after the
+        // snapshot.
         let next = Zxid(self.start.0.saturating_add(1));
         let first = logs.iter().rposition(|(zxid, _)| *zxid <= next);
         for (named, path) in &logs[first.unwrap_or(0)..] {
@@ -232,8 +233,8 @@ fn read_log(named: Zxid, path: &Path) -> Result<Vec<LoggedTxn>, String> {
     }
 }
 
-/// True if ZooKeeper can log `zxid` directly after `last`. The first transaction of a leader has the
-/// counter 1. A standalone server only ever increments the zxid.
+/// True if ZooKeeper can log `zxid` directly after `last`. The first transaction of a leader has
+/// the counter 1. A standalone server only ever increments the zxid.
 fn is_next(last: Zxid, zxid: Zxid) -> bool {
     zxid.0 == last.0 + 1 || zxid.epoch() > last.epoch() && zxid.counter() == 1
 }

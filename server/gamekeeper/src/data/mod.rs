@@ -123,8 +123,8 @@ pub fn become_owner(cfg: &ZooCfg) -> Result<(), String> {
 
 /// Converts the files of another server into this server's data.
 ///
-/// `from` is a directory `version-2` or `gamekeeper`, or its parent, and so is `from_logs`, which
-/// differs if the logs are stored separately. Alternatively, `from` is a single snapshot, as
+/// `from` and `from_logs` each name a directory `version-2` or `gamekeeper`, or its parent. They
+/// differ if the logs are stored separately. Alternatively, `from` is a single snapshot, as
 /// returned by `/commands/snapshot`.
 pub async fn import(
     cfg: &ZooCfg,

@@ -41,7 +41,8 @@ impl<'a> Source<'a> {
 /// borrow their content from the snapshot and the log, and only those that may change are indexed.
 pub struct State<'a> {
     source: Source<'a>,
-    /// For each node of the source, whether it is final and therefore not in `nodes`.
+    /// For each node of the source, whether it is *final*: the replay cannot change it, so it is
+    /// not in `nodes`.
     is_final: Vec<bool>,
     /// The greatest zxid in the final nodes.
     newest_final: Zxid,
@@ -115,7 +116,8 @@ impl<'a> State<'a> {
             sessions: sessions.clone(),
         };
         for (path, node) in source.nodes() {
-            // The end of a session changes its ephemeral nodes and their parents without naming them.
+            // The end of a session changes its ephemeral nodes and their parents without naming
+            // them.
             let is_final = node.stat.session() == SessionId::NONE
                 && { node.stat.cversion } == 0
                 && !node.acl.is_empty()

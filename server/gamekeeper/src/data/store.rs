@@ -28,8 +28,8 @@ pub struct ServerData {
     pub current: Epoch,
     pub incarnation: Option<Incarnation>,
     pub is_sole_voter: bool,
-    /// The time of the database's last transaction in Unix ms, or an earlier time if only a snapshot
-    /// has that transaction.
+    /// The time of the database's last transaction in Unix ms, or an earlier time if only a
+    /// snapshot has that transaction.
     pub time_ms: i64,
     /// The last zxid of the log, which is after that of the database if the read stopped early.
     pub log_end: Zxid,
@@ -37,8 +37,8 @@ pub struct ServerData {
 
 /// Reads a copy of a data directory. Recovery may repair its files.
 ///
-/// The log is applied up to `bound` or its end, including transactions that may be uncommitted, because a stopped
-/// server does not know which are committed.
+/// The log is applied up to `bound` or its end, including transactions that may be uncommitted,
+/// because a stopped server does not know which are committed.
 ///
 /// A corrupt log, or a transaction that cannot be applied, is an error unless `accept_loss` is set,
 /// in which case the log is read up to that point.

@@ -119,8 +119,8 @@ async fn bind_ports(cfg: &ZooCfg) -> Result<Vec<Listener>, (SocketAddr, io::Erro
     Ok(ports)
 }
 
-/// The id of a process that has one of ZooKeeper's logs open for writing, such as a ZooKeeper server
-/// with other ports. Only the processes that this one may inspect in `/proc` are found.
+/// The id of a process that has one of ZooKeeper's logs open for writing, such as a ZooKeeper
+/// server with other ports. Only the processes that this one may inspect in `/proc` are found.
 fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
     let identity = |file: &Metadata| (file.dev(), file.ino());
     let logs = files(&log_dir(cfg), "log")?;

@@ -71,7 +71,8 @@ pub fn write(cfg: &ZooCfg, stage: Stage) -> Result<(), String> {
     Ok(())
 }
 
-/// Removes the fence. The one in `dataDir` goes last, because it records that there is a fence.
+/// Removes the fence. The file in `dataDir` is removed last, because it records that there is a
+/// fence.
 pub fn remove(cfg: &ZooCfg) -> Result<(), String> {
     for dir in roots(cfg).rev().map(|root| root.join(APACHE_DIR)) {
         remove_from(&dir).map_err(|error| at(&dir, format!("cannot remove the fence: {error}")))?;
@@ -86,7 +87,8 @@ fn remove_from(dir: &Path) -> io::Result<()> {
             Ok(()) | Err(_) => File::open(dir)?.sync_all()?,
         }
     }
-    // If the fence has created the directory, it is private, and ZooKeeper's user may be another one.
+    // If the fence has created the directory, it is private, and ZooKeeper's user may be another
+    // one.
     if dir.metadata()?.mode() & 0o077 == 0 {
         let _not_empty = fs::remove_dir(dir);
     }

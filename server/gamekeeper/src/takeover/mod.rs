@@ -5,9 +5,9 @@
 //! chooses the most recent import by its [`origin`].
 //!
 //! Invariants: a server never runs on Apache ZooKeeper's data before the fence is in the stage
-//! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, the data is not
-//! imported again even if this server's own directory is deleted, because the data may be outdated.
-//! Nothing is deleted on a server that may have joined an epoch.
+//! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, the data is
+//! not imported again even if this server's own directory is deleted, because the data may be
+//! outdated. Nothing is deleted on a server that may have joined an epoch.
 
 mod apache;
 mod fence;
@@ -91,7 +91,8 @@ pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
     ))
 }
 
-/// Rejects a `zoo.cfg` with which the takeover could not finish, or would miss some of the old voters.
+/// Rejects a `zoo.cfg` with which the takeover could not finish, or would miss some of the old
+/// voters.
 fn check_membership(cfg: &ZooCfg) -> Result<(), String> {
     if !cfg.may_bootstrap {
         let why = "a takeover creates an ensemble";
@@ -216,7 +217,7 @@ fn reset(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
         return Err(format!("this server has joined an epoch, so {ROLL_BACK}"));
     }
     fence::write(cfg, Stage::Fenced)?;
-    // Data without epoch files would count as having joined, so the data goes first.
+    // Delete the data first, because data without epoch files would make `has_joined` true.
     let is_data = |name: &str| name.starts_with("log.") || name.starts_with("snap.");
     let is_unlocked = |name: &str| !name.starts_with('.');
     for is_wanted in [is_data, is_unlocked] {

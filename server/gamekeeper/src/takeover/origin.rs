@@ -1,4 +1,5 @@
-//! The origin of imported data: the current epoch and the last zxid that it had in its old ensemble.
+//! The origin of imported data: the current epoch and the last zxid that it had in its old
+//! ensemble.
 //!
 //! Bootstrap compares origins as an election in Apache ZooKeeper compares votes, so the most recent
 //! data wins regardless of when each server imported it.

@@ -1,5 +1,5 @@
-//! The takeover, on files that `gamekeeper export` writes in Apache ZooKeeper's format. The tests with
-//! ZooKeeper itself are in `ci/e2e/test_takeover.py`.
+//! The takeover, on files that `gamekeeper export` writes in Apache ZooKeeper's format. The tests
+//! with ZooKeeper itself are in `ci/e2e/test_takeover.py`.
 
 use crate::binary::{Server, Site, run};
 use crate::data::create;
@@ -85,8 +85,8 @@ async fn has_node(server: &Server<'_>, path: &str) -> bool {
     client.get(path, false).await.is_ok()
 }
 
-/// Gives server 1 the most recent data. Server 3 lags, and its import gets the highest zxid, as if it
-/// took place much later. Server 2 has only a snapshot.
+/// Gives server 1 the most recent data. Server 3 lags, and its import gets the highest zxid, as if
+/// it took place much later. Server 2 has only a snapshot.
 async fn install_with_a_lagging_server(sites: &[Site; 3]) {
     let source = source().await;
     install(&source, "new", &sites[0]);

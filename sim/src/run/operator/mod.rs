@@ -52,8 +52,8 @@ enum Step {
     Rename(ServerId),
     /// Installs the release with this highest feature level, for the machine's next start.
     Install(ServerId, FeatureLevel),
-    /// Asks the leader to raise the feature level until it has logged the new level, for at most this
-    /// many milliseconds.
+    /// Asks the leader to raise the feature level until it has logged the new level, for at most
+    /// this many milliseconds.
     RaiseLevel(u64),
     SetMoving(Option<ServerId>),
     ForbidBootstrap(ServerId),
@@ -98,7 +98,8 @@ enum Step {
     AwaitCopy,
     StopCopy,
     AwaitTransfer(transfer::Transfer),
-    /// Sets the soft limit of a disk to a part of its used space, in thousandths, plus some bytes.
+    /// Sets the soft limit of a disk to a fraction of its used space, given in thousandths, plus a
+    /// number of bytes.
     LimitDisk(ServerId, Option<(u64, u64)>),
     /// Waits until no leader rejects writes that grow the data.
     AwaitGrowth,

@@ -1,5 +1,6 @@
-//! The transfer of the leadership, and the `Succession` invariant: if the cluster is calm and no
-//! fault interferes, the next leader is the server that the operator has named.
+//! The transfer of the leadership, and the `Succession` invariant: if the cluster is calm (see
+//! `healthy_clients`) and no fault interferes, the next leader is the server that the operator has
+//! named.
 //!
 //! `Liveness` checks that the clients keep their connections.
 
@@ -48,7 +49,7 @@ impl Transfer {
         })
     }
 
-    /// Checks the outcome. Returns false while it is open.
+    /// Checks the outcome. Returns false while the transfer is in progress.
     pub fn check(&self, handle: &RunStateHandle, nemesis: &Nemesis) -> bool {
         let (from, to, state) = (self.from, self.to, handle.lock());
         let [transferred, abandoned] = counts(&state);

@@ -54,7 +54,8 @@ impl Leader {
         self.handover.map(|handover| handover.successor.server)
     }
 
-    /// Returns the replica of server `to` if it can take over. That may be the leader itself.
+    /// Returns the replica of server `to` if it can become the leader. That may be the leader
+    /// itself.
     pub fn check_transfer(
         &self,
         local: &LocalState,
@@ -129,7 +130,7 @@ impl Leader {
         let round = handover.announced_in.unwrap_or(0);
         let is_ready = |learner: &LearnerProgress| learner.acked >= last && learner.pong >= round;
         // A learner that lags might need a snapshot from the successor, which would disconnect its
-        // clients. The leader waits for such learners too, but only for half of the time.
+        // clients. The leader waits for such learners too, but only for half of the leader timeout.
         let mut serving = (self.learners.values()).filter(|it| it.stage == SyncStage::UpToDate);
         if !is_ready(successor)
             || local.log.delivered() < last

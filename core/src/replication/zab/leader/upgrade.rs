@@ -1,8 +1,8 @@
 //! Raises the feature level, and disconnects learners whose release does not support it.
 //!
 //! Invariants: the leader proposes a higher level only while every member is connected and supports
-//! it; a learner is sent no entry and no snapshot once the leader's log has a level that the learner
-//! does not support.
+//! it; a learner is sent no entry and no snapshot once the leader's log has a level that the
+//! learner does not support.
 
 use super::Leader;
 use super::learner_progress::SyncStage;
