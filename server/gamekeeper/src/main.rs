@@ -112,7 +112,8 @@ enum Command {
         #[arg(long, value_name = "ZXID|TIME")]
         until: Option<Until>,
         /// Import a Gamekeeper log up to its first corrupt transaction, or Apache ZooKeeper's files
-        /// although their digests or their snapshot show that transactions are missing
+        /// although their digests or their snapshot show that transactions are missing. Also accept
+        /// the directory of an import that has never joined an ensemble
         #[arg(long)]
         accept_loss: bool,
     },
@@ -124,6 +125,11 @@ enum Command {
         /// The configuration file of the server
         #[arg(value_name = "ZOO.CFG")]
         config: PathBuf,
+        /// Move Gamekeeper's files aside and lift the fence although this server has joined an
+        /// epoch. Loses writes unless the command has succeeded without this option on a majority
+        /// of the voters
+        #[arg(long)]
+        majority_undone: bool,
     },
     /// Export a snapshot in Apache ZooKeeper's format; the server may be running
     ///
@@ -140,7 +146,7 @@ enum Command {
         #[arg(long, value_name = "ZXID|TIME")]
         until: Option<Until>,
         /// Stop before the first transaction that is corrupt or cannot be applied, and discard the
-        /// rest
+        /// rest. Also accept imported data that has never joined an ensemble
         #[arg(long)]
         accept_loss: bool,
     },
@@ -226,9 +232,16 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             let (until, accept_loss) = (*until, *accept_loss);
             let options = ReadOptions { until, accept_loss };
             let import = data::import(&cfg, store(&cfg), from, from_logs, *end_sessions, options);
-            print_line(&import.await?);
+            print_line(&takeover::import_manually(&cfg, import).await?);
         }
-        Command::UndoTakeover { config } => print_line(&takeover::undo(&read(config)?)?),
+        Command::UndoTakeover {
+            config,
+            majority_undone,
+        } => print_line(&if *majority_undone {
+            takeover::undo_after_majority(&read(config)?)?
+        } else {
+            takeover::undo(&read(config)?)?
+        }),
         Command::Export {
             config,
             to,

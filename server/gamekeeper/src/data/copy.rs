@@ -123,7 +123,7 @@ impl StoreDirs {
             copied.remove_snapshots_after(bound).map(|()| bound)
         });
         let bound = bound.transpose().map_err(|error| at(dir, error))?;
-        let data = store::read(copy.path(), config, bound, options.accept_loss).await?;
+        let data = store::read(copy.path(), config, bound, options).await?;
         if data.database.last_zxid() == Zxid::ZERO {
             let hint = match bound {
                 Some(_) => "choose a later point",
@@ -132,6 +132,14 @@ impl StoreDirs {
             return Err(format!(
                 "{} contains no transactions: {hint}",
                 dir.display()
+            ));
+        }
+        // The epoch of an import comes from the clock, so its zxid can exceed that of newer data.
+        if data.is_unjoined && !options.accept_loss {
+            return Err(at(
+                dir,
+                "this imported data has never joined an ensemble, so it lacks every write since the import: use \
+                 a voter that has served clients, or accept the loss with --accept-loss",
             ));
         }
         if let Some(until) = options.until {
@@ -153,8 +161,8 @@ impl StoreDirs {
         unreachable!("the loop returns")
     }
 
-    /// Fails if a copy on the server's own file system would take the space of the disk reserve,
-    /// which the server needs for its next snapshot and its log.
+    /// Fails if a copy on the server's own file system would leave too little space for the
+    /// server's next snapshot and its log. The margin ignores `gamekeeper.diskReserveBytes`.
     fn check_space(&self, within: &Path) -> io::Result<()> {
         let device = |dir: &Path| fs::metadata(dir).ok().map(|found| found.dev());
         let is_shared = self.dirs().any(|dir| device(dir) == device(within));
@@ -174,8 +182,8 @@ impl StoreDirs {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the copy and the server's reserve need {needed} bytes, but {} are free: free some space, or run \
-             `gamekeeper export` with --to on another file system",
+            "the copy and the server's next snapshot and log need {needed} bytes, but {} are free: free some \
+             space, or run `gamekeeper export` with --to on another file system",
             volume.free_bytes
         )))
     }

@@ -80,6 +80,20 @@ impl History {
         }
         if let Some(until) = options.until {
             until.check_reached(seen)?;
+            let last = history.last();
+            // A snapshot from a leader replaces transactions that this server has never logged.
+            let is_unlogged = |zxid: Zxid| zxid > last && (seen == last || zxid < seen);
+            let has_gap = (seen != last && !is_next(last, seen))
+                || snapshots.iter().any(|(zxid, _)| is_unlogged(*zxid));
+            if until.needs_successor() && has_gap {
+                return Err(at(
+                    log_dir,
+                    format!(
+                        "the transactions after zxid {last} are missing, and may be earlier than the requested \
+                         time: {RESTORE_LOG}, or stop there with --until {last}"
+                    ),
+                ));
+            }
         }
         Ok(history)
     }

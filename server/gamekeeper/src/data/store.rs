@@ -1,5 +1,6 @@
 //! Reads and writes the data directory of a server that is not running.
 
+use super::{ReadOptions, Until};
 use gamekeeper_core::base::event::DiskCondition;
 use gamekeeper_core::base::{Epoch, Incarnation, Mono, Zxid};
 use gamekeeper_core::committed_log::Entry;
@@ -33,6 +34,8 @@ pub struct ServerData {
     pub time_ms: i64,
     /// The last zxid of the log, which is after that of the database if the read stopped early.
     pub log_end: Zxid,
+    /// True if the server has never synchronized with a leader, so that any data is an import.
+    pub is_unjoined: bool,
 }
 
 /// Reads a copy of a data directory. Recovery may repair its files.
@@ -46,15 +49,18 @@ pub async fn read(
     dir: &Path,
     config: StoreConfig,
     bound: Option<Zxid>,
-    accept_loss: bool,
+    options: ReadOptions,
 ) -> Result<ServerData, String> {
+    let accept_loss = options.accept_loss;
     let (_, recovered) = OpenStore::open(dir, TokioDisk::open_copy(dir), config).await?;
     let start = recovered.snapshot.as_ref().map(|(zxid, _)| *zxid);
     let log_end = recovered.tail.last().map(|entry| entry.zxid).or(start);
     let log_end = log_end.unwrap_or(Zxid::ZERO);
+    let needs_successor = options.until.is_some_and(Until::needs_successor);
+    let is_readable = |bound| bound < log_end || (bound == log_end && !needs_successor);
     match recovered.condition {
         DiskCondition::Intact | DiskCondition::Empty | DiskCondition::PromisesLost => {}
-        DiskCondition::Corrupt { .. } if bound.is_some_and(|bound| bound <= log_end) => {}
+        DiskCondition::Corrupt { .. } if bound.is_some_and(is_readable) => {}
         DiskCondition::Corrupt { mark } if accept_loss => {
             warn!(
                 logged_zxid = %mark,
@@ -86,6 +92,7 @@ pub async fn read(
         is_sole_voter: epochs.is_sole_voter,
         time_ms,
         log_end,
+        is_unjoined: epochs.current == Epoch::ZERO && !recovered.condition.lacks_data(),
         database,
     })
 }

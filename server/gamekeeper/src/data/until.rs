@@ -51,6 +51,12 @@ impl Until {
         })
     }
 
+    /// True if only the next transaction, or the intact end of the log, shows that the resolved
+    /// zxid is the right one.
+    pub fn needs_successor(self) -> bool {
+        matches!(self, Until::Time(_))
+    }
+
     /// Rejects a zxid beyond the `end` of the log, which indicates a typo or an outdated copy.
     pub fn check_reached(self, end: Zxid) -> Result<(), String> {
         match self {

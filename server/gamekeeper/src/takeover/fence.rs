@@ -48,7 +48,9 @@ impl Stage {
 /// The stage, or `None` if there is no fence. Unknown text counts as the later stage, which
 /// preserves all data.
 pub fn read(cfg: &ZooCfg) -> Result<Option<Stage>, String> {
-    let text = read_text(&cfg.data_dir.join(APACHE_DIR).join(FENCE_FILE))?;
+    // The fence in `dataLogDir` counts if `dataDir` was lost.
+    let mut texts = roots(cfg).map(|root| read_text(&root.join(APACHE_DIR).join(FENCE_FILE)));
+    let text = texts.find_map(Result::transpose).transpose()?;
     Ok(text.map(|text| {
         if text.lines().next() == Some(Stage::Fenced.name()) {
             Stage::Fenced
@@ -81,6 +83,9 @@ pub fn remove(cfg: &ZooCfg) -> Result<(), String> {
 }
 
 fn remove_from(dir: &Path) -> io::Result<()> {
+    if !dir.try_exists()? {
+        return Ok(());
+    }
     for name in [TEMPORARY_FILE, NOTICE_FILE, FENCE_FILE] {
         match fs::remove_file(dir.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -33,6 +33,10 @@ use tracing::{info, warn};
 /// In this server's directory: the [`apache::fingerprint`] of the files that the takeover imported.
 const IMPORTED_FILE: &str = "takeover";
 
+/// In this server's directory: the [`apache::fingerprint`] at the start of a `gamekeeper import`
+/// that has finished.
+const MANUAL_FILE: &str = "manual-import";
+
 /// The name of a file while it is written. ZooKeeper would take `log.N.tmp` for a transaction log.
 const TEMPORARY_FILE: &str = "takeover.tmp";
 
@@ -42,7 +46,8 @@ const TEMPORARY_FILE: &str = "takeover.tmp";
 /// If the server must not start.
 pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     let apache = cfg.data_dir.join(APACHE_DIR);
-    if !cfg.takes_over && !apache.join(FENCE_FILE).exists() {
+    let is_fenced = |root: &Path| root.join(APACHE_DIR).join(FENCE_FILE).exists();
+    if !cfg.takes_over && !roots(cfg).any(is_fenced) {
         return Ok(false);
     }
     let stage = fence::read(cfg)?;
@@ -74,6 +79,7 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
     }
     if is_due && has_log {
         check_membership(cfg)?;
+        manual_import(cfg)?;
     }
     Ok(is_due)
 }
@@ -83,6 +89,10 @@ pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
     if !apache::has_log(cfg)? {
         let dir = apache::log_dir(cfg);
         return Ok(at(&dir, "there is no transaction log to take over"));
+    }
+    if manual_import(cfg)?.is_some() {
+        let own = own_dir(&cfg.data_dir);
+        return Ok(at(&own, "the takeover will keep this manual import"));
     }
     let nodes = data::count_nodes(&apache::dir(cfg), &apache::log_dir(cfg))?;
     Ok(at(
@@ -95,7 +105,7 @@ pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
 /// voters.
 fn check_membership(cfg: &ZooCfg) -> Result<(), String> {
     if !cfg.may_bootstrap {
-        let why = "a takeover creates an ensemble";
+        let why = "cannot take over Apache ZooKeeper's data, because this server may not create an ensemble";
         return Err(format!("{why}: remove gamekeeper.bootstrap=false"));
     }
     let epoch = cfg.data_dir.join(APACHE_DIR).join("currentEpoch");
@@ -136,6 +146,13 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     if !apache::has_log(cfg)? {
         return fence_without_import(cfg);
     }
+    if let Some(fingerprint) = manual_import(cfg)? {
+        let _lock = lock(cfg)?;
+        fence::write(cfg, Stage::Fenced)?;
+        finish(cfg, &fingerprint)?;
+        info!("fenced Apache ZooKeeper's data, and kept the manual import");
+        return Ok(());
+    }
     drop(reset(cfg)?);
     info!(dir = %apache::dir(cfg).display(), "fenced Apache ZooKeeper's data");
     import(cfg, store).await.map_err(|error| {
@@ -147,8 +164,42 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     })
 }
 
+/// Runs the operator's `import`, and marks its result so that a takeover does not replace it.
+pub async fn import_manually(
+    cfg: &ZooCfg,
+    import: impl Future<Output = Result<String, String>>,
+) -> Result<String, String> {
+    // The import may not need ZooKeeper's directories, so they may be unreadable.
+    let fingerprint = apache::fingerprint(cfg).unwrap_or_default();
+    let report = import.await?;
+    let file = own_dir(&cfg.data_dir).join(MANUAL_FILE);
+    write_text(&file, &fingerprint).map_err(|error| at(&file, error))?;
+    Ok(report)
+}
+
+/// The fingerprint of ZooKeeper's files, if this server has a manual import. Fails if they have
+/// changed since, because that import may lack acknowledged writes.
+fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
+    let own = own_dir(&cfg.data_dir);
+    if !data::has_data(cfg) || TokioDisk::has_incomplete_import(&own) {
+        return Ok(None);
+    }
+    match read_text(&own.join(MANUAL_FILE))? {
+        Some(then) if then != apache::fingerprint(cfg)? => Err(at(
+            &own,
+            "Apache ZooKeeper's files have changed since this manual import: move the directory `gamekeeper` \
+             out of dataDir and dataLogDir on this server, so that the takeover imports the current files",
+        )),
+        found => Ok(found),
+    }
+}
+
 /// Prepares a server that needs the data of the others.
 fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
+    let is_incomplete = TokioDisk::has_incomplete_import(&own_dir(&cfg.data_dir));
+    if is_incomplete && fence::read(cfg)?.is_some() {
+        drop(reset(cfg)?);
+    }
     fence::write(cfg, Stage::Fenced)?;
     let dir = apache::log_dir(cfg);
     warn!(dir = %dir.display(), "found no transaction log of Apache ZooKeeper to import");
@@ -172,24 +223,31 @@ async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
         let why = "the files changed during the import, so Apache ZooKeeper is still running";
         return Err(at(&apache::log_dir(cfg), why));
     }
-    let file = imported_file(cfg);
-    write_text(&file, &fingerprint).map_err(|error| at(&file, error))?;
-    fence::write(cfg, Stage::Imported)?;
+    finish(cfg, &fingerprint)?;
     info!(%result, "took over Apache ZooKeeper's data");
     Ok(())
+}
+
+fn finish(cfg: &ZooCfg, fingerprint: &str) -> Result<(), String> {
+    let file = imported_file(cfg);
+    write_text(&file, fingerprint).map_err(|error| at(&file, error))?;
+    fence::write(cfg, Stage::Imported)
 }
 
 /// Deletes the import and lifts the fence. If interrupted, it can be repeated.
 pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
     let dir = apache::dir(cfg);
     let Some(stage) = fence::read(cfg)? else {
+        if has_joined(cfg) {
+            return Err(cannot_undo(JOINED));
+        }
         return Ok(at(&dir, "not fenced, so there is nothing to undo"));
     };
     if stage == Stage::Imported && !imported_file(cfg).exists() {
-        return Err(format!(
-            "the import is no longer in {}, so this server may have joined an epoch: {ROLL_BACK}",
+        return Err(cannot_undo(&format!(
+            "the import is no longer in {}, so this server may have joined an epoch",
             own_dir(&cfg.data_dir).display()
-        ));
+        )));
     }
     data::become_owner(cfg)?;
     let _lock = reset(cfg)?;
@@ -201,20 +259,58 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
     Ok(at(&dir, "lifted the fence and deleted the import"))
 }
 
-const ROLL_BACK: &str = "Apache ZooKeeper's data may be outdated. To return to ZooKeeper, stop all servers and \
-    use `gamekeeper export`. If the undo has succeeded on a majority of the voters, Gamekeeper has accepted no \
-    write: instead move `gamekeeper` and `version-2` away on this server, and let ZooKeeper synchronize it";
+/// Lifts the fence on a server that may have joined an epoch, and moves Gamekeeper's files aside.
+/// ZooKeeper's files stay, because they may be the only copy of its last writes that is left in a
+/// quorum. If interrupted, it can be repeated.
+pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
+    data::become_owner(cfg)?;
+    let _lock = lock(cfg)?;
+    let mut report = at(&apache::dir(cfg), "lifted the fence");
+    for root in roots(cfg) {
+        let own = own_dir(root);
+        let mut files = own.read_dir().into_iter().flatten().flatten();
+        if !files.any(|file| !file.file_name().to_string_lossy().starts_with('.')) {
+            continue;
+        }
+        let mut names = (1_u32..).map(|n| root.join(format!("gamekeeper.undone.{n}")));
+        let aside = names.find(|it| !it.exists()).expect("a name is free");
+        let moved = fs::rename(&own, &aside).and_then(|()| File::open(root)?.sync_all());
+        let hint = "move its content away, and repeat the command";
+        moved.map_err(|error| at(&own, format!("cannot rename it: {error}: {hint}")))?;
+        report += &format!("; moved {} to {}", own.display(), aside.display());
+    }
+    fence::remove(cfg)?;
+    Ok(report)
+}
+
+/// The error of an undo on a server whose ZooKeeper data may be outdated.
+fn cannot_undo(why: &str) -> String {
+    format!(
+        "cannot undo the takeover: {why}. Leave {APACHE_DIR} in place, run this command on all other voters, and \
+         count those on which it succeeds without --majority-undone.\n\
+         * More than half of the voters: Gamekeeper has committed no write. Repeat the command here with \
+         --majority-undone.\n\
+         * Otherwise: ZooKeeper's data may be outdated, so do not start ZooKeeper. Follow \"Rolling back\" in \
+         MIGRATING.md"
+    )
+}
+
+const JOINED: &str = "this server has joined an epoch";
+
+fn lock(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
+    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
+    let lock = DirectoryLock::acquire(&dir, log_dir.as_deref());
+    lock.map_err(|error| match error.kind() {
+        io::ErrorKind::ResourceBusy => format!("{error}: stop it first"),
+        _ => at(&dir, error),
+    })
+}
 
 /// Puts the fence into its first stage, and deletes this server's files.
 fn reset(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
-    let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
-    let lock = DirectoryLock::acquire(&dir, log_dir.as_deref());
-    let lock = lock.map_err(|error| match error.kind() {
-        io::ErrorKind::ResourceBusy => format!("{error}: stop it first"),
-        _ => at(&dir, error),
-    })?;
+    let lock = lock(cfg)?;
     if has_joined(cfg) {
-        return Err(format!("this server has joined an epoch, so {ROLL_BACK}"));
+        return Err(cannot_undo(JOINED));
     }
     fence::write(cfg, Stage::Fenced)?;
     // Delete the data first, because data without epoch files would make `has_joined` true.

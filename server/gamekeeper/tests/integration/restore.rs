@@ -153,3 +153,33 @@ async fn an_export_needs_no_access_to_the_parents_of_the_working_directory() {
     let output = output.expect("runs");
     assert!(output.status.success(), "{output:?}");
 }
+
+#[tokio::test]
+async fn a_time_in_a_corrupt_part_of_the_log_is_rejected() {
+    let site = Site::new("");
+    let mut server = site.start();
+    let client = connect(&server).await;
+    for path in ["/n1", "/n-corrupt"] {
+        create(&client, path).await;
+    }
+    let intact = client.get("/n1", false).await.expect("reads").1.czxid;
+    let lost = client.get("/n-corrupt", false).await.expect("reads").1;
+    let time = jiff::Timestamp::from_millisecond(lost.ctime).expect("is valid");
+    // Without later records, the damage would look like an interrupted write.
+    for n in 0..20 {
+        create(&client, &format!("/later{n}")).await;
+    }
+    assert_eq!(server.signal("-TERM"), Some(0));
+    let from = format!("{}/data/gamekeeper", site.dir());
+    let log = files(&site).into_keys().rfind(|it| it.starts_with("log."));
+    let log = format!("{from}/{}", log.expect("there is a log"));
+    let mut bytes = fs::read(&log).expect("reads");
+    let at = bytes.windows(10).position(|it| it == b"/n-corrupt");
+    bytes[at.expect("is logged")..][..512].fill(0);
+    fs::write(&log, bytes).expect("writes");
+    let until = |point: &str| restore(&["--from", &from, "--until", point]);
+    let error = until(&time.to_string()).expect_err("lacks a write");
+    assert!(error.contains("the log is corrupt"), "{error}");
+    let dump = until(&intact.to_string()).expect("restores");
+    assert_eq!(count_nodes(&dump), 1);
+}

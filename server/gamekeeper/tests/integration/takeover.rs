@@ -244,3 +244,85 @@ async fn a_configuration_that_cannot_take_over_is_rejected_before_the_fence() {
         assert!(!data(&site, FENCE).exists());
     }
 }
+
+#[tokio::test]
+async fn an_undo_after_the_majority_keeps_all_files() {
+    let site = Site::new(TAKEOVER);
+    install(&source().await, "new", &site);
+    let before = names(&data(&site, "version-2"));
+    assert!(has_node(&site.spawn(), "/new").await);
+    let own = names(&data(&site, "gamekeeper"));
+    must_fail(&["undo-takeover", &site.cfg()], "--majority-undone");
+    for _ in 0..2 {
+        let (code, text) = run(&["undo-takeover", &site.cfg(), "--majority-undone"]);
+        assert_eq!(code, Some(0), "{text}");
+        assert_eq!(names(&data(&site, "version-2")), before);
+        assert_eq!(names(&data(&site, "gamekeeper.undone.1")), own);
+    }
+    assert!(has_node(&site.spawn(), "/new").await);
+    fs::remove_dir_all(data(&site, "version-2")).expect("deletes");
+    must_fail(&["undo-takeover", &site.cfg()], "has joined an epoch");
+}
+
+#[tokio::test]
+async fn an_import_that_has_not_joined_is_no_source_of_data() {
+    let ([site, ..], other) = (ensemble(TAKEOVER), Site::new(""));
+    install(&source().await, "new", &site);
+    run_alone(&site);
+    let (cfg, to) = (site.cfg(), format!("{}/back", site.dir()));
+    let from = data(&site, "gamekeeper").display().to_string();
+    must_fail(&["export", &cfg, "--to", &to], "never joined");
+    must_fail(&["import", &other.cfg(), "--from", &from], "never joined");
+    let (code, text) = run(&["export", &cfg, "--to", &to, "--accept-loss"]);
+    assert_eq!(code, Some(0), "{text}");
+}
+
+#[tokio::test]
+async fn a_manual_import_is_kept_unless_zookeeper_wrote_afterwards() {
+    let source = source().await;
+    let from = format!("{}/old", source.dir());
+    let [kept, outdated] = ["new", "old"].map(|export| {
+        let site = Site::new(TAKEOVER);
+        install(&source, export, &site);
+        assert_eq!(run(&["import", &site.cfg(), "--from", &from]).0, Some(0));
+        site
+    });
+    assert!(!has_node(&kept.spawn(), "/new").await);
+    assert!(data(&kept, FENCE).exists());
+    install(&source, "new", &outdated);
+    must_fail(&[&outdated.cfg()], "changed since this manual import");
+    fs::remove_dir_all(data(&outdated, "gamekeeper")).expect("deletes");
+    assert!(has_node(&outdated.spawn(), "/new").await);
+}
+
+#[tokio::test]
+async fn a_failed_import_is_discarded_once_the_logs_are_moved_away() {
+    let [site, ..] = ensemble(TAKEOVER);
+    install(&source().await, "new", &site);
+    // The import cannot replace this directory with its file.
+    let obstacle = data(&site, "gamekeeper/origin");
+    fs::create_dir_all(&obstacle).expect("makes a directory");
+    must_fail(&[&site.cfg()], "The import failed");
+    fs::remove_dir(obstacle).expect("deletes");
+    fs::remove_file(apache_log(&site)).expect("deletes");
+    site.spawn().logs("found no transaction log");
+    let (_, text) = run(&["export", &site.cfg(), "--to", &site.dir()]);
+    assert!(text.contains("contains no data"), "{text}");
+}
+
+#[tokio::test]
+async fn the_fence_in_the_log_directory_outlives_the_data_directory() {
+    let site = Site::new(TAKEOVER);
+    install(&source().await, "new", &site);
+    let (log, logs) = (apache_log(&site), data(&site, "logs/version-2"));
+    fs::create_dir_all(&logs).expect("makes a directory");
+    fs::rename(&log, logs.join(log.file_name().expect("has a name"))).expect("moves");
+    add_line(&site, &format!("dataLogDir={}/data/logs", site.dir()));
+    assert!(has_node(&site.spawn(), "/new").await);
+    for dir in ["gamekeeper", "version-2", "logs/gamekeeper"] {
+        fs::remove_dir_all(data(&site, dir)).expect("deletes");
+    }
+    must_fail(&["undo-takeover", &site.cfg()], "may have joined");
+    let (code, text) = run(&["check", &site.cfg()]);
+    assert!(code == Some(0) && !text.contains("take"), "{text}");
+}

@@ -286,3 +286,20 @@ fn extreme_zxids_are_rejected_or_usable() {
     close_sessions(&mut database, 0);
     assert!(database.sessions().is_empty());
 }
+
+#[test]
+fn a_time_in_a_gap_of_the_log_is_rejected() {
+    for next in [None, Some(4)] {
+        let mut apache = Apache::new();
+        apache.log(1, &[create("/a")]);
+        apache.log(2, &[create("/b"), create("/c")]);
+        apache.snapshot(3);
+        fs::remove_file(apache.file("log", 2)).expect("deletes");
+        if let Some(zxid) = next {
+            apache.log(zxid, &[create("/d")]);
+        }
+        let error = apache.names(Some("1970-01-01T00:00:01.5Z"), false);
+        assert!(error.contains("after zxid 0x1 are missing"), "{error}");
+        assert_eq!(apache.names(Some("0x1"), false), "a");
+    }
+}
