@@ -183,7 +183,7 @@ pub enum Command {
     /// Send a message to the leader, or to a server that follows this one. It arrives in order with
     /// the log entries, or is lost if the learner's link to the leader ends first.
     Send { to: ServerId, message: Bytes },
-    /// Close the link on which this server has sent a message that the service cannot decode.
+    /// Close the link to the given server, because it sent a message that the service cannot decode.
     Disconnect(ServerId),
     SnapshotChunk {
         reader: SnapshotReader,

@@ -5,7 +5,8 @@
 //! in an epoch.
 //!
 //! A zxid is *taken* if it belongs to a completed write or to a change that a client saw. It is
-//! *free* if it is neither taken nor assigned to a candidate.
+//! *free* if it is neither taken nor assigned to a *candidate*: a change that may have happened
+//! although no client received a response.
 
 use crate::history::Body;
 use crate::replay::apply::Replay;
