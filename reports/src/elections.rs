@@ -22,14 +22,15 @@ pub struct Election {
     pub last: Zxid,
     /// All followers and observers.
     pub learners: BTreeSet<u16>,
-    /// The number of transactions of this epoch that any server delivered.
+    /// The number of transactions of this epoch that any server delivered. If several ensembles
+    /// have used this epoch, only the leader's deliveries count.
     pub commits: usize,
 }
 
 pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<Election> {
     let mut found: Vec<Election> = Vec::new();
-    let mut learners: BTreeMap<u32, BTreeSet<u16>> = BTreeMap::new();
-    let mut commits: BTreeMap<u32, BTreeSet<Zxid>> = BTreeMap::new();
+    let mut learners: BTreeMap<(u32, u16), BTreeSet<u16>> = BTreeMap::new();
+    let mut commits: BTreeMap<u32, BTreeSet<(Zxid, u16, u32)>> = BTreeMap::new();
     for event in events {
         match event.event {
             Event::Established { epoch, last } => {
@@ -47,20 +48,37 @@ pub(crate) fn elections(events: &[ServerEvent], servers: &[ServerLane]) -> Vec<E
                     commits: 0,
                 });
             }
-            Event::Role(Role::Following { epoch, .. } | Role::Observing { epoch, .. }) => {
-                learners.entry(epoch).or_default().insert(event.server);
+            Event::Role(Role::Following { epoch, leader } | Role::Observing { epoch, leader }) => {
+                learners
+                    .entry((epoch, leader))
+                    .or_default()
+                    .insert(event.server);
             }
             Event::Delivered { zxid, .. } => {
-                commits.entry(zxid.epoch()).or_default().insert(zxid);
+                let delivery = (zxid, event.server, event.process);
+                commits.entry(zxid.epoch()).or_default().insert(delivery);
             }
             _ => {}
         }
     }
+    let repeated = repeated_epochs(&found);
     for election in &mut found {
-        election.learners = learners.remove(&election.epoch).unwrap_or_default();
-        election.commits = commits.get(&election.epoch).map_or(0, BTreeSet::len);
+        let (epoch, leader) = (election.epoch, election.leader);
+        election.learners = learners.remove(&(epoch, leader)).unwrap_or_default();
+        let deliveries = commits.get(&epoch).into_iter().flatten();
+        let own = deliveries.filter(|(_, server, process)| {
+            !repeated.contains(&epoch) || (*server, *process) == (leader, election.process)
+        });
+        election.commits = own.map(|(zxid, ..)| zxid).collect::<BTreeSet<_>>().len();
     }
     found
+}
+
+/// The epochs that have had more than one leader, as happens if a run has several ensembles.
+pub(crate) fn repeated_epochs(elections: &[Election]) -> BTreeSet<u32> {
+    let mut seen = BTreeSet::new();
+    let epochs = elections.iter().map(|election| election.epoch);
+    epochs.filter(|epoch| !seen.insert(*epoch)).collect()
 }
 
 /// Returns when the leader that `event` established stopped leading.

@@ -237,6 +237,12 @@ impl Summary {
                 learners(election),
             );
         }
+        if !crate::elections::repeated_epochs(&self.elections).is_empty() {
+            out.push_str(
+                "  An epoch can appear twice if a server ran a separate ensemble, for example after \
+                 a standalone start.\n",
+            );
+        }
     }
 
     fn print_clients(&self, out: &mut String) {
