@@ -340,7 +340,12 @@ fn has_joined(cfg: &ZooCfg) -> bool {
     let dir = own_dir(&cfg.data_dir);
     let records = read_epochs(|name| fs::read(dir.join(name)).ok());
     if records.is_empty() {
-        return data::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir);
+        // A first start creates an empty log before the epoch files, and may stop in between.
+        let has_epochs = ["epoch.a", "epoch.b"]
+            .iter()
+            .any(|name| dir.join(name).exists());
+        let is_new = !has_epochs && data::check_files(cfg).is_ok();
+        return data::has_data(cfg) && !TokioDisk::has_incomplete_import(&dir) && !is_new;
     }
     records.iter().any(|record| record.accepted > Epoch::ZERO)
 }

@@ -176,6 +176,25 @@ async fn undo_restores_both_directories() {
 }
 
 #[tokio::test]
+async fn a_first_start_that_stopped_before_its_epoch_files_does_not_prevent_the_takeover() {
+    let [site, ..] = ensemble(TAKEOVER);
+    install(&source().await, "new", &site);
+    let (log, aside) = (apache_log(&site), data(&site, "aside"));
+    fs::rename(&log, &aside).expect("moves");
+    let mut server = site.spawn();
+    while !data(&site, "gamekeeper/epoch.b").exists() {
+        server.ask("ruok");
+    }
+    server.signal("-KILL");
+    for name in ["gamekeeper/epoch.a", "gamekeeper/epoch.b"] {
+        fs::remove_file(data(&site, name)).expect("removes");
+    }
+    fs::rename(&aside, &log).expect("moves");
+    run_alone(&site);
+    assert!(data(&site, "gamekeeper/takeover").exists());
+}
+
+#[tokio::test]
 async fn nothing_changes_while_zookeeper_may_be_running() {
     let election = free_addr();
     let lines = format!(

@@ -270,7 +270,8 @@ fn the_acl_of_the_membership_is_kept_without_its_data() {
 
 #[test]
 fn extreme_zxids_are_rejected_or_usable() {
-    for zxid in [u64::MAX, u64::MAX >> 1, 0x7fff_ffff_0000_0001] {
+    // The takeover's fence uses the file names of the two largest positive zxids.
+    for zxid in [u64::MAX, (u64::MAX >> 1) - 2, 0x7fff_ffff_0000_0001] {
         let error = error_of(zxid, &[], &[(zxid, log(&[]))]);
         assert!(error.contains("leaves no epochs"), "{zxid:x}: {error}");
     }
