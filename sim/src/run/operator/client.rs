@@ -216,7 +216,9 @@ fn client_config(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
 impl Operator {
     pub(super) fn start_reconfig(&mut self, change: Change) {
         let deployment = self.state().deployment.clone();
-        let has_one_line = deployment.files.values().any(|file| file.lines.len() == 1);
+        // The servers rewrite their files after the change, possibly before the operator has a reply.
+        let has_one_line = deployment.files.values().any(|file| file.lines.len() == 1)
+            || change.next.members().count() == 1;
         let reconfig = Reconfig {
             may_omit_members: deployment.settings.wildcard && has_one_line,
             change,
