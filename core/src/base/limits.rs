@@ -177,8 +177,8 @@ pub const SORTED_CHILDREN_MAX: usize = 100_000;
 /// Beyond it the connections that are furthest behind are closed.
 pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// The size of the events that a session's writes may add to a log that is more than half full, in
-/// bytes. Beyond it, the server to which the session is connected paces the session's writes.
+/// The size of the events that a session's writes may add in one second to an event log that is more
+/// than half full, in bytes. Beyond it the session's connection is paced, on any server.
 pub const UNPACED_EVENT_BYTES: usize = 256 << 10;
 
 /// The interval between the writes of a paced connection, in ms. Their responses keep its session

@@ -113,9 +113,10 @@ pub struct ClientConnections {
     step: u64,
     /// The work in this step for responses that could not wait for a later one.
     urgent_work: usize,
-    /// The bytes that each session's writes have added to the congested event log since the
-    /// session was last paced.
+    /// The bytes that each session's writes have added to the congested event log, in the second
+    /// that ends at `congesting_until`. Pacing a session resets its count.
     congesting: BTreeMap<SessionId, usize>,
+    congesting_until: Mono,
     /// The paced connections, each with the number of intervals for which it stays paced.
     paced: BTreeMap<ConnId, u8>,
     /// When the paced connections may forward their next write.
@@ -176,6 +177,7 @@ impl ClientConnections {
             step: 0,
             urgent_work: 0,
             congesting: BTreeMap::new(),
+            congesting_until: Mono(0),
             paced: BTreeMap::new(),
             paced_write_at: Mono(0),
             touched: BTreeSet::new(),

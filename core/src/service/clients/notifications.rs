@@ -37,12 +37,16 @@ impl ClientConnections {
     }
 
     /// Records that a transaction has added `bytes` to the congested event log, and applies
-    /// backpressure to its session once that session has added too much. Other writers are not
-    /// delayed.
+    /// backpressure to its session if that session adds too much within a second. Any client can
+    /// congest the log with its watches, so slower writers must not be delayed.
     fn charge_writer(&mut self, applied: &AppliedTxn, bytes: usize, out: &mut StepContext<'_>) {
+        if out.now.mono >= self.congesting_until {
+            self.congesting.clear();
+            self.congesting_until = out.now.mono.plus_ms(1000);
+        }
         let session = applied.header.session;
         let published = bytes + self.congesting.remove(&session).unwrap_or(0);
-        if published == 0 || applied.closed_session.is_some() {
+        if published == 0 {
             return;
         }
         if published <= UNPACED_EVENT_BYTES {
