@@ -30,16 +30,17 @@ pub(super) struct Removals {
 
 impl Removals {
     /// The servers to exclude, given the status of every connected server that is empty or belongs
-    /// to this ensemble.
+    /// to this ensemble. Only the servers for which `is_known` holds can report a removal.
     pub(super) fn excluded(
         &self,
         statuses: &BTreeMap<ServerId, Arc<Status>>,
+        is_known: impl Fn(ServerId) -> bool,
     ) -> BTreeSet<ServerId> {
         // For each removed server, the latest configuration that is known to lack it.
         let removed = self.removed.iter();
         let mut removed: BTreeMap<_, _> = removed.map(|id| (*id, self.configuration)).collect();
         // This server may have missed a removal, or lost it with its disk.
-        for (sender, status) in statuses {
+        for (sender, status) in statuses.iter().filter(|(id, _)| is_known(**id)) {
             if status.configuration <= self.configuration || self.removed.contains(sender) {
                 continue;
             }
@@ -47,7 +48,7 @@ impl Removals {
                 // An empty server may be connected to several ensembles.
                 if statuses
                     .get(server)
-                    .is_some_and(|own| !own.is_outside_of(status.ensemble))
+                    .is_some_and(|own| !own.is_outside_of(status.ensemble) || !is_known(*server))
                 {
                     let latest = removed.entry(*server).or_default();
                     *latest = status.configuration.max(*latest);

@@ -561,7 +561,7 @@ impl Links {
             }
         }
         peers.retain(|_, status| !status.is_outside_of(self.ensemble));
-        self.excluded = self.removals.excluded(&peers);
+        self.excluded = self.removals.excluded(&peers, |id| self.is_known(id));
         self.excluded.remove(&self.me);
         peers.retain(|server, _| !self.excluded.contains(server));
         let excludes_me = |status: &Status| status.excluded.contains(&self.me);
@@ -569,6 +569,15 @@ impl Links {
             .any(|peer| excludes_me(peer) && peer.configuration >= self.removals.configuration);
         peers.retain(|_, status| !excludes_me(status));
         self.peers = peers;
+    }
+
+    /// True if this server believes what a peer reports about other servers. A relayed address
+    /// decides which certificate is valid for a server id. If peers are identified by certificates,
+    /// only the servers in this server's own file or configuration are therefore believed.
+    fn is_known(&self, server: ServerId) -> bool {
+        !self.removals.identifies_peers
+            || self.configured.contains_key(&server)
+            || self.removals.members.contains(&server)
     }
 
     /// The source addresses of peers that have dialled in and list themselves with a wildcard
@@ -599,7 +608,8 @@ impl Links {
         let mut all = self.configured.clone();
         let peers = self.peers.iter();
         let stated = peers.filter_map(|(id, status)| status.addresses.get_key_value(id));
-        let relayed = self.peers.values().flat_map(|status| &status.addresses);
+        let known = self.peers.iter().filter(|(id, _)| self.is_known(**id));
+        let relayed = known.flat_map(|(_, status)| &status.addresses);
         let sources = self.source_addresses();
         for (server, addresses) in stated.chain(relayed).chain(&sources) {
             for address in addresses {

@@ -337,6 +337,28 @@ fn a_removed_server_cannot_lie_its_way_back() {
 }
 
 #[test]
+fn an_empty_server_does_not_believe_what_a_removed_server_says_about_others() {
+    let mut cluster = four_voters(true);
+    let mut forged = zab(&cluster, FOUR).status().clone();
+    reconfigure(&mut cluster, &[1, 2, 3]);
+    cluster.crash(FOUR, 0, 0);
+    cluster.crash(ONE, 0, 0);
+    cluster.corrupt(ONE, |disk| *disk = Disk::default());
+    cluster.files.insert(ONE, Members::numbered(3, 0));
+    cluster.start(ONE);
+    forged.ensemble = Some(EnsembleId::new(99));
+    (forged.addresses).insert(ServerId(9), vec!["four:1".into()]);
+    let status = link_from_four(0, LinkKind::Election, Message::Status(forged.into()));
+    let (_, out) = try_inputs(&cluster, ONE, status.into());
+    let learns = |server| {
+        out.iter().any(|output| {
+            matches!(output, ZabOutput::Out(Output::PeerAddresses(all)) if all.contains_key(&server))
+        })
+    };
+    assert!(learns(FOUR) && !learns(ServerId(9)), "{out:?}");
+}
+
+#[test]
 fn a_removed_server_cannot_use_up_the_links() {
     let mut cluster = four_voters(true);
     let status = Message::Status(zab(&cluster, FOUR).status().clone().into());
