@@ -91,6 +91,18 @@ pub struct Volume {
     pub total_bytes: u64,
 }
 
+/// Estimates of the size of a snapshot, in bytes. They differ because a snapshot shares only a
+/// limited number of ACLs, and repeats the others for each node.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SnapshotSize {
+    /// The size if every ACL is written once.
+    pub least: u64,
+    /// An upper bound for the current state. One write can raise it to `most`.
+    pub expected: u64,
+    /// The size if every ACL is repeated. A transaction adds about its own size at most.
+    pub most: u64,
+}
+
 /// The result of [`DiskOp::Space`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {

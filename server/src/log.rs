@@ -195,7 +195,8 @@ pub(crate) fn log(now: Now, event: &Event, limiter: &mut RateLimiter) {
                     addr = %slow.addr,
                     session = %slow.session,
                     op = ?slow.op,
-                    path = %printable(&slow.path.as_deref().unwrap_or_default()),
+                    // A string value is quoted, so a path cannot imitate other fields.
+                    path = printable(&slow.path.as_deref().unwrap_or_default()).as_str(),
                     request_bytes = slow.request_bytes,
                     response_bytes = slow.response_bytes,
                     latency_ms = slow.latency_ms,

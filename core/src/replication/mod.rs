@@ -8,6 +8,7 @@ pub mod log;
 mod snapshot_schedule;
 pub mod zab;
 
+use crate::base::disk::SnapshotSize;
 use crate::base::event::{DiskCondition, Notice, Role};
 use crate::base::{
     DiskDone, Event, FeatureLevel, Incarnation, LinkId, LinkKind, Mono, Now, Outbox, Output,
@@ -196,8 +197,8 @@ impl Replication {
     }
 
     /// See [`Store::keep_reserve`]. Call it before each [`Replication::next`].
-    pub fn keep_reserve(&mut self, reserve_bytes: u64, state_bytes: u64) {
-        (self.store).keep_reserve(reserve_bytes, state_bytes, &mut self.store_out);
+    pub fn keep_reserve(&mut self, reserve_bytes: u64, size: SnapshotSize) {
+        (self.store).keep_reserve(reserve_bytes, size, &mut self.store_out);
     }
 
     /// Leaves the ensemble for a graceful shutdown; see [`Zab::leave`].

@@ -161,8 +161,8 @@ impl Server {
             for command in self.service.commands.drain(..) {
                 self.replication.command(now, command);
             }
-            let state_bytes = self.service.database().snapshot_bytes();
-            (self.replication).keep_reserve(self.config.disk_reserve_bytes, state_bytes);
+            let size = self.service.database().snapshot_size();
+            (self.replication).keep_reserve(self.config.disk_reserve_bytes, size);
             let Some(update) = self.replication.next(now, out)? else {
                 return Ok(());
             };

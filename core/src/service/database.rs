@@ -11,6 +11,7 @@
 //! In ZooKeeper: `ZKDatabase` and `FinalRequestProcessor.applyRequest`.
 
 use super::snapshot_body::{BodyWriter, DatabaseLoader};
+use crate::base::disk::SnapshotSize;
 use crate::base::work::{self, Meter};
 use crate::base::{SessionId, SessionOwner, Zxid};
 use crate::committed_log::Lineage;
@@ -213,6 +214,21 @@ impl Database {
         let tree = &self.tree;
         let nodes = tree.data_bytes() + tree.acl_bytes() + tree.node_count() * NODE_BYTES;
         (nodes + self.sessions.len() * SESSION_BYTES + OTHER_BYTES) as u64
+    }
+
+    /// [`Database::snapshot_bytes`], with the limits that depend on the sharing of ACLs.
+    pub fn snapshot_size(&self) -> SnapshotSize {
+        let expected = self.snapshot_bytes();
+        let others = expected - self.tree.acl_bytes() as u64;
+        let [least, most] = self
+            .tree
+            .acl_bytes_limits()
+            .map(|acls| others + acls as u64);
+        SnapshotSize {
+            least,
+            expected,
+            most,
+        }
     }
 
     /// Opens a snapshot of the current state. Copies the sessions, but not the tree.

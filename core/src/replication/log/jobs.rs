@@ -194,12 +194,12 @@ impl Jobs {
 }
 
 impl Job {
-    /// Keeps the first error, except that an I/O error overrides a disk-full error. A file that
+    /// Keeps the first error, except that an I/O error overrides any other. A file that
     /// could not be created on a full disk also causes not-found errors later, which are ignored.
     fn record_failure(&mut self, failure: Failure) {
         match self.failure {
             None => self.failure = Some(failure),
-            Some(earlier) if earlier.no_space() && failure.error == DiskError::Io => {
+            Some(earlier) if earlier.error != DiskError::Io && failure.error == DiskError::Io => {
                 self.failure = Some(failure);
             }
             Some(_) => {}

@@ -15,7 +15,7 @@ use super::jobs::{Failure, JobId, JobResult, JobStep, Jobs, delete_files};
 use super::names;
 use super::version::version_of;
 use super::{LogEvent, StoreError, StoreEvent, StoreOut};
-use crate::base::disk::{DiskLane, DiskOp};
+use crate::base::disk::{DiskError, DiskLane, DiskOp};
 use crate::base::ids::Zxid;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -229,7 +229,10 @@ pub(super) struct Snapshots {
     newest_bytes: Option<u64>,
     /// True once it is safe to keep only the newest snapshot; see [`Snapshots::confirm_newest`].
     is_confirmed: bool,
-    confirming: Option<JobId>,
+    /// The job that confirms it, and the serial number of its temporary name.
+    confirming: Option<(JobId, u64)>,
+    /// That serial number after a failure on a full disk. The file may have either name.
+    retry_serial: Option<u64>,
     local: Option<SnapshotWriter>,
     install: Option<SnapshotWriter>,
     next_generation: u64,
@@ -254,6 +257,7 @@ impl Snapshots {
             newest_bytes: None,
             is_confirmed: false,
             confirming: None,
+            retry_serial: None,
             local: None,
             install: None,
             next_generation,
@@ -373,10 +377,20 @@ impl Snapshots {
         jobs: &mut Jobs,
         out: &mut StoreOut,
     ) -> Option<Result<SnapshotProgress, StoreError>> {
-        if self.confirming.take_if(|id| *id == job).is_some() {
-            self.is_confirmed = true;
+        if let Some((_, serial)) = self.confirming.take_if(|(id, _)| *id == job) {
+            // A retry finds nothing to rename away if the file still has its temporary name.
+            let is_retry = self.retry_serial.take().is_some();
             return Some(match result {
-                Ok(_) => Ok(SnapshotProgress::Confirmed),
+                Ok(_) => {
+                    self.is_confirmed = true;
+                    Ok(SnapshotProgress::Confirmed)
+                }
+                Err(failure)
+                    if failure.no_space() || is_retry && failure.error == DiskError::NotFound =>
+                {
+                    self.retry_serial = Some(serial);
+                    Ok(SnapshotProgress::None)
+                }
                 Err(failure) => Err(failure.fatal("snapshot")),
             });
         }
@@ -436,13 +450,19 @@ impl Snapshots {
             return;
         }
         let name = names::snapshot(generation, zxid);
-        let temp = names::snapshot_temp(generation, zxid, self.serial());
+        let serial = self.retry_serial.unwrap_or_else(|| self.serial());
+        let temp = names::snapshot_temp(generation, zxid, serial);
         let rename = |from: &String, to: &String| DiskOp::Rename {
             from: from.clone(),
             to: to.clone(),
         };
         let ops = [rename(&name, &temp), rename(&temp, &name), DiskOp::SyncDir];
-        self.confirming = Some(jobs.all(DiskLane::Snapshot, ops, out));
+        self.confirming = Some((jobs.all(DiskLane::Snapshot, ops, out), serial));
+    }
+
+    /// True if [`Snapshots::confirm_newest`] must be called again.
+    pub fn has_failed_confirmation(&self) -> bool {
+        self.retry_serial.is_some() && !self.is_confirmed
     }
 
     pub fn is_confirming(&self) -> bool {
@@ -521,6 +541,25 @@ mod tests {
         assert_eq!(read(&bytes, 1, Zxid(9)), None);
         assert_eq!(read(&bytes, 2, Zxid(8)), None);
         assert_eq!(read(&file(b""), 2, Zxid(9)), Some(Bytes::new()));
+    }
+
+    #[test]
+    fn a_confirmation_is_retried_on_a_full_disk() {
+        let files = BTreeSet::from([(0, Zxid(1)), (0, Zxid(2))]);
+        let mut snapshots = Snapshots::new(3, 1, files, 1, 0);
+        let (mut jobs, mut out) = (Jobs::default(), StoreOut::default());
+        for error in [Some(DiskError::NoSpace), Some(DiskError::NotFound), None] {
+            snapshots.confirm_newest(Zxid::ZERO, &mut jobs, &mut out);
+            let (job, serial) = snapshots.confirming.expect("a job");
+            let verb = "rename";
+            let done = Ok(crate::base::disk::DiskValue::Done);
+            let result = error.map_or(done, |error| Err(Failure { error, verb }));
+            let outcome = snapshots.finished(job, &result, &mut jobs, &mut out);
+            assert!(serial == 0 && matches!(outcome, Some(Ok(_))));
+            assert_eq!(snapshots.has_failed_confirmation(), error.is_some());
+            let (deleted, _) = snapshots.retire(true).expect("two snapshots");
+            assert_eq!(deleted.is_empty(), error.is_some());
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@
 
 use super::StoreOut;
 use super::jobs::{JobId, JobResult, Jobs};
-use crate::base::disk::{DiskLane, DiskOp, DiskSpace, DiskValue, Volume};
+use crate::base::disk::{DiskLane, DiskOp, DiskSpace, DiskValue, SnapshotSize, Volume};
 use crate::base::limits::SPACE_CHECK_MS;
 use crate::base::time::Mono;
 
@@ -47,7 +47,7 @@ pub(super) struct Usage {
 #[derive(Clone, Copy, Debug)]
 struct Headroom {
     bytes: i128,
-    /// The space that writes which are already accepted will take.
+    /// The space that writes which are already accepted may take.
     pending: i128,
     margin: i128,
 }
@@ -67,9 +67,9 @@ impl Headroom {
 pub(super) struct SpaceMonitor {
     /// The configured reserve. Nothing is measured while it is 0.
     reserve_bytes: u64,
-    /// The estimated size of a snapshot of the current state.
-    state_bytes: u64,
-    /// The values of `state_bytes` and [`Usage::logged`] when the current snapshot began. They are
+    /// The size of a snapshot of the current state.
+    state: SnapshotSize,
+    /// The expected size and [`Usage::logged`] when the current snapshot began. They are
     /// kept until the deletions after that snapshot have been measured.
     writing: Option<(u64, u64)>,
     /// The size of the newest snapshot.
@@ -87,8 +87,8 @@ pub(super) struct SpaceMonitor {
 }
 
 impl SpaceMonitor {
-    pub fn configure(&mut self, reserve_bytes: u64, state_bytes: u64) {
-        (self.reserve_bytes, self.state_bytes) = (reserve_bytes, state_bytes);
+    pub fn configure(&mut self, reserve_bytes: u64, state: SnapshotSize) {
+        (self.reserve_bytes, self.state) = (reserve_bytes, state);
     }
 
     /// When the next measurement is due.
@@ -127,7 +127,8 @@ impl SpaceMonitor {
     /// Records the start and the end of a local snapshot.
     pub fn update_writing(&mut self, usage: Usage) {
         if usage.snapshot > 0 {
-            self.writing.get_or_insert((self.state_bytes, usage.logged));
+            self.writing
+                .get_or_insert((self.state.expected, usage.logged));
         } else if !self.is_stale {
             self.writing = None;
         }
@@ -141,14 +142,15 @@ impl SpaceMonitor {
             |volume: Volume| wide(self.reserve_bytes.min(volume.total_bytes / VOLUME_PARTS));
         let (logged, queued) = (wide(usage.logged - then.logged), wide(usage.queued));
         let needed = self
-            .state_bytes
+            .state
+            .expected
             .max(self.writing.map_or(0, |(bytes, _)| bytes));
         let mut data = Headroom {
             bytes: wide(space.data.free_bytes) + wide(then.snapshot) - wide(needed),
-            // A queued record may add its size to the state.
-            pending: queued,
+            // A queued record may add its size to the state, or end the sharing of ACLs.
+            pending: queued + wide(self.state.most - self.state.expected),
             // The margin grows with the state, which bounds the cost of the snapshots.
-            margin: reserve(space.data) + wide(self.state_bytes / 8),
+            margin: reserve(space.data) + wide(self.state.expected / 8),
         };
         let Some(log) = space.log else {
             data.bytes -= logged;
@@ -156,7 +158,7 @@ impl SpaceMonitor {
             return Some([data; 2]);
         };
         // On a shared volume, the log that a snapshot frees makes up for the snapshot's growth.
-        data.pending += wide(self.state_bytes.saturating_sub(self.snapshot_bytes));
+        data.pending += wide(self.state.expected.saturating_sub(self.snapshot_bytes));
         let log = Headroom {
             bytes: wide(log.free_bytes) - logged,
             pending: queued,
@@ -194,19 +196,31 @@ impl SpaceMonitor {
         self.measured.map(|(space, _)| space)
     }
 
-    /// True if a snapshot of the current state is expected to fit.
+    /// True if a snapshot of the current state may fit. This uses the lowest estimate, because
+    /// without a snapshot the disk is certain to fill up.
     pub fn has_snapshot_space(&self, usage: Usage) -> bool {
-        !self.is_stale && self.headroom(usage).is_none_or(|[data, _]| data.bytes >= 0)
+        let doubt = i128::from(self.state.expected - self.state.least);
+        !self.is_stale
+            && self
+                .headroom(usage)
+                .is_none_or(|[data, _]| data.bytes + doubt >= 0)
     }
 
     /// True if appends must wait for the progress of the current snapshot. During a snapshot, the
     /// log may use up to half of its headroom, in proportion to that progress. Appends must not
     /// stop for the whole snapshot, because a server whose log stalls for `syncLimit` stops leading
-    /// or following.
+    /// or following. One batch therefore passes after each measurement.
     pub fn delays_appends(&self, usage: Usage) -> bool {
         let (Some((total, logged)), Some([_, log])) = (self.writing, self.headroom(usage)) else {
             return false;
         };
+        // Pacing a log on its own volume only keeps it from filling that volume.
+        let is_exempt = |(space, then): (DiskSpace, Usage)| {
+            usage.logged == then.logged || space.log.is_some() && log.bytes <= 0
+        };
+        if self.measured.is_some_and(is_exempt) {
+            return false;
+        }
         let written = if usage.snapshot > 0 {
             usage.snapshot
         } else {
@@ -219,7 +233,9 @@ impl SpaceMonitor {
     /// The space that a snapshot must free on a volume to be worth writing, in bytes.
     fn gain_min(&self, volume: Headroom) -> u64 {
         let bytes = (volume.margin / 4).min(volume.bytes / 2);
-        u64::try_from(bytes).unwrap_or(0).max(self.state_bytes / 32)
+        u64::try_from(bytes)
+            .unwrap_or(0)
+            .max(self.state.expected / 32)
     }
 
     /// The size at which a segment is closed early, because only closed segments can be deleted.
@@ -235,11 +251,74 @@ impl SpaceMonitor {
         let (Some([data, log]), Some((space, _))) = (self.headroom(usage), self.measured) else {
             return false;
         };
-        let replaced = (snapshots * self.snapshot_bytes).saturating_sub(self.state_bytes);
+        let replaced = (snapshots * self.snapshot_bytes).saturating_sub(self.state.expected);
         let is_worth = |volume, gain| gain > self.gain_min(volume);
         match space.log {
             Some(_) => is_worth(data, replaced) || is_worth(log, log_bytes),
             None => is_worth(data, replaced + log_bytes),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn volume(free_bytes: u64) -> Volume {
+        Volume {
+            free_bytes,
+            total_bytes: 10_000,
+        }
+    }
+
+    fn monitor(sizes: [u64; 3], free_bytes: u64, log: Option<Volume>) -> SpaceMonitor {
+        let [least, expected, most] = sizes;
+        let (mut monitor, data) = (SpaceMonitor::default(), volume(free_bytes));
+        monitor.configure(
+            1000,
+            SnapshotSize {
+                least,
+                expected,
+                most,
+            },
+        );
+        monitor.measured = Some((DiskSpace { data, log }, Usage::default()));
+        monitor
+    }
+
+    #[test]
+    fn growth_stops_at_the_highest_estimate_and_snapshots_at_the_lowest() {
+        for (sizes, is_low, has_space) in [
+            ([100, 100, 100], false, true),
+            ([100, 100, 4500], true, true),
+            ([100, 9000, 9000], true, true),
+            ([9000, 9000, 9000], true, false),
+        ] {
+            let mut monitor = monitor(sizes, 5000, None);
+            monitor.update_low(Usage::default());
+            assert_eq!(monitor.is_low(), is_low, "{sizes:?}");
+            assert_eq!(monitor.has_snapshot_space(Usage::default()), has_space);
+        }
+    }
+
+    #[test]
+    fn pacing_never_stops_the_log() {
+        let usage = |logged| Usage {
+            logged,
+            queued: 10,
+            snapshot: 1,
+        };
+        for (free_bytes, log, is_paced) in [
+            (0, None, true),
+            (5000, Some(volume(200)), true),
+            (5000, Some(volume(0)), false),
+        ] {
+            let mut monitor = monitor([100; 3], free_bytes, log);
+            monitor.update_writing(usage(0));
+            assert_eq!(monitor.delays_appends(usage(50)), is_paced);
+            monitor.measured = monitor.measured.map(|(space, _)| (space, usage(50)));
+            assert!(!monitor.delays_appends(usage(50)));
+            assert_eq!(monitor.delays_appends(usage(60)), is_paced);
         }
     }
 }

@@ -15,7 +15,7 @@ use super::snapshot_files::{SnapshotProgress, Snapshots};
 use super::space::{SpaceMonitor, Usage};
 use super::writer::LogWriter;
 use super::{LogCommand, LogEvent, StoreCommand, StoreConfig, StoreError, StoreEvent, StoreOut};
-use crate::base::disk::{DiskDone, DiskLane, DiskSpace};
+use crate::base::disk::{DiskDone, DiskLane, DiskSpace, SnapshotSize};
 use crate::base::ids::Zxid;
 use crate::base::time::{Mono, earlier};
 use bytes::Bytes;
@@ -168,11 +168,11 @@ impl Store {
         });
     }
 
-    /// Applies the disk reserve to the current state, whose snapshot would take `state_bytes`. A
+    /// Applies the disk reserve to the current state, whose snapshot would have this `size`. A
     /// store on which this is never called neither measures the free space nor purges early.
-    pub fn keep_reserve(&mut self, reserve_bytes: u64, state_bytes: u64, out: &mut StoreOut) {
+    pub fn keep_reserve(&mut self, reserve_bytes: u64, size: SnapshotSize, out: &mut StoreOut) {
         if let StorePhase::Running(running) = &mut self.phase {
-            running.space.configure(reserve_bytes, state_bytes);
+            running.space.configure(reserve_bytes, size);
             running.review_space(&mut self.jobs, out);
         }
     }
@@ -338,6 +338,9 @@ impl RunningStore {
             return Ok(());
         }
         if self.space.finished(job, result, now) {
+            if self.snapshots.has_failed_confirmation() {
+                self.snapshots.confirm_newest(self.log.base(), jobs, out);
+            }
             return Ok(());
         }
         // An operation of a dropped snapshot, or a deletion.

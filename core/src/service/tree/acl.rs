@@ -192,6 +192,11 @@ impl AclTable {
         }
     }
 
+    /// The size of all lists if a snapshot can share all of them, and if it can share none.
+    pub fn snapshot_bytes_limits(&self) -> [usize; 2] {
+        [self.distinct_bytes, self.used_bytes]
+    }
+
     pub fn len(&self) -> usize {
         self.lists.len()
     }
@@ -214,6 +219,19 @@ mod tests {
         table.release(&two);
         table.release(&other);
         assert_eq!(table.len(), 0);
+    }
+
+    #[test]
+    fn the_worst_case_covers_a_full_table_in_advance() {
+        let mut table = AclTable::default();
+        let large = table.intern(&[Acl::new(1, Id::new("sasl", "u".repeat(1000)))]);
+        (0..1000).for_each(|_| drop(table.share(large.clone())));
+        for number in 0..=SNAPSHOT_ACLS_MAX {
+            let [_, most] = table.snapshot_bytes_limits();
+            let added = table.intern(&[Acl::new(number, Id::anyone())]);
+            assert!(table.snapshot_bytes() <= most + added.encoded_bytes());
+        }
+        assert!(table.snapshot_bytes_limits()[0] + 1_000_000 < table.snapshot_bytes());
     }
 
     #[test]

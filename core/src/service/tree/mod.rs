@@ -166,6 +166,11 @@ impl DataTree {
         self.acls.snapshot_bytes()
     }
 
+    /// The size of the ACLs if a snapshot can share all of them, and if it can share none.
+    pub fn acl_bytes_limits(&self) -> [usize; 2] {
+        self.acls.snapshot_bytes_limits()
+    }
+
     pub fn acl_count(&self) -> usize {
         self.acls.len()
     }

@@ -196,10 +196,13 @@ impl StoreDirs {
         files.sort_by_key(|(name, _)| name != "mark");
         for (name, path) in files.iter().filter(|(_, path)| !path.is_dir()) {
             // The copy must be writable even if the original is not, so `fs::copy` is unsuitable.
-            io::copy(
-                &mut File::open(path)?,
-                &mut File::create_new(to.join(name))?,
-            )?;
+            let mut file = File::open(path)?;
+            io::copy(&mut file, &mut File::create_new(to.join(name))?)?;
+            // The server truncates a file after deleting it, so the copy may be incomplete.
+            if file.metadata()?.nlink() == 0 {
+                let what = format!("the server deleted {name} during the copy: retry");
+                return Err(io::Error::new(io::ErrorKind::NotFound, what));
+            }
         }
         Ok(())
     }

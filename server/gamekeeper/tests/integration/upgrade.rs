@@ -59,11 +59,11 @@ fn the_super_user_raises_the_level_on_the_leader_once_every_member_is_in_sync() 
         leader,
         LATEST + 1,
         409,
-        "[1,2,3] run a release that does not",
+        "not supported by the release on servers [1,2,3]",
     );
     follower.kill();
     wait_until("its absence", || leader.metric("learners") == Some(1));
-    wait_response(leader, LATEST, 409, "are not in sync");
+    wait_response(leader, LATEST, 409, "is not in sync with server");
     assert_eq!(leader.metric("feature_level"), Some(1));
 
     follower.start();

@@ -26,17 +26,23 @@ pub enum RaiseError {
     #[error("a configuration entry is not committed yet: retry")]
     Reconfiguring,
     #[error(
-        "servers {} run a release that does not support feature level {}: upgrade them first",
-        id_list(.0),
-        .1
+        "feature level {} is not supported by the release on {}: upgrade every server first",
+        .1,
+        servers(.0)
     )]
     Unsupported(Vec<ServerId>, FeatureLevel),
     #[error(
-        "servers {} are not in sync with the leader, so their release is unknown: start them, or remove them from \
-         the ensemble",
-        id_list(.0)
+        "the leader is not in sync with {}, whose release is therefore unknown: start or remove every absent member",
+        servers(.0)
     )]
     Absent(Vec<ServerId>),
+}
+
+fn servers(ids: &[ServerId]) -> String {
+    match ids {
+        [id] => format!("server {id}"),
+        _ => format!("servers {}", id_list(ids)),
+    }
 }
 
 impl Leader {
