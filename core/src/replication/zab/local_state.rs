@@ -290,16 +290,28 @@ impl LocalState {
         out.extend(last.map(|last| Event::Configuration(last).into()));
     }
 
+    /// The configuration whose stored addresses this server may use. A server whose removal is not
+    /// known to be committed may still have to lead, so it keeps the previous configuration's.
+    fn addressed_configuration(&self) -> Option<&Configuration> {
+        let mut all = self.configurations().map(Arc::as_ref);
+        let last = all.next()?;
+        let is_leaving = last.seat(self.me()).is_none() && last.zxid > self.committed();
+        all.next().filter(|_| is_leaving).or(Some(last))
+    }
+
     fn configure_links(&mut self) {
-        let addresses = self.config.file.addresses(self.configuration());
+        let addresses = self.config.file.addresses(self.addressed_configuration());
         self.links.configure(self.ensemble(), addresses);
-        self.relayed_addresses = self.config.file.relayed_addresses(self.configuration());
+        self.relayed_addresses = self
+            .config
+            .file
+            .relayed_addresses(self.addressed_configuration());
         // Servers recognise their deployment by the addresses that they have in common. A server
         // that lists itself with a wildcard address has only its peers' addresses to compare. If
         // its `zoo.cfg` is unchanged, all of those addresses may be out of date, so it skips the
         // check.
         let file = &self.config.file;
-        let is_unchanged = self.configuration().is_some_and(|last| file.trusts(last));
+        let is_unchanged = (self.addressed_configuration()).is_some_and(|last| file.trusts(last));
         self.links.checks_deployment = !(is_unchanged && file.has_wildcard_line());
         self.configure_removals();
     }

@@ -85,6 +85,23 @@ fn a_server_that_missed_its_removal_learns_of_it() {
     assert_excluded(&mut cluster, ONE);
 }
 
+/// The file of server 3 does not list server 4, which may need it to complete the removal.
+#[test]
+fn a_server_keeps_the_stored_addresses_until_it_knows_that_its_removal_is_committed() {
+    let mut cluster = TestCluster::new(3, 0);
+    cluster.reconfig_enabled = true;
+    cluster.start_all();
+    cluster.wait(1_000);
+    cluster.add_server(FOUR);
+    cluster.start(FOUR);
+    cluster.wait(2_000);
+    reconfigure(&mut cluster, &[3, 4]);
+    reconfigure(&mut cluster, &[4]);
+    cluster.crash(THREE, 0, 0);
+    cluster.start(THREE);
+    assert!(zab(&cluster, THREE).status().addresses.contains_key(&FOUR));
+}
+
 #[test]
 fn removed_servers_count_as_connected_only_if_every_voter_stays() {
     let mut cluster = four_voters(false);
