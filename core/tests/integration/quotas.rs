@@ -31,8 +31,8 @@ fn create(path: &str) -> Request {
     create_with(path, Acl::open())
 }
 
-/// A server on which `owner` owns `/apps/a` but has no other rights on `/` and `/apps` than `eve`,
-/// who may create children of all three.
+/// A server on which `admin` has all permissions on `/` and `/apps`, and `owner` has all
+/// permissions on `/apps/a`. Any client, such as `eve`, may read these znodes and create children.
 struct Tenants {
     cluster: Cluster,
     admin: ConnId,

@@ -75,7 +75,8 @@ impl CertificateAuthority {
         self.store(&(fs::read_to_string(path).expect("was written") + &link))
     }
 
-    /// Certificates whose own or whose issuer's extensions restrict them, as in `certificates`.
+    /// Returns test cases for X.509 extensions that restrict a certificate or its issuer. Each case is
+    /// a description, the path of a key store, and whether the certificate must be accepted.
     fn restricted(&self) -> Vec<(&'static str, String, bool)> {
         let two = || certificate("x", &["server.2"], &[]);
         let only_cn = || certificate("server.2", &[], &[]);

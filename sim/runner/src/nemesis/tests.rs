@@ -192,7 +192,7 @@ fn second_of_three_voters_is_not_corrupted_until_the_first_is_repaired() {
     let mut n = nemesis([(0, 1), (10, 2), (30, 2), (50, 2)].map(corrupt).into());
     let mut injector = RecordingInjector::default();
     n.step(20 * MS, &mut injector);
-    let rejected = "rot-log (no more voters may be corrupted)";
+    let rejected = "corrupt-log (no more voters may be corrupted)";
     assert_eq!(outcome(&n).skipped[rejected], 1);
     n.observe_recovery(1);
     injector.corrupted.clear();
@@ -201,7 +201,7 @@ fn second_of_three_voters_is_not_corrupted_until_the_first_is_repaired() {
     assert_eq!(outcome(&n).skipped[rejected], 2, "server 1 has no vote yet");
     n.observe_role(1, None, true, &injector);
     n.step(60 * MS, &mut injector);
-    assert_eq!(outcome(&n).faults["rot-log"], 2);
+    assert_eq!(outcome(&n).faults["corrupt-log"], 2);
 }
 
 #[test]

@@ -258,13 +258,13 @@ pub enum Fault {
     /// The disk completes no operation (row D8).
     StuckDisk { target: Target },
     /// Corrupts a log record that a later record proves to have been durable (row D10).
-    #[serde(rename = "rot-log")]
+    #[serde(alias = "rot-log")]
     CorruptLog { target: Target },
     /// Corrupts a snapshot (row D11).
-    #[serde(rename = "rot-snapshot")]
+    #[serde(alias = "rot-snapshot")]
     CorruptSnapshot { target: Target },
     /// Corrupts one of the two epoch copies (row D12).
-    #[serde(rename = "rot-epoch")]
+    #[serde(alias = "rot-epoch")]
     CorruptEpoch { target: Target },
     /// A misdirected write (row D13): the intended location keeps old data, and another location is
     /// overwritten.
@@ -340,9 +340,9 @@ impl Fault {
             Fault::DiskFull { .. } => "disk-full",
             Fault::SlowDisk { .. } => "slow-disk",
             Fault::StuckDisk { .. } => "stuck-disk",
-            Fault::CorruptLog { .. } => "rot-log",
-            Fault::CorruptSnapshot { .. } => "rot-snapshot",
-            Fault::CorruptEpoch { .. } => "rot-epoch",
+            Fault::CorruptLog { .. } => "corrupt-log",
+            Fault::CorruptSnapshot { .. } => "corrupt-snapshot",
+            Fault::CorruptEpoch { .. } => "corrupt-epoch",
             Fault::Misdirect { .. } => "misdirect",
             Fault::ReplaceDisk { .. } => "replace-disk",
             Fault::WallJump { .. } => "wall-jump",
@@ -468,7 +468,7 @@ mod tests {
             target: Target::Leader,
         };
         let text = serde_json::to_string(&fault).unwrap();
-        assert_eq!(text, r#"{"kind":"rot-log","target":"leader"}"#);
-        assert_eq!(fault.kind(), "rot-log");
+        assert_eq!(text, r#"{"kind":"corrupt-log","target":"leader"}"#);
+        assert_eq!(fault.kind(), "corrupt-log");
     }
 }

@@ -176,6 +176,11 @@ impl Reconfig {
             {
                 self.is_in_doubt = true
             }
+            Ok((zxid, Response::GetData { data, .. })) => self.violated(format!(
+                "a reconfig succeeded at zxid {zxid}, but the configuration in its reply does not \
+                 show the requested change: request {:?}, configuration {data:?}",
+                self.change.request
+            )),
             Err(ClientError::Server(
                 code @ (ErrorCode::NewConfigNoQuorum
                 | ErrorCode::ReconfigInProgress
