@@ -174,6 +174,11 @@ impl Reconfig {
             Ok((_, Response::GetData { data, .. }))
                 if self.may_omit_members && self.change.is_partly_shown_by(data.clone()) =>
             {
+                // Repeating the request restores the missing addresses only if it has lines.
+                let request = &self.change.request;
+                if request.joining.is_none() && request.members.is_none() {
+                    return Ok(true);
+                }
                 self.is_in_doubt = true
             }
             Ok((zxid, Response::GetData { data, .. })) => self.violated(format!(
