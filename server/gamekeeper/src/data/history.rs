@@ -19,8 +19,8 @@ pub struct History {
     /// The zxid in the snapshot's name.
     start: Zxid,
     txns: Vec<LoggedTxn>,
-    /// The transactions that begin both a file and an epoch. Their zxids cannot show that a log
-    /// file before them is missing.
+    /// The transactions that begin an epoch. Their zxids cannot show that transactions before them
+    /// are missing.
     restarts: Vec<Zxid>,
 }
 
@@ -64,33 +64,37 @@ impl History {
             restarts: Vec::new(),
         };
         let seen = history.read_logs(&logs, bound)?;
-        for (zxid, error) in unreadable {
-            // An unreadable snapshot is harmless if replay reaches the zxid in its name. That zxid
-            // is either a transaction's or the start of an epoch.
-            let reaches = |txn: &LoggedTxn| {
-                [txn.header.zxid, Zxid::new(txn.header.zxid.epoch(), 0)].contains(&zxid)
-            };
-            if zxid != start && !history.txns.iter().any(reaches) {
+        // A snapshot from a leader replaces transactions that this server has never logged. Replay
+        // may therefore pass a snapshot only if the log contains the zxid in its name.
+        let is_passed = |zxid: Zxid| zxid > start && bound.is_none_or(|bound| zxid <= bound);
+        for (zxid, path) in snapshots.iter().filter(|(zxid, _)| is_passed(*zxid)) {
+            if !history.txns.iter().any(|txn| txn.header.zxid == *zxid) {
+                let error = unreadable.iter().find(|(other, _)| other == zxid);
+                let error = error.map_or_else(
+                    || at(path, "it may contain changes after the requested point"),
+                    |(_, error)| error.clone(),
+                );
                 return Err(format!(
                     "{error}, and the logs do not contain its zxid {zxid}: import the data of another server, or \
                      move this snapshot away to accept the loss"
                 ));
             }
+        }
+        for (_, error) in unreadable {
             warn!(%error, "skipped an unreadable snapshot");
         }
         if let Some(until) = options.until {
             until.check_reached(seen)?;
             let last = history.last();
-            // A snapshot from a leader replaces transactions that this server has never logged.
             let is_unlogged = |zxid: Zxid| zxid > last && (seen == last || zxid < seen);
             let has_gap = (seen != last && !is_next(last, seen))
                 || snapshots.iter().any(|(zxid, _)| is_unlogged(*zxid));
-            if until.needs_successor() && has_gap {
+            if (until.needs_successor() || bound != Some(last)) && has_gap {
                 return Err(at(
                     log_dir,
                     format!(
                         "the transactions after zxid {last} are missing, and may be earlier than the requested \
-                         time: {RESTORE_LOG}, or stop there with --until {last}"
+                         point: {RESTORE_LOG}, or stop there with --until {last}"
                     ),
                 ));
             }
@@ -123,7 +127,7 @@ impl History {
                 if bound.is_some_and(|bound| zxid > bound) {
                     return Ok(zxid);
                 }
-                if zxid == *named && zxid.0 != last.0 + 1 {
+                if zxid.0 != last.0 + 1 {
                     self.restarts.push(zxid);
                 }
                 self.txns.push(txn);

@@ -241,6 +241,7 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
         if has_joined(cfg) {
             return Err(cannot_undo(JOINED));
         }
+        require_log(cfg)?;
         return Ok(at(&dir, "not fenced, so there is nothing to undo"));
     };
     if stage == Stage::Imported && !imported_file(cfg).exists() {
@@ -249,6 +250,7 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
             own_dir(&cfg.data_dir).display()
         )));
     }
+    require_log(cfg)?;
     data::become_owner(cfg)?;
     let _lock = reset(cfg)?;
     fence::remove(cfg)?;
@@ -263,6 +265,7 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
 /// ZooKeeper's files stay, because they may be the only copy of its last writes that is left in a
 /// quorum. If interrupted, it can be repeated.
 pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
+    require_log(cfg)?;
     data::become_owner(cfg)?;
     let _lock = lock(cfg)?;
     let mut report = at(&apache::dir(cfg), "lifted the fence");
@@ -281,6 +284,20 @@ pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
     }
     fence::remove(cfg)?;
     Ok(report)
+}
+
+/// Fails if ZooKeeper has no transaction log here. Such a voter would help to elect a leader that
+/// lacks acknowledged writes, so it must neither start nor count as undone.
+fn require_log(cfg: &ZooCfg) -> Result<(), String> {
+    if apache::has_log(cfg)? {
+        return Ok(());
+    }
+    Err(at(
+        &apache::log_dir(cfg),
+        "cannot undo the takeover, because ZooKeeper has no transaction log here. Check the mounts, move back any \
+         log files that you have moved away, and repeat the command. If the log is lost, count this server as a \
+         failure, and see \"If the takeover does not finish\" in MIGRATING.md",
+    ))
 }
 
 /// The error of an undo on a server whose ZooKeeper data may be outdated.

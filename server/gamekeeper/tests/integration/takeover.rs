@@ -163,6 +163,7 @@ async fn undo_restores_both_directories() {
     // Without its log, the server imports nothing, so the operator can still correct zoo.cfg.
     run_alone(&site);
     assert!(!data(&site, "gamekeeper/takeover").exists());
+    must_fail(&["undo-takeover", &site.cfg()], "no transaction log here");
     add_line(&site, &format!("dataLogDir={}/data/logs", site.dir()));
     let (_, text) = run(&["check", &site.cfg()]);
     assert!(text.contains("nodes can be taken over"), "{text}");

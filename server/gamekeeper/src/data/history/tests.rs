@@ -66,7 +66,7 @@ fn complete_logs_are_imported() {
         // The snapshot came from a leader.
         (7, vec![], logs(&[&[1, 2, 8]])),
         (EPOCH, vec![], logs(&[&[1], &[EPOCH + 1]])),
-        (0, vec![2, EPOCH], logs(&[&[1, 2], &[EPOCH + 1]])),
+        (0, vec![2], logs(&[&[1, 2], &[EPOCH + 1]])),
     ] {
         assert_eq!(error_of(snapshot, &corrupt, &logs), "");
     }
@@ -87,6 +87,7 @@ fn logs_with_a_gap_are_rejected() {
     for (corrupt, logs, expected) in [
         (vec![], logs(&[&[1], &[3]]), "between zxids 0x1 and 0x3"),
         (vec![], logs(&[&[1], &[EPOCH + 2]]), "are missing"),
+        (vec![EPOCH], logs(&[&[1, EPOCH + 1]]), "do not contain its"),
         (vec![5], logs(&[&[5, 6]]), "are missing"),
         (vec![5], logs(&[&[1, 2]]), "do not contain its zxid 0x5"),
         (
@@ -303,4 +304,19 @@ fn a_time_in_a_gap_of_the_log_is_rejected() {
         assert!(error.contains("after zxid 0x1 are missing"), "{error}");
         assert_eq!(apache.names(Some("0x1"), false), "a");
     }
+}
+
+#[test]
+fn a_restore_does_not_skip_what_only_a_leaders_snapshot_contains() {
+    let mut apache = Apache::new();
+    apache.snapshot(0);
+    apache.log(EPOCH + 1, &[create("/a")]);
+    apache.log(EPOCH + 2, &[create("/b"), create("/c")]);
+    fs::remove_file(apache.file("log", EPOCH + 2)).expect("deletes");
+    apache.log(2 * EPOCH + 1, &[create("/d"), create("/e")]);
+    apache.snapshot(2 * EPOCH);
+    let error = apache.names(Some("0x100000002"), true);
+    assert!(error.contains("after zxid 0x100000001"), "{error}");
+    let error = apache.names(Some("0x200000001"), true);
+    assert!(error.contains("do not contain its zxid"), "{error}");
 }
