@@ -250,7 +250,10 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
             own_dir(&cfg.data_dir).display()
         )));
     }
-    require_log(cfg)?;
+    // `reset` rejects a server that has joined.
+    if !has_joined(cfg) {
+        require_log(cfg)?;
+    }
     data::become_owner(cfg)?;
     let _lock = reset(cfg)?;
     fence::remove(cfg)?;
