@@ -51,10 +51,8 @@ impl Certificate {
             .subject()
             .iter()
             .filter(|attribute| uses_common_name && attribute.oid == COMMON_NAME);
-        let last = names
-            .last()
-            .map(|name| String::from_utf8_lossy(name.value.value()).into());
-        Ok(last.into_iter().collect())
+        let last = (names.last()).and_then(|name| crate::subject::text(&name.value));
+        Ok(last.into_iter().map(String::from).collect())
     }
 
     /// Whether the extended key usage allows `usage`. Without the extension, every usage is allowed.

@@ -5,7 +5,7 @@
 //! alternatives.
 
 use x509_cert::attr::AttributeTypeAndValue;
-use x509_cert::der::{self, Encode, Tag, Tagged};
+use x509_cert::der::{self, Any, Encode, Tag, Tagged};
 use x509_cert::name::Name;
 
 /// The attribute types that have a name. Others are written as numbers.
@@ -21,15 +21,21 @@ const TYPES: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The string types. Java reads them all as UTF-8.
-const TEXTS: [Tag; 6] = [
+/// The string types that are read as UTF-8. Java also reads a BMPString that way, although it is
+/// UTF-16, so a CA and Java can see entirely different names in it.
+const TEXTS: [Tag; 5] = [
     Tag::Utf8String,
     Tag::PrintableString,
     Tag::TeletexString,
     Tag::Ia5String,
     Tag::GeneralString,
-    Tag::BmpString,
 ];
+
+/// The text of an attribute, or `None` if it is not a string in valid UTF-8.
+pub(crate) fn text(value: &Any) -> Option<&str> {
+    let text = std::str::from_utf8(value.value()).ok();
+    text.filter(|_| TEXTS.contains(&value.tag()))
+}
 
 /// Formats a name. RFC 2253 lists its components in reverse order.
 pub(crate) fn format(name: &Name) -> der::Result<String> {
@@ -46,9 +52,8 @@ fn attribute(AttributeTypeAndValue { oid, value }: &AttributeTypeAndValue) -> de
     let number = oid.to_string();
     let known = TYPES.iter().find(|(known, _)| *known == number);
     let name = known.map_or(&*number, |(_, name)| name);
-    if known.is_some() && TEXTS.contains(&value.tag()) {
-        let text = escaped(&String::from_utf8_lossy(value.value()));
-        return Ok(format!("{name}={text}"));
+    if let Some(text) = known.and(text(value)) {
+        return Ok(format!("{name}={}", escaped(text)));
     }
     let hex: String = value
         .to_der()?
@@ -94,6 +99,12 @@ mod tests {
             der(0x30, &[der(6, kind), der(*tag, value.as_bytes())].concat())
         });
         der(0x31, &attributes.collect::<Vec<_>>().concat())
+    }
+
+    #[test]
+    fn a_bmp_string_is_not_mistaken_for_the_text_with_the_same_bytes() {
+        let name = Name::from_der(&der(0x30, &part(&[(&[85, 4, 3], 30, "root")]))).unwrap();
+        assert_eq!(format(&name).unwrap(), "CN=#1e04726f6f74");
     }
 
     /// The expected strings are what Java 17 prints.
