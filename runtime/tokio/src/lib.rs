@@ -58,6 +58,9 @@ pub struct Encrypted {
     pub hosts: BTreeMap<SocketAddr, String>,
     /// The runtime for TLS handshakes, so that they do not delay established connections.
     pub handshakes: Option<Handle>,
+    /// The runtime for the handshakes that use the settings in `connect`, incoming or outgoing, so
+    /// that a flood of other handshakes cannot delay them.
+    pub peer_handshakes: Option<Handle>,
 }
 
 /// [`Runtime`] on tokio.
@@ -87,8 +90,15 @@ impl TokioRuntime {
         }
     }
 
-    fn handshakes(&self) -> &Handle {
-        self.encrypted.handshakes.as_ref().unwrap_or(&self.handle)
+    /// The runtime for the handshakes with these settings.
+    fn handshakes(&self, tls: &Arc<Tls>) -> &Handle {
+        let all = &self.encrypted;
+        let is_peer = all
+            .connect
+            .as_ref()
+            .is_some_and(|own| Arc::ptr_eq(own, tls));
+        let peers = all.peer_handshakes.as_ref().filter(|_| is_peer);
+        peers.or(all.handshakes.as_ref()).unwrap_or(&self.handle)
     }
 
     fn instant(&self, at: Mono) -> Instant {
@@ -144,7 +154,7 @@ impl Runtime for TokioRuntime {
         Ok(TokioListener {
             sockets,
             first: 0,
-            handshakes: self.handshakes().clone(),
+            runtime: self.clone(),
         })
     }
 
@@ -163,7 +173,7 @@ impl Runtime for TokioRuntime {
         stream.set_nodelay(true)?;
         let (read, write) = match &self.encrypted.connect {
             Some(tls) => {
-                let (tls, handshakes) = (Arc::clone(tls), self.handshakes());
+                let (tls, handshakes) = (Arc::clone(tls), self.handshakes(tls));
                 tls_halves(Connection::connect(stream, tls, handshakes).await?)
             }
             None => plain_halves(stream),
@@ -286,7 +296,7 @@ pub struct TokioListener {
     sockets: Vec<(TcpListener, Encryption)>,
     /// The index of the socket to poll first.
     first: usize,
-    handshakes: Handle,
+    runtime: TokioRuntime,
 }
 
 impl TokioListener {
@@ -320,7 +330,7 @@ impl Listener for TokioListener {
         let (read, write) = match encryption {
             Encryption::Plain => plain_halves(stream),
             Encryption::Tls(tls) | Encryption::Both(tls) => {
-                let (tls, handshakes) = (Arc::clone(tls), self.handshakes.clone());
+                let (tls, handshakes) = (Arc::clone(tls), self.runtime.handshakes(tls).clone());
                 tls_halves(Connection::accepted(stream, tls, plain_too, handshakes))
             }
         };

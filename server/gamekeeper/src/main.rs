@@ -357,11 +357,14 @@ fn start(arguments: &Arguments) -> Result<ExitCode, String> {
     // A separate thread keeps the HTTP endpoints responsive while the server loads its data.
     let operators = threads(Builder::new_multi_thread().worker_threads(1))?;
     let handshakes = threads(Builder::new_multi_thread().worker_threads(1))?;
+    let peer_handshakes = threads(Builder::new_multi_thread().worker_threads(1))?;
     let mut encrypted = encrypted(&cfg)?;
+    encrypted.peer_handshakes = Some(peer_handshakes.handle().clone());
     encrypted.handshakes = Some(handshakes.handle().clone());
     let result = serving.block_on(run(&cfg, encrypted, operators.handle()));
     operators.shutdown_background();
     handshakes.shutdown_background();
+    peer_handshakes.shutdown_background();
     result
 }
 
