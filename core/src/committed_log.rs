@@ -116,6 +116,9 @@ pub enum Update {
         elected_at: Mono,
         /// A draft configuration that must be the first proposal; see [`Update::Configure`].
         configuration: Option<Configuration>,
+        /// The first value of [`Update::Synced`]. A `reconfig` that has waited for a leader is
+        /// validated during this update.
+        synced: BTreeMap<ServerId, Incarnation>,
     },
     /// Propose this draft: a configuration that has no zxid of its own yet. The service assigns the
     /// next zxid, or drops the draft if the configuration that it is based on is no longer the last

@@ -16,10 +16,10 @@ pub enum Problem {
         level_max: FeatureLevel,
     },
     #[error(
-        "servers {} run a release that does not support feature level {}, so they cannot follow this server or its \
-         leader. Upgrade them",
-        id_list(.0),
-        .1
+        "a release that does not support feature level {} cannot follow this server or its leader. Upgrade the \
+         servers with these ids: {}",
+        .1,
+        id_list(.0)
     )]
     PeersTooOld(Vec<ServerId>, FeatureLevel),
     #[error(

@@ -360,6 +360,7 @@ impl Service {
                 epoch,
                 elected_at,
                 configuration,
+                synced,
             } => {
                 let mut proposer = Proposer::new(
                     self.me,
@@ -371,6 +372,7 @@ impl Service {
                     &self.database,
                 );
                 proposer.rejects_growth = self.rejects_growth;
+                proposer.synced = synced;
                 self.leader = Leader::This(Box::new(proposer));
                 let (clients, leader, mut context) = self.parts(now, out);
                 if let (Leader::This(proposer), Some(draft)) = (leader, configuration) {

@@ -41,6 +41,7 @@ impl Leader {
             epoch: Epoch(1),
             elected_at: Mono(0),
             configuration: None,
+            synced: [].into(),
         });
         leader
     }

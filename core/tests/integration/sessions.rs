@@ -265,6 +265,7 @@ fn disconnected_at(prospects: &[(u64, LeaderProspect)]) -> Option<u64> {
         epoch: Epoch(1),
         elected_at: at(0).mono,
         configuration: None,
+        synced: [].into(),
     };
     service.update(at(0), lead, &mut out).unwrap();
     service.client_opened(at(0), ConnId(1), "127.0.0.1:5000".parse().unwrap());

@@ -3,6 +3,7 @@
 use crate::server::create_node;
 use crate::testbed::Cluster;
 use gamekeeper_core::base::ServerId;
+use gamekeeper_core::proto::{ReconfigRequest, Request, WriteRequest};
 use gamekeeper_core::replication::zab::TransferError;
 use gamekeeper_core::server::Input;
 
@@ -44,6 +45,28 @@ fn every_voter_can_take_over_while_all_clients_write() {
         }
         assert!(c.agrees());
     }
+}
+
+#[test]
+fn a_reconfig_that_waits_for_its_server_to_lead_finds_a_quorum() {
+    let mut c = Cluster::configured(3, |config| {
+        config.zab.file.reconfig_enabled = true;
+        config.service.accounts.skips_acls = true;
+    });
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let (to, leaving) = (c.others(leader)[0], c.others(leader)[1]);
+    let (conn, ..) = c.connect(to);
+    c.input(leader, Input::TransferLeadership(to));
+    assert!(c.run_until(|c| c.leader().is_none()));
+    let reconfig = Request::Write(WriteRequest::Reconfig(ReconfigRequest {
+        joining: None,
+        leaving: Some(leaving.to_string()),
+        members: None,
+        version: -1,
+    }));
+    c.expect_ok(to, conn, 1, &reconfig);
+    assert_eq!(c.leader(), Some(to));
 }
 
 #[test]

@@ -5,12 +5,13 @@
 
 use super::Leader;
 use super::learner_progress::{Dismissal, SyncStage};
-use crate::base::{Now, ReplicaId, ServerId, Zxid};
+use crate::base::{Incarnation, Now, ReplicaId, ServerId, Zxid};
 use crate::committed_log::Update;
 use crate::members::Configuration;
 use crate::replication::zab::ZabOutput;
 use crate::replication::zab::local_state::{LocalState, Transition};
 use crate::replication::zab::reconfiguration::{next_configuration, waits_for_listed_voters};
+use std::collections::BTreeMap;
 
 impl Leader {
     /// Performs the next step of a reconfiguration. Called on an established leader after every
@@ -29,7 +30,7 @@ impl Leader {
             .map(|learner| learner.replica)
             .chain([local.replica()]);
         let synced: Vec<ReplicaId> = synced.collect();
-        let admissible = (synced.iter())
+        let admissible: BTreeMap<_, _> = (synced.iter())
             .filter(|replica| self.is_admissible(local, **replica))
             .map(|replica| (replica.server, replica.incarnation))
             .collect();
@@ -44,7 +45,7 @@ impl Leader {
             } else if !waits_for_listed_voters(local, current)
                 || next.as_ref().is_some_and(Configuration::is_joint)
             {
-                self.serve(local, next, now, out);
+                self.serve(local, next, admissible.clone(), now, out);
             }
         }
         out.push(Update::Synced(admissible).into());
@@ -123,6 +124,7 @@ impl Leader {
         &mut self,
         local: &mut LocalState,
         configuration: Option<Configuration>,
+        synced: BTreeMap<ServerId, Incarnation>,
         now: Now,
         out: &mut Vec<ZabOutput>,
     ) {
@@ -133,6 +135,7 @@ impl Leader {
                 epoch,
                 elected_at,
                 configuration,
+                synced,
             }
             .into(),
         );
