@@ -112,7 +112,7 @@ enum Command {
         #[arg(long, value_name = "ZXID|TIME")]
         until: Option<Until>,
         /// Import a Gamekeeper log up to its first corrupt transaction, or Apache ZooKeeper's files
-        /// although their digests or their snapshot show that transactions are missing. Also accept
+        /// although their digests or their snapshots show that transactions are missing. Also accept
         /// the directory of an import that has never joined an ensemble
         #[arg(long)]
         accept_loss: bool,

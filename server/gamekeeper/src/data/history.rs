@@ -6,6 +6,7 @@ use super::zookeeper::{self, LoggedTxn, Snapshot};
 use super::{ReadOptions, at};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::service::database::Database;
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use tracing::warn;
 
@@ -22,6 +23,8 @@ pub struct History {
     /// The transactions that begin an epoch. Their zxids cannot show that transactions before them
     /// are missing.
     restarts: Vec<Zxid>,
+    accept_loss: bool,
+    is_incomplete: Cell<bool>,
 }
 
 impl History {
@@ -62,6 +65,8 @@ impl History {
             start,
             txns: Vec::new(),
             restarts: Vec::new(),
+            accept_loss: options.accept_loss,
+            is_incomplete: Cell::new(false),
         };
         let seen = history.read_logs(&logs, bound)?;
         // A snapshot from a leader replaces transactions that this server has never logged. Replay
@@ -74,10 +79,10 @@ impl History {
                     || at(path, "it may contain changes after the requested point"),
                     |(_, error)| error.clone(),
                 );
-                return Err(format!(
-                    "{error}, and the logs do not contain its zxid {zxid}: import the data of another server, or \
-                     move this snapshot away to accept the loss"
-                ));
+                history.report_loss(format!(
+                    "{error}, and the logs do not contain its zxid {zxid}: leave this snapshot in place, because \
+                     it shows that the logs have a gap. Import the data of another server"
+                ))?;
             }
         }
         for (_, error) in unreadable {
@@ -100,6 +105,22 @@ impl History {
             }
         }
         Ok(history)
+    }
+
+    /// True if transactions are missing, and the operator has accepted that.
+    pub fn is_incomplete(&self) -> bool {
+        self.is_incomplete.get()
+    }
+
+    fn report_loss(&self, error: String) -> Result<(), String> {
+        if !self.accept_loss {
+            return Err(format!(
+                "{error}, or accept the loss with `gamekeeper import --accept-loss`"
+            ));
+        }
+        warn!(%error, "importing incomplete data");
+        self.is_incomplete.set(true);
+        Ok(())
     }
 
     fn last(&self) -> Zxid {
@@ -141,16 +162,7 @@ impl History {
     /// A digest that differs from ZooKeeper's is usually only a warning, as it is in ZooKeeper,
     /// because some of its bugs leave such a difference forever. It is an error if the difference
     /// begins where a log file may be missing.
-    pub fn replay(&self, accept_loss: bool) -> Result<(State<'_>, Zxid), String> {
-        let report_loss = |error: String| {
-            if !accept_loss {
-                return Err(format!(
-                    "{error}, or accept the loss with `gamekeeper import --accept-loss`"
-                ));
-            }
-            warn!(%error, "importing incomplete data");
-            Ok(())
-        };
+    pub fn replay(&self) -> Result<(State<'_>, Zxid), String> {
         let mut state = State::of_snapshot(&self.snapshot, &self.txns);
         let mut is_verified = match self.snapshot.digest {
             Some(digest) if digest.zxid == self.start => Some(digest.value == state.digest()),
@@ -174,7 +186,7 @@ impl History {
                 .take()
                 .filter(|_| is_verified == Some(true) && !is_equal)
             {
-                report_loss(format!(
+                self.report_loss(format!(
                     "ZooKeeper's digests show that transactions before zxid {zxid} are missing: {RESTORE_LOG}"
                 ))?;
             }
@@ -185,7 +197,7 @@ impl History {
         let (last, newest) = (self.last(), snapshot_end(&self.snapshot, &state));
         if newest > last {
             let hint = "specify the newest dataLogDir with --from-logs, or import the data of another server";
-            report_loss(format!(
+            self.report_loss(format!(
                 "the log ends at zxid {last}, but must reach {newest}: {hint}"
             ))?;
         } else if is_verified == Some(false) {

@@ -301,12 +301,17 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
 
 fn read_apache(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<Imported, String> {
     let history = History::read(dir, log_dir, options)?;
-    let replayed = history.replay(options.accept_loss);
+    let replayed = history.replay();
     let (state, last) = replayed.map_err(|error| at(log_dir, error))?;
     if options.until.is_some() {
         info!(zxid = %last, "read the last transaction");
     }
-    imported(state, last, dir)
+    let (database, mut origin) = imported(state, last, dir)?;
+    // The last zxid says nothing about data with a gap, so any complete import is preferred.
+    if history.is_incomplete() {
+        origin.current = Epoch::ZERO;
+    }
+    Ok((database, origin))
 }
 
 fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, String> {
@@ -325,7 +330,7 @@ fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, S
     // snapshot transfer when they form an ensemble.
     let zxid = Zxid::new(epoch_of_import(known), last.counter());
     let database = database_of(state, zxid).map_err(|error| at(from, error))?;
-    let current = epoch("currentEpoch");
+    let current = epoch("currentEpoch").max(last.epoch());
     Ok((database, Position { current, last }))
 }
 

@@ -16,8 +16,7 @@ const ORIGIN_FILE: &str = "origin";
 
 /// Stores the origin in this server's directory. Call this before the import is complete.
 pub fn write(dir: &Path, origin: Position) -> io::Result<()> {
-    let current = origin.current.max(origin.last.epoch());
-    let text = format!("{} {:x}\n", current.0, origin.last.0);
+    let text = format!("{} {:x}\n", origin.current.0, origin.last.0);
     write_text(&dir.join(ORIGIN_FILE), &text)
 }
 

@@ -317,6 +317,24 @@ fn a_restore_does_not_skip_what_only_a_leaders_snapshot_contains() {
     apache.snapshot(2 * EPOCH);
     let error = apache.names(Some("0x100000002"), true);
     assert!(error.contains("after zxid 0x100000001"), "{error}");
-    let error = apache.names(Some("0x200000001"), true);
+    let error = apache.names(Some("0x200000001"), false);
     assert!(error.contains("do not contain its zxid"), "{error}");
+}
+
+#[test]
+fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
+    let origin = |apache: &Apache| {
+        let (dir, until, accept_loss) = (apache.dir.path(), None, true);
+        let imported = read_apache(dir, dir, ReadOptions { until, accept_loss });
+        imported.expect("the loss is accepted").1
+    };
+    let mut apache = Apache::new();
+    apache.snapshot(0);
+    apache.log(EPOCH + 1, &[create("/a")]);
+    apache.log(EPOCH + 2, &[create("/b")]);
+    let older = origin(&apache);
+    apache.log(2 * EPOCH + 1, &[create("/c")]);
+    assert!(origin(&apache) > older);
+    fs::remove_file(apache.file("log", EPOCH + 2)).expect("deletes");
+    assert!(origin(&apache) < older);
 }
