@@ -41,7 +41,7 @@ wait $installing_tools || { echo "check.sh: ci/steps/install-tools.sh failed; se
 ci/steps/repository.sh
 
 step "tests"
-# The limit is far above the usual time. It turns a test that hangs into a failure that names it.
+# The limit is far above the usual time. If a test hangs, CI fails, and the output names the test.
 timeout 45m cargo test --workspace --locked
 
 step "tests that need root"

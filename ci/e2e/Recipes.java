@@ -120,7 +120,7 @@ public class Recipes {
         System.out.println("counted " + counted);
     }
 
-    /** The others would wait for the locks that a failed client holds. */
+    /** Halts the JVM if the work fails, because the other clients would wait for the failed client's locks. */
     static Integer endAllOnFailure(Callable<Integer> work) {
         try {
             return work.call();

@@ -152,7 +152,7 @@ class Pod:
             connection.close()
 
     def supervise(self):
-        """Start the container and run its probes. Unlike the kubelet, fail where it would restart the container."""
+        """Start the container and run its probes. Fail the test where the kubelet would restart the container."""
         if self.process is None:
             if time.monotonic() > self.created + START_DELAY:
                 self.start()
@@ -260,7 +260,7 @@ class Cluster:
         return len(self.pods) == spec["replicas"]
 
     def publish(self):
-        """Update the pods' DNS names. The old address of a pod remains until its successor is running."""
+        """Update the pods' DNS names. The old address of a pod remains until its replacement is running."""
         name = self.statefulset["spec"]["serviceName"]
         [service] = [found["spec"] for found in self.find("Service") if found["metadata"]["name"] == name]
         path = self.directory / "hosts"
@@ -272,7 +272,7 @@ class Cluster:
             is_selected = service["selector"].items() <= pod.template["metadata"]["labels"].items()
             if address and is_selected and (pod.is_ready or service.get("publishNotReadyAddresses")):
                 lines.append(f"{address} {host}")
-        # The pods have mounted this inode, and must never see it empty.
+        # Overwrite the file in place, because the pods have mounted this inode and must never see it empty.
         with open(path, "r+") as hosts:
             hosts.write("\n".join([*lines, ""]).ljust(2048))
 

@@ -158,7 +158,8 @@ def test_rolling_update_new_addresses_and_deleted_volume(cluster):
 @pytest.mark.parametrize("volumes", ["retained", "deleted"])
 def test_scaling(cluster, volumes, tls):
     issue(cluster, "quorum")
-    # Without Helm's lookups, the servers alone must prevent a second ensemble.
+    # The runs without TLS also render without Helm's lookups. The chart then always allows a bootstrap, so the servers
+    # themselves must avoid creating a second ensemble.
     offline = not tls
     with installed(cluster, {"replicas": 1, **tls}, offline) as writer:
         size = 1
@@ -174,7 +175,7 @@ def test_scaling_that_loses_the_quorum_is_rejected_or_reversible(cluster):
     with installed(cluster, {}) as writer:
         with pytest.raises(Rejected, match="First upgrade with voters=1"):
             cluster.helm({"replicas": 1})
-        # The first step is not enough until it has been rolled out.
+        # The chart must still reject the scale-down while voters=1 has not been rolled out.
         cluster.helm({"voters": 1})
         with pytest.raises(Rejected, match="First upgrade with voters=1"):
             cluster.helm({"replicas": 1})

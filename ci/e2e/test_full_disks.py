@@ -68,7 +68,8 @@ def escape(binary, root, volumes):
     while added := flood([create] * 60):
         stored += added
     assert 50 < stored < 128, stored
-    # More than the free space, in rounds, because kazoo disconnects if its ping waits behind many writes.
+    # Overwrite one znode until more than the free space has been logged. Write in batches, because kazoo disconnects if
+    # its ping waits behind many writes.
     for _ in range(6):
         assert flood([lambda client: client.set_async("/hot", VALUE)] * 30) == 30
     for directory, is_exported in [(root / "dataDir1", False), (root, True)]:

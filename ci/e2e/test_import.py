@@ -69,7 +69,7 @@ def gamekeeper(*arguments):
 
 
 def imported(work, snapshot, name):
-    """Imports all logs over one snapshot, which gets the zxid in `name`. Returns a dump of the result."""
+    """Imports one snapshot, renamed to `name`, together with all logs. Returns a dump of the result."""
     for directory in ["new", "copy"]:
         shutil.rmtree(work / directory, ignore_errors=True)
     shutil.copytree(snapshot.parent, work / "copy", ignore=shutil.ignore_patterns("snapshot.*"))
@@ -113,7 +113,7 @@ def test_import_is_exact(tmp_path, compression, lists_paths):
     dump = imported(tmp_path, snapshots[0], snapshots[0].name)
     for earlier, snapshot in zip(snapshots, snapshots[1:]):
         assert imported(tmp_path, snapshot, snapshot.name) == dump
-        # Under an earlier name, a snapshot is fuzzy for all transactions in between.
+        # Renamed to an earlier zxid, the snapshot acts as a fuzzy one that already has the transactions in between.
         assert imported(tmp_path, snapshot, earlier.name) == dump
     with Server(GAMEKEEPER, tmp_path / "new.cfg"):
         connected(client)

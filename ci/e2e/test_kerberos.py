@@ -226,7 +226,8 @@ def test_every_client_authenticates_with_every_encryption_type(realms, classes, 
             [],
         ),
         (
-            # The first rule leaves a separator, which ends the search. The second one ignores the realm.
+            # The first rule maps alice to a name with `@`, so no later rule is tried and she keeps her full principal.
+            # The second rule matches principals of any realm.
             [REMOVE_HOST, REMOVE_REALM, "security.auth_to_local=RULE:[1:$1@$0](alice@.*)RULE:[2:$1]DEFAULT"],
             [USERS["alice"], "hbase", "hbase", "super"],
             ["hbase", "foreign", "super"],

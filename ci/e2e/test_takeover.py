@@ -151,7 +151,7 @@ def test_sessions_and_writes_survive(tmp_path, stack, step):
     with connect(sites) as client:
         fill(client)
         client.create("/log")
-    # Server ids break ties, so the lagging server is the follower with the highest id.
+    # The follower with the highest id is made to lag, because it would win if ids decided the bootstrap.
     lagging = [site for site in sites if site.mode() == "follower"][-1]
     recent = sorted((site for site in sites if site is not lagging), key=lambda site: site.mode() != "leader")
     hosts = ",".join(f"127.0.0.1:{site.port}" for site in sites)
@@ -167,7 +167,7 @@ def test_sessions_and_writes_survive(tmp_path, stack, step):
     writer.wait_for_writes()
 
     if step == "rolling":
-        # Apache ZooKeeper keeps its quorum, and accepts writes that the first import lacks.
+        # The two remaining ZooKeeper servers are a quorum, and accept writes that this server's import lacks.
         lagging.start(GAMEKEEPER)
         wait_until(lambda: "recovery complete" in lagging.log.read_text(), "the first import")
         writer.wait_for_writes()
@@ -186,7 +186,7 @@ def test_sessions_and_writes_survive(tmp_path, stack, step):
     wait_until(lambda: all(site.mode() for site in sites), "Gamekeeper serves")
     print(f"{step}: all servers serve after {time.monotonic() - stopped:.1f} s")
 
-    # A session that its client has not resumed expires within this time.
+    # Wait long enough for any session that was not resumed to expire.
     time.sleep(TIMEOUT + 3)
     writer.wait_for_writes()
     writer.done.set()
@@ -226,7 +226,7 @@ def assert_serves_the_data(site):
 def test_standalone_apache_is_fenced_until_the_undo(tmp_path, stack, has_log_dir):
     site = Site(tmp_path, 1, has_log_dir=has_log_dir)
     run_standalone(stack, site)
-    # With a second voter that never starts, the server does not join an epoch.
+    # List a second voter that never starts, so that the server imports the data but joins no epoch.
     waiting = Site(tmp_path / "waiting", 1, [1, 2], has_log_dir)
     waiting.cfg.write_text(waiting.cfg.read_text().replace(str(waiting.data), str(site.data)))
     (site.data / "myid").write_text("1")

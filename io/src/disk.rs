@@ -84,22 +84,24 @@ pub enum DiskOp {
     Space,
 }
 
-/// The size of a file system, and the part of it that the server may still use.
+/// The size of a file system, and the free space that is available to the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Volume {
     pub free_bytes: u64,
     pub total_bytes: u64,
 }
 
-/// Estimates of the size of a snapshot, in bytes. They differ because a snapshot shares only a
-/// limited number of ACLs, and repeats the others for each node.
+/// Estimates of the size of a snapshot, in bytes. They differ because a snapshot deduplicates only
+/// a limited number of ACLs, and writes any other ACL once for each node that has it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SnapshotSize {
     /// The size if every ACL is written once.
     pub least: u64,
-    /// An upper bound for the current state. One write can raise it to `most`.
+    /// An upper bound for the current tree. A single write can raise it to `most`, by exceeding the
+    /// limit on deduplicated ACLs.
     pub expected: u64,
-    /// The size if every ACL is repeated. A transaction adds about its own size at most.
+    /// The size if no ACL is deduplicated. A transaction raises this estimate by at most about the
+    /// size of the transaction.
     pub most: u64,
 }
 

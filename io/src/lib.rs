@@ -1,5 +1,5 @@
 //! Disk operations and time as plain values: the outputs and inputs of a sans-I/O state machine.
-//! [`simulated`] is a file system in memory, on which tests and the simulator execute the operations.
+//! [`simulated`] is an in-memory file system on which tests and the simulator execute them.
 
 pub mod disk;
 pub mod simulated;

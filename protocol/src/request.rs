@@ -1,7 +1,7 @@
 //! Client requests.
 //!
-//! Paths, the flags of a single create and ACLs are not checked here but in `service`, because
-//! clients can observe the order of the server's checks.
+//! This module does not validate paths, ACLs, or the flags of a create outside a multi. The
+//! server's `service` does, because the order of its checks determines which error a client gets.
 
 use super::code::{AddWatchMode, ErrorCode, OpCode, WatcherType};
 use super::multi::{self, MultiOp, ReadOp};
@@ -39,7 +39,7 @@ impl From<JuteError> for DecodeError {
     }
 }
 
-/// The operations that create a node. They differ in the response and in the type of the transaction.
+/// The operations that create a node. They differ in their response and transaction type.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum CreateOp {
     Create,

@@ -114,7 +114,8 @@ async fn handle_link<R: Runtime>(
                 debug!(%addr, %error, "quorum port connection ended before the hello");
                 return;
             }
-            // The certificate may be valid, because the peer's host is not known yet.
+            // During recovery the server does not know its peers' hosts yet, so even a valid
+            // certificate can fail the check.
             Either::Second(Err(LinkError::Certificate { .. }))
                 if shared.is_recovering.load(Ordering::Relaxed) =>
             {

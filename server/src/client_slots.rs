@@ -16,10 +16,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use thiserror::Error;
 
-/// Growth of the table after which groups without a connection are removed.
+/// The groups that have no connection are removed whenever the table has grown by this many groups.
 const GROUPS_ADDED_MAX: usize = 4096;
 
-/// A host gets a slot from the reserve only if this many slots are free for each one that it has.
+/// A host gets a slot from the reserve only if the number of free slots exceeds this multiple of
+/// the slots that the host already has.
 const FREE_PER_TAKEN: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -43,7 +44,7 @@ enum Group {
     Address(IpAddr),
     /// An IPv4 address or an IPv6 /64 prefix.
     Host(IpAddr),
-    /// An IPv4 address or an IPv6 /48 prefix. Only slots from the reserve count.
+    /// An IPv4 address or an IPv6 /48 prefix. This group counts only slots taken from the reserve.
     Site(IpAddr),
 }
 
@@ -155,7 +156,7 @@ mod tests {
         HostConfig::new(ServerId(1), nowhere, None, "")
     }
 
-    /// Lets each address take as many of 300 slots as it can. Returns whether `other` then gets two.
+    /// Lets each address take as many of 300 slots as it can. True if `other` still gets two.
     fn leaves_slots(
         greedy: impl Iterator<Item = IpAddr>,
         per_addr_max: usize,

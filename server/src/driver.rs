@@ -125,7 +125,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     ready_clients: FairQueue,
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
-    /// Clients that wait for memory for a large response, or for a step with budget left.
+    /// Clients that wait for memory for a large response, or for a new step because the work budget
+    /// of the last one was spent.
     awaiting_capacity: FairQueue,
     /// Clients whose pause state has changed. They are queued behind the newly arrived requests of
     /// other clients.
@@ -476,7 +477,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 let may_be_command = matches!(end, ReadEnd::Wire(_)) && !client.sent_frame;
                 client.end = Some(end);
                 if may_be_command {
-                    // A four-letter command takes its turn like a request.
+                    // A four-letter command waits in the fair queue like a request.
                     (self.ready_clients).wait(conn, client.addr.ip(), REQUEST_OVERHEAD_BYTES);
                 } else {
                     self.end_client(now, conn);

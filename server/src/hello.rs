@@ -179,7 +179,7 @@ impl Hello {
         let (kind, direction) = (input.get_u8(), input.get_u8());
         let (from, to) = (ServerId(input.get_u16()), ServerId(input.get_u16()));
         let method = input.get_u8();
-        // Builds that did not negotiate sent zero here.
+        // Builds from before version negotiation send zero here, and speak only one version.
         let oldest = Some(input.get_u16()).filter(|oldest| *oldest != 0);
         let oldest = oldest.unwrap_or(newest);
         input.advance(5);

@@ -100,8 +100,9 @@ pub struct PeerAuth {
 }
 
 impl PeerAuth {
-    /// The first step of the rolling switch: accepts these logins, but neither authenticates nor
-    /// requires it. `seed` must be secret, random and different in every process.
+    /// Creates the settings for the first step of a rolling switch to passwords: the server accepts
+    /// these logins, but dials without a password and does not require one from its peers. `seed`
+    /// must be secret, random and different in every process.
     pub fn new(accepted: impl IntoIterator<Item = Login>, seed: [u8; 32]) -> PeerAuth {
         let by_hash = |login: Login| (hash_of(&login.user), login);
         PeerAuth {
@@ -148,7 +149,7 @@ impl fmt::Debug for Nonces {
     }
 }
 
-/// The failed authentications of each source address, at the same rate as for clients.
+/// Limits the failed authentications of each source address, to the same rate as for clients.
 #[derive(Debug, Default)]
 pub(crate) struct Failures(Mutex<Throttle>);
 
@@ -161,8 +162,9 @@ impl Failures {
         now: Mono,
         check: impl FnOnce() -> Result<T, AuthError>,
     ) -> Result<T, AuthError> {
-        // The throttle groups IPv6 addresses by /64, so a neighbour of the members could lock them
-        // out. A hash in the place of the prefix gives each address its own budget.
+        // The throttle groups IPv6 addresses by /64, so an attacker in the members' subnet could
+        // lock the members out. Passing a hash of the address instead gives each address its own
+        // budget.
         let hash = hash_of(&addr.to_canonical().to_string());
         let addr = IpAddr::from(std::array::from_fn::<u8, 16, _>(|at| hash[at]));
         let mut throttle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -297,7 +299,7 @@ pub(crate) async fn accept(
 ) -> Result<LinkKeys, LinkError> {
     let peer = hello.from;
     let auth = auth.filter(|auth| hello.authenticates || auth.is_required);
-    // A reply that differs from the request lets the dialler log why it is rejected.
+    // Reply even if the servers disagree on authentication, so that the dialler can log the reason.
     let reply = Hello {
         authenticates: auth.is_some(),
         ..hello.reply()

@@ -1,4 +1,5 @@
-//! The operations that each configuration has applied, as linked lists with shared prefixes.
+//! The operations that each *configuration* (a state of the search) has applied, as linked lists
+//! with shared prefixes.
 //!
 //! A configuration stores the index of its last link, and each link stores the index of its parent.
 //! Unreachable links are garbage-collected whenever the number of links has doubled.

@@ -1,4 +1,5 @@
-//! Bit sets of slots, which record the in-flight operations that a configuration has applied.
+//! Bit sets of slots, which record the in-flight operations that a configuration (a state of the
+//! search) has applied.
 //!
 //! A call takes a slot and its return frees the slot, so a set needs one bit per concurrent
 //! operation.

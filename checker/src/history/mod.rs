@@ -131,7 +131,7 @@ pub struct Header {
     #[serde(skip_serializing_if = "is_default")]
     pub container_unused_ms: u64,
     /// The last time at which a leader was short of disk space, in nanoseconds; 0 if none ever was.
-    /// A write that grows the data and was sent by then may fail with QuotaExceeded.
+    /// A write that grows the data and was sent up to that time may fail with QuotaExceeded.
     #[serde(skip_serializing_if = "is_default")]
     pub low_disk_until_ns: u64,
     pub start: Start,

@@ -19,9 +19,9 @@ pub(super) enum QuotaWrite<'a> {
     SetAcl(AclId),
 }
 
-/// Splits the path of a quota node into the path that the quota limits, which is empty for the root,
-/// and the rest. The rest is empty for a directory, and starts with the name of the limits or of the
-/// usage otherwise.
+/// Splits a path under `/zookeeper/quota` into the path that the quota applies to (empty for the
+/// root) and the rest. The rest starts with `/zookeeper_limits` or `/zookeeper_stats`, or is empty
+/// if the path names a quota directory.
 fn split(path: &str) -> Option<(&str, &str)> {
     let below = path.strip_prefix(QUOTA)?;
     let is_content = |at: &usize| {
@@ -39,7 +39,7 @@ fn upwards(path: &str) -> impl Iterator<Item = &str> {
     ends.map(|end| if end == 0 { "/" } else { &path[..end] })
 }
 
-/// The limits of the quota in whose directory `path` is.
+/// The path of the `zookeeper_limits` node that has the same parent as `path`.
 fn sibling_limits(path: &str) -> Option<String> {
     let (parent, _) = path.rsplit_once('/')?;
     (parent != QUOTA).then(|| format!("{parent}/zookeeper_limits"))
@@ -90,7 +90,7 @@ impl Tree<'_> {
         is_permitted.then_some(()).ok_or(ErrorCode::NO_AUTH)
     }
 
-    /// Whether the client has ADMIN permission on the root, and not every client has.
+    /// True if the root's ACL grants ADMIN permission to this client, but not to all clients.
     fn owns_root(&self, caller: Caller) -> bool {
         self.find("/").is_some_and(|root| {
             self.acls.access(root.acl, ADMIN, caller.who) == Access::Yes

@@ -29,7 +29,7 @@ impl Default for Options {
     }
 }
 
-/// The limit of the step budget. A longer history still gets two steps per request.
+/// The upper limit of the step budget. The search still gets at least two steps per request.
 const STEPS_MAX: u64 = 50_000_000;
 
 impl Options {

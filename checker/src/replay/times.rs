@@ -270,8 +270,8 @@ fn zxid_regression(
 }
 
 /// Checks P8. With `sync = leader`, the leader of an older epoch may still serve the sync if it
-/// does not know yet that it was deposed. Even the sole leader may respond before it has applied a
-/// write that a follower has already acknowledged, which is a known bug.
+/// does not know yet that it was deposed. Even a leader that has not been deposed may respond
+/// before it has applied a write that a follower has already acknowledged, which is a known bug.
 fn check_synced(
     prepared: &PreparedHistory<'_>,
     times: &Times,

@@ -92,8 +92,8 @@ fn names(from: u32, to: u32) -> Vec<String> {
 }
 
 /// Sixty sessions expire one by one, and only the reads of another client show the order. The
-/// search needs few attempts, because each read that shows or misses an ephemeral node limits the
-/// end of its session.
+/// search tries only a few zxids, because each read that shows or misses an ephemeral node limits
+/// the end of its session.
 #[test]
 fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
     const MANY: u32 = 60;
@@ -118,7 +118,7 @@ fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
         builder.names(1000, "/q", &names(gone + 1, MANY + 1), stat.mzxid);
     }
     builder.valid_within(2 * u64::from(MANY));
-    // The node reappears.
+    // A read that shows `/q/e1` again, after its session has ended, is a violation.
     builder.names(1000, "/q", &names(1, 2), stat.mzxid);
     builder.invalid("/q/e1 existed");
 }

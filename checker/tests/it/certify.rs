@@ -219,7 +219,8 @@ fn verifier_alone_rejects_mutated_histories() {
         ("P18", &["R1"]),
         ("P19", &["form"]),
         ("P2", &["W3"]),
-        // A read sent between the two writes now sees a write that had not been invoked.
+        // The mutator swaps two writes, so a read sent between them may see one that had not been
+        // invoked yet (R3).
         ("P3", &["R3", "W2"]),
         ("P4", &["R2"]),
         ("P5", &["R2", "R4"]),

@@ -16,7 +16,8 @@ fn with_some_clients(seed: u64) -> History {
     history.header.world = World::Open;
     let last = history.records.last().map_or(0, |record| record.time);
     let from = last * (seed % 4) / 8;
-    // Without the beginning of a client, its watches and credentials are unknown.
+    // Keep only clients whose first record is not before `from`, because the watches and
+    // credentials of the others would be unknown.
     let begun_later = |process: u32| {
         let first = history.records.iter().find(|r| r.process == process);
         first.is_some_and(|first| first.time >= from)

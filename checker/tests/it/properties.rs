@@ -338,7 +338,8 @@ fn p20_reads_require_permission() {
 
 #[test]
 fn each_part_of_a_multi_is_checked_against_the_known_identities() {
-    // The auth packet is still in flight. Its identity would permit the check, but not the set.
+    // The auth packet is still in flight. Its identity permits the multi's `check`, but not its
+    // `set`.
     let auth = auth(1, 0, "reader:hash");
     let mut header = start();
     let Start::Nodes { nodes, .. } = &mut header.start else {

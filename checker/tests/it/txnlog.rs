@@ -155,7 +155,7 @@ fn servers_that_were_down_yield_the_same_order() {
     assert_eq!((found[0].txns.len(), found[0].after), (99, 0));
     assert_eq!(first_divergence(&found), None);
 
-    // The third server alone does not know the transactions in the snapshot.
+    // With only the third server's log, the order begins after that server's snapshot.
     let alone = orders(&servers[2..]);
     assert_eq!((alone[0].txns.len(), alone[0].after), (9, second + 40));
 }
@@ -173,8 +173,8 @@ fn servers_that_lost_transactions_yield_two_orders() {
     assert_eq!(first_divergence(&found), Some(EPOCH + 41));
 }
 
-/// Of three servers one stopped early, and one has transactions from its time as leader that were
-/// never committed.
+/// The second server stopped in the middle of epoch 2. The third never joined epoch 2, and logged
+/// three transactions of epoch 1 that were never committed.
 #[test]
 fn servers_that_never_rejoined_add_no_order() {
     let second = 2 * EPOCH;

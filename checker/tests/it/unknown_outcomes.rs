@@ -178,7 +178,8 @@ fn lost_creates_and_a_lost_end_are_placed_where_their_sum_is_exact() {
     for (path, zxid) in [("/q/a", 301), ("/q/b", 303), ("/q/c", 305)] {
         lines.push(made(1, 700 + zxid as u64, path, zxid));
     }
-    // This write puts the creates below after zxid 311, although session 1 can end before that.
+    // This write completes before the creates below are sent, so their zxids must be above 311. The
+    // lower bound for the end of session 1 stays below 311.
     lines.push(set(3, (1050, 1051), "/y", "1", stat(3, 311, 1, "1")));
     for (session, path) in [
         (1, "/q/d"),

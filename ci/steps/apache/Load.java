@@ -34,7 +34,7 @@ public class Load {
         }
     }
 
-    /** A client that can be left without closing its session, as a crash would. */
+    /** A client that can be abandoned without closing its session, as a crash would. */
     static class Leavable extends ZooKeeperAdmin {
         Leavable(String hosts, int timeout, Watcher watcher) throws java.io.IOException {
             super(hosts, timeout, watcher);
@@ -122,7 +122,7 @@ public class Load {
         }
     }
 
-    /** Takes a few of the older children away, so that the tree stays small. */
+    /** Deletes a few of the older children, so that the tree stays small. */
     void sweep() throws KeeperException, InterruptedException {
         List<String> names = zk.getChildren("/java", false);
         Collections.shuffle(names, rng);
@@ -226,7 +226,7 @@ public class Load {
         }
     }
 
-    /** One client's life. */
+    /** Runs one session. */
     void live(long end) throws Exception {
         CountDownLatch connected = new CountDownLatch(1);
         zk = new Leavable(hosts, 4000, event -> {

@@ -123,7 +123,7 @@ static void look(zhandle_t *zh) {
     }
 }
 
-/* Runs one session. Returns true if it ever connected. */
+/* Runs one session. */
 static void live(const char *hosts, int seed, double seconds) {
     char there[512];
     srand(seed);

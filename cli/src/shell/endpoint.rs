@@ -22,7 +22,7 @@ pub struct Endpoint {
     round: Arc<Mutex<Round>>,
 }
 
-/// The progress of trying each address of a host once.
+/// One pass over the addresses of a host, in which each address is tried once.
 #[derive(Debug, Default)]
 struct Round {
     tried: BTreeSet<SocketAddr>,
@@ -111,7 +111,7 @@ mod tests {
         picked.push(round.pick(&all));
         picked.sort_unstable();
         assert_eq!((&picked, round.has_ended), (&all, true));
-        // The name now has only an address that was just tried, and then a new one.
+        // DNS changes: the name first resolves only to the address just tried, then to a new one.
         let last = round.pick(&all);
         assert_eq!(round.pick(&[last]), last);
         assert_eq!(round.pick(&[addr(10)]), addr(10));

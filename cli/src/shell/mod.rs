@@ -42,8 +42,8 @@ struct Shell {
     print_watches: Arc<AtomicBool>,
     history: Vec<String>,
     has_quit: bool,
-    /// The first failure to write a result or a notice. No command runs after it, because a script
-    /// may delete what it has just printed.
+    /// The first failure to write a result or a notice. No further command runs, because a script
+    /// may go on to delete data that it believes it has printed.
     output_error: Arc<OnceLock<String>>,
 }
 

@@ -242,7 +242,7 @@ async fn script_stops_if_its_output_cannot_be_written() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn names_that_do_not_resolve_are_skipped() {
     let mut shell = Shell::new();
-    // No resolver sends a query for a name with an empty label.
+    // A name with an empty label fails to resolve without a DNS query.
     shell.servers = format!("a..b, ,{},c..d:1/", shell.servers);
     shell.one(&["ls", "/"], 0, "[zookeeper]\n", "");
     let output = Command::new(env!("CARGO_BIN_EXE_zkcli"))

@@ -112,7 +112,7 @@ enum Pending {
 struct Credential {
     scheme: String,
     secret: Bytes,
-    /// The caller that waits for the first response.
+    /// The caller that added the credential, until a server has responded to it.
     waiter: Option<RequestId>,
 }
 

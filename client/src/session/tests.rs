@@ -404,7 +404,7 @@ fn an_idle_session_pings_and_disconnects_from_an_unresponsive_server() {
     client.outputs();
     assert_eq!(client.sleep(), 4000);
     assert_eq!(client.outputs(), ["send ping"]);
-    // No response; the last frame arrived at 2000.
+    // The server ignores this ping, so the client disconnects 4 s after the last frame (2000 ms).
     assert_eq!(client.sleep(), 6000);
     assert_eq!(
         client.outputs(),

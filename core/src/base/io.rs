@@ -82,8 +82,8 @@ pub enum Input {
     /// The server's configuration files now list the members requested by an
     /// [`Event::RewriteFile`].
     FileRewritten(Members),
-    /// The admin server has rejected a request with a password: unchecked if the address is
-    /// throttled, and otherwise because the password is wrong.
+    /// The admin server has rejected a request that carries a password. Either the password is
+    /// wrong, or the client's address is throttled and the password was not checked.
     AdminRejected {
         addr: SocketAddr,
     },

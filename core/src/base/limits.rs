@@ -100,8 +100,8 @@ pub const fn txn_bytes_max(frame_bytes_max: usize) -> usize {
 /// Delay before the store retries a write on a full disk, in ms.
 pub const LOG_RETRY_MS: u64 = 200;
 
-/// The default disk reserve, in bytes. It covers the outstanding proposals twice: in the log and in
-/// the next snapshot.
+/// The default of `gamekeeper.diskReserveBytes`, the fixed part of the disk reserve's margin. It
+/// has space for the outstanding proposals twice: in the log and in the next snapshot.
 pub const DISK_RESERVE_BYTES: u64 = 64 << 20;
 
 /// Interval between two measurements of the free disk space, in ms.
@@ -177,12 +177,13 @@ pub const SORTED_CHILDREN_MAX: usize = 100_000;
 /// Beyond it the connections that are furthest behind are closed.
 pub const EVENT_LOG_BYTES_MAX: u64 = 64 << 20;
 
-/// The size of the events that a session's writes may add in one second to an event log that is more
-/// than half full, in bytes. Beyond it the session's connection is paced, on any server.
+/// The size of the events that a session's writes may add in one second to an event log that is
+/// more than half full, in bytes. Beyond it the session's connection is paced, whichever server has
+/// it.
 pub const UNPACED_EVENT_BYTES: usize = 256 << 10;
 
-/// The interval between the writes of a paced connection, in ms. Their responses keep its session
-/// alive.
+/// The interval between the writes of a paced connection, in ms. The responses to these writes keep
+/// the client's session alive.
 pub const PACED_WRITE_MS: u64 = 250;
 
 /// The number of intervals for which a connection stays paced, unless its writes add another

@@ -20,8 +20,7 @@ pub const LOOKUP: usize = 100;
 pub const CHANGE: usize = 500;
 /// Sending a frame, in addition to its length.
 pub const FRAME: usize = 200;
-/// One level of a changed node's path, at which a server looks for a quota and for recursive
-/// watches.
+/// The search for a quota and for recursive watches at one level of a changed node's path.
 pub const LEVEL: usize = 600;
 /// One byte of a new ACL, which is copied, sorted, hashed and compared.
 pub const ACL_BYTE: usize = 4;
@@ -29,8 +28,8 @@ pub const ACL_BYTE: usize = 4;
 pub const ACL_ENTRY: usize = 100;
 /// One byte of a `reconfig` request, which is parsed into server lines.
 pub const RECONFIG_BYTE: usize = 64;
-/// The work that a connection may always do to receive its notifications before a response, even in
-/// an exhausted step.
+/// A connection's *turn*: the work that a server may spend in each step on the notifications that
+/// precede the connection's responses, even after the step has spent its budget.
 pub const TURN: usize = 16 << 10;
 
 /// The cost of comparing or freeing `bytes`, which is much faster than hashing them.
@@ -43,8 +42,8 @@ pub fn levels(path: &str) -> usize {
     path.bytes().filter(|byte| *byte == b'/').count() * LEVEL
 }
 
-/// The bound on the work of one step of a server that is serving clients. It is a sum, so no two
-/// sizes that clients choose are multiplied:
+/// The bound on the work of one step of a server that is serving clients. It contains no product of
+/// two sizes that clients choose, and is the sum of:
 ///
 /// * the budget of each activity that can wait, and the last item that each of them began;
 /// * the outstanding transactions, and the reads that must precede them;

@@ -128,8 +128,8 @@ impl Configuration {
     }
 
     /// True if a majority of the voters in `roles` is caught up. A removed server cannot catch up
-    /// before it is added again, so it counts too, provided that every voter that is caught up
-    /// stays. Those voters then remain a quorum until the leader admits that server.
+    /// until it is added again, so it counts as caught up if `roles` keeps every current voter that
+    /// is caught up. Those voters remain a quorum until the leader admits the removed server.
     pub fn may_change_to(&self, roles: &Roles, synced: &BTreeMap<ServerId, Incarnation>) -> bool {
         let keeps_voters = voters(&self.members).all(|voter| {
             roles.voters.contains(&voter.server) || !synced.contains_key(&voter.server)
@@ -155,7 +155,7 @@ impl Configuration {
         self
     }
 
-    /// True if the server was removed and has not become a voter again. It may have a seat.
+    /// True if the server was removed and has not become a voter again. It may be a member again.
     pub fn was_removed(&self, server: ServerId) -> bool {
         self.removed.iter().any(|former| former.server == server)
     }

@@ -173,7 +173,7 @@ impl Server {
         }
     }
 
-    /// Applies a learner's further batches of committed entries, for the budget of one step.
+    /// Lets a learner apply batches of committed entries until the budget of one step is spent.
     fn catch_up(&mut self, now: Now, out: &mut Outbox) -> Result<(), FatalError> {
         let end = self.service.meter().spent() + self.config.zab.limits.step_work;
         loop {

@@ -216,7 +216,7 @@ impl Database {
         (nodes + self.sessions.len() * SESSION_BYTES + OTHER_BYTES) as u64
     }
 
-    /// [`Database::snapshot_bytes`], with the limits that depend on the sharing of ACLs.
+    /// [`Database::snapshot_bytes`], and the sizes if all or none of the ACLs are deduplicated.
     pub fn snapshot_size(&self) -> SnapshotSize {
         let expected = self.snapshot_bytes();
         let others = expected - self.tree.acl_bytes() as u64;

@@ -40,7 +40,7 @@ impl Expiry {
     /// Continues the search and returns the expired nodes. One call visits a limited number of
     /// nodes.
     pub fn search(&mut self, now: Mono, tree: &DataTree) -> Vec<Arc<str>> {
-        // Deleted nodes are forgotten in the same pass, so they limit its length as well.
+        // This pass also removes deleted nodes from `unchanged`, so they count toward the batch.
         let known = self
             .unchanged
             .range((Excluded(self.next.1.clone()), Unbounded));

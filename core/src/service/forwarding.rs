@@ -139,8 +139,8 @@ pub enum LeaderReply {
 /// Maximum number of sessions in one [`ForwardedRequest::Touch`].
 pub const TOUCH_MAX: usize = 4096;
 
-/// More operations than fit into a client's frame, but few enough that the transaction of a failed
-/// multi, which has 12 bytes for each, fits into the log.
+/// Maximum number of operations in a forwarded multi. No client's frame holds this many, and the
+/// transaction of a failed multi, which has 12 bytes for each operation, still fits into the log.
 const MULTI_OPS_MAX: usize = FRAME_BYTES_CEILING / 12;
 
 const WRITE: u8 = 1;

@@ -251,7 +251,7 @@ fn remove_child(draft: &mut Draft<'_>, path: &Arc<str>) {
     let (data_bytes, acl_work) =
         node.map_or((0, 0), |node| (node.data_bytes, node.acl.free_work()));
     charge_change(draft, path, data_bytes);
-    // Any node may turn out to be the last one with its ACL.
+    // Always charge for freeing the ACL, because this node may be the last one that uses it.
     draft.meter().charge(acl_work);
     let freed = data_bytes as i64;
     let freed = Usage {

@@ -210,7 +210,7 @@ impl Proposer {
     /// Proposes the closing of sessions that have expired, and continues with the backlog.
     pub fn timer(&mut self, context: &mut StepContext<'_>) {
         if self.stopping {
-            // The requests of other servers' clients are dropped, so their sessions look idle.
+            // Expire nothing: a stopping leader drops forwarded requests, so sessions look idle.
             return self.process_backlog(context);
         }
         for session in self.tracker.expire_due(context.now.mono) {
@@ -647,7 +647,7 @@ impl Proposer {
         };
         let payload: Bytes = encode(&header, &txn);
         self.proposed.push_back((header, txn));
-        // The bytes of outstanding proposals have a limit of their own.
+        // Do not count the payload as work, because `proposal_bytes` already limits it.
         let work = work::CHANGE + take(&mut self.prepared_work).saturating_sub(payload.len());
         self.proposed_work.push_back(work);
         self.outstanding_work += work;

@@ -121,9 +121,9 @@ fn changes_quota(request: &WriteRequest) -> bool {
     }
 }
 
-/// The work that one byte of credit pays for. A request of ordinary operations costs less than this.
+/// The units of work that count as one byte of credit. Ordinary requests need less work per byte.
 const WORK_PER_CREDIT_BYTE: usize = 16;
-/// The limit on a surcharge. The leader rejects a request before it costs more than this pays for.
+/// Maximum surcharge, in bytes. The leader rejects a request before it has caused that much work.
 const SURCHARGE_BYTES_MAX: usize = 8 << 20;
 
 /// What a request is charged in addition to its size, in credit and in fair queueing, for work on
@@ -444,8 +444,8 @@ impl RequestQueue {
         passed.any(PendingRequest::is_write)
     }
 
-    /// The positions of the requests that must be evaluated before the next write in flight is
-    /// applied.
+    /// The positions of the *overtaken* requests: those that precede the next write in flight, and
+    /// must be evaluated before that write is applied.
     pub fn overtaken(&self) -> Range<usize> {
         let passed = || self.requests.iter().take(self.passed);
         let first = passed()

@@ -1,9 +1,9 @@
 //! Limits the rate at which each client address can guess passwords.
 //!
 //! Every address has a leaky bucket, measured in time. A failed attempt adds [`FAILURE_MS`] to its
-//! debt. While the debt exceeds [`BURST_MS`], the address's attempts wait in a FIFO queue. They wait
-//! before they are checked, whether they are right or wrong, because a client could otherwise take
-//! the absence of a prompt reply as the result.
+//! debt. While the debt exceeds [`BURST_MS`], the address's attempts wait in a FIFO queue. Right
+//! and wrong passwords both wait before they are checked, because a delayed reply would otherwise
+//! reveal that the password is wrong.
 //!
 //! The `digest` scheme has no wrong passwords: each one yields an identity, which the client can
 //! then try on a node. The throttle therefore remembers the recent credentials of each address.
@@ -33,12 +33,12 @@ pub const BURST_MS: u64 = 5_000;
 /// after it has paid its debt, in ms.
 pub const FORGET_MS: u64 = 2_000;
 
-/// Maximum number of addresses without waiting attempts. A further address replaces the one whose
-/// debt is paid first.
+/// Maximum number of tracked addresses that have no waiting attempts. At this limit, a new address
+/// evicts the one whose debt is paid earliest.
 const ADDRESSES_MAX: usize = 4096;
 
-/// Maximum number of credentials remembered for one address. Displacing them all must cost more
-/// than a failure.
+/// Maximum number of credentials remembered for one address. Evicting them all with new user names
+/// must cost an attacker more than a failed attempt.
 const CREDENTIALS_MAX: usize = 256;
 
 /// Keyed hashes of a `digest` credential.
@@ -107,9 +107,9 @@ impl Throttle {
     }
 
     /// Decides whether a credential may bypass the queue of a throttled address, so that a client
-    /// is not delayed by guesses for other users. It may if it is the only one that the address has
-    /// presented for its user. The first other password ends that exemption even if it is never
-    /// checked, so the exemption cannot be used to test guesses.
+    /// is not delayed by guesses for other users. It may if it is the only credential that the
+    /// address has presented for this user. Any other password for the user ends the exemption,
+    /// even if that password is never checked, so the exemption cannot be used to test guesses.
     pub fn try_bypass(&mut self, addr: IpAddr, credential: Credential) -> bool {
         self.update(addr, |address| {
             let mut of_user = (address.credentials.iter()).filter(|it| it.user == credential.user);

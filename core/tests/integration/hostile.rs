@@ -434,9 +434,9 @@ fn a_flood_of_writes_barely_delays_other_clients() {
     }
 }
 
-/// Before the reconnect, the session might have moved to another server, which makes the leader
-/// reject the first queued write. If the leader kept the later writes, they would take effect
-/// without the first.
+/// Before the reconnect, the session might have moved to another server, in which case the leader
+/// rejects the first queued write. The leader must drop the later queued writes too, or they would
+/// take effect without the first.
 #[test]
 fn writes_queued_at_the_leader_are_dropped_when_the_client_reconnects() {
     let limits = Limits {

@@ -73,7 +73,7 @@ impl Loaded {
         self.call(conn, WriteRequest::CloseSession);
     }
 
-    /// The shortest of several rounds, which excludes the time in which other processes ran.
+    /// The time of the shortest round, which is the least distorted by other processes.
     #[allow(
         clippy::disallowed_types,
         clippy::disallowed_methods,

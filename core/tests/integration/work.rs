@@ -128,7 +128,8 @@ fn a_flood_of_notifications_delays_only_the_responses_of_its_watchers() {
 
 #[test]
 fn a_watcher_that_is_behind_gets_its_frames_in_the_order_of_the_log() {
-    // In the second pipeline, the read is overtaken by a write and cannot wait.
+    // In the second pipeline, the last write is forwarded before the read has completed, so the
+    // read cannot wait for a later step.
     let pipelines = [
         (
             vec![flood(), set("/p", "a"), get("/p", false)],
@@ -297,7 +298,8 @@ fn a_connection_with_many_watches_skips_the_events_of_others() {
 
 #[test]
 fn watchers_that_pipeline_reads_between_writes_survive_a_flood() {
-    // The reads without a watch are overtaken before the flood is applied.
+    // Without `watch`, the pipelines arrive before the flood is applied, so the second write
+    // overtakes the read. With `watch`, they arrive after the flood is applied.
     for watch in [false, true] {
         let mut c = cluster(1);
         let (writer, watchers) = watched_node(&mut c, ONE);
@@ -326,7 +328,7 @@ fn log_bytes(c: &Cluster, server: ServerId) -> u64 {
     c.server(server).service().clients().watches().log_bytes()
 }
 
-/// Creates a child of `/p`, and returns a request that adds 1 MB of its events to the event log.
+/// Creates a child of `/p`, and returns a multi on it that adds 1 MB to the event log.
 fn multi_of_long_paths(c: &mut Cluster, server: ServerId, writer: ConnId) -> Request {
     let path = format!("/p/{}", "n".repeat(10_000));
     c.expect_ok(server, writer, 1, &create_node(&path, 0));
@@ -364,8 +366,8 @@ fn a_writer_on_a_follower_that_fills_the_event_log_of_the_leader_waits() {
 
 #[test]
 fn a_follower_with_a_congested_event_log_paces_a_writer_on_another_follower() {
-    // The test bed runs the timers of lower server ids first, so the server with the highest id
-    // is the slowest to send notifications. It must not be the leader.
+    // The test bed runs the timers of lower server ids first, so the server with the highest id is
+    // the slowest to send notifications. Restart it so that it is a follower.
     let (mut c, slowest) = Cluster::with_leader(3);
     c.crash(slowest);
     c.run(5000);

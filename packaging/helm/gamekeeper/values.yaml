@@ -6,8 +6,9 @@ replicas: 3
 voters: 0
 
 # Whether empty servers may create a new ensemble: true, false or auto. With auto, they may do so
-# until the first upgrade of a running ensemble. Tools that apply the output of `helm template`,
-# such as Argo CD, cannot detect that upgrade: set false once the ensemble is ready.
+# until the first `helm upgrade` of a running ensemble. With a tool that applies the output of `helm
+# template`, such as Argo CD, the chart cannot detect that upgrade, so set false once the ensemble
+# is ready.
 bootstrap: auto
 # Take over the data that Apache ZooKeeper has left on the volumes.
 takeover: false
@@ -52,7 +53,7 @@ persistence:
 # Each Secret has the keys tls.crt, tls.key and ca.crt, in PEM format.
 tls:
   quorum:
-    # Its CA must sign certificates only for this ensemble.
+    # The CA in this Secret must not sign certificates for anything but this ensemble.
     secretName: ""
   client:
     # Opens port 2281, and closes port 2181 to other pods unless allowPlaintext is true.

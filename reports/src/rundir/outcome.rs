@@ -107,7 +107,7 @@ impl fmt::Display for Verdict {
 /// Separates a server's status from the reason for which its previous process halted.
 pub const HALTED: &str = "; halted before: ";
 
-/// A line in `trace.log` that marks a crash with the same host and time as a deliberate stop.
+/// A line in `trace.log`. A crash logged for the same host and time was a deliberate stop.
 pub const OPERATOR_STOP: &str = "is stopped by the operator";
 
 const STALL: &str = "the stall began at ";

@@ -194,7 +194,8 @@ impl Drop for TokioDisk {
             if directory.has_failed_sync.load(Ordering::Relaxed) {
                 claim.release_without_manifest("a sync has failed since the start");
             } else if claim.needs_recovery && !directory.has_synced.load(Ordering::Relaxed) {
-                // A sync may have failed in the previous process.
+                // A sync may have failed in the previous process, and this process has not synced
+                // any file, so the file lengths might not be durable.
                 claim.release_without_manifest("the log has not been recovered since a crash");
             } else {
                 claim.release();
@@ -213,7 +214,7 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
     fs::create_dir_all(path)?;
     let device = fs::metadata(path)?.dev();
-    // A relative path cannot be resolved if the user may not search the directories above it.
+    // A relative path cannot be resolved if the user lacks search permission on an ancestor.
     let path = fs::canonicalize(path).unwrap_or_else(|_| Path::new(".").join(path));
     let is_on_device = |dir: &&Path| fs::metadata(dir).is_ok_and(|found| found.dev() == device);
     for dir in path.ancestors().take_while(is_on_device) {
@@ -408,7 +409,8 @@ impl Directory {
             DiskOp::SyncDir => self.sync_dir(),
             DiskOp::Read { file, offset, len } => self.read(file, *offset, *len),
             DiskOp::List => self.list(),
-            // The server measures every second, and treats an error as unlimited space.
+            // An error is not logged, because the server measures the space every second. The
+            // server treats an error as unlimited space.
             DiskOp::Space => return self.space().map_err(|error| disk_error(&error)),
         };
         if matches!(op, DiskOp::Sync { .. }) {
@@ -469,7 +471,7 @@ impl Directory {
 
     fn rename(&self, from: &str, to: &str) -> io::Result<DiskValue> {
         fs::rename(self.path_of(from), self.path_of(to))?;
-        // This also drops a handle that another lane has meanwhile opened under the old name.
+        // Drop the cached handle for `to`, because it may refer to the file that was just replaced.
         let mut open = self.files();
         evict_file(&mut open, to);
         if let Some(moved) = open.iter_mut().find(|f| f.name == from) {

@@ -56,10 +56,11 @@ pub struct Encrypted {
     /// For each server address, the host name that its certificate must contain. For an address
     /// that is not listed, the caller must use [`Runtime::check_host`].
     pub hosts: BTreeMap<SocketAddr, String>,
-    /// The runtime for TLS handshakes, so that they do not delay established connections.
+    /// A separate tokio runtime for TLS handshakes, so that they do not delay open connections.
     pub handshakes: Option<Handle>,
-    /// The runtime for the handshakes that use the settings in `connect`, incoming or outgoing, so
-    /// that a flood of other handshakes cannot delay them.
+    /// A separate tokio runtime for handshakes between servers, so that a flood of client
+    /// handshakes cannot delay them. It runs every handshake, incoming or outgoing, that uses the
+    /// settings in `connect`.
     pub peer_handshakes: Option<Handle>,
 }
 
@@ -90,7 +91,7 @@ impl TokioRuntime {
         }
     }
 
-    /// The runtime for the handshakes with these settings.
+    /// Returns the tokio runtime on which handshakes with these TLS settings run.
     fn handshakes(&self, tls: &Arc<Tls>) -> &Handle {
         let all = &self.encrypted;
         let is_peer = all

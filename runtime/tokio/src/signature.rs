@@ -40,7 +40,8 @@ pub(crate) static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(|| {
     )]
     let mut provider = rustls::crypto::ring::default_provider();
     let ring = provider.signature_verification_algorithms;
-    // TLS 1.3 uses the first algorithm of a scheme. In TLS 1.2 a scheme does not fix the curve.
+    // In TLS 1.3 a signature scheme determines the curve, and rustls uses only the scheme's first
+    // algorithm. In TLS 1.2 a scheme allows any curve, so the other curves are listed after it.
     let added: [(_, &[Algorithm]); 3] = [
         (SignatureScheme::ECDSA_NISTP256_SHA256, &[&P521_SHA256]),
         (SignatureScheme::ECDSA_NISTP384_SHA384, &[&P521_SHA384]),
@@ -78,13 +79,15 @@ pub(crate) static PROVIDER: LazyLock<CryptoProvider> = LazyLock::new(|| {
 /// The encoded parameter that Java 8's `keytool` adds to the identifiers of ECDSA signatures.
 const NULL: [u8; 2] = [5, 0];
 
-/// A signature algorithm that accepts another encoding than the one that it wraps.
+/// Wraps a signature algorithm so that it accepts a different encoding of its identifier or of the
+/// signed message.
 #[derive(Debug)]
 pub(crate) struct Adapter<'a> {
     pub(crate) algorithm: Algorithm,
     /// The identifier under which the algorithm is accepted.
     pub(crate) id: AlgorithmIdentifier,
-    /// A converted message, and the original over which its signature is verified.
+    /// A converted message and its original. When asked to verify the converted message, the
+    /// adapter verifies the original instead, because that is what the issuer signed.
     pub(crate) converted: Option<(&'a [u8], &'a [u8])>,
 }
 

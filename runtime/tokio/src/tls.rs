@@ -1,7 +1,7 @@
-//! TLS for the sockets: its settings, and connections.
+//! TLS settings and TLS connections.
 //!
-//! `trust` decides which certificates are accepted. Changed files are reloaded for the next
-//! connection.
+//! `trust` decides which certificates are accepted. A key store or trust store whose file has
+//! changed is reloaded for the next connection.
 //!
 //! A handshake costs as much as a thousand requests, and any host can start one, so handshakes run
 //! on dedicated threads.
@@ -49,7 +49,7 @@ pub enum PeerCertificate {
 pub enum ClientNames {
     #[default]
     Unchecked,
-    /// The certificate must name the host that the peer later claims to be.
+    /// The certificate must name the host of the server id that the peer sends after the handshake.
     Claimed,
     /// The certificate must name the peer's IP address.
     Address,
@@ -70,7 +70,7 @@ pub struct TlsFiles {
     /// The peer is a member of the same ensemble, so its certificate must allow both server and
     /// client authentication.
     pub members: bool,
-    /// Hostname verification for outgoing connections: the certificate must name the wanted host.
+    /// Hostname verification for outgoing connections: the certificate must name the dialled host.
     pub names: bool,
     pub client_names: ClientNames,
 }
@@ -82,7 +82,8 @@ pub struct Tls {
     stores: Mutex<Stores>,
 }
 
-/// The stores are reloaded independently, so that an unusable one does not hold back the other.
+/// The stores are reloaded independently, so that an error in one does not block the other's
+/// reload.
 #[derive(Debug)]
 struct Stores {
     trust: Option<Watched<Trust>>,
@@ -94,8 +95,8 @@ struct Stores {
 #[derive(Debug)]
 struct Watched<T> {
     store: Store,
-    /// The result of the last read. Comparing contents, unlike timestamps, also detects the end of
-    /// a transient error.
+    /// The result of the last read. A reload compares this instead of the file's timestamp, so that
+    /// it also notices when a file that was unreadable has become readable.
     seen: Result<Source, String>,
     value: Arc<T>,
 }
@@ -167,7 +168,8 @@ impl Tls {
     fn current(&self) -> Loaded {
         let mut stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
         let (Stores { trust, key, loaded }, files) = (&mut *stores, &self.files);
-        // Emptying the trust store revokes its last certificate.
+        // A reload accepts an empty trust store, so that the operator can revoke the last
+        // certificate.
         let has_new_trust = trust.as_mut().is_some_and(|trust| {
             trust.reload(|store, source| parse_trust(files, store, source, true))
         });

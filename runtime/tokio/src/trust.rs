@@ -24,7 +24,7 @@ use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 #[derive(Debug)]
 pub(crate) struct Trust {
     listed: Vec<CertificateDer<'static>>,
-    /// The listed certificates that are CAs.
+    /// The certificates in the trust store that are CAs.
     ca_store: RootCertStore,
     /// Hints that let a client choose among its certificates.
     subjects: Vec<DistinguishedName>,
@@ -183,9 +183,10 @@ fn check_issuers(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         .ok_or(webpki::Error::EndEntityUsedAsCa)
 }
 
-/// Drops every certificate that repeats an earlier subject, except for the first such certificate,
-/// which may link a CA's new key to its old one. Repeated subjects multiply the possible
-/// certification paths, so a peer could use them to make one handshake verify a hundred signatures.
+/// Drops the certificates that repeat the subject of an earlier one. The first repetition in the
+/// chain is kept, because it may link a CA's new key to its old one. Repeated subjects multiply the
+/// possible certification paths, so a peer could use them to make one handshake verify a hundred
+/// signatures.
 fn without_repeated_subjects<'a>(chain: &'a [CertificateDer<'_>]) -> Vec<CertificateDer<'a>> {
     let (mut subjects, mut may_repeat) = (BTreeSet::new(), true);
     let kept = chain.iter().filter(|certificate| {

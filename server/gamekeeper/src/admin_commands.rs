@@ -304,8 +304,8 @@ fn leader(server: &Server) -> Option<ServerId> {
     }
 }
 
-/// Whether the server leads, follows or observes in an ensemble. Otherwise ZooKeeper reports
-/// nothing about the ensemble.
+/// Whether the server leads, follows or observes in an ensemble. ZooKeeper reports details of the
+/// ensemble only in these states.
 fn is_peer(server: &Server) -> bool {
     server.role().serves() && !is_standalone(server)
 }

@@ -93,7 +93,7 @@ impl Report for Listing {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// Lines, with this text after the heading of a group.
+    /// Plain text, one line per row. The string is appended to the heading of each group.
     Lines(&'static str),
     /// The members of a JSON object, whose values are arrays.
     Json,

@@ -544,7 +544,7 @@ fn check_is_local(line: &Member, cfg: &ZooCfg) -> std::io::Result<()> {
     let clients = line
         .client_addresses()
         .filter_map(|(host, _)| host.as_ref());
-    // Check the quorum host only if it is bound. For a name, the port listens on all interfaces.
+    // Skip the quorum host if the port listens on all interfaces, as it does for a host name.
     let is_bound =
         !cfg.peer_addr.ip().is_unspecified() && line.host.parse::<std::net::IpAddr>().is_ok();
     for host in clients.chain(is_bound.then_some(&line.host)) {

@@ -171,7 +171,7 @@ pub struct ZooCfg {
     pub may_reconfigure: bool,
     /// `gamekeeper.bootstrap`: empty servers may create a new ensemble.
     pub may_bootstrap: bool,
-    /// `gamekeeper.takeover`: a server without data fences and imports Apache ZooKeeper's.
+    /// `gamekeeper.takeover`: a server without data fences and imports Apache ZooKeeper's files.
     pub takes_over: bool,
     /// `standaloneEnabled`: a single listed server runs in standalone mode.
     pub standalone: bool,

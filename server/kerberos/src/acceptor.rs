@@ -163,7 +163,8 @@ impl Acceptor {
         })?;
         let authenticator = Authenticator::parse(&authenticator)?;
         let time_us = self.check_authenticator(&authenticator, &client, now_us)?;
-        // The options of the AP-REQ have a flag for this too, but nothing protects them.
+        // The AP-REQ's options also have a flag for mutual authentication. It is ignored, because
+        // the options have no integrity protection.
         let flags = gss_flags(&authenticator.checksum)?;
         let is_mutual = flags & GSS_MUTUAL != 0;
         let key = match &authenticator.subkey {

@@ -13,7 +13,8 @@ pub enum Reason {
     Expired,
     ClockSkew,
     Replay,
-    /// The authenticator is older than the replay cache's history. A later one will be accepted.
+    /// The authenticator is too old for the replay cache to tell whether it is a replay. The client
+    /// can retry with a later one.
     PossibleReplay,
 }
 

@@ -6,9 +6,9 @@
 //! advances when an entry is evicted. Entries do not expire, so a clock that is set back does not
 //! allow a replay.
 //!
-//! The cache is partitioned by a keyed hash of the principal. A client that floods it with
-//! timestamps in the future therefore advances the horizon of few other principals, and cannot
-//! choose which.
+//! The cache is partitioned by a keyed hash of the principal, and each partition has its own
+//! horizon. A client that floods the cache with future timestamps therefore affects only the few
+//! principals in its partition, and cannot choose who they are.
 
 use crate::Principal;
 use crate::crypto::prf;

@@ -22,7 +22,7 @@ fn login(user: &str, password: &str) -> Login {
     Login { user, key }
 }
 
-/// The settings after a step of the rolling switch.
+/// The settings after this step of the rolling switch to password authentication.
 fn at_step(step: u8, seed: u8) -> Option<PeerAuth> {
     let mut auth = PeerAuth::new([login("old", "before"), login("zk", "secret")], [seed; 32]);
     auth.login = (step >= 2).then(|| login("zk", "secret"));

@@ -83,7 +83,7 @@ impl CertificateAuthority {
         let issuer = |name| as_ca(certificate(name, &[], &[]));
         let using = |usage, mut certificate: CertificateParams| {
             certificate.key_usages = vec![usage];
-            // rcgen writes extensions only if the certificate has one of several kinds.
+            // rcgen omits all extensions if only the key usage is set, so enable another one.
             certificate.use_authority_key_identifier_extension = true;
             certificate
         };

@@ -216,7 +216,7 @@ impl Machine {
         for loss in &losses {
             *counts.entry(loss).or_default() += 1;
         }
-        // The contents of files come last in the list, so the first losses are the ones omitted.
+        // Omit the first losses, so that those of file contents, which come last, are logged.
         let omitted = counts.len().saturating_sub(LOGGED_MAX);
         let distinct = losses.iter().filter_map(|loss| counts.remove_entry(loss));
         for (loss, count) in distinct.skip(omitted) {

@@ -25,7 +25,7 @@ pub struct Shrunk<S> {
     pub verdict: Verdict,
     /// The number of runs, including the initial one.
     pub runs: u64,
-    /// True if the run limit was reached, so the scenario may not be minimal.
+    /// True if the run limit was reached, so a smaller scenario might still exist.
     pub reached_limit: bool,
 }
 

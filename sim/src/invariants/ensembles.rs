@@ -126,8 +126,9 @@ impl Ensembles {
         self.by_id.values_mut().for_each(Invariants::suspend);
     }
 
-    /// If no directory belongs to this ensemble any more and it has committed only its first
-    /// configuration, forgets that clients use it, so that the servers may bootstrap a new one.
+    /// Forgets that clients use this ensemble, so that the servers may bootstrap a new one. This
+    /// applies only if the ensemble has lost all its data directories and has committed nothing but
+    /// its first configuration.
     fn end_if_unused(&mut self, id: EnsembleId) {
         let is_held = (self.directories.values()).any(|directory| directory.ensemble == Some(id));
         if self.lineage == [id] && !is_held && self.commits() <= 1 {

@@ -184,7 +184,7 @@ impl Invariant for Quorums {
         self.committed = zxid;
         let holds = |replica: &Replica| self.durable.get(replica) >= Some(&zxid);
         // Accept a quorum of any configuration from this zxid on, because the leader may have
-        // logged a later one before or after it committed the transaction.
+        // logged a later configuration either before or after committing the transaction.
         let candidates = || self.since(zxid, zxid);
         if candidates().any(|configuration| configuration.is_quorum(holds)) {
             return Ok(());

@@ -119,7 +119,7 @@ pub fn server_config(
     }
 }
 
-/// A reserve that is small enough for the traffic of a run to use it up.
+/// The size of the disk reserve. It is small, so that the writes of one run can use it up.
 pub fn disk_reserve_bytes(scenario: &Scenario) -> u64 {
     fork(scenario.seed, "disk reserve").log_range(16 << 10, 512 << 10)
 }
@@ -135,7 +135,8 @@ fn member(line: &Line) -> Member {
     }
 }
 
-/// The members that `file` lists. A standalone server ignores a lone line for another server.
+/// The members that `file` lists. With `standaloneEnabled`, a file whose only `server.N` line is
+/// for another server lists no members.
 fn members(me: ServerId, file: &ServerFile) -> Members {
     if file.lines.len() < 2 && file.standalone_enabled && !file.lines.contains_key(&me) {
         return Members::default();
@@ -178,8 +179,9 @@ pub fn servers_of(scenario: &Scenario) -> Vec<Server> {
     .collect()
 }
 
-/// Password authentication between servers, in a quarter of the runs. Each process is at one of two
-/// adjacent steps of the rolling switch, so restarts move servers between them.
+/// The password authentication of one process on the quorum port. A quarter of the runs are in the
+/// middle of enabling it by rolling restarts, which takes four stages: off, accepting logins, also
+/// logging in, and requiring logins. Each process picks one of the run's two adjacent stages.
 pub fn peer_auth(scenario: &Scenario, label: &str) -> Option<PeerAuth> {
     let mut run = fork(scenario.seed, "peer authentication");
     if !run.chance(250) {

@@ -122,7 +122,7 @@ impl Cpu {
             None => format!("{:?}", machine.clients()),
         };
         let leads = usize::from(machine.proposer().is_some());
-        // The password throttle is kept for each address, and must outlive the sessions.
+        // Exclude the password throttle, whose state for each address must outlive the sessions.
         let throttle = format!("{:?}", machine.clients().throttle());
         if left.len() - throttle.len() > LEFT_BYTES_MAX * (1 + leads) {
             let what = format!(

@@ -64,7 +64,7 @@ pub struct Deployment {
     pub files: BTreeMap<ServerId, ServerFile>,
     /// Voters that the operator keeps stopped until a reconfiguration is committed.
     pub absent: BTreeSet<ServerId>,
-    /// A server whose new host name is not in all files yet.
+    /// A server whose new host name is still missing from some files.
     pub moving: Option<ServerId>,
     /// The machine that runs `gamekeeper recover` instead of the server at its next start.
     pub recovering: Option<ServerId>,

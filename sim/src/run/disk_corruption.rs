@@ -1,9 +1,9 @@
 //! Determines which bytes of a log may be corrupted, and whether a corruption is still on the disk.
 //!
-//! A log record may be corrupted only if a later record of the same segment proves that it was
-//! durable, that is, if the `synced_upto` field of the later record is past its end (rows D10 and
-//! D13 of the fault model in `docs/SIMULATION.md`). Without such proof, corruption is
-//! indistinguishable from a torn last write (row D14).
+//! The simulator corrupts a log record only if a later record of the same segment proves that it
+//! was durable, that is, if the `synced_upto` field of the later record is past the end of the
+//! earlier one (rows D10 and D13 of the fault model in `docs/SIMULATION.md`). Without such proof,
+//! corruption is indistinguishable from a torn last write (row D14).
 //!
 //! Segments are
 //! parsed according to `docs/FORMATS.md`, independently of the server's code, so that a bug in the
@@ -93,8 +93,8 @@ impl Segment {
         }
     }
 
-    /// True if this range may be corrupted: a record after the range proves that every record in it
-    /// was durable. The bytes before the first record must stay intact.
+    /// True if the fault model allows corrupting this range: a record after the range proves that
+    /// every record in it was durable. The bytes before the first record must stay intact.
     pub fn may_corrupt(&self, range: &Range<u64>) -> bool {
         let first = self
             .heads

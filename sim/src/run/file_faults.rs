@@ -134,7 +134,8 @@ impl FileFaults {
             for pair in records.windows(2) {
                 let (to, from) = (&pair[0], &pair[1]);
                 let fits = to.end - to.start >= from.end - from.start;
-                // Both records may be corrupted, because a record after them proves both durable.
+                // Corrupting both records is within the fault model, because a record after them
+                // proves both durable.
                 if fits {
                     places.push((file.clone(), from.clone(), to.start));
                 }

@@ -53,7 +53,7 @@ struct ServerHistory {
     outage: Outage,
 }
 
-/// What the conductor has observed since the last check.
+/// What has happened in the run since the last check.
 pub(super) struct Observed<'a> {
     pub cluster_health: &'a ClusterHealth,
     /// The operator is in the middle of an action.
@@ -242,15 +242,15 @@ impl HealthyClients {
         let leader = state.leader().filter(|leader| {
             follows(*leader, *leader) && quorum.is_met(|voter| follows(voter, *leader))
         });
-        // While a fault affects the leader, a server that loses it is allowed to disconnect
-        // clients, because other voters might still follow that leader and prevent an election.
+        // While a fault affects the leader, a leaderless server is allowed to disconnect clients,
+        // because other voters might still follow that leader and prevent an election.
         let is_leader_faulty = state.leader().is_some_and(|leader| {
             let mut links = self.before[&leader.0].links.iter();
             let since = self.servers[&leader].faultless_since;
             since.is_none_or(|since| since + recovered_ns > now_ns) || links.next().is_some()
         });
-        // A voter that was partitioned from the last leader can miss that leader's crash. It joins
-        // the election only after a timeout, so it does not count toward the quorum.
+        // A voter that was partitioned from the last leader can miss that leader's crash. Such a
+        // voter joins the election only after a timeout, so it does not count toward the quorum.
         let may_miss_crash = |voter| {
             (self.last_leader).is_some_and(|last| !is_linked_for(voter, last, self.settle_ns))
         };

@@ -252,7 +252,7 @@ impl Conductor {
             before = Some(elections(self));
             self.run_until(self.world.now_ns() + wait_ns).await;
         }
-        // `NothingLeft` is checked after each input, and every server receives one within two
+        // `NothingLeft` is checked after each input, and every server receives an input within two
         // ticks.
         self.state.set_clients_gone(true);
         let ticks_ns = 2 * self.scenario.settings.timing.tick_ms * NS_PER_MS;
@@ -260,7 +260,7 @@ impl Conductor {
         self.state.set_clients_gone(false);
     }
 
-    /// Checks a second time before it reports a violation, because a purge may be in flight.
+    /// Checks `BoundedDisk`. Repeats a failed check once, because a purge may be in flight.
     async fn check_disks(&mut self, survivors: &[ServerId]) {
         if self.find_disk_overuse(survivors).is_some() {
             let purge_ns = election_ms_max(&self.scenario.settings.timing) * NS_PER_MS;
@@ -369,8 +369,8 @@ impl Conductor {
                         Role::Leading { epoch } => Some(epoch.0.into()),
                         _ => None,
                     };
-                    // Serving is enough here. `RunState::survives` separately tracks whether a
-                    // recovered server has its vote again.
+                    // For the nemesis, a server that serves clients is repaired.
+                    // `RunState::survives` separately tracks whether it has its vote again.
                     let is_repaired = role.serves();
                     self.nemesis
                         .observe_role(server.0, leading, is_repaired, &self.injector);

@@ -1,9 +1,10 @@
 //! The release that each machine has installed, and the invariants of an upgrade. The previous
 //! release is the same code, limited to the first feature level.
 //!
-//! `ReadableByRelease`: a server neither receives, logs nor snapshots anything above its release's
-//! level, and no server does so above the first level before the operator has confirmed the
-//! upgrade. A server that rejects its directory because of the level has not written to it.
+//! `ReadableByRelease`: the entries and snapshots that a server receives or writes need no higher
+//! feature level than its release supports. Until the operator has confirmed the upgrade, they need
+//! only the first level. If a server rejects its data directory because the level is too high, it
+//! has not written to that directory.
 //!
 //! `FeatureLevel`: the level rises only once every member has been upgraded, and never falls.
 
@@ -36,7 +37,7 @@ pub struct Releases {
 }
 
 impl Releases {
-    /// These machines have the previous release, and all others the current one.
+    /// The machines in `previous` start with the previous release, the others with the current one.
     pub fn new(previous: impl Iterator<Item = ServerId>) -> Releases {
         let previous: BTreeSet<ServerId> = previous.collect();
         Releases {
@@ -63,7 +64,8 @@ impl Releases {
         }
     }
 
-    /// True if the server may be unable to start or to follow the leader until it is upgraded.
+    /// True if the server has the previous release although a higher feature level has been logged.
+    /// Such a server may be unable to start or to follow the leader.
     pub fn is_too_old(&self, server: ServerId) -> bool {
         self.has_risen && self.previous.contains(&server)
     }
@@ -78,7 +80,7 @@ pub struct ReleaseChecks {
     has_written: bool,
 }
 
-/// The level of the snapshot body that begins in these bytes, if one does.
+/// The feature level of the snapshot body that begins in these bytes, if there is one.
 fn snapshot_level(bytes: &[u8]) -> Option<FeatureLevel> {
     let mut windows = bytes[..bytes.len().min(BODY_BEGIN_BYTES_MAX)].windows(BODY_BEGIN.len() + 4);
     let version = windows.find_map(|window| window.strip_prefix(BODY_BEGIN)?.first_chunk())?;

@@ -1,5 +1,5 @@
 //! The shared state of a run: the servers' status, the invariants, counts, and signals for the
-//! conductor.
+//! conductor (the main task of the run).
 //!
 //! Events of a process that has ended are ignored. No event is checked after the first violation.
 

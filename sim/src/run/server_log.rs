@@ -110,7 +110,7 @@ fn kind_of(body: &Body) -> TxnKind {
         Body::Multi(parts) if parts.iter().any(|part| matches!(part, Body::Error { .. })) => {
             TxnKind::Rejected
         }
-        // No recorded client can observe these nodes.
+        // Report these writes as having no effect, because no recorded client can read their nodes.
         _ if is_costly(body) => TxnKind::Rejected,
         Body::DeleteContainer { path } => TxnKind::DeleteContainer(path.clone()),
         Body::Create(_)
@@ -122,7 +122,7 @@ fn kind_of(body: &Body) -> TxnKind {
     }
 }
 
-/// True for a write of a `costly` client's trial. All of them are multis.
+/// True for a write of the `costly` workload, which sends all its writes as multis.
 fn is_costly(body: &Body) -> bool {
     let Body::Multi(parts) = body else {
         return false;

@@ -311,7 +311,7 @@ impl Monitor for ServerMonitor {
         if let Some(numbers) = numbers_of(event) {
             self.context.note(numbers);
         }
-        // The operator never starts two processes with one id in a deployment.
+        // Such a report is false: the operator never runs one server id twice in a deployment.
         if let Event::Notice(Notice::Problem(problem @ Problem::Duplicate(_))) = event {
             let what = format!("{by} is the only process with its id, but reports: {problem}");
             self.state.violated("NoFalseDuplicate", vec![what]);

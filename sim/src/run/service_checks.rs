@@ -9,9 +9,9 @@
 //!   committed more than `syncLimit` ago.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
 //!   serve.
-//! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions, unless it
-//!   would not fit on the disk.
-//! * `DiskReserve`: a server is low on disk space only while its disk reports little free space.
+//! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions, unless the
+//!   snapshot would not fit on the disk.
+//! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
 use super::run_state::{RunState, RunStateHandle};
@@ -266,7 +266,7 @@ impl ServiceChecks {
                 if let Some(granted) = self.conns.get(conn) {
                     return Some(granted.session);
                 }
-                // The server also sends replies to a client that has disconnected.
+                // Ignore replies that the server sends to a client that has already disconnected.
                 self.connecting.take(conn)?;
                 let response = ConnectResponse::from_slice(frame).ok();
                 let response = response.filter(|response| response.timeout_ms > 0)?;

@@ -29,8 +29,8 @@ pub struct SimMachine {
     pub server_io: Option<ServerIo>,
 }
 
-/// Copies some forwarded writes with the request id of the leader itself, as a faulty peer might.
-/// The leader must reject the copy. Otherwise the write takes effect twice.
+/// Occasionally returns a copy of a forwarded write that carries the leader's own request id, as a
+/// faulty peer might send. The leader must reject the copy, or the write would take effect twice.
 fn forge_write(now: Now, input: &Input) -> Option<Input> {
     let Input::LinkMessage { link, message } = input else {
         return None;

@@ -58,7 +58,7 @@ fn session_ms_min(scenario: &Scenario, servers: u16) -> u64 {
 
 /// The largest burst that the other limits allow on a link. A leader sends a window of entries plus
 /// one message, and the chunks of a snapshot; a learner sends the requests of its clients. With a
-/// smaller backlog limit these would never get through.
+/// smaller backlog limit, such a burst would never get through.
 pub(super) fn link_bytes_min(sizes: &Sizes) -> u64 {
     let chunks_bytes = (sizes.snapshot_chunk_bytes).saturating_mul(SNAPSHOT_CHUNKS_MAX.into());
     (sizes.learner_window_bytes)
@@ -178,7 +178,7 @@ pub(crate) fn adjust(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     }
 }
 
-/// Moves the unset bound, if only one is set, so that `min <= max`.
+/// If the scenario file sets only one of the two bounds, moves the other so that `min <= max`.
 fn order((min, max): (&mut u64, &mut u64), are_set: [bool; 2]) {
     match are_set {
         [false, true] => *min = (*min).min(*max),

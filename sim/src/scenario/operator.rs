@@ -64,7 +64,7 @@ pub enum Action {
     /// Adds voters: spares, or removed servers with their old data.
     Add {
         count: u16,
-        /// A follower is down during the change, keeps its old file, and returns after a failover.
+        /// Whether a follower misses the change, keeps its old file, and returns after a failover.
         #[serde(default)]
         absentee: bool,
     },
@@ -86,7 +86,8 @@ pub enum Action {
     /// other members' files are edited.
     ReuseAddress {
         target: Target,
-        /// The other server has a copy of the moved server's disk; otherwise it is empty.
+        /// Whether the other server starts with a copy of the moved server's disk instead of an
+        /// empty disk.
         #[serde(default)]
         restored: bool,
     },

@@ -204,7 +204,7 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
     }
     let operator = &scenario.settings.operator;
     if !operator.plan.is_empty() || operator.recover {
-        // The operator's clients connect to individual servers.
+        // The operator's clients connect to individual servers, which may include the leader.
         let profile = &mut scenario.settings.profile;
         profile.retain(|feature| *feature != Feature::LeaderDoesNotServe);
     }
@@ -212,8 +212,8 @@ pub(crate) fn fit_cluster(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool
         scenario.phases.warmup_ms = 1;
     }
     if scenario.settings.start.epoch != 0 {
-        // The import that prepares the disks is not part of the run, so it ends before the first
-        // fault.
+        // The import that prepares the disks is not under test, so the warm-up must last until the
+        // import has ended.
         let import_ms = IMPORT_FSYNCS_MAX * Delays::of(scenario).fsync_ms;
         scenario.phases.warmup_ms = scenario.phases.warmup_ms.max(import_ms);
     }
@@ -357,7 +357,7 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
         let sessions = one(WorkloadKind::Sessions, chaos_ms / 60, 8, 1);
         settings.workloads.extend([sessions.clone(), sessions]);
     } else if settings.has(Feature::Costly) {
-        // The requests of hostile clients have to stay below the limit on work.
+        // Remove the hostile clients, whose requests could exceed this profile's limit on work.
         (settings.workloads).retain(|workload| workload.kind != WorkloadKind::Hostile);
         (settings.workloads).push(one(WorkloadKind::Costly, chaos_ms / 200, 8, 1));
     }

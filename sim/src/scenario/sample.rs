@@ -38,7 +38,7 @@ pub(crate) fn sample(seed: u64) -> Scenario {
 }
 
 /// Generates the operator's plan. If the scenario file sets faults or the cluster, a plan is
-/// generated only if the file has an `[operator]` table without one.
+/// generated only if the file has an `[operator]` table that does not set `plan`.
 pub(crate) fn add_operator(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bool) {
     let is_handwritten = is_set("cluster") || operator::names_servers(is_set);
     let is_generated = !is_handwritten
@@ -84,7 +84,7 @@ fn timing(rng: &mut RandomStream) -> Timing {
         notify_wait_ms_min,
         notify_wait_ms_max: notify_wait_ms_min * rng.range(4, 16),
         restart_ms: rng.log_range(50, 1500),
-        // Up to twice the time after which the other servers time out.
+        // Up to ten ticks, so that the other servers may time out in the meantime.
         recovery_ms_max: if rng.chance(200) {
             tick_ms * rng.range(1, 10)
         } else {

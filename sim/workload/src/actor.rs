@@ -304,7 +304,7 @@ impl<R: Runtime> Actor<R> {
     }
 
     /// Retries an idempotent request until the server responds, even with an error, or the actor
-    /// should stop. A rejection that a low disk explains is retried too.
+    /// should stop. QuotaExceeded is retried too if the leader's disk was low in the meantime.
     pub(crate) async fn submit_until_response(&mut self, request: Request) {
         while self.should_continue() {
             let low_disk_ns = self.recorder.low_disk_until_ns();

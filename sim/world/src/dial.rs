@@ -22,7 +22,7 @@ pub(super) struct Backlog {
     serial: u64,
     waiting: VecDeque<(u64, ConnRef, SocketAddr)>,
     waiter: Waiter,
-    /// Set while the owner's own queue is full.
+    /// Set while the listening process reports that its accept queue is full.
     is_full: bool,
 }
 

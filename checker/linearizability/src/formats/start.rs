@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of initial states to try, besides those that the violating operation suggests.
 const UNLIKELY_STARTS_MAX: usize = 8;
-/// Maximum number of configurations that the search may visit for each of those states.
+/// Maximum number of configurations (search states) to visit for each of those initial states.
 const UNLIKELY_CONFIGURATIONS_MAX: u64 = 1_000_000;
 /// Maximum number of keys that a message lists.
 const KEYS_LISTED_MAX: usize = 4;

@@ -437,7 +437,7 @@ fn each_key_may_have_its_own_initial_state() {
         assert!(report.starts_with("unknown") && has_hint, "{text}{report}");
         assert_eq!((code(&text), verdict(&text)), (0, "invalid"), "{text}");
     }
-    // The evidence is the key that no initial state explains.
+    // The report cites the key that is invalid with every initial state.
     let text = both("read", "[:a 1]", "[:b 2]") + &request(0, ("read", "[:b nil]", "[:b 3]"));
     let report = report(&text);
     assert_eq!(code(&text), 1);

@@ -22,8 +22,8 @@ pub struct SearchIndex {
 
 impl SearchIndex {
     pub fn of(replay: &mut Replay<'_, '_>) -> SearchIndex {
-        // This must run before the ranges of session ends are narrowed, because it takes a missing
-        // upper bound to mean that the session has no completed close.
+        // This must run before the ranges of session ends are narrowed, because `neighbours` takes
+        // a missing upper bound to mean that the session has no completed close.
         let neighbours = neighbours(replay.prepared, &replay.candidates);
         let paths = &mut replay.tree.paths;
         session_ends::narrow(replay.prepared, paths, &mut replay.candidates);

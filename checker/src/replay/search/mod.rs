@@ -108,7 +108,7 @@ const LEVELS: [(u32, u64); 14] = [
     (u32::MAX, u64::MAX),
 ];
 
-/// The result of an attempt that reached its limits without a verdict.
+/// The result of an [`Attempt`] that reached its limits without a verdict.
 const INCONCLUSIVE: Verdict = Verdict::Unknown(String::new());
 
 /// The cost of trying a zxid, in replayed items.
@@ -169,7 +169,7 @@ pub fn find_order(
 }
 
 impl Search<'_, '_, '_> {
-    /// Runs attempts with increasing limits.
+    /// Runs the search repeatedly, with the increasing limits of [`LEVELS`].
     fn run(&mut self) -> Result<(), Verdict> {
         for (depth_max, tries_max) in LEVELS {
             self.attempt = Attempt {

@@ -229,9 +229,9 @@ pub(super) struct Snapshots {
     newest_bytes: Option<u64>,
     /// True once it is safe to keep only the newest snapshot; see [`Snapshots::confirm_newest`].
     is_confirmed: bool,
-    /// The job that confirms it, and the serial number of its temporary name.
+    /// The job that confirms the newest snapshot, and the serial number of the temporary name.
     confirming: Option<(JobId, u64)>,
-    /// That serial number after a failure on a full disk. The file may have either name.
+    /// That serial number if the job failed on a full disk. The file may have either name.
     retry_serial: Option<u64>,
     local: Option<SnapshotWriter>,
     install: Option<SnapshotWriter>,
@@ -378,7 +378,7 @@ impl Snapshots {
         out: &mut StoreOut,
     ) -> Option<Result<SnapshotProgress, StoreError>> {
         if let Some((_, serial)) = self.confirming.take_if(|(id, _)| *id == job) {
-            // A retry finds nothing to rename away if the file still has its temporary name.
+            // On a retry, the first rename fails if the file still has its temporary name.
             let is_retry = self.retry_serial.take().is_some();
             return Some(match result {
                 Ok(_) => {

@@ -32,7 +32,8 @@ const TIGHT_CHECKS: u32 = 60;
 /// The lower bound of the segment size on a disk that is nearly full, in bytes.
 const SEGMENT_BYTES_MIN: u64 = 4096;
 
-/// The store's own writes, in bytes. They update a measurement until the next one arrives.
+/// The store's own writes, in bytes. They are used to estimate the free space between two
+/// measurements.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Usage {
     /// All records that this process has made durable.
@@ -147,7 +148,8 @@ impl SpaceMonitor {
             .max(self.writing.map_or(0, |(bytes, _)| bytes));
         let mut data = Headroom {
             bytes: wide(space.data.free_bytes) + wide(then.snapshot) - wide(needed),
-            // A queued record may add its size to the state, or end the sharing of ACLs.
+            // A queued record may add its size to the state. It may also add more distinct ACLs
+            // than a snapshot can deduplicate.
             pending: queued + wide(self.state.most - self.state.expected),
             // The margin grows with the state, which bounds the cost of the snapshots.
             margin: reserve(space.data) + wide(self.state.expected / 8),
@@ -157,7 +159,8 @@ impl SpaceMonitor {
             data.pending += queued;
             return Some([data; 2]);
         };
-        // On a shared volume, the log that a snapshot frees makes up for the snapshot's growth.
+        // With separate volumes, the growth since the last snapshot needs space of its own. On a
+        // shared volume, deleting the obsolete log frees that space.
         data.pending += wide(self.state.expected.saturating_sub(self.snapshot_bytes));
         let log = Headroom {
             bytes: wide(log.free_bytes) - logged,
@@ -209,12 +212,12 @@ impl SpaceMonitor {
     /// True if appends must wait for the progress of the current snapshot. During a snapshot, the
     /// log may use up to half of its headroom, in proportion to that progress. Appends must not
     /// stop for the whole snapshot, because a server whose log stalls for `syncLimit` stops leading
-    /// or following. One batch therefore passes after each measurement.
+    /// or following. The store therefore writes at least one batch after each measurement.
     pub fn delays_appends(&self, usage: Usage) -> bool {
         let (Some((total, logged)), Some([_, log])) = (self.writing, self.headroom(usage)) else {
             return false;
         };
-        // Pacing a log on its own volume only keeps it from filling that volume.
+        // If the log has its own volume and no headroom is left there, a delay no longer helps.
         let is_exempt = |(space, then): (DiskSpace, Usage)| {
             usage.logged == then.logged || space.log.is_some() && log.bytes <= 0
         };
@@ -241,7 +244,7 @@ impl SpaceMonitor {
     /// The size at which a segment is closed early, because only closed segments can be deleted.
     pub fn segment_bytes_max(&self, usage: Usage) -> Option<u64> {
         let [data, log] = self.headroom(usage)?;
-        // On a full volume, the preallocated end of the active segment is all that is left.
+        // If no snapshot fits, keep the segment open: its preallocated end may be the last space.
         (self.is_tight() && data.bytes >= 0).then(|| SEGMENT_BYTES_MIN.max(self.gain_min(log) / 2))
     }
 
@@ -302,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn pacing_never_stops_the_log() {
+    fn throttling_never_stops_the_log() {
         let usage = |logged| Usage {
             logged,
             queued: 10,

@@ -15,8 +15,8 @@ use crate::committed_log::Entry;
 use crate::members::{Configuration, Seat};
 use std::collections::BTreeSet;
 
-/// An initial voter. The greatest one writes the first configuration, so its data replaces that of
-/// the others.
+/// An initial voter. The greatest one in this type's order writes the first configuration, so its
+/// data replaces that of the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct InitialVoter {
     origin: Option<Position>,
@@ -159,8 +159,8 @@ pub(super) fn try_bootstrap(local: &mut LocalState, now: Now, out: &mut Vec<ZabO
         .map(|voter| (voter.server, seat(false, Some(voter.incarnation))))
         .chain(observers.map(|observer| (observer, seat(true, None))));
     let last = local.log.last();
-    // Older data has a higher zxid if it was imported later. The first configuration must exceed
-    // that zxid, or the server with the older data would not vote for this server.
+    // An import's zxid comes from the clock, so older data that was imported later has a higher
+    // zxid. The first configuration must exceed it, or that voter would not vote for this server.
     let highest = highest.unwrap_or(last);
     let zxid = match last.counter().checked_add(1) {
         Some(counter) if last == highest => Zxid::new(last.epoch(), counter),

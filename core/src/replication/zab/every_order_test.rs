@@ -357,7 +357,8 @@ fn bootstrap_and_one_crash() {
     search(started(8), 0, 1);
 }
 
-/// Server 1 has the most recent data. Server 3 lagged and imported last. Server 2 has no log.
+/// Server 1 has the most recent data. Server 3 has older data, but imports it last and therefore
+/// has the highest zxid. Server 2 has no log to import.
 fn started_takeover() -> TestCluster {
     let mut cluster = takeover([Some((2, 2, 9)), NO_LOG, Some((2, 2, 5))], IDS[0]);
     cluster.start_all();
@@ -510,8 +511,8 @@ fn a_server_that_missed_the_addition_of_the_leader_returns() {
     search(cluster, 0, 1);
 }
 
-/// Server 1 has an unread status in which server 3 is a candidate. Servers 2 and 3 then commit a
-/// transaction and crash, and server 3 loses that transaction to corruption.
+/// Server 1 has not yet received a status in which server 3 is a candidate. Servers 2 and 3 then
+/// commit a transaction and crash, and server 3 loses that transaction to corruption.
 #[test]
 fn a_stale_vote_meets_a_corrupt_candidate() {
     let mut cluster = serving(8);

@@ -39,7 +39,7 @@ impl Removals {
         // For each removed server, the latest configuration that is known to lack it.
         let removed = self.removed.iter();
         let mut removed: BTreeMap<_, _> = removed.map(|id| (*id, self.configuration)).collect();
-        // This server may have missed a removal, or lost it with its disk.
+        // This server may have missed a removal, or lost the record of it with its disk.
         for (sender, status) in statuses.iter().filter(|(id, _)| is_known(**id)) {
             if status.configuration <= self.configuration || self.removed.contains(sender) {
                 continue;

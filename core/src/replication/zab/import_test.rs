@@ -8,7 +8,7 @@ use crate::committed_log::Entry;
 /// The current epoch of a server in the old ensemble, and the epoch and counter of its last zxid.
 type Origin = (u32, u32, u32);
 
-/// A server that has fenced its predecessor, but found no log to import.
+/// The origin of a server whose takeover fenced ZooKeeper, but found no log to import.
 pub const NO_LOG: Option<Origin> = Some((0, 0, 0));
 
 /// Three stopped servers that take over this data. Each imports one minute after the previous one.
@@ -59,9 +59,10 @@ fn the_most_recent_data_wins_whichever_server_imported_it() {
     for (recent, older) in [
         (Some((2, 2, 9)), Some((2, 2, 5))),
         (Some((3, 3, 1)), Some((2, 2, 9))),
-        // Epoch 3 was established without the proposal of epoch 2, and has none of its own.
+        // The first server joined epoch 3, whose history lacks the second server's proposal of
+        // epoch 2. Epoch 3 has no transactions, so the more recent data has the lower zxid.
         (Some((3, 1, 5)), Some((2, 2, 1))),
-        // The follower stored the epoch before its history (ZOOKEEPER-4643).
+        // The second server stored epoch 3 before it had that epoch's history (ZOOKEEPER-4643).
         (Some((3, 1, 5)), Some((3, 1, 2))),
     ] {
         for winner in 0..3 {

@@ -193,7 +193,8 @@ impl Leader {
         }
     }
 
-    /// Rejects growth while every quorum of the responsive voters includes one whose disk is low.
+    /// Rejects writes that grow the data while the responsive voters whose disks are not low are
+    /// too few for a quorum.
     fn review_disks(&mut self, local: &LocalState, now: Now, out: &mut Vec<ZabOutput>) {
         let timeout_ms = local.config.quorum_timeout_ms();
         let window_bytes = local.config.limits.window_bytes;
@@ -202,7 +203,7 @@ impl Leader {
                 return Some(local.is_disk_low);
             }
             let learner = self.learner(voter)?;
-            // The report of a learner that lags by more than its window is out of date.
+            // A learner that lags by more than its window does not count: its disk report is stale.
             let is_responsive = learner.stage >= SyncStage::NewLeaderAcked
                 && (learner.sent >= self.committed || learner.has_capacity(window_bytes))
                 && learner.last_contact.plus_ms(timeout_ms) > now.mono;

@@ -160,7 +160,8 @@ impl Learner {
         if self.is_connecting() && !local.peer(self.leader).is_some_and(is_eligible) {
             return Transition::Elect("the chosen leader has withdrawn");
         }
-        // During synchronisation, the log may hold the leader's removal but not yet its return.
+        // Checked only while serving. During synchronisation, the log may hold the entry that
+        // removed the leader, but not yet the one that added it again.
         if self.is_serving() && local.links.excluded.contains(&self.leader()) {
             return Transition::Elect("the leader was removed");
         }
@@ -171,8 +172,8 @@ impl Learner {
         Transition::None
     }
 
-    /// Sends the state of the disk reserve if it has changed. Called after every input, so the
-    /// leader knows it before it counts on this learner.
+    /// Reports to the leader when this server's disk becomes low or recovers. Called after every
+    /// input, so that the leader has the report before it counts this learner in a quorum.
     pub(super) fn report_disk(&mut self, local: &LocalState, out: &mut Vec<ZabOutput>) {
         if self.is_reported_low != local.is_disk_low && !self.is_connecting() {
             self.is_reported_low = local.is_disk_low;
@@ -196,8 +197,8 @@ impl Learner {
     ) -> Transition {
         if self.has_deliverable(local) {
             self.deliver(local, out);
-            // This timer is not due to the leader's silence, and the leader's messages may be
-            // waiting.
+            // The timer fired for the delivery. Do not check the leader timeout now, because
+            // messages from the leader may still be queued.
             return Transition::None;
         }
         if self.timeout_at <= now.mono {

@@ -522,7 +522,8 @@ impl Links {
                 return self.redial(server, now, out);
             } else {
                 link.trust = Trust::Displaced;
-                // An excluded server could state the process id of a member.
+                // Do not remember an excluded server's process id, because it could claim a
+                // member's.
                 if !self.excluded.contains(&server) {
                     if self.duplicates.len() == DUPLICATES_MAX {
                         self.duplicates.pop_front();
@@ -573,7 +574,7 @@ impl Links {
 
     /// True if this server believes what a peer reports about other servers. A relayed address
     /// decides which certificate is valid for a server id. If peers are identified by certificates,
-    /// only the servers in this server's own file or configuration are therefore believed.
+    /// this server therefore believes only the servers in its own file or configuration.
     fn is_known(&self, server: ServerId) -> bool {
         !self.removals.identifies_peers
             || self.configured.contains_key(&server)
@@ -581,7 +582,7 @@ impl Links {
     }
 
     /// The source addresses of peers that have dialled in and list themselves with a wildcard
-    /// address. This may be the only way to reach a voter whose address is no longer in any
+    /// address. This may be the only way to reach a voter whose address is missing from every
     /// `zoo.cfg`.
     fn source_addresses(&self) -> Addresses {
         let address = |(id, status): (&ServerId, &Arc<Status>)| {

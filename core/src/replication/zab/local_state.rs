@@ -231,12 +231,12 @@ impl LocalState {
 
     /// True if this server must neither vote nor serve. Either `gamekeeper recover` has replaced
     /// its ensemble, or it is a sole voter that another ensemble lists as a member.
-    pub(super) fn is_fenced(&self) -> bool {
+    pub(super) fn is_displaced(&self) -> bool {
         self.is_claimed() || self.newest_record().is_retired
     }
 
-    /// Updates the epoch record from the peers' statuses. This server is fenced if another ensemble
-    /// has replaced its ensemble, or if it is a sole voter and another ensemble claims it, that is,
+    /// Updates the epoch record from the peers' statuses. This server is retired if another
+    /// ensemble has replaced its ensemble. It is claimed if it is a sole voter and another ensemble
     /// lists it as a member.
     pub(super) fn check_peers(&mut self, out: &mut Vec<ZabOutput>) {
         let (mut is_retired, mut is_claimed, mut has_claimant) = (false, false, false);
@@ -276,12 +276,12 @@ impl LocalState {
             })
         });
         let has_peers = self.links.peers().next().is_some();
-        let fence = |record: &mut EpochRecord| {
+        let update = |record: &mut EpochRecord| {
             record.has_met_peers |= has_peers;
             record.is_retired |= is_retired;
             record.is_claimed |= is_claimed;
         };
-        self.save(fence, out);
+        self.save(update, out);
     }
 
     fn configuration_changed(&mut self, out: &mut Vec<ZabOutput>) {
@@ -514,9 +514,10 @@ impl LocalState {
         self.durable == self.log.last()
     }
 
-    /// True if this server may vote, lead or follow: nothing waits for its disk, and it is not fenced.
+    /// True if this server may vote, lead or follow: it has no write in flight, is neither retired
+    /// nor claimed, and is not backing off.
     pub(super) fn is_available(&self) -> bool {
-        !self.is_writing() && !self.is_fenced() && self.backoff_until.is_none()
+        !self.is_writing() && !self.is_displaced() && self.backoff_until.is_none()
     }
 
     /// Makes this server unavailable for a backoff period after a failed synchronisation, so that

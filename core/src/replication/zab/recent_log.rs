@@ -81,7 +81,8 @@ impl RecentLog {
         self.entries.push_back(entry);
     }
 
-    /// The last of the next undelivered entries that together reach `bytes`.
+    /// The last zxid of the next batch to deliver: the entry at which the undelivered payloads add
+    /// up to `bytes`, or else the end of the log.
     pub fn batch_end(&self, bytes: usize) -> Zxid {
         let mut sum = 0;
         let last = self.entries.range(self.kept..).find(|entry| {

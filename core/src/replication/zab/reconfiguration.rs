@@ -66,7 +66,7 @@ pub(super) fn next_configuration(
         ..current.clone()
     };
     // A joint configuration is normally followed by its final configuration. The exception is a
-    // sole voter that waits for the voters in its file: it may not propose anything except the
+    // sole voter that waits for the voters in its file: it must not propose anything except the
     // joint configuration that adds them, so it skips the final one. This is safe because
     // committing the current joint configuration already required a majority of its incoming
     // voters.

@@ -85,7 +85,8 @@ fn a_server_that_missed_its_removal_learns_of_it() {
     assert_excluded(&mut cluster, ONE);
 }
 
-/// The file of server 3 does not list server 4, which may need it to complete the removal.
+/// Server 3 knows the address of server 4 only from the log. It must keep that address, because
+/// server 4 may need the vote or the log of server 3 to complete the removal.
 #[test]
 fn a_server_keeps_the_stored_addresses_until_it_knows_that_its_removal_is_committed() {
     let mut cluster = TestCluster::new(3, 0);
@@ -110,7 +111,8 @@ fn removed_servers_count_as_connected_only_if_every_voter_stays() {
     assert!(cluster.draft(FOUR, &roles(&[1, 2, 3, 4])).is_some());
 }
 
-/// Servers 1 and 4 are a majority, but server 1 has missed the return of server 4.
+/// Server 4 is removed, and added again while server 1 is down. In the end only servers 1 and 4
+/// run. They are a majority, but the log of server 1 still says that server 4 is removed.
 #[test]
 fn a_returned_server_and_a_voter_that_missed_its_return_elect_a_leader() {
     let mut cluster = four_voters(false);

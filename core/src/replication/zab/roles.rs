@@ -145,7 +145,7 @@ impl Zab {
             _ if is_disk_stalled => Transition::Elect("local disk stalled"),
             RoleState::Leading(leader) if !is_changed => leader.advance_handover(local, now, out),
             _ if !is_changed => Transition::None,
-            _ if local.is_fenced() => Transition::Elect("fenced by another ensemble"),
+            _ if local.is_displaced() => Transition::Elect("displaced by another ensemble"),
             RoleState::Looking(_) => Transition::None,
             RoleState::Learning(learner) => learner.review(local),
             RoleState::Leading(leader) => leader.review(local, now, out),
@@ -177,7 +177,7 @@ impl Zab {
             _ if self.is_disk_stalled(now) => LeaderProspect::None,
             _ if self.role.serves() => LeaderProspect::Established,
             RoleState::Looking(_)
-                if local.is_fenced() || local.disk_full || !election::has_quorum(local) =>
+                if local.is_displaced() || local.disk_full || !election::has_quorum(local) =>
             {
                 LeaderProspect::None
             }

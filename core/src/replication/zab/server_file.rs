@@ -77,7 +77,7 @@ impl ServerFile {
 
     pub(super) fn set_members(&mut self, members: Members) {
         if self.fingerprints.len() == FINGERPRINTS_MAX {
-            // The first one stays, because a container may generate the same file at every start.
+            // Keep the first fingerprint, because a container may regenerate its original file.
             self.fingerprints.remove(1);
         }
         self.fingerprints.push(members.fingerprint());

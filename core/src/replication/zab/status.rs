@@ -20,7 +20,7 @@ pub struct Position {
 /// A server's part in the election. In ZooKeeper: `QuorumPeer.ServerState`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerState {
-    /// The server is waiting for its disk, or is fenced by another ensemble.
+    /// The server is waiting for its disk, is backing off, or is retired or claimed.
     Unavailable,
     /// Has not received a leader's epoch yet. A server that votes for itself is a candidate.
     Looking {

@@ -207,8 +207,8 @@ impl InvariantChecker {
         })
     }
 
-    /// Checks that a quorum holds the entry. The quorum may be one of the configuration in force at
-    /// the entry's zxid, or of any later configuration.
+    /// Checks that a quorum holds the entry. A quorum of the configuration in force at the entry's
+    /// zxid suffices, and so does a quorum of any later configuration.
     fn check_commit(&self, entry: &Entry, server: &Server, all: &Servers) {
         let zxid = entry.zxid;
         let before =

@@ -37,7 +37,8 @@ pub struct Rejection {
     pub is_transient: bool,
 }
 
-/// An acceptor as a part of the configuration. It equals only its own clones.
+/// An acceptor that can be stored in the configuration. Two values are equal only if one is a clone
+/// of the other.
 #[derive(Clone)]
 pub struct SharedAcceptor(pub Arc<dyn Acceptor>);
 

@@ -45,7 +45,8 @@ pub struct Accounts {
     pub required_schemes: Vec<String>,
     /// A random secret from which SASL nonces and the passwords of new sessions are derived.
     pub secret: u128,
-    /// Gives new sessions the passwords that ZooKeeper computes, so that they can migrate to it.
+    /// Gives new sessions the passwords that ZooKeeper would compute, so that the sessions survive
+    /// a migration to ZooKeeper.
     pub computed_passwords: bool,
 }
 

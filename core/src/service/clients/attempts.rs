@@ -14,18 +14,18 @@ use bytes::Bytes;
 use std::mem::replace;
 use std::net::SocketAddr;
 
-/// A frame that tests a password.
+/// An authentication attempt: a frame that tests a password.
 #[derive(Clone, Copy)]
 enum Attempt {
     Digest {
         credential: Credential,
-        /// The user is the super user, and the password is wrong.
+        /// The user is the superuser, and the password is wrong.
         is_wrong: bool,
     },
-    /// A SASL token, which has failed if it ends the connection.
+    /// A SASL token. It counts as a failure if the server closes the connection in response.
     Sasl,
-    /// A connect request with the wrong password for an open session. The right password never
-    /// waits, because the session could expire meanwhile, and 128 bits cannot be guessed.
+    /// A connect request with the wrong password for an open session. A request with the right one
+    /// is never delayed, because the session could expire meanwhile and 128 bits cannot be guessed.
     WrongSessionPassword,
 }
 

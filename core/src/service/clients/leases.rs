@@ -48,9 +48,9 @@ impl ClientConnections {
     ///
     /// A new leader restarts every session's timeout, but this server cannot report the client's
     /// activity until it has caught up. It therefore waits for at most two thirds of the timeout,
-    /// which leaves the client one third to reach another server. Once it knows that a new leader
-    /// is established, it waits for at most one third. If this server then froze instead of closing
-    /// the connection, the client would need the other two thirds to notice.
+    /// which leaves the client one third to reach another server. Once this server knows that a new
+    /// leader is established, it waits for at most one third, because the client needs the other
+    /// two thirds to notice if this server freezes instead of closing the connection.
     fn end_of_hold(&self, c: &Conn) -> Option<Mono> {
         let (since, timeout_ms) = (self.leaderless_since?, u64::from(c.timeout_ms));
         let end = since.plus_ms(timeout_ms * 2 / 3);

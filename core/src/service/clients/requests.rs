@@ -293,8 +293,9 @@ impl ClientConnections {
         waiting: Waiting,
         out: &mut StepContext<'_>,
     ) {
-        // All connections together may have half of `request_work` in reads that cannot wait. A
-        // connection that is behind gets no share, because its reads must wait for notifications.
+        // Reads that a write overtakes cannot wait, so all connections share half of `request_work`
+        // for them. A connection that is behind on notifications gets no share: its reads must
+        // wait.
         let is_behind = self.watches.next_event_zxid(conn).is_some();
         let share = if is_behind {
             0

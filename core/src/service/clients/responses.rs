@@ -208,7 +208,7 @@ impl ClientConnections {
     }
 
     /// The work that may be spent now on the notifications that precede a connection's responses:
-    /// the rest of this step's budget, or else the rest of the connection's turn.
+    /// the rest of this step's budget or of the connection's [`work::TURN`], whichever is greater.
     pub(super) fn notification_budget(&self, conn: ConnId) -> usize {
         let served = self.conns.get(&conn).map(|c| c.served);
         let spent = served.filter(|(step, _)| *step == self.step);
@@ -222,9 +222,10 @@ impl ClientConnections {
     ///
     /// Responses are *urgent* if they cannot wait for a later step, because a later write of the
     /// connection is in flight or its session has just been closed. Urgent responses may exceed the
-    /// budget, up to `request_work` for all connections together. The queues reserve half of that,
-    /// so it is reached only if reads have become far more expensive since they were queued, or if
-    /// they set watches and follow a flood of notifications. The connection is then closed.
+    /// budget, up to `request_work` for all connections together. A connection that exceeds this
+    /// limit is closed. The queues reserve only half of the limit, so that happens only if reads
+    /// have become far more expensive since they were queued, or if they set watches and follow a
+    /// flood of notifications.
     pub(super) fn respond_within(
         &mut self,
         conn: ConnId,
@@ -280,9 +281,9 @@ impl ClientConnections {
         self.send_waiting(conn, out);
     }
 
-    /// Evaluates the overtaken requests of a connection that is behind, so that their responses can
-    /// wait for its notifications. Stops at a read that changes watches, because the connection's
-    /// cursor would compare older events with them, and at one that has outgrown its reservation.
+    /// Evaluates the overtaken requests of a connection that is behind on notifications, so that
+    /// their responses can wait. Stops at a read that changes watches, because older events must
+    /// not fire the new watches, and at a read whose response exceeds its reserved size.
     fn evaluate_overtaken(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         if self.watches.next_event_zxid(conn).is_none() {
             return;

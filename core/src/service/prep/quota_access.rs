@@ -65,12 +65,12 @@ pub(super) fn check_write(
 }
 
 /// Checks a change that can exclude other clients from a quota node, or can make the node vanish
-/// later. `acl` is the node's new ACL. The client needs ADMIN permission on the limited node. If that
-/// node does not exist, its owner is not known yet, and only a super user passes.
+/// later. `acl` is the node's new ACL. The client needs ADMIN permission on the limited node. If
+/// the limited node does not exist, its owner is not known yet, and only a superuser passes.
 ///
-/// An ACL that withholds ADMIN permission outlives the limited node, and its next owner could not
-/// change it. For such an ACL the client must also administer the root, and not merely because every
-/// client does.
+/// A quota node outlives the limited node. If `acl` does not grant ADMIN permission to everyone,
+/// the next owner of the limited path might be unable to change it. The client then also needs
+/// ADMIN permission on the root, or must be a superuser if the root grants that to everyone.
 pub(super) fn check_admin(
     draft: &mut Draft<'_>,
     node: &str,

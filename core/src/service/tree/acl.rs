@@ -192,7 +192,7 @@ impl AclTable {
         }
     }
 
-    /// The size of all lists if a snapshot can share all of them, and if it can share none.
+    /// The size of all lists if a snapshot deduplicates all of them, and if it deduplicates none.
     pub fn snapshot_bytes_limits(&self) -> [usize; 2] {
         [self.distinct_bytes, self.used_bytes]
     }

@@ -166,7 +166,7 @@ impl DataTree {
         self.acls.snapshot_bytes()
     }
 
-    /// The size of the ACLs if a snapshot can share all of them, and if it can share none.
+    /// The size of the ACLs if a snapshot deduplicates all of them, and if it deduplicates none.
     pub fn acl_bytes_limits(&self) -> [usize; 2] {
         self.acls.snapshot_bytes_limits()
     }

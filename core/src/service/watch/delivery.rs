@@ -32,7 +32,7 @@ use std::sync::Arc;
 const EVENT_BYTES: usize = 200;
 const INDEX_ENTRY_BYTES: usize = 64;
 
-/// Marking a connection without need costs about as much as visiting this many watchers in vain.
+/// Needlessly marking a connection as behind costs about as much as visiting this many watchers.
 const VISITS_PER_MARK: usize = 8;
 
 /// A notification for one connection.
@@ -243,8 +243,8 @@ impl WatchTable {
         bytes
     }
 
-    /// Returns the id of a path and, if `is_recursive`, the ids of its watched ancestors, as far as
-    /// they may have a recursive watch.
+    /// Returns the id of a path and, if `is_recursive`, the ids of those watched ancestors that may
+    /// have a recursive watch.
     fn resolve(&self, path: &str, is_recursive: bool) -> (PathId, Vec<PathId>) {
         self.meter.charge(work::LOOKUP + path.len());
         let (mut above, mut hasher, mut read) = (Vec::new(), self.hasher.clone(), 0);
@@ -265,8 +265,8 @@ impl WatchTable {
     /// Marks the connections that watch a path in one of these modes as behind, from the event that
     /// is about to be appended. Returns how many were not behind already.
     ///
-    /// Many events can have the same watchers. Once visiting them again has cost as much as marking
-    /// every connection would, this function does that instead, and later events cost nothing.
+    /// Many events can have the same watchers. Once the repeated visits have cost as much as
+    /// marking every connection would, this function marks them all, and later events cost nothing.
     fn mark_watchers(&mut self, id: PathId, modes: Modes) -> usize {
         let log = &mut self.log;
         if log.idle.is_empty() {
@@ -396,8 +396,9 @@ impl WatchTable {
     /// The connections that the caller must close, so that the log stays within its memory limit.
     ///
     /// A connection may be behind only because of the events of others, so each candidate first
-    /// skips the events that do not concern it. The cheapest go first, until `budget` is spent. A
-    /// skipping connection stays behind, so that it gets a turn for its waiting responses.
+    /// skips the events that do not concern it. The candidates with the cheapest search go first,
+    /// until `budget` is spent. A connection never skips the last event, so that it stays behind
+    /// and gets a turn for its waiting responses.
     pub fn too_far_behind(&mut self, budget: usize) -> Vec<ConnId> {
         if self.log_bytes() <= EVENT_LOG_BYTES_MAX || self.log.can_trim() {
             return Vec::new();

@@ -2,7 +2,7 @@
 # Exports one server's volume to /backup/TIME, and deletes all but the last $KEEP backups.
 set -euo pipefail
 
-# A server that is not ready may lack any number of recent writes.
+# Check that the server is ready, because otherwise it may lack any number of recent writes.
 exec 3<> "/dev/tcp/$SERVER_HOST/7000"
 printf 'GET /readyz HTTP/1.0\r\n\r\n' >&3
 response=$(cat <&3)

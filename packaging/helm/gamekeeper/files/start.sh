@@ -25,7 +25,8 @@ fi
 update_key_stores() {
   for secret in /secrets/*-tls; do
     store=/run/gamekeeper/${secret##*/}.pem
-    # The kubelet renews a Secret by switching a link, so both files are read through one directory.
+    # The kubelet renews a Secret by switching a symbolic link. Resolve the link once, so that the
+    # key and the certificate come from the same version.
     key=$(realpath "$secret/tls.key") || return
     { cat "$key" && echo && cat "${key%/*}/tls.crt"; } > "$store.new" || return
     cmp -s "$store.new" "$store" || mv "$store.new" "$store"

@@ -86,9 +86,10 @@ dataLogDir={{ clean (print "/datalog/" .Values.persistence.log.directory) }}
 {{- end }}
 
 {{/*
-The value of gamekeeper.bootstrap. With `auto`, an upgrade keeps the permission only if no pod is
-ready, so that an upgrade can repair an installation whose pods have never started. A takeover
-needs the permission, and itself prevents a bootstrap without data.
+The value of gamekeeper.bootstrap. With `auto`, it is true at installation. An upgrade leaves it true
+only if no pod is ready and the upgrade removes no pod, so that an upgrade can repair an installation
+whose pods have never started. It is also true during a takeover, which needs a bootstrap. That is
+safe, because servers in a takeover never bootstrap without data.
 */}}
 {{- define "gamekeeper.bootstrap" -}}
 {{- if kindIs "bool" .Values.bootstrap -}}

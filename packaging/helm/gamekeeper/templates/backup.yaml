@@ -17,7 +17,7 @@ spec:
     spec:
       backoffLimit: 3
       activeDeadlineSeconds: 3600
-      # Even a finished pod prevents the deletion of the server's volume.
+      # Delete finished jobs, because their pods would block the deletion of the server's volume.
       ttlSecondsAfterFinished: 3600
       template:
         metadata:

@@ -1,4 +1,4 @@
-{{- /* Each release is a job of its own, because some alerts aggregate over a job. */}}
+{{- /* Each release gets its own Prometheus job label, because some alerts aggregate by job. */}}
 {{- $job := printf "%s/%s" .Release.Namespace (include "gamekeeper.name" .) }}
 {{- if .Values.monitoring.serviceMonitor }}
 apiVersion: monitoring.coreos.com/v1

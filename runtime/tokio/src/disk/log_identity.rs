@@ -249,8 +249,8 @@ impl Claim {
         self.release_with(manifest::create);
     }
 
-    /// Renews only the id. After a failed sync, a power loss could contradict a manifest, because a
-    /// second sync may succeed without making the file durable.
+    /// Renews the id but records no manifest. After a failed sync, a second sync may succeed
+    /// without making the file durable, so a power loss could change the recorded file lengths.
     pub(super) fn release_without_manifest(self, reason: &str) {
         self.release_with(|_, _| Err(io::Error::other(reason)));
     }
@@ -359,7 +359,7 @@ fn is_own(dir: &Path, log: &Path) -> io::Result<bool> {
     if let Some(expected) = Expected::read(dir)? {
         return expected.matches(log);
     }
-    // An earlier version wrote the directory.
+    // There is no `expected-log`, so check the files that earlier versions wrote instead.
     Ok(match read(dir, OLD_PAIR_FILE)? {
         _ if log == dir => true,
         Some(pair) => read(log, OLD_PAIR_FILE)? == Some(pair),

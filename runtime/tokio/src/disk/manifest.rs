@@ -1,6 +1,7 @@
-//! The list of a server's files at a clean stop. An operator who moves files into a directory with
-//! leftovers, or copies them incompletely, produces a set that recovery could mistake for a valid
-//! or a corrupt log. In both cases recovery would delete the real files.
+//! The list of a server's files at a clean stop. It detects two mistakes of an operator: moving the
+//! files into a directory that contains leftover files, and copying them incompletely. Recovery
+//! could take the result for a different valid log or for a corrupt one, and would delete the real
+//! files in both cases.
 //!
 //! The manifest check tolerates missing files, except for the last segment, because operators
 //! delete old snapshots and segments. The server checks separately that it has the files that it
@@ -46,7 +47,7 @@ fn entries(dir: &Path, log: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     Ok(entries)
 }
 
-/// Makes the files durable, so that a power loss cannot contradict the manifest, and lists them.
+/// Lists the files after making them durable, so that the list is still true after a power loss.
 pub(super) fn create(dir: &Path, log: &Path) -> io::Result<Vec<String>> {
     let (paths, mut lines): (Vec<_>, Vec<_>) = entries(dir, log)?.into_iter().unzip();
     for path in paths.iter().map(PathBuf::as_path).chain([dir, log]) {

@@ -198,7 +198,8 @@ impl Contents {
 
     /// As in Java, the certificate of a key entry is trusted, but the rest of its chain is not.
     fn trusted(self) -> Result<Vec<CertificateDer<'static>>> {
-        // `openssl pkcs12 -export -nokeys` does not mark certificates as trusted.
+        // `openssl pkcs12 -export -nokeys` does not mark certificates as trusted. If a store has
+        // neither keys nor marked certificates, all of its certificates are therefore trusted.
         let is_unmarked = |entry: &Entry| entry.role == Role::Issuer;
         let trusts_all = self.keys.is_empty() && self.certificates.iter().all(is_unmarked);
         let entries = self.certificates.into_iter();

@@ -102,7 +102,7 @@ fn password_is_read_from_a_file_without_its_line_end() {
     }
 }
 
-/// A store is truncated while a tool rewrites it.
+/// A reload can read a truncated store if a tool is rewriting the file at that moment.
 #[test]
 fn truncated_or_modified_stores_are_rejected() {
     for (name, password) in [
@@ -118,7 +118,8 @@ fn truncated_or_modified_stores_are_rejected() {
                 "{name} {length}"
             );
         }
-        // The last certificate is covered only by the hash or the MAC.
+        // Flip a bit in the last certificate. Only the store's hash or MAC can detect that, and it
+        // is not verified if the password is empty.
         let mut modified = bytes.clone();
         modified[bytes.len() - 150] ^= 1;
         let rejected = Contents::parse(&modified, password).err();

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 /// How often the outcome of a transfer is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long a transfer waits for the election before it reports an unknown outcome.
+/// How long the command waits for a new leader before it reports that the outcome is unknown.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The JSON fields of a response, or the status and the text of an error.

@@ -134,7 +134,8 @@ impl StoreDirs {
                 dir.display()
             ));
         }
-        // The epoch of an import comes from the clock, so its zxid can exceed that of newer data.
+        // The epoch of an import comes from the clock, so an unused import can have a higher zxid
+        // than the data of a server that has accepted later writes.
         if data.is_unjoined && !options.accept_loss {
             return Err(at(
                 dir,
@@ -161,8 +162,9 @@ impl StoreDirs {
         unreachable!("the loop returns")
     }
 
-    /// Fails if a copy on the server's own file system would leave too little space for the
-    /// server's next snapshot and its log. The margin ignores `gamekeeper.diskReserveBytes`.
+    /// Fails if `within` is on the server's own file system, and the copy would leave too little
+    /// space for the server's next snapshot and its log. The margin for the log is based on the
+    /// default disk reserve, even if `gamekeeper.diskReserveBytes` is set.
     fn check_space(&self, within: &Path) -> io::Result<()> {
         let device = |dir: &Path| fs::metadata(dir).ok().map(|found| found.dev());
         let is_shared = self.dirs().any(|dir| device(dir) == device(within));

@@ -20,8 +20,8 @@ pub struct History {
     /// The zxid in the snapshot's name.
     start: Zxid,
     txns: Vec<LoggedTxn>,
-    /// The transactions that begin an epoch. Their zxids cannot show that transactions before them
-    /// are missing.
+    /// The transactions that begin an epoch. The counter restarts with each epoch, so the zxids do
+    /// not reveal whether the end of the previous epoch is missing.
     restarts: Vec<Zxid>,
     accept_loss: bool,
     is_incomplete: Cell<bool>,
@@ -69,8 +69,8 @@ impl History {
             is_incomplete: Cell::new(false),
         };
         let seen = history.read_logs(&logs, bound)?;
-        // A snapshot from a leader replaces transactions that this server has never logged. Replay
-        // may therefore pass a snapshot only if the log contains the zxid in its name.
+        // A snapshot from a leader contains transactions that this server has never logged. So the
+        // log has a gap unless it contains the zxid of every later snapshot up to `bound`.
         let is_passed = |zxid: Zxid| zxid > start && bound.is_none_or(|bound| zxid <= bound);
         for (zxid, path) in snapshots.iter().filter(|(zxid, _)| is_passed(*zxid)) {
             if !history.txns.iter().any(|txn| txn.header.zxid == *zxid) {
@@ -227,7 +227,8 @@ fn choose_snapshot(
     for (age, (zxid, path)) in candidates.enumerate() {
         match Snapshot::read(path) {
             Ok(snapshot) => {
-                // Without a digest, only the start of the next snapshot shows when this one ended.
+                // A digest records the zxid at which a fuzzy snapshot ended. Without one, the
+                // snapshot is known to end by `bound` only if a later snapshot starts by then.
                 let has_ended = match snapshot.digest {
                     Some(digest) => is_early(digest.zxid),
                     None => age > 0 || *zxid == Zxid::ZERO,

@@ -307,7 +307,8 @@ fn read_apache(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<Impor
         info!(zxid = %last, "read the last transaction");
     }
     let (database, mut origin) = imported(state, last, dir)?;
-    // The last zxid says nothing about data with a gap, so any complete import is preferred.
+    // Data with a gap may have a high last zxid and still lack writes. Epoch zero makes the
+    // bootstrap prefer any complete import.
     if history.is_incomplete() {
         origin.current = Epoch::ZERO;
     }

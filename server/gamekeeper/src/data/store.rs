@@ -29,12 +29,12 @@ pub struct ServerData {
     pub current: Epoch,
     pub incarnation: Option<Incarnation>,
     pub is_sole_voter: bool,
-    /// The time of the database's last transaction in Unix ms, or an earlier time if only a
-    /// snapshot has that transaction.
+    /// The time of the database's last transaction, in Unix ms. If that transaction is not in the
+    /// log, this is the latest `mtime` of any node, which may be earlier.
     pub time_ms: i64,
     /// The last zxid of the log, which is after that of the database if the read stopped early.
     pub log_end: Zxid,
-    /// True if the server has never synchronized with a leader, so that any data is an import.
+    /// True if the server has never synchronized with a leader. Any data that it has was imported.
     pub is_unjoined: bool,
 }
 

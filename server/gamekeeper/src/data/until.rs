@@ -9,7 +9,7 @@ use std::str::FromStr;
 pub enum Until {
     /// Stop after this transaction.
     Zxid(Zxid),
-    /// Stop before the first transaction to which its leader gave a later time.
+    /// Stop before the first transaction whose timestamp, which the leader assigned, is later.
     Time(Timestamp),
 }
 
@@ -51,8 +51,8 @@ impl Until {
         })
     }
 
-    /// True if only the next transaction, or the intact end of the log, shows that the resolved
-    /// zxid is the right one.
+    /// True if the log must also be intact after the resolved zxid. This holds for a time, because
+    /// a corrupt record after that zxid could be a transaction from before the requested time.
     pub fn needs_successor(self) -> bool {
         matches!(self, Until::Time(_))
     }

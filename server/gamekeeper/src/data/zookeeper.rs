@@ -176,7 +176,7 @@ fn read_digest(trailer: &[u8], sum: u32) -> Option<Digest> {
     (is_intact && version == DIGEST_VERSION && zxid != Zxid::ZERO).then_some(Digest { zxid, value })
 }
 
-/// Decompresses a snapshot by its content, because a downloaded file may have any name.
+/// Decompresses a snapshot. Detects the format from the content, as a download may have any name.
 fn decompress(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
     let mut plain = Vec::new();
     if bytes.starts_with(GZIP_MAGIC) {
@@ -187,7 +187,7 @@ fn decompress(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
         from.take(8).map_err(io::Error::other)?;
         while from.left() > 0 {
             let block = from.slice().map_err(io::Error::other)?.unwrap_or_default();
-            // No Snappy element expands by more than this, so a corrupt length allocates nothing.
+            // Snappy expands data less than 32-fold. Reject a larger length before allocating it.
             if snap::raw::decompress_len(block)? > 32 * block.len() {
                 return Err(io::Error::other("a Snappy block is corrupt"));
             }

@@ -52,8 +52,8 @@ fn files(dir: &Path, prefix: &str) -> Result<Vec<(u64, Metadata)>, String> {
     Ok(files)
 }
 
-/// True if there is a transaction log. Snapshots alone are not taken over, because the likely cause
-/// is a wrong `dataLogDir`, and they would then lack the most recent writes.
+/// True if there is a transaction log. Snapshots without a log are not taken over, because they
+/// lack the most recent writes, and the log is probably missing only because `dataLogDir` is wrong.
 pub fn has_log(cfg: &ZooCfg) -> Result<bool, String> {
     Ok(!files(&log_dir(cfg), "log")?.is_empty())
 }
@@ -120,7 +120,7 @@ async fn bind_ports(cfg: &ZooCfg) -> Result<Vec<Listener>, (SocketAddr, io::Erro
 }
 
 /// The id of a process that has one of ZooKeeper's logs open for writing, such as a ZooKeeper
-/// server with other ports. Only the processes that this one may inspect in `/proc` are found.
+/// server on other ports. Misses processes whose `/proc` entries this process cannot read.
 fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
     let identity = |file: &Metadata| (file.dev(), file.ino());
     let logs = files(&log_dir(cfg), "log")?;
@@ -130,7 +130,7 @@ fn find_writer(cfg: &ZooCfg) -> Result<Option<String>, String> {
         // Check the name first, because other files may be on an unresponsive file system.
         let target = fs::read_link(descriptor).unwrap_or_default();
         let name = target.file_name().unwrap_or_default().to_string_lossy();
-        // The permissions of the link are the mode in which the file was opened.
+        // The permission bits of the link in `/proc` show whether the file is open for writing.
         name.starts_with("log.")
             && (descriptor.symlink_metadata()).is_ok_and(|link| link.mode() & 0o200 != 0)
             && (descriptor.metadata()).is_ok_and(|file| logs.contains(&identity(&file)))

@@ -15,8 +15,9 @@ use std::path::Path;
 
 pub const FENCE_FILE: &str = "log.7fffffffffffffff";
 
-/// A second such file. ZooKeeper reads it first and prints its name, so that an operator does not
-/// mistake the fence for a corrupt log. Old ZooKeeper versions ignore a name with two dots.
+/// A second file of the fence, whose name explains it. ZooKeeper reads this file first and prints
+/// the name, so an operator does not mistake the fence for a corrupt log. It cannot be the only
+/// file, because old ZooKeeper versions ignore a name with two dots.
 const NOTICE_FILE: &str = "log.7ffffffffffffffe.taken-over-by-gamekeeper-do-not-delete";
 
 /// True for the files in `version-2` that belong to the fence.
@@ -45,8 +46,8 @@ impl Stage {
     }
 }
 
-/// The stage, or `None` if there is no fence. Unknown text counts as the later stage, which
-/// preserves all data.
+/// Reads the stage, or returns `None` if there is no fence. Unrecognised text counts as
+/// [`Stage::Imported`], which is the safe choice because it preserves all data.
 pub fn read(cfg: &ZooCfg) -> Result<Option<Stage>, String> {
     // The fence in `dataLogDir` counts if `dataDir` was lost.
     let mut texts = roots(cfg).map(|root| read_text(&root.join(APACHE_DIR).join(FENCE_FILE)));
@@ -92,8 +93,8 @@ fn remove_from(dir: &Path) -> io::Result<()> {
             Ok(()) | Err(_) => File::open(dir)?.sync_all()?,
         }
     }
-    // If the fence has created the directory, it is private, and ZooKeeper's user may be another
-    // one.
+    // Remove an empty directory that only its owner can access. `write` has probably created it,
+    // and ZooKeeper could not use it if it runs as another user.
     if dir.metadata()?.mode() & 0o077 == 0 {
         let _not_empty = fs::remove_dir(dir);
     }

@@ -1,13 +1,13 @@
 //! The takeover (`gamekeeper.takeover`): a server without data replaces the Apache ZooKeeper server
 //! that used its directories.
 //!
-//! The server binds ZooKeeper's ports, fences its files, and only then imports them. Bootstrap then
-//! chooses the most recent import by its [`origin`].
+//! The server binds ZooKeeper's ports, fences ZooKeeper's files, and only then imports them.
+//! Bootstrap compares the [`origin`] of each server's import, and chooses the most recent one.
 //!
 //! Invariants: a server never runs on Apache ZooKeeper's data before the fence is in the stage
-//! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, the data is
-//! not imported again even if this server's own directory is deleted, because the data may be
-//! outdated. Nothing is deleted on a server that may have joined an epoch.
+//! [`Stage::Imported`], so an interrupted takeover can start over. From that stage on, deleting
+//! this server's own directory does not cause another import, because ZooKeeper's files may be
+//! outdated by then. Nothing is deleted on a server that may have joined (accepted) an epoch.
 
 mod apache;
 mod fence;
@@ -37,7 +37,7 @@ const IMPORTED_FILE: &str = "takeover";
 /// that has finished.
 const MANUAL_FILE: &str = "manual-import";
 
-/// The name of a file while it is written. ZooKeeper would take `log.N.tmp` for a transaction log.
+/// The name of any file being written. (ZooKeeper would take `log.N.tmp` for a transaction log.)
 const TEMPORARY_FILE: &str = "takeover.tmp";
 
 /// True if [`take_over`] must run before the server starts. Changes nothing.
@@ -67,7 +67,8 @@ pub fn is_due(cfg: &ZooCfg) -> Result<bool, String> {
         // The disk may not be mounted, which the caller reports.
         None => cfg.creates_dir || apache.exists(),
         Some(Stage::Fenced) => has_log || cfg.takes_over,
-        // ZooKeeper has written after the import if its process escaped detection.
+        // Import again if ZooKeeper's files have changed since the import. That happens if the
+        // takeover failed to detect a running ZooKeeper process.
         Some(Stage::Imported) => match read_text(&imported_file(cfg))? {
             Some(imported) => has_log && imported != apache::fingerprint(cfg)?,
             None => false,
@@ -194,7 +195,7 @@ fn manual_import(cfg: &ZooCfg) -> Result<Option<String>, String> {
     }
 }
 
-/// Prepares a server that needs the data of the others.
+/// Fences a server that has no transaction log to import. It must get its data from its peers.
 fn fence_without_import(cfg: &ZooCfg) -> Result<(), String> {
     let is_incomplete = TokioDisk::has_incomplete_import(&own_dir(&cfg.data_dir));
     if is_incomplete && fence::read(cfg)?.is_some() {
@@ -265,8 +266,8 @@ pub fn undo(cfg: &ZooCfg) -> Result<String, String> {
 }
 
 /// Lifts the fence on a server that may have joined an epoch, and moves Gamekeeper's files aside.
-/// ZooKeeper's files stay, because they may be the only copy of its last writes that is left in a
-/// quorum. If interrupted, it can be repeated.
+/// ZooKeeper's files are kept, because this server may be the only member of a future ZooKeeper
+/// quorum that has the last writes. If interrupted, the undo can be repeated.
 pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
     require_log(cfg)?;
     data::become_owner(cfg)?;
@@ -289,8 +290,9 @@ pub fn undo_after_majority(cfg: &ZooCfg) -> Result<String, String> {
     Ok(report)
 }
 
-/// Fails if ZooKeeper has no transaction log here. Such a voter would help to elect a leader that
-/// lacks acknowledged writes, so it must neither start nor count as undone.
+/// Fails if ZooKeeper has no transaction log here. A ZooKeeper voter without its log could help to
+/// elect a leader that lacks acknowledged writes. The fence must therefore stay, and the operator
+/// must not count this server among those on which the undo succeeded.
 fn require_log(cfg: &ZooCfg) -> Result<(), String> {
     if apache::has_log(cfg)? {
         return Ok(());
@@ -326,7 +328,7 @@ fn lock(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
     })
 }
 
-/// Puts the fence into its first stage, and deletes this server's files.
+/// Resets the fence to [`Stage::Fenced`], and deletes Gamekeeper's files.
 fn reset(cfg: &ZooCfg) -> Result<DirectoryLock, String> {
     let lock = lock(cfg)?;
     if has_joined(cfg) {
@@ -354,8 +356,8 @@ fn remove_files(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// False only if this server's files prove that it has never accepted an epoch. One intact copy of
-/// the epoch record is enough, because a server acts on a record only once both copies are durable.
+/// True unless this server's files prove that it has never accepted an epoch. One intact copy of
+/// the epoch record is proof, because a server acts on a record only once both copies are durable.
 fn has_joined(cfg: &ZooCfg) -> bool {
     let dir = own_dir(&cfg.data_dir);
     let records = read_epochs(|name| fs::read(dir.join(name)).ok());

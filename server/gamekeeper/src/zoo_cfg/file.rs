@@ -23,7 +23,7 @@ pub(super) const FLAG_LINE: usize = 0;
 
 /// A configuration file that is being parsed.
 pub(super) struct File<'a> {
-    /// The lines by key, without those already used.
+    /// The line number and value of each key that has not been consumed yet.
     lines: BTreeMap<String, (usize, String)>,
     diagnostics: &'a mut Diagnostics,
 }
@@ -306,8 +306,8 @@ impl File<'_> {
         users.filter(|user| !user.is_empty()).collect()
     }
 
-    /// The settings of the clients' SASL mechanism: the users of DIGEST-MD5, or Kerberos.
-    /// `is_optional` is set if the JAAS file has another purpose.
+    /// The settings of the clients' SASL mechanism: the users of DIGEST-MD5, or Kerberos. With
+    /// `is_optional`, the JAAS file need not list clients, because it holds the servers' passwords.
     pub(super) fn sasl(&mut self, is_optional: bool) -> Result<(Passwords, Option<KerberosCfg>)> {
         let section = self.text("sasl.serverconfig");
         let section = section.as_deref().unwrap_or("Server");

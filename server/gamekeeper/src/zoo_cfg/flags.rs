@@ -4,7 +4,8 @@
 //! `zkEnv.sh` sources. The scripts are parsed and never executed, because `gamekeeper check` may run
 //! with more privileges than their owner.
 //!
-//! A dropped flag can leave a server without authentication, so whatever could hide one is an error.
+//! Missing a flag could leave a server without authentication, so any construct that could hide a
+//! flag from the parser is an error.
 
 use super::script::{self, OPAQUE, UNKNOWN, Variables};
 use super::{ConfigError, Result, invalid};
@@ -121,7 +122,8 @@ fn split(value: &str, has_quotes: bool) -> Vec<String> {
 
 fn may_hide_a_flag(word: &str) -> bool {
     let name = word.split('=').next().unwrap_or_default();
-    // A conditional flag without a value ends with the mark, but its name is known.
+    // A flag that is set under a condition ends with `UNKNOWN`. If the flag has no value, that
+    // marker follows the name, which is nevertheless known.
     let name = if name == word {
         name.trim_end_matches(UNKNOWN)
     } else {

@@ -31,7 +31,7 @@ impl Jaas {
 }
 
 impl File<'_> {
-    /// Reads the settings. Call this before the JAAS file is taken for the clients' users.
+    /// Reads the settings. Call this before `sasl`, which consumes the JAAS file's key.
     pub(super) fn peer_auth(&mut self) -> Result<Option<PeerAuth>> {
         let is_enabled = self.flag("quorum.auth.enableSasl")?;
         let authenticates = self.flag("quorum.auth.learnerRequireSasl")?;
@@ -80,8 +80,8 @@ impl File<'_> {
         side: &str,
         default: &str,
     ) -> Result<(String, BTreeMap<String, String>)> {
-        // Many guides and tools write `loginContext`, which ZooKeeper ignores. It therefore counts
-        // only if its section exists.
+        // Many guides and tools write `loginContext` instead of `saslLoginContext`. ZooKeeper
+        // ignores that key, so it is honoured here only if the section that it names exists.
         let alias = self.text(&format!("quorum.auth.{side}.loginContext"));
         let alias = alias.filter(|name| matches!(jaas.options(name), Ok(Some(_))));
         let name = self.text(&format!("quorum.auth.{side}.saslLoginContext"));
@@ -147,7 +147,7 @@ impl File<'_> {
     }
 }
 
-/// Stretches the password, which makes each guess at a recorded handshake more expensive.
+/// Derives the key with PBKDF2, which slows down password guessing against a recorded handshake.
 fn derive_login(user: &str, password: &str) -> Login {
     let salt = format!("gamekeeper quorum {user}");
     Login {

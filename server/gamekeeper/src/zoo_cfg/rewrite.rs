@@ -48,7 +48,7 @@ pub fn rewrite(
         "dynamicConfigFile={}\n",
         properties::escape(&dynamic.to_string_lossy())
     );
-    // The last member of a shrunk ensemble must keep its quorum port.
+    // The only remaining member must not restart standalone, because it must keep its quorum port.
     if members.0.len() == 1 && found.standalone {
         added.insert_str(0, "standaloneEnabled=false\n");
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{Peekable, from_fn};
 use std::str::Chars;
 
-/// Marks a word that may be absent, or of which a part is not known.
+/// Marks a word that the script may not have set at all, or that is only partly known.
 pub(super) const UNKNOWN: char = '\0';
 
 /// Stands for text that only a shell could evaluate, and that may contain any words.
@@ -21,7 +21,7 @@ pub(super) type Variables = BTreeMap<String, String>;
 /// Applies the assignments of a script.
 ///
 /// # Errors
-/// The number of a line with a statement whose effect on the JVM flags cannot be bounded.
+/// Returns the line number of a statement that could change the JVM flags in an unknown way.
 pub(super) fn assign(text: &str, variables: &mut Variables) -> Result<(), usize> {
     let mut script = Script {
         chars: text.chars().peekable(),
@@ -55,13 +55,14 @@ enum Block {
     Parentheses,
 }
 
-/// The methods return `None` for a statement that is an error.
+/// The state of the evaluation. The methods return `None` if a statement is an error.
 struct Script<'a> {
     chars: Peekable<Chars<'a>>,
     variables: &'a mut Variables,
     /// The open compound commands.
     blocks: Vec<Block>,
-    /// Variables that no assignment makes known: they are read-only, or a function may change them.
+    /// Variables whose value stays unknown even after an assignment, because they are read-only or
+    /// a function may change them.
     pinned: BTreeSet<String>,
     /// The statement follows `&&`, `||` or `|`.
     is_chained: bool,
@@ -86,7 +87,7 @@ impl Script<'_> {
         let is_subshell = is_operator && self.chars.next_if(|char| Some(*char) == end).is_none();
         self.is_chained |= is_subshell;
         let command = self.keywords(&words);
-        // This precedes the command, because an assignment before a parenthesis begins an array.
+        // Open the block first, because `NAME=(` begins an array and is not a plain assignment.
         if end == Some('(') {
             self.blocks.push(Block::Parentheses);
         }
@@ -276,7 +277,7 @@ impl Script<'_> {
     }
 }
 
-/// The mark that stands for the output of a command.
+/// Returns the marker that replaces the output of a command: [`UNKNOWN`] or [`OPAQUE`].
 fn output(command: &str) -> char {
     let name = command.split(' ').next().unwrap_or_default();
     let is_simple = !command.contains([';', '&', '|', '$', '`', '\n']) && !command.contains("-D");

@@ -178,7 +178,7 @@ impl File<'_> {
     fn suites(&mut self, prefix: &str) -> Result<Suites> {
         let all = Suites::default();
         let mut key = format!("{prefix}enabledProtocols");
-        // `protocol` names the highest version, and counts only without a list.
+        // `protocol` names the highest version, and applies only if `enabledProtocols` is not set.
         if self.peek(&key).is_none() && prefix.starts_with("ssl.") {
             key = format!("{prefix}protocol");
         }
@@ -199,7 +199,7 @@ impl File<'_> {
         select: fn(&Suites, &[&str]) -> Suites,
         available: &str,
     ) -> Result<Suites> {
-        // The key stays in place, because the quorum port and the admin server share their keys.
+        // Do not consume the key, because the quorum port and the admin server both read it.
         let Some((line, list)) = self.peek(key) else {
             return Ok(suites.clone());
         };

@@ -1,4 +1,4 @@
-//! The commands that change a running server, and the means to find the cause of load.
+//! The commands that change a running server, and those that show which clients cause load.
 
 use crate::binary::Site;
 use crate::data::create;

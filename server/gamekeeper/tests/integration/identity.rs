@@ -91,7 +91,7 @@ fn a_server_that_bootstrapped_alone_stops_serving_when_its_ensemble_claims_it() 
     assert!(!all[0].serves());
     assert_nodes(&all[1..], &["data"]);
 
-    // The claim is durable.
+    // The server is still in the claimed state after a restart, even with its peers down.
     all[0].signal("-TERM");
     all[0].wait_exit();
     kill_all(&all);
@@ -144,7 +144,7 @@ fn standalone_data_does_not_replace_the_data_of_an_ensemble() {
     bootstrap(&all, "");
     all[0].kill();
     all[0].wipe();
-    // Each start raises the epoch, so this log would win an election.
+    // Each start raises the epoch, so the standalone log would win an election in the ensemble.
     (0..5).for_each(|_| write_standalone(&all[0], "/standalone"));
     configure_all(&all, "");
     kill_all(&all);

@@ -43,8 +43,8 @@ fn every_server_may_use_the_wildcard_address_in_its_own_line() {
         kill_all(&all);
         start_all(&all);
         assert_nodes(&all, &["data"]);
-        // All servers run on one host, where dialling a wildcard address works, so the restarts
-        // would succeed even if one had been stored. Check the published and stored addresses too.
+        // All servers run on one host, where dialling a wildcard address works. The restarts would
+        // thus succeed even if a wildcard address had been stored, so check the addresses directly.
         assert_eq!(all[0].published_lines(), lines(&all));
         kill_all(&all);
         for host in &all {

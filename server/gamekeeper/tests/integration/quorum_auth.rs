@@ -5,7 +5,7 @@ use std::fs;
 
 const STEPS: [&str; 3] = ["enableSasl", "learnerRequireSasl", "serverRequireSasl"];
 
-/// Writes the files of a server that has completed this many steps of the rolling switch.
+/// Writes the files of a server after this many steps of the rolling switch to passwords.
 fn configure(host: &Host, lines: &str, steps: usize, password: &str) {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let jaas = format!(

@@ -24,7 +24,7 @@ fn recovery_is_rejected_while_a_quorum_is_reachable() {
     all[0].kill();
     let before = all[0].files();
     recover(&all[0], &["--accept-loss"], 2, REACHABLE);
-    // There is no leader now, but servers 1 and 2 would be a quorum.
+    // Server 2 alone has no leader, but it would form a quorum with a restarted server 1.
     all[2].kill();
     all[1].wait_unready("no leader");
     recover(&all[0], &["--accept-loss"], 2, REACHABLE);

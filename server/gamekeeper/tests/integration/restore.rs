@@ -123,7 +123,8 @@ async fn an_export_without_a_quorum_says_how_old_it_may_be() {
         assert_eq!(code, Some(0), "{text}");
         text.contains("the export may be up to")
     };
-    // On a slow machine, an election can make the warning correct for a moment.
+    // A healthy ensemble must cause no warning. Retry, because on a slow machine the export may
+    // coincide with an election, in which case the warning is correct.
     assert!((0..10).any(|attempt| !warns(&format!("healthy{attempt}"))));
     servers[1].signal("-KILL");
     servers[2].signal("-KILL");
@@ -137,7 +138,8 @@ async fn an_export_without_a_quorum_says_how_old_it_may_be() {
 async fn an_export_needs_no_access_to_the_parents_of_the_working_directory() {
     let site = Site::new("");
     create(&connect(&site.start()).await, "/data").await;
-    // Root can search any directory, but the export switches to the owner of the data.
+    // The export must work below a directory that it cannot search. Root can search any directory,
+    // so give the data to another user, to whom the export then switches.
     let chown = if Uid::effective().is_root() {
         "chown -R 65534 data"
     } else {
@@ -165,7 +167,7 @@ async fn a_time_in_a_corrupt_part_of_the_log_is_rejected() {
     let intact = client.get("/n1", false).await.expect("reads").1.czxid;
     let lost = client.get("/n-corrupt", false).await.expect("reads").1;
     let time = jiff::Timestamp::from_millisecond(lost.ctime).expect("is valid");
-    // Without later records, the damage would look like an interrupted write.
+    // Append more records, because corruption in the last record would look like a torn write.
     for n in 0..20 {
         create(&client, &format!("/later{n}")).await;
     }

@@ -85,8 +85,8 @@ async fn has_node(server: &Server<'_>, path: &str) -> bool {
     client.get(path, false).await.is_ok()
 }
 
-/// Gives server 1 the most recent data. Server 3 lags, and its import gets the highest zxid, as if
-/// it took place much later. Server 2 has only a snapshot.
+/// Gives server 1 the most recent data. Server 2 has only an old snapshot. Server 3 has old data
+/// but a high accepted epoch, so its import gets the highest zxid, as a much later import would.
 async fn install_with_a_lagging_server(sites: &[Site; 3]) {
     let source = source().await;
     install(&source, "new", &sites[0]);
@@ -110,7 +110,8 @@ async fn the_most_recent_data_is_taken_over_once() {
         server.signal("-KILL");
         must_fail(&["undo-takeover", &server.site.cfg()], "joined an epoch");
     }
-    // The outdated data is not imported again, and the servers do not create an empty tree.
+    // After Gamekeeper's directories are deleted, the servers must neither import ZooKeeper's
+    // outdated files again nor bootstrap an empty tree.
     for site in &sites {
         fs::remove_dir_all(data(site, "gamekeeper")).expect("deletes");
     }
@@ -160,7 +161,8 @@ async fn undo_restores_both_directories() {
     let dirs = ["", "version-2", "logs", "logs/version-2"];
     let list = || dirs.map(|dir| names(&data(&site, dir)));
     let before = list();
-    // Without its log, the server imports nothing, so the operator can still correct zoo.cfg.
+    // zoo.cfg lacks `dataLogDir`, so the server finds no log. It must import nothing, so that the
+    // operator can still correct zoo.cfg.
     run_alone(&site);
     assert!(!data(&site, "gamekeeper/takeover").exists());
     must_fail(&["undo-takeover", &site.cfg()], "no transaction log here");
@@ -319,7 +321,7 @@ async fn a_manual_import_is_kept_unless_zookeeper_wrote_afterwards() {
 async fn a_failed_import_is_discarded_once_the_logs_are_moved_away() {
     let [site, ..] = ensemble(TAKEOVER);
     install(&source().await, "new", &site);
-    // The import cannot replace this directory with its file.
+    // Make the import fail: a directory is in the place of the file `origin` that it writes.
     let obstacle = data(&site, "gamekeeper/origin");
     fs::create_dir_all(&obstacle).expect("makes a directory");
     must_fail(&[&site.cfg()], "The import failed");

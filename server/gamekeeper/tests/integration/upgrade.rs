@@ -78,8 +78,9 @@ fn the_super_user_raises_the_level_on_the_leader_once_every_member_is_in_sync() 
     }
 }
 
-/// Every node with its data and its stat, as a client sees them. The server verifies the rest of a
-/// snapshot by its digest. The text is stored in the fixtures, so its format must not change.
+/// Lists every node with its data and its stat, as a client sees them. State that clients cannot
+/// see is covered by the snapshot's digest, which the server verifies. The listing is stored in the
+/// fixtures, so its format must not change.
 fn listing(host: &Host) -> String {
     let listed = host.request(async |client| {
         let (mut text, mut paths) = (String::new(), BTreeSet::from(["/fixture".to_string()]));

@@ -1,5 +1,5 @@
-//! The conductor of one run. It starts the machines, injects the faults, restarts servers as a
-//! service manager would, and watches for failures.
+//! The *conductor*: the main task of a run. It starts the machines, injects the faults, restarts
+//! servers as a service manager would, and watches for failures.
 
 mod events;
 mod members;
@@ -160,7 +160,8 @@ impl<'a> Conductor<'a> {
         let (world, mut run) = (&self.shared.world, Run::new(self.scenario.seed));
         let outcome = &mut run.outcome;
         outcome.verdict = checked.err().unwrap_or(Verdict::Valid);
-        // Memory is measured in real time, so such a run does not always end at the same call.
+        // A run that exceeds the memory limit does not always end at the same call, because memory
+        // is measured in real time. Its fingerprint therefore depends only on the seed.
         let hash = match &outcome.verdict {
             Verdict::Invalid { property, .. } if property == OUT_OF_MEMORY => self.scenario.seed,
             _ => world.fingerprint() ^ self.shared.digest.get(),

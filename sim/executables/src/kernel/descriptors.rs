@@ -561,7 +561,7 @@ impl Kernel {
             }
             _ => {}
         }
-        // A lock of the open file may be released with it.
+        // Closing the file may release one of its locks, so wake the waiting threads.
         self.bell.ring();
     }
 }

@@ -93,7 +93,7 @@ fn unsupported<T>(what: impl Into<String>) -> Result<T> {
     Err(Failure::Unsupported(what.into()))
 }
 
-/// What a kernel reports to the conductor.
+/// What a kernel reports to the conductor, the main task of the run.
 pub enum Event {
     /// Complete lines on standard output or standard error, from one write.
     Output(Vec<String>),

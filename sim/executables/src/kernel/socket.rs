@@ -62,7 +62,7 @@ pub(super) enum State {
 
 pub(super) struct Socket {
     pub(super) machine: Weak<Machine>,
-    /// `AF_INET`, also for an IPv6 socket, `AF_UNIX` or `AF_NETLINK`.
+    /// `AF_INET`, `AF_UNIX` or `AF_NETLINK`. An IPv6 socket has `AF_INET` here.
     pub(super) family: i32,
     pub(super) is_ipv6: Cell<bool>,
     /// `SOCK_STREAM`, `SOCK_DGRAM` or `SOCK_SEQPACKET`.

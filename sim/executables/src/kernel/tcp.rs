@@ -236,7 +236,7 @@ impl Connection {
             }
             (self.heard_ns, self.failed_probes) = (self.kernel.monotonic_ns(), 0);
         }
-        // Reads no longer report a reset.
+        // After the end of the stream, reads no longer report a reset, so poll for one separately.
         if self.write.poll_reset(cx).is_ready() {
             Err(Errno::ECONNRESET)
         } else {

@@ -15,7 +15,7 @@ use std::future::poll_fn;
 use std::rc::{Rc, Weak};
 
 const NS_PER_S: u64 = 1_000_000_000;
-/// The nanoseconds in the unit of the second field of a `timespec` and of a `timeval`.
+/// The unit of the sub-second field of a `timespec` and of a `timeval`, in nanoseconds.
 pub(super) const TIMESPEC: u64 = 1;
 pub(super) const TIMEVAL: u64 = 1_000;
 /// The minimum period between wake-ups of a timer. The expirations of a faster timer are counted in

@@ -497,7 +497,7 @@ impl Nemesis {
 
     fn end(&mut self, conditions: &[Condition], injector: &mut dyn FaultInjector) {
         for condition in conditions {
-            // Conditions of a server end with its process.
+            // A pause or a crash point may already have ended with the server's process.
             let Some(count) = self.conditions.get_mut(condition) else {
                 continue;
             };

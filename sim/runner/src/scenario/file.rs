@@ -301,7 +301,7 @@ fn find_errors<T: DeserializeOwned>(generated: &Table, file: &Table) -> Vec<Prob
             if is_element {
                 known.key.starts_with(&problem.key)
             } else {
-                // An unknown `kind` is reported again for each of its sibling values.
+                // An unknown `kind` repeats its error for each value in its table; skip those.
                 let table = known.key.strip_suffix("kind");
                 table.is_some_and(|table| problem.key.starts_with(table))
                     && known.what == problem.what

@@ -315,7 +315,7 @@ impl Situation<'_> {
         let others = steps.split_off(3);
         let old_name = self.state.deployment.hosts[&server].clone();
         steps.extend([
-            Step::StartSuccessor {
+            Step::StartHeir {
                 server,
                 old_name,
                 restored,
@@ -361,8 +361,8 @@ impl Situation<'_> {
             return Err(NO_QUORUM);
         }
         // An empty server whose file lists only itself could bootstrap its own ensemble. The steps
-        // below test that the members prevent this by dialling the server. They cannot prevent it
-        // if the server is standalone.
+        // below test that the members prevent this by dialling the server. With `standaloneEnabled`
+        // the members cannot prevent it, so that case gets a plain disk replacement.
         if lone.is_none() || file.standalone_enabled {
             return Ok(self.restart(server, Step::Wipe(server)).into());
         }
@@ -386,8 +386,9 @@ impl Situation<'_> {
         if self.current.voters.len() < 2 {
             return Err(WRONG_SIZE);
         }
-        // Wipe only if every voter has data. An empty voter that reached no other server with data
-        // would join this server's new ensemble, which is a documented limitation.
+        // Wipe only if every voter has data. The wiped server bootstraps a new ensemble, and
+        // another empty voter would join that ensemble if it could reach no other server with data.
+        // This is a documented limitation.
         let has_data = |id: &ServerId| self.state.statuses[id].has_served;
         let wipe = wipe && self.can_lose(&[server]) && self.current.voters.iter().all(has_data);
         let mistake = ServerFile {
@@ -449,7 +450,8 @@ impl Situation<'_> {
         let reserve = disk_reserve_bytes(self.scenario);
         let mut steps = Vec::new();
         for server in &servers {
-            // A purge frees most of the used space, so the limit covers only a part of that.
+            // Base the limit on only a part of the used space, because a purge will free most of
+            // that space.
             let used_permille = self.rng.log_range(1, 1000);
             let spare_bytes = self.rng.log_range(reserve / 4, reserve * 3);
             steps.push(Step::LimitDisk(*server, Some((used_permille, spare_bytes))));
@@ -460,7 +462,7 @@ impl Situation<'_> {
         steps
     }
 
-    /// Installs a release on at most `count` of the members that have the other one.
+    /// Switches up to `count` members to the release whose highest feature level is `level_max`.
     fn install(&mut self, level_max: FeatureLevel, count: u16) -> Vec<Step> {
         let mut members = self.shuffled_members();
         members.retain(|id| self.state.deployment.releases.level_max(*id) != level_max);

@@ -24,7 +24,7 @@ const BACKOFF_MS: u32 = 20;
 /// The operator's session timeout, in ticks.
 const TIMEOUT_TICKS: u64 = 10;
 
-/// A reconfiguration by request.
+/// A membership change that the operator makes with a `reconfig` request.
 #[derive(Clone, Debug)]
 pub struct Change {
     next: Roster,
@@ -81,8 +81,8 @@ impl Change {
     }
 }
 
-/// The members and the version in the text of `/zookeeper/config`. The text is empty, and so has no
-/// version, if no member's address is known.
+/// The members and the version in the text of `/zookeeper/config`. If every member's address is
+/// unknown, the text is empty and has no version.
 fn parse(data: Option<Bytes>) -> Option<(Roster, i64)> {
     if data.as_ref().is_none_or(Bytes::is_empty) {
         return Some((Roster::default(), -1));
@@ -174,7 +174,8 @@ impl Reconfig {
             Ok((_, Response::GetData { data, .. }))
                 if self.may_omit_members && self.change.is_partly_shown_by(data.clone()) =>
             {
-                // Repeating the request restores the missing addresses only if it has lines.
+                // Repeat the request only if it contains `server.N` lines, because nothing else can
+                // restore the missing addresses.
                 let request = &self.change.request;
                 if request.joining.is_none() && request.members.is_none() {
                     return Ok(true);
@@ -226,7 +227,8 @@ fn client_config(servers: Vec<SocketAddr>, timeout_ms: u32) -> ClientConfig {
 impl Operator {
     pub(super) fn start_reconfig(&mut self, change: Change) {
         let deployment = self.state().deployment.clone();
-        // The servers rewrite their files after the change, possibly before the operator has a reply.
+        // A change to a single member counts too, because the servers may rewrite their files
+        // before the operator has a reply.
         let has_one_line = deployment.files.values().any(|file| file.lines.len() == 1)
             || change.next.members().count() == 1;
         let reconfig = Reconfig {
@@ -269,8 +271,8 @@ impl Operator {
                 loop {
                     let (client, _) = Client::open(&runtime, config.clone(), ());
                     match client.delete(&path, i32::MAX).await {
-                        // The node exists. The leader also logs rejected writes, so the ensemble
-                        // has committed a transaction.
+                        // BadVersion shows that the node exists. It also shows that the ensemble
+                        // commits, because the leader logs rejected writes too.
                         Err(ClientError::Server(ErrorCode::BadVersion)) => return,
                         Err(ClientError::Server(ErrorCode::NoNode)) => {
                             let what = format!(

@@ -4,9 +4,9 @@
 //! files. `CopyIsolation` requires that the copy and the original never dial each other. The copy
 //! must also elect a leader of its own. No faults are injected into it.
 //!
-//! A *successor* is a single server of such a second deployment that has taken over an old address
-//! of the original. The original's servers therefore dial it, and `CopyIsolation` requires that the
-//! successor never chooses a leader.
+//! Here, an *heir* is a single server of such a second deployment that has inherited an old
+//! address of the original. The original's servers dial that address, and `CopyIsolation` requires
+//! that the heir never chooses a leader.
 
 use crate::run::deployment::Deployment;
 use crate::run::hosts::{Machine, WorldBuilder};
@@ -18,7 +18,7 @@ use std::net::IpAddr;
 
 pub struct RestoredCopy {
     original: WorldBuilder,
-    /// Empty for a successor.
+    /// Empty for an heir.
     original_hosts: Vec<HostId>,
     state: RunStateHandle,
     hosts: Vec<HostId>,
@@ -35,9 +35,9 @@ impl RestoredCopy {
         }
     }
 
-    /// Starts a successor and makes `name` resolve to it. Its disk is a copy of that of the host
-    /// `disk`, or empty with `None`.
-    pub fn start_successor(
+    /// Starts an heir and makes `name` resolve to it. The heir gets a copy of the disk of
+    /// the host `disk`, or an empty disk if `disk` is `None`.
+    pub fn start_heir(
         original: &WorldBuilder,
         server: ServerId,
         disk: Option<HostId>,

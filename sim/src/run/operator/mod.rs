@@ -63,8 +63,9 @@ enum Step {
     Sleep(u64),
     /// Waits until the server serves clients, for at most this many milliseconds.
     AwaitServing(ServerId, u64),
-    /// Like `AwaitServing`, for an empty server whose file lists only itself. The server is allowed
-    /// to bootstrap only if a fault affects it or `witness`, a member that serves clients.
+    /// Like `AwaitServing`, for an empty server whose file lists only itself. `witness` is a member
+    /// that serves clients and should dial the empty server. The empty server is therefore allowed
+    /// to bootstrap only if a fault affects one of the two.
     AwaitClaim {
         server: ServerId,
         witness: ServerId,
@@ -90,7 +91,7 @@ enum Step {
     Verify(String),
     StartCopy,
     /// Starts a server of another deployment under a name that a member no longer uses.
-    StartSuccessor {
+    StartHeir {
         server: ServerId,
         old_name: String,
         restored: bool,
@@ -98,8 +99,8 @@ enum Step {
     AwaitCopy,
     StopCopy,
     AwaitTransfer(transfer::Transfer),
-    /// Sets the soft limit of a disk to a fraction of its used space, given in thousandths, plus a
-    /// number of bytes.
+    /// Limits the size from which a disk computes its free space. The pair is `(permille, spare)`,
+    /// and the limit is that share of the used space plus `spare` bytes. `None` removes the limit.
     LimitDisk(ServerId, Option<(u64, u64)>),
     /// Waits until no leader rejects writes that grow the data.
     AwaitGrowth,
@@ -409,7 +410,7 @@ impl Operator {
                 let copy = RestoredCopy::start(&self.builder, &self.servers, self.serial);
                 self.copy = Some(copy);
             }
-            Step::StartSuccessor {
+            Step::StartHeir {
                 server,
                 old_name,
                 restored,
@@ -417,7 +418,7 @@ impl Operator {
                 self.serial += 1;
                 let disk = restored.then(|| self.host(*server));
                 let (builder, serial) = (&self.builder, self.serial);
-                let copy = RestoredCopy::start_successor(builder, *server, disk, old_name, serial);
+                let copy = RestoredCopy::start_heir(builder, *server, disk, old_name, serial);
                 self.copy = Some(copy);
             }
             Step::AwaitCopy if nemesis.has_name_outage() => {

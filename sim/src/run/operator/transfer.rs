@@ -15,9 +15,9 @@ pub(super) struct Transfer {
     from: ServerId,
     to: ServerId,
     epoch: Epoch,
-    /// The faults at the start, if the cluster was calm.
+    /// The health of the cluster when the transfer began; `None` if the cluster was not calm.
     calm: Option<ClusterHealth>,
-    /// The values of [`counts`] at the start.
+    /// The values of [`counts`] when the transfer began.
     counts: [u64; 2],
 }
 
@@ -36,7 +36,7 @@ fn leader(state: &RunState) -> Option<(ServerId, Epoch)> {
 }
 
 impl Transfer {
-    /// Sends the command to the leader. Returns `None` if there is no leader.
+    /// Asks the leader to transfer the leadership to `to`. Returns `None` if there is no leader.
     pub fn begin(to: ServerId, state: &mut RunState, nemesis: &Nemesis) -> Option<Transfer> {
         let (from, epoch) = leader(state)?;
         state.status(from).command = Some(Input::TransferLeadership(to));

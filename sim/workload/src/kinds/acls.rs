@@ -72,7 +72,8 @@ fn generate<R: Runtime>(actor: &mut Actor<R>) -> Request {
     }
 }
 
-/// A write to the quota nodes of `key`, which the ACL of `key` guards. The quota sets no limit.
+/// Generates a write to one of the quota nodes of `key`. The ACL of `key` decides whether such a
+/// write is permitted. The data is empty, so the quota sets no limit.
 fn write_quota<R: Runtime>(actor: &mut Actor<R>, key: &str) -> Request {
     let names = [
         "",

@@ -5,8 +5,8 @@
 //! and then climbs: it mutates the best shape so far, and keeps the result if the servers report
 //! more work for one step. The simulator's `BoundedStep` invariant checks that work.
 //!
-//! Trials are not recorded in the history. They write only below [`COSTLY_ROOTS`], which no other
-//! client may read.
+//! Trials are not recorded in the history. They write only below [`COSTLY_ROOTS`], which other
+//! clients have no permission to read.
 
 use super::hostile::{Checked, Connection, connect_to, framed, next_frame};
 use super::members::SUPER_CREDENTIALS;
@@ -121,7 +121,7 @@ impl Shape {
         self.fit(rng)
     }
 
-    /// Reduces random sizes until the trial is within its limits.
+    /// Reduces randomly chosen sizes until the trial is within its limits.
     fn fit(mut self, rng: &mut ChaCha8Rng) -> Shape {
         while !self.is_affordable() {
             // Never reduce `Operations`, because the cost of almost every attack grows with it.
@@ -298,7 +298,8 @@ impl Trial {
         all.map(packet).map(Request::Auth).collect()
     }
 
-    /// Creates the nodes. Only the last entry of the parent's ACL matches.
+    /// Returns the requests that create the nodes. Only the last entry of the parent's ACL matches
+    /// the client, so every permission check scans the whole ACL.
     fn subtree(&self) -> Vec<Request> {
         let padding = "0".repeat(self.shape.size(Size::AclIdBytes));
         let entry = |n: usize| match n % 2 {
@@ -404,8 +405,7 @@ fn encode(requests: &[Request]) -> Vec<u8> {
 }
 
 /// Sends requests, and reads until a response with the xid [`LAST`] arrives, the connection ends or
-/// the time is up. Any result is allowed, but no notification may follow a response that shows its
-/// change.
+/// the time is up. Checks only that a notification precedes any response that shows its change.
 async fn send<R: Runtime>(
     actor: &mut Actor<R>,
     limit: &mut TimeLimit<R>,

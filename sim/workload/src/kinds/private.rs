@@ -86,7 +86,7 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         }
         for ((request, expected), reply) in pipeline.iter().zip(&expected).zip(&replies) {
             if !is_expected(expected, reply) {
-                // A low disk may reject any write, which invalidates the model.
+                // A leader with a low disk may reject a write that the model has already applied.
                 if *reply == Err(ErrorCode::QuotaExceeded)
                     && actor.recorder.low_disk_until_ns() > low_disk_ns
                 {

@@ -40,8 +40,8 @@ pub(super) struct SnapshotTransfer {
     pub(super) crc: crc32fast::Hasher,
 }
 
-/// The end of a removed learner's link. The learner still receives the entry that removes it, so
-/// that it can reply to a client that requested the removal.
+/// When to close the link of a removed learner. The learner still receives the entry that removes
+/// it, so that it can reply to a client that requested the removal.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dismissal {
     /// The last entry to send. The link is closed once the learner has acknowledged it.

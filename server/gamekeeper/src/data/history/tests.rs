@@ -216,7 +216,7 @@ fn only_a_log_from_the_first_transaction_needs_no_snapshot() {
 fn the_log_must_reach_the_end_of_a_fuzzy_snapshot() {
     let mut apache = Apache::new();
     apache.log(1, &[create("/a")]);
-    // This transaction leaves no zxid in any node.
+    // This transaction changes an ACL, so no node's stat records its zxid.
     let (path, acl, version) = ("/a".into(), Acl::read_only(), 1);
     apache.log(2, &[Txn::SetAcl { path, acl, version }]);
     apache.snapshot(1);
