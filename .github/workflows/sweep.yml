@@ -1,4 +1,4 @@
-# Runs new seeds on twenty runners every night, or any number of seeds when started manually. The
+# Runs new seeds on twenty runners nightly, or any number of seeds when started manually. The
 # last job reports when each failure first appeared: in the run summary, as annotations, and as a
 # JUnit XML artifact. It fails on any failure that is not listed in ci/known-failures.txt.
 name: sweep

@@ -31,7 +31,7 @@ SERVICE_ADDRESS = "10.3.0.1"
 HANG_GUARD = 120
 # The time between the creation of a pod and the start of its container, in seconds.
 START_DELAY = 0.5
-# Pods can run only the programs of these packages, which every Debian image has.
+# Pods can run only the binaries of these packages, which every Debian image has.
 ESSENTIAL = ["bash", "coreutils", "dash", "diffutils", "findutils", "grep", "sed"]
 # The resources that the API server knows: path, kind and plural.
 RESOURCES = [
@@ -95,7 +95,7 @@ class Pod:
         return path
 
     def command(self, arguments, *options):
-        """The host command that runs a program with the container's files, network and environment."""
+        """The host command that runs a binary with the container's files, network and environment."""
         environment = {"PATH": "/usr/local/bin:/essential"}
         for variable in self.container.get("env", []):
             is_name = "valueFrom" in variable and variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
@@ -116,7 +116,7 @@ class Pod:
         return [*words, "--remount-ro", "/", "/usr/bin/setpriv", *user, *arguments]
 
     def execute(self, *arguments):
-        """Run a program as `kubectl exec` would. Return its exit code and its output."""
+        """Run a binary as `kubectl exec` would. Return its exit code and its output."""
         done = subprocess.run(self.command(arguments), capture_output=True, text=True, timeout=HANG_GUARD)
         return done.returncode, done.stdout + done.stderr
 

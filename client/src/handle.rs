@@ -123,7 +123,7 @@ impl Client {
         Ok(self.submit(request).await?.1)
     }
 
-    /// Adds a credential and waits until a server has accepted it. The credential is sent again on
+    /// Adds a credential and waits until a server has accepted it. The credential is resent on
     /// every later connection of the session.
     ///
     /// # Errors

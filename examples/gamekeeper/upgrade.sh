@@ -8,5 +8,5 @@ while now=$(date +%s); step=$(((now - first) / 3)); [ $step -lt 3 ]; do
     [ $step != 1 ] || release=./gamekeeper
     timeout --foreground --preserve-status $((first + 3 * step + 3 - now)) $release --log-format plain zoo.cfg || exit
 done
-# Only the last step opens the admin server, which tells raise-level.sh that no rollback follows.
+# Only the last step opens the admin server, which signals to raise-level.sh that no rollback follows.
 SERVER_JVMFLAGS=-Dzookeeper.admin.serverAddress=0.0.0.0 exec ./gamekeeper --log-format plain zoo.cfg

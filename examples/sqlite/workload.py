@@ -1,6 +1,6 @@
 """Checks a SQLite database, and then updates it forever. The arguments are pragmas.
 
-SQLite is embedded, so this program is both the server and its client. After an I/O error it exits,
+SQLite is embedded, so this process is both the server and its client. After an I/O error it exits,
 and the simulator restarts it.
 """
 

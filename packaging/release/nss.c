@@ -1,6 +1,6 @@
 /*
  * Linked into the static binaries. glibc would otherwise load the modules that the host's
- * /etc/nsswitch.conf names, which are built for the host's glibc and can crash a static program.
+ * /etc/nsswitch.conf names, which are built for the host's glibc and can crash a static binary.
  * The `files` and `dns` modules are part of the C library since glibc 2.34.
  */
 #include <features.h>

@@ -79,7 +79,7 @@ pub enum Input {
         link: LinkId,
     },
     Disk(DiskDone),
-    /// The server's configuration files now list the members requested by an
+    /// The server's configuration files now list the membership requested by an
     /// [`Event::RewriteFile`].
     FileRewritten(Members),
     /// The admin server has rejected a request that carries a password. Either the password is

@@ -121,7 +121,7 @@ pub struct Diagnostics {
     pub irrelevant: Vec<String>,
 }
 
-/// The line that precedes the members in the response to `conf`.
+/// The line that precedes the membership in the response to `conf`.
 pub const MEMBERSHIP: &str = "membership: \n";
 
 /// The configuration, with ZooKeeper's defaults.

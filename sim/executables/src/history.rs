@@ -1,4 +1,4 @@
-//! The history: the operations that programs print as JSON lines, in Jepsen's terms.
+//! The history: the operations that processes print as JSON lines, in Jepsen's terms.
 
 use crate::config::Config;
 use gamekeeper_linearizability::formats::{self, Format, ModelName};
@@ -25,7 +25,7 @@ enum Type {
     Info,
 }
 
-/// One line of the history. Programs omit `time` and `host`, and may omit `process`.
+/// One line of the history. Processes omit `time` and `host`, and may omit `process`.
 #[derive(Serialize, Deserialize)]
 struct Event {
     #[serde(default)]

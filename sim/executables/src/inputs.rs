@@ -1,4 +1,4 @@
-//! Hashes the real files that a run has read, so that a replay can tell when they have changed.
+//! Hashes the real files that a run has read, so that a replay can report that they have changed.
 
 use crate::fs::host_names;
 use gamekeeper_world::lock;

@@ -52,7 +52,7 @@ pub struct Shared {
     pub written: RefCell<Written>,
 }
 
-/// The files that programs have written. Their data is in the simulator's memory.
+/// The files that processes have written. Their data is in the simulator's memory.
 #[derive(Default)]
 pub struct Written {
     files: BTreeMap<(Ipv4Addr, InodeId), Weak<Inode>>,

@@ -16,7 +16,7 @@ const SEEDS: [u64; 3] = [1, 2, 3];
 /// is cheap.
 const PHASES: &str = "[phases]\nwarmup_ms = 1\nfaults_ms = 1\nrecovery_ms = 1\nfinish_ms = 9000000";
 
-/// The commands of a simulated server and client. `{program}` is the compiled program.
+/// The commands of a simulated server and client. `{program}` is the compiled binary.
 struct Placement {
     server: &'static str,
     client: &'static str,

@@ -135,7 +135,7 @@ fn member(line: &Line) -> Member {
     }
 }
 
-/// The members that `file` lists. With `standaloneEnabled`, a file whose only `server.N` line is
+/// The membership that `file` lists. With `standaloneEnabled`, a file whose only `server.N` line is
 /// for another server lists no members.
 fn members(me: ServerId, file: &ServerFile) -> Members {
     if file.lines.len() < 2 && file.standalone_enabled && !file.lines.contains_key(&me) {

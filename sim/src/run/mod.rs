@@ -1,4 +1,4 @@
-//! Runs a scenario, from the first start of the servers to the verdict.
+//! Runs a scenario, from bootstrap to the verdict.
 //!
 //! | module | content |
 //! |---|---|

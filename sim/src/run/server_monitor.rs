@@ -103,7 +103,7 @@ pub struct ServerMonitor {
     progress: CrashProgress,
     /// The server is elected but not yet established.
     is_candidate: bool,
-    /// The members that the server has asked to write to its `zoo.cfg`, until that is done.
+    /// The membership that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
     waker: Option<Waker>,
     log_writes: LogWrites,

@@ -242,7 +242,7 @@ pub(super) fn generate_plan(scenario: &mut Scenario, is_set: &dyn Fn(&str) -> bo
         operator.recover = fork(scenario.seed, "recover").chance(250);
     }
     let mut at_ms = rng.log_range(1, 8_000);
-    // An import takes place at the first start, and must not be interrupted.
+    // An import takes place at bootstrap, and must not be interrupted.
     let is_import = scenario.settings.start.epoch > 0;
     if rng.chance(NO_WARMUP_PERMILLE) && !is_import && !is_set("phases.warmup_ms") {
         scenario.phases.warmup_ms = 1;

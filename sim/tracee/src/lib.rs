@@ -11,10 +11,10 @@
 //!
 //! 1. calls that affect only the private memory of the process, which the filter allows;
 //! 2. calls on the process's memory mappings that the caller permits with [`Thread::execute`];
-//! 3. calls that this crate makes on behalf of the process, whose arguments the program does not
+//! 3. calls that this crate makes on behalf of the process, whose arguments the process does not
 //!    control. The only files that they open are files that the caller has open.
 //!
-//! This prevents accidents. It is not a security boundary against a hostile program.
+//! This prevents accidents. It is not a security boundary against a hostile process.
 //!
 //! # Determinism
 //!

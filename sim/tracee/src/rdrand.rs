@@ -29,7 +29,7 @@ const TEST_DISTANCE: usize = 5;
 /// The device, inode and modification time of a file, and a range of its bytes.
 type Part = [u64; 6];
 
-/// The results of [`find_opcodes`], because most programs map the same libraries.
+/// The results of [`find_opcodes`], because most processes map the same libraries.
 static FOUND: Mutex<BTreeMap<Part, Vec<usize>>> = Mutex::new(BTreeMap::new());
 
 /// Returns the offsets of the opcodes of `rdrand` and `rdseed`.

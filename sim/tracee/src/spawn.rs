@@ -34,7 +34,7 @@ const ARCH_SET_CPUID: u64 = 0x1012;
 pub struct Program<'a> {
     /// An x86-64 ELF executable.
     pub file: &'a File,
-    /// The path that the program finds in `AT_EXECFN`.
+    /// The path that the process finds in `AT_EXECFN`.
     pub path: &'a [u8],
     pub args: &'a [Vec<u8>],
     /// Entries of the form `NAME=value`.
@@ -69,7 +69,7 @@ impl Tracer {
                 let (name, value) = (&entry[..equals], &entry[equals + 1..]);
                 Some((OsStr::from_bytes(name), OsStr::from_bytes(value)))
             }));
-        // A separate process group keeps the terminal's signals away from the program.
+        // A separate process group keeps the terminal's signals away from the process.
         command.current_dir("/").process_group(0);
         (command.stdin(Stdio::null()).stdout(Stdio::null())).stderr(Stdio::null());
         // SAFETY: `prepare_child` only makes system calls. It neither allocates nor takes a lock,
@@ -85,7 +85,7 @@ impl Tracer {
                 _ => return Err(Errno::ENOEXEC),
             }
         }
-        // If a program exhausts the real memory, the kernel should kill it and nothing else.
+        // If a process exhausts the real memory, the kernel should kill it and nothing else.
         let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
         let options = Options::PTRACE_O_TRACESECCOMP
             | Options::PTRACE_O_TRACESYSGOOD

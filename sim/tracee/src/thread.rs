@@ -411,7 +411,7 @@ impl Thread {
 
     /// Like `inject`, with the instructions `syscall; int3` at `code`.
     pub(crate) fn inject_at(&mut self, code: u64, number: i64, args: [u64; 6]) -> Result<u64> {
-        // Every call is let through until the trap, so the program must not have replaced the
+        // Every call is let through until the trap, so the process must not have replaced the
         // instructions.
         if self.process.read(code, stub::SYSCALL_BYTES)? != stub::code()[..stub::SYSCALL_BYTES] {
             return Err(Errno::EFAULT);
@@ -438,7 +438,7 @@ impl Thread {
         loop {
             match self.run(request, 0)? {
                 status if status == wanted => return Ok(()),
-                // The program has unmapped or overwritten the stub.
+                // The process has unmapped or overwritten the stub.
                 Status::Signal(libc::SIGSEGV | libc::SIGILL) => return Err(Errno::EFAULT),
                 _ => {}
             }

@@ -53,7 +53,7 @@ pub async fn export(
     let files = [
         ("acceptedEpoch".into(), data.accepted.0.to_string().into()),
         ("currentEpoch".into(), data.current.0.to_string().into()),
-        // The empty log file tells a later import that no log files are missing.
+        // The empty log file signals to a later import that no log files are missing.
         (format!("log.{:x}", zxid.0 + 1), zookeeper::empty_log()),
         (
             format!("snapshot.{:x}", zxid.0),

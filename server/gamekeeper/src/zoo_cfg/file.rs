@@ -467,7 +467,7 @@ impl File<'_> {
         Ok(ports)
     }
 
-    /// The members, from this file or from the one that `dynamicConfigFile` names.
+    /// The membership, from this file or from the one that `dynamicConfigFile` names.
     pub(super) fn servers(&mut self) -> Result<BTreeMap<ServerId, Member>> {
         let Some((line, path)) = self.take("dynamicConfigFile") else {
             return self.server_lines();

@@ -1,7 +1,7 @@
 //! Rewrites `zoo.cfg` and the dynamic configuration file after a reconfiguration.
 //!
-//! The members go into a new file `zoo.cfg.dynamic.VERSION`. Then `zoo.cfg` is replaced atomically
-//! by a copy that names this file and has no server lines. In ZooKeeper:
+//! The membership is written to a new file, `zoo.cfg.dynamic.VERSION`. Then `zoo.cfg` is replaced
+//! atomically by a copy that names this file and has no server lines. In ZooKeeper:
 //! `QuorumPeerConfig.writeDynamicConfig` and `editStaticConfig`.
 
 use super::{Diagnostics, ZooCfg, properties};

@@ -149,7 +149,7 @@ impl File<'_> {
     }
 
     /// The stores that are configured under `prefix`. The trust store is used only if `peer` needs
-    /// it, and `alternative` tells the operator how to do without one.
+    /// it, and `alternative` explains to the operator how to do without one.
     fn stores(&self, prefix: &str, peer: PeerCertificate, alternative: &str) -> Result<TlsFiles> {
         let keys = self.store(&format!("{prefix}keyStore"));
         if keys.is_none() {

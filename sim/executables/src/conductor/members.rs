@@ -21,7 +21,7 @@ use std::task::Waker;
 /// The delay between the start of a machine and the start of its command, so that a fault at time
 /// zero precedes the command.
 const BOOT_MS: u64 = 2;
-/// The number of lines of a program's output that a verdict quotes.
+/// The number of lines of a process's output that a verdict quotes.
 const QUOTED_LINES: usize = 6;
 const GO_PANIC: Status = Status::Code(2);
 const RUST_PANIC: Status = Status::Code(101);

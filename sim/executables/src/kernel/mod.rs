@@ -109,7 +109,7 @@ pub enum Event {
     },
     /// The machine has reached its crash point, and is to be killed after this many nanoseconds.
     CrashPoint(u64),
-    /// A program has done something that cannot be simulated. The text names the process.
+    /// A process has done something that cannot be simulated. The text names the process.
     Unsupported(String),
     /// A thread has run for too long without a system call. The text names the thread.
     Computing(String),

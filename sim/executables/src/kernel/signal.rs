@@ -88,7 +88,7 @@ impl SignalInfo {
         words
     }
 
-    /// The structure as a program sees it.
+    /// The structure as a process sees it.
     pub(super) fn words(self) -> [u64; 16] {
         let mut words = [0; 16];
         words[..4].copy_from_slice(&[

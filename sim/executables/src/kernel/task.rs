@@ -94,7 +94,7 @@ impl Task {
         let (monotonic_ns, wall_offset_ns) = kernel.clocks();
         tracer.set_clock(monotonic_ns, wall_offset_ns);
         let stop = self.tracee.borrow_mut().resume();
-        // The program can write to the clock page, so the value is not trusted.
+        // The process can write to the clock page, so the value is not trusted.
         kernel
             .shown_ns
             .set(tracer.clock_ns().clamp(monotonic_ns, monotonic_ns + 10_000));

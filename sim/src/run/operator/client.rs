@@ -81,7 +81,7 @@ impl Change {
     }
 }
 
-/// The members and the version in the text of `/zookeeper/config`. If every member's address is
+/// The membership and version in the text of `/zookeeper/config`. If every member's address is
 /// unknown, the text is empty and has no version.
 fn parse(data: Option<Bytes>) -> Option<(Roster, i64)> {
     if data.as_ref().is_none_or(Bytes::is_empty) {
