@@ -22,6 +22,8 @@ struct SeenTxns {
     proposed: BTreeMap<Zxid, Vec<Bytes>>,
     /// Delivered by some server; `None` if no matching proposal was seen.
     committed: BTreeMap<Zxid, Option<Txn>>,
+    /// How many of the committed transactions open each session.
+    opens: BTreeMap<i64, usize>,
     is_closed: bool,
 }
 
@@ -55,6 +57,9 @@ impl ServerLog {
             .filter(|payload| crc32fast::hash(payload) == hash);
         let decoded = fitting.next().and_then(|payload| txn::decode(payload).ok());
         seen.committed.insert(zxid, decoded.as_ref().map(txn_of));
+        if let Some((header, Body::CreateSession { .. })) = &decoded {
+            *seen.opens.entry(header.session.0).or_default() += 1;
+        }
         decoded
     }
 
@@ -68,12 +73,11 @@ impl ServerLog {
     pub fn opened(&self, session: i64) -> usize {
         let seen = self.lock();
         let is_open = |txn: &Txn| txn.session == session && txn.kind == TxnKind::Open;
-        let committed = seen.committed.values().flatten();
+        let committed = seen.opens.get(&session).copied().unwrap_or(0);
         let last = seen.committed.keys().next_back().copied();
         let in_flight = seen.proposed.range(last.unwrap_or_default()..);
         let in_flight = in_flight.filter_map(|(_, payloads)| txn::decode(payloads.first()?).ok());
-        committed.filter(|txn| is_open(txn)).count()
-            + in_flight.filter(|txn| is_open(&txn_of(txn))).count()
+        committed + in_flight.filter(|txn| is_open(&txn_of(txn))).count()
     }
 
     /// Adds the log to a history.
