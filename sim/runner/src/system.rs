@@ -104,7 +104,7 @@ pub struct SystemParams {
     pub tolerated: u16,
     /// The delay before a process that has exited by itself is restarted.
     pub restart_ms: u64,
-    /// The time without a response from its followers after which a leader steps down.
+    /// An upper bound on the time for which a leader continues without responses from a quorum.
     pub step_down_ms: u64,
     /// The time without a message from the leader after which its followers start an election.
     pub election_timeout_ms: u64,

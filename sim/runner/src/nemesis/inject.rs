@@ -392,9 +392,9 @@ impl Nemesis {
         Ok((a, other))
     }
 
-    /// Partitions all clients from these servers for half of the time after which a leader without
-    /// a quorum steps down. This provokes stale reads: the clients see newer data on the new
-    /// leader, and then return to the old one while it still considers itself the leader.
+    /// Partitions all clients from these servers for at most one election timeout. This provokes
+    /// stale reads: the clients see newer data on the new leader, and then return to the old one
+    /// while it still considers itself the leader.
     fn disconnect_clients(&mut self, now_ns: u64, from: &[u16], injector: &mut dyn FaultInjector) {
         let pairs = pairs_of(servers(from), self.client_endpoints());
         for (server, client) in &pairs {
@@ -402,7 +402,7 @@ impl Nemesis {
         }
         let blocked = block(&pairs, Direction::Both);
         if !blocked.is_empty() {
-            self.begin_until(now_ns + self.step_down_ns / 2, &blocked, injector);
+            self.begin_until(now_ns + self.deposed_ns, &blocked, injector);
         }
     }
 

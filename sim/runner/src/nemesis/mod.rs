@@ -70,8 +70,8 @@ pub struct Nemesis {
     voters: Vec<u16>,
     clients: u32,
     restart_ns: u64,
-    /// The time without a response from its followers after which a leader steps down.
-    step_down_ns: u64,
+    /// How long clients are partitioned from a deposed leader.
+    deposed_ns: u64,
     heal_core_only: bool,
     schedule: BTreeMap<(u64, u64), Action>,
     scheduled: u64,
@@ -180,7 +180,7 @@ impl Nemesis {
             voters: (1..=scenario.cluster.voters).collect(),
             clients,
             restart_ns: params.restart_ms * NS_PER_MS,
-            step_down_ns: params.step_down_ms * NS_PER_MS,
+            deposed_ns: params.election_timeout_ms.min(params.step_down_ms / 2) * NS_PER_MS,
             heal_core_only: scenario.phases.heal_core_only,
             schedule: BTreeMap::new(),
             scheduled: 0,
