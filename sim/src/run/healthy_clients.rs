@@ -155,7 +155,7 @@ impl HealthyClients {
         let is_available = servers.any(|s| s.outage.end.is_some() && s.reachable_since.is_some());
         let checks = [
             (
-                "clients kept and answered",
+                "clients kept and served",
                 is_available && self.meets_conditions,
             ),
             ("stability and expiry", self.is_calm(now_ns)),

@@ -256,14 +256,14 @@ impl Thread {
     }
 
     /// Sets the result of the requested system call, which the real kernel then skips.
-    pub fn answer(&mut self, result: i64) {
+    pub fn set_result(&mut self, result: i64) {
         (self.registers.orig_rax, self.registers.rax) = (NO_CALL, result as u64);
         self.is_modified = true;
     }
 
     /// Makes the thread request system call `number` again when it continues.
     pub fn restart(&mut self, number: u64) {
-        self.answer(number as i64);
+        self.set_result(number as i64);
         self.registers.rip -= SYSCALL_BYTES;
     }
 
@@ -347,7 +347,7 @@ impl Thread {
         if request.stack != 0 {
             child.registers.rsp = request.stack;
         }
-        child.answer(0);
+        child.set_result(0);
         Ok(child)
     }
 

@@ -705,15 +705,15 @@ mod tests {
 
     #[test]
     fn directories_of_earlier_versions_are_checked_and_converted() {
-        let [dir, log, foreign, single] = dirs();
-        for (log, pair) in [(&log, "1"), (&foreign, "2")] {
+        let [dir, log, unrelated, single] = dirs();
+        for (log, pair) in [(&log, "1"), (&unrelated, "2")] {
             fill(&dir, log);
             write(log, OLD_PAIR_FILE, pair);
         }
         write(&dir, OLD_PAIR_FILE, "1");
         fill(&single, &single);
         for _ in 0..2 {
-            assert_rejected(&dir, &foreign, "does not belong");
+            assert_rejected(&dir, &unrelated, "does not belong");
             start(&dir, &log).expect("has its log");
             start(&single, &single).expect("has its log");
         }

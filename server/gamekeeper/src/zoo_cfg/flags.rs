@@ -42,7 +42,7 @@ const UNPREFIXED: [&str; 7] = [
 ];
 
 /// Prefixes of the `zookeeper.` properties that configure only the JVM's logging or a client.
-const FOREIGN: [&str; 5] = ["console.", "jmx.", "log.", "root.logger", "server."];
+const UNRELATED: [&str; 5] = ["console.", "jmx.", "log.", "root.logger", "server."];
 
 /// Settings by key. The value is `None` if it depends on a command or a condition in a script.
 pub(super) type Flags = BTreeMap<String, Option<String>>;
@@ -145,7 +145,7 @@ fn setting(word: &str) -> Option<(String, Option<String>)> {
     let (name, value) = property.split_once('=').unwrap_or((property, ""));
     let name = name.trim_end_matches(UNKNOWN);
     let key = match name.strip_prefix("zookeeper.") {
-        Some(key) => Some(key).filter(|key| !has_prefix(key, &FOREIGN)),
+        Some(key) => Some(key).filter(|key| !has_prefix(key, &UNRELATED)),
         None => Some(name).filter(|key| has_prefix(key, &UNPREFIXED)),
     }?;
     // For Java's own files, `==` means that the file replaces the default ones.

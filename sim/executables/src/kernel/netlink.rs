@@ -129,7 +129,7 @@ impl Kernel {
     }
 
     /// Returns the response messages for a request.
-    fn answer_netlink(&self, kind: u16, is_dump: bool, body: &[u8]) -> Result<Vec<Message>> {
+    fn respond_to_netlink(&self, kind: u16, is_dump: bool, body: &[u8]) -> Result<Vec<Message>> {
         let interfaces = self.interfaces();
         let wants_ipv4 = matches!(
             body.first().map(|it| i32::from(*it)),
@@ -208,7 +208,7 @@ impl Task {
                 respond(0, &[Message::new(NLMSG_ERROR as u16, &fixed, &[])]);
             };
             let (kind, is_dump) = (integer(&header[4..6]) as u16, has(NLM_F_DUMP));
-            match self.kernel.answer_netlink(kind, is_dump, body) {
+            match self.kernel.respond_to_netlink(kind, is_dump, body) {
                 Ok(messages) if is_dump => {
                     respond(NLM_F_MULTI, &messages);
                     respond(NLM_F_MULTI, &[Message(NLMSG_DONE as u16, vec![0; 4])]);

@@ -146,7 +146,7 @@ impl Task {
         };
         machine.record_call(self.thread.id.get(), number, value);
         if result != Err(Failure::NoReturn) {
-            self.tracee.borrow_mut().answer(value);
+            self.tracee.borrow_mut().set_result(value);
         }
         if value != -(Errno::EINTR as i64) {
             self.restore_mask();
