@@ -10,6 +10,7 @@ mod signature;
 mod store;
 mod subject;
 mod suites;
+mod time_sliced;
 pub mod tls;
 mod trust;
 mod version1;

@@ -8,6 +8,7 @@
 
 use crate::signature::PROVIDER;
 use crate::store::Source;
+use crate::time_sliced::TimeSliced;
 use crate::trust::{Identity, Trust, explained};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
@@ -189,6 +190,7 @@ impl Tls {
         let addr: SocketAddr = stream.peer_addr()?;
         let name = ServerName::IpAddress(addr.ip().into());
         let Loaded { connect, trust, .. } = self.current();
+        let stream = TimeSliced::new(stream);
         let stream = TlsConnector::from(connect).connect(name, stream).await;
         let stream = Box::new(TlsStream::from(stream.map_err(explained)?));
         let identity = identify(&stream, &trust, |own| !self.files.names || trust.lists(own));
@@ -199,7 +201,7 @@ impl Tls {
         let ip = stream.peer_addr()?.ip().to_canonical();
         let Loaded { accept, trust, .. } = self.current();
         let acceptor = TlsAcceptor::from(accept.expect("an accepting side has a key"));
-        let stream = acceptor.accept(stream).await;
+        let stream = acceptor.accept(TimeSliced::new(stream)).await;
         let stream = Box::new(TlsStream::from(stream.map_err(explained)?));
         let names = self.files.client_names;
         let identity = identify(&stream, &trust, |own| match names {
@@ -215,12 +217,12 @@ impl Tls {
 }
 
 /// A connection after the handshake, and the identity in the peer's certificate.
-type Secured = (Box<TlsStream<TcpStream>>, Option<Identity>);
+type Secured = (Box<TlsStream<TimeSliced<TcpStream>>>, Option<Identity>);
 
 /// The identity in the peer's certificate. `any_host` exempts a certificate from hostname
 /// verification.
 fn identify(
-    stream: &TlsStream<TcpStream>,
+    stream: &TlsStream<TimeSliced<TcpStream>>,
     trust: &Trust,
     any_host: impl FnOnce(&CertificateDer<'_>) -> bool,
 ) -> Option<Identity> {
@@ -376,7 +378,7 @@ enum State {
     /// No bytes have been received yet.
     Accepted(Accepted),
     Handshake(Handshake),
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<TimeSliced<TcpStream>>>),
     Plain(TcpStream),
     Failed,
 }
