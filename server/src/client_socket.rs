@@ -73,11 +73,6 @@ impl<W: AsyncWrite + Unpin> ClientSocket<W> {
         });
     }
 
-    /// The size of the requests that arrived together with the next one.
-    pub(crate) fn next_batch_bytes(&self) -> usize {
-        self.waiting.front().map_or(0, |batch| batch.frames.len())
-    }
-
     /// True once reading has ended and every request has been handled.
     pub(crate) fn has_ended(&self) -> bool {
         self.end.is_some() && self.waiting.is_empty() && !self.needs_capacity

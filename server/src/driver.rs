@@ -30,7 +30,6 @@ use crate::wire::{FrameError, put_client_frame, put_peer_frame, take_peer_frame}
 use crate::write_buffer::WriteBuffer;
 use bytes::Bytes;
 use gamekeeper_core::base::fair_queue::FairQueue;
-use gamekeeper_core::base::limits::REQUEST_OVERHEAD_BYTES;
 use gamekeeper_core::base::{ConnId, Event, LinkId, Mono, Now, ServerId, earlier};
 use gamekeeper_core::members::Member;
 use gamekeeper_core::replication::zab::LinkKind;
@@ -121,7 +120,8 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     staged: Vec<SocketId>,
     /// Connections whose socket was full.
     blocked: Vec<SocketId>,
-    /// Clients with requests to handle.
+    /// Clients with requests to handle. Every time slice has the same weight, because the size of a
+    /// request does not predict its CPU time.
     ready_clients: FairQueue,
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
@@ -380,8 +380,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             && client.is_ready()
         {
             client.is_scheduled = true;
-            let cost = REQUEST_OVERHEAD_BYTES + client.next_batch_bytes().min(TIME_SLICE_BYTES);
-            self.ready_clients.wait(conn, client.addr.ip(), cost);
+            self.ready_clients.wait(conn, client.addr.ip(), 1);
         }
     }
 
@@ -478,7 +477,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 client.end = Some(end);
                 if may_be_command {
                     // A four-letter command waits in the fair queue like a request.
-                    (self.ready_clients).wait(conn, client.addr.ip(), REQUEST_OVERHEAD_BYTES);
+                    self.ready_clients.wait(conn, client.addr.ip(), 1);
                 } else {
                     self.end_client(now, conn);
                 }

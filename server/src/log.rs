@@ -71,6 +71,13 @@ impl LinkLog {
         }
     }
 
+    /// Logs an invalid frame or record. Rate-limited, because the peer can reconnect and repeat it.
+    pub(crate) fn invalid(&mut self, now: Now, peer: ServerId, error: &dyn Display) {
+        if self.rejected.allow(now, "invalid_peer_data") {
+            warn!(%peer, %error, "closed a peer link after invalid data");
+        }
+    }
+
     /// Logs a failed `accept`. Rate-limited, because the usual cause, running out of file
     /// descriptors, persists.
     pub(crate) fn not_accepted(&mut self, now: Now, error: &io::Error) {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
-use tracing::{debug, warn};
+use tracing::debug;
 
 /// Reads frames from one connection.
 pub(crate) struct FrameReader<R, F> {
@@ -147,10 +147,14 @@ pub(crate) async fn read_link<R: Runtime>(
     if let Some(end) = read_all(&shared.link_events, reader, batch).await {
         match end {
             ReadEnd::Wire(error) => {
-                warn!(%peer, %error, "closed a peer link after an invalid frame");
+                shared
+                    .link_log()
+                    .invalid(shared.runtime.now(), peer, &error);
             }
             ReadEnd::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-                warn!(%peer, %error, "closed a peer link after an invalid record");
+                shared
+                    .link_log()
+                    .invalid(shared.runtime.now(), peer, &error);
             }
             ReadEnd::ClosedLocally | ReadEnd::Eof | ReadEnd::Io(_) => {
                 debug!(%peer, ?link, reason = %end, "peer link closed");
