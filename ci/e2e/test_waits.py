@@ -15,6 +15,7 @@ import functools
 import multiprocessing
 import pathlib
 import queue
+import random
 import selectors
 import socket
 import struct
@@ -42,7 +43,7 @@ LAST_OP = struct.pack(">i?i", -1, True, -1)
 
 
 def text(value):
-    return struct.pack(">i", len(value)) + value.encode()
+    return frame(value.encode())
 
 
 def texts(values):
@@ -258,6 +259,14 @@ def children_of_a_long_path(port):
     repeat([reader], reads(GET_CHILDREN, f"/{parent}", 50))
 
 
+def children_with_long_names(port):
+    reader, prefix = Connection(port), "".join(random.Random(1).choices("aé€", k=500_000))
+    reader.ask(creates(["/p"]))
+    for i in range(80):
+        reader.ask(creates([f"/p/{prefix}{i * 37 % 80}"]))
+    repeat([reader], request(GET_CHILDREN, text("/p") + b"\0") + reads(GET_CHILDREN, "/p", 1))
+
+
 def rejected_deletes(port):
     repeat(connections(port, 120), request(DELETE, text("/missing") + struct.pack(">i", -1)) * 5000)
 
@@ -285,6 +294,7 @@ PRODUCTS = [
     checks_of_a_long_acl,
     identities_in_acls,
     children_of_a_long_path,
+    children_with_long_names,
     rejected_deletes,
     reads_between_writes,
     lists_of_children,
@@ -350,7 +360,7 @@ def measure(binary, size, kind, attack, is_cpu_time=False):
         epoch = prepared.ask(set_data("/"))[4:8]
         clock = functools.partial(cpu_seconds, servers[port - PORT - 1].pid) if is_cpu_time else time.monotonic
         result, processes = multiprocessing.Queue(), []
-        for frames in (request(EXISTS, text("/") + b"\0"), set_data("/")):
+        for frames in (request(EXISTS, text("/") + b"\0"), set_data("/zookeeper", bytes(60_000))):
             wait = (port, frames, SECONDS, clock, result)
             processes.append(multiprocessing.Process(target=wait_longest, args=wait))
         processes.append(multiprocessing.Process(target=attack, args=(port,), daemon=True))

@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 46] = [
+const INVARIANTS: [(&str, &str, &str); 47] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -41,6 +41,7 @@ const INVARIANTS: [(&str, &str, &str); 46] = [
     ("BoundedDelay", "no client waits long while the server processes the requests of other clients", "an unbounded time slice"),
     ("BoundedStep", "the work of one step is bounded, whatever clients send", "a loop whose cost is the product of two sizes that a client chooses"),
     ("SessionLease", "no server serves a session after its expiry is committed", "a lease that was renewed without a quorum"),
+    ("FinalExpiry", "a session is reported as expired only once its end is committed", "a leader that trusts its own session tracker, whose decisions a failover can undo"),
     ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit", "a disk timeout that another event restarts"),

@@ -57,7 +57,7 @@ impl Default for Limits {
             conn_bytes: 4 << 20,
             request_bytes: 128 << 20,
             client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
-            response_bytes_max: 256 << 20,
+            response_bytes_max: FRAME_BYTES_CEILING,
             step_work: 4 << 20,
             request_work: 128 << 20,
             window_bytes: 16 << 20,
@@ -169,9 +169,10 @@ pub const MULTI_READ_BYTES_MAX: usize = 4 << 20;
 /// Responses up to this size, in bytes, never wait for buffer capacity.
 pub const SMALL_RESPONSE_BYTES: usize = 256;
 
-/// Maximum number of children that a response lists in ascending order. Sorting more would take too
-/// long, and ZooKeeper promises no order.
+/// Maximum number of children that a response lists in ascending order, and the maximum total size
+/// of their names in bytes. Sorting more would take too long, and ZooKeeper promises no order.
 pub const SORTED_CHILDREN_MAX: usize = 100_000;
+pub const SORTED_NAME_BYTES_MAX: usize = 8 << 20;
 
 /// Maximum size of the events whose notifications are not sent yet, with their ACLs, in bytes.
 /// Beyond it the connections that are furthest behind are closed.
@@ -239,6 +240,14 @@ pub const WATCHES_PER_STEP: usize = 1000;
 /// Overhead charged for each operation of a multi, in bytes, so that a client has at most one large
 /// multi in flight.
 pub const MULTI_OP_BYTES: usize = 256;
+
+/// The memory that each path of a decoded `setWatches` or `multiRead` takes in addition to its text,
+/// in bytes.
+pub const DECODED_PATH_BYTES: usize = 40;
+
+/// Maximum number of connections per address that the client has closed and whose writes still
+/// wait. The server discards the writes of a further connection unless it has forwarded them.
+pub const GONE_CONNS_MAX: usize = 60;
 
 /// Overhead charged for each request in fair queueing, in bytes.
 pub const REQUEST_OVERHEAD_BYTES: usize = 1024;

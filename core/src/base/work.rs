@@ -20,6 +20,8 @@ pub const LOOKUP: usize = 100;
 pub const CHANGE: usize = 500;
 /// Sending a frame, in addition to its length.
 pub const FRAME: usize = 200;
+/// Formatting an audit record and writing it with a system call, in addition to its length.
+pub const AUDIT_RECORD: usize = 5_000;
 /// The search for a quota and for recursive watches at one level of a changed node's path.
 pub const LEVEL: usize = 600;
 /// One byte of a new ACL, which is copied, sorted, hashed and compared.

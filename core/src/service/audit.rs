@@ -6,8 +6,10 @@
 //! is logged as `?bob`, unless the node's ACL contains exactly that identity or the client is a
 //! superuser.
 
+use super::conn::Conn;
 use super::database::AppliedTxn;
 use super::forwarding::ForwardedWrite;
+use super::request_queue::Waiting;
 use crate::base::event::Notice;
 use crate::base::text::is_unprintable;
 use crate::base::{Event, Outbox, Output, SessionId, work};
@@ -17,7 +19,9 @@ use crate::proto::{
 };
 use crate::service::auth;
 use crate::service::tree::{DataTree, path};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// Maximum length of the user list, which is repeated in every line of a multi.
 const USERS_BYTES_MAX: usize = 256;
@@ -26,11 +30,56 @@ const USERS_BYTES_MAX: usize = 256;
 pub struct Audit {
     /// The user that this server runs as. `None` disables the log.
     server: Option<String>,
+    /// Each session's orphans, oldest first.
+    orphans: BTreeMap<SessionId, VecDeque<Orphan>>,
+}
+
+/// A write that was forwarded to the leader, and whose connection has been removed since. Without
+/// it, a client could evade the audit log by provoking a disconnection right after a write.
+#[derive(Debug)]
+pub struct Orphan {
+    pub addr: IpAddr,
+    pub write: Arc<ForwardedWrite>,
 }
 
 impl Audit {
     pub fn new(server: Option<String>) -> Audit {
-        Audit { server }
+        let orphans = BTreeMap::new();
+        Audit { server, orphans }
+    }
+
+    /// Keeps the writes in flight of a connection that is being removed.
+    pub fn adopt_writes(&mut self, conn: &mut Conn) {
+        if self.server.is_none() {
+            return;
+        }
+        for request in conn.queue.passed() {
+            if let Waiting::Write(write) = &request.waiting {
+                let (addr, write) = (conn.addr.ip(), write.clone());
+                let orphans = self.orphans.entry(conn.session).or_default();
+                orphans.push_back(Orphan { addr, write });
+            }
+        }
+    }
+
+    /// Takes the session's oldest orphan if `is_applied` accepts its write.
+    pub fn take_orphan(
+        &mut self,
+        session: SessionId,
+        is_applied: impl Fn(&ForwardedWrite) -> bool,
+    ) -> Option<Orphan> {
+        let orphans = self.orphans.get_mut(&session)?;
+        orphans.pop_front_if(|orphan| is_applied(&orphan.write))
+    }
+
+    /// Drops the orphans of a session that has moved or ended, which the leader rejects.
+    pub fn forget(&mut self, session: SessionId) {
+        self.orphans.remove(&session);
+    }
+
+    /// Drops all orphans, once every write that was forwarded to an earlier leader is decided.
+    pub fn forget_all(&mut self) {
+        self.orphans.clear();
     }
 
     /// Logs an applied transaction. If this server forwarded the request, `write` holds it and its
@@ -75,7 +124,7 @@ impl Audit {
         let session = applied.header.session;
         for (guard, what) in deleted.chain(written) {
             let line = format!("session={session}\tuser={}\t{what}", by(guard));
-            tree.meter().charge(work::FRAME + line.len());
+            tree.meter().charge(work::AUDIT_RECORD + line.len());
             outbox.push(Output::Event(Event::Notice(Notice::Audited(line))));
         }
     }

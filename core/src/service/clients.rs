@@ -34,8 +34,8 @@ use super::throttle::Throttle;
 use super::traffic::{ServerTraffic, Traffic};
 use super::{ServiceConfig, StepContext, TimeoutBounds};
 use crate::base::event::Notice;
-use crate::base::fair_queue::FairQueue;
-use crate::base::limits::{Limits, leader_wait_ms, unread_bytes};
+use crate::base::fair_queue::{FairQueue, client_key};
+use crate::base::limits::{GONE_CONNS_MAX, Limits, leader_wait_ms, unread_bytes};
 use crate::base::work::{self, Meter};
 use crate::base::{ConnId, Event, Mono, Now, ServerId, SessionId, Zxid, earlier};
 use crate::base::{Outbox, Output};
@@ -48,7 +48,7 @@ use crate::service::watch::WatchTable;
 use crate::txn::Txn;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Which requests this server currently serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -101,6 +101,8 @@ pub struct ClientConnections {
     stopping: bool,
     conns: BTreeMap<ConnId, Conn>,
     by_session: BTreeMap<SessionId, ConnId>,
+    /// The connections in the stage [`ConnectionStage::Gone`], by [`client_key`].
+    gone: BTreeSet<(IpAddr, ConnId)>,
     watches: WatchTable,
     descendant_counts: DescendantCounts,
     next_request: u32,
@@ -168,6 +170,7 @@ impl ClientConnections {
             stopping: false,
             conns: BTreeMap::new(),
             by_session: BTreeMap::new(),
+            gone: BTreeSet::new(),
             watches: WatchTable::new(limits.watches, config.hash_key, meter.clone()),
             descendant_counts: DescendantCounts::default(),
             next_request: 0,
@@ -224,6 +227,7 @@ impl ClientConnections {
         if !matches!(self.serving, Serving::Nothing { decided_at: Some(zxid) } if zxid <= applied) {
             return;
         }
+        self.audit.forget_all();
         self.serving = Serving::Everything;
         self.fair_queue = FairQueue::default();
         for conn in self.conns.keys().copied().collect::<Vec<_>>() {
@@ -380,10 +384,14 @@ impl ClientConnections {
     /// their outcome is known.
     pub fn closed(&mut self, conn: ConnId, out: &mut StepContext<'_>) {
         self.traffic.dropped += 1;
-        let is_over_limit = self.queued_bytes >= self.limits.request_bytes;
         let Some(c) = self.conns.get_mut(&conn) else {
             return;
         };
+        let key = client_key(c.addr.ip());
+        let gone = self.gone.range((key, ConnId(0))..=(key, ConnId(u64::MAX)));
+        let is_over_limit =
+            self.queued_bytes >= self.limits.request_bytes || gone.count() >= GONE_CONNS_MAX;
+        self.gone.insert((key, conn));
         self.queued_bytes -= c.queue.bytes();
         c.stage = ConnectionStage::Gone;
         c.queue.retain_writes();
@@ -474,9 +482,11 @@ impl ClientConnections {
     }
 
     fn remove(&mut self, conn: ConnId) {
-        let Some(c) = self.conns.remove(&conn) else {
+        let Some(mut c) = self.conns.remove(&conn) else {
             return;
         };
+        self.gone.remove(&(client_key(c.addr.ip()), conn));
+        self.audit.adopt_writes(&mut c);
         if c.held.is_some() {
             self.throttle.cancel(c.addr.ip(), (c.received_at, conn));
         }

@@ -93,6 +93,7 @@ impl OutstandingChanges {
             countable: COUNTABLE_NODES_MAX,
             enforces_quotas: false,
             rejects_growth: false,
+            is_audited: false,
         }
     }
 
@@ -219,6 +220,8 @@ pub struct Draft<'a> {
     pub enforces_quotas: bool,
     /// Whether to reject writes that grow the data, because disk space is low.
     pub rejects_growth: bool,
+    /// Whether each change causes an audit record (`audit.enable`).
+    pub is_audited: bool,
 }
 
 impl Draft<'_> {

@@ -31,11 +31,15 @@ use crate::members::{CONFIG, Configuration};
 use crate::proto::{ErrorCode, Password, ReconfigRequest, WriteRequest, perms};
 use crate::service::auth::{self, Identities};
 use crate::service::session::{SessionCheck, SessionTracker};
+use crate::service::tree::StoredStat;
 use crate::txn::{HEADER_BYTES, Txn, TxnHeader, encode};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
+
+/// The typical work of preparing a write.
+const WRITE_WORK: usize = 8 * work::CHANGE;
 
 fn owner(server: ServerId, id: RequestId) -> SessionOwner {
     let conn = id.conn;
@@ -74,9 +78,12 @@ pub struct Proposer {
     backlog: VecDeque<(ServerId, ForwardedRequest)>,
     /// The queued requests to close sessions, both from clients and for expired sessions.
     closes: VecDeque<ForwardedWrite>,
-    /// How many requests of the backlog precede the next close. Each close may need a commit of its
-    /// own, and a long series of them must not stall the clients.
-    requests_before_close: usize,
+    /// The expired container and TTL nodes that wait to be deleted, with their metadata when they
+    /// were found.
+    expired: BTreeMap<Arc<str>, StoredStat>,
+    /// How many requests of the backlog precede the next cleanup, which is an entry of `closes` or
+    /// `expired`. On a saturated leader, neither requests nor cleanups may starve.
+    requests_before_cleanup: usize,
     /// Replies that are valid only if this server still leads, each with its recipient. One
     /// [`Command::Confirm`] is in flight for each. A reply is replaced by `None` if its recipient
     /// has since sent another `Begin`, which cancels that server's earlier requests.
@@ -101,6 +108,7 @@ pub struct Proposer {
     /// See [`Update::RejectGrowth`](crate::committed_log::Update::RejectGrowth).
     pub rejects_growth: bool,
     enforces_quotas: bool,
+    is_audited: bool,
     members: MemberConfig,
     /// The last configuration that is proposed or applied.
     configuration: Option<Arc<Configuration>>,
@@ -138,7 +146,8 @@ impl Proposer {
             outstanding: OutstandingChanges::new(config.hash_key),
             backlog: VecDeque::new(),
             closes: VecDeque::new(),
-            requests_before_close: 0,
+            expired: BTreeMap::new(),
+            requests_before_cleanup: 0,
             unconfirmed: VecDeque::new(),
             touches: VecDeque::new(),
             last_proposed: database.last_zxid(),
@@ -152,6 +161,7 @@ impl Proposer {
             is_paused: false,
             rejects_growth: false,
             enforces_quotas: config.enforces_quotas,
+            is_audited: config.audit.is_some(),
             members: config.members.clone(),
             configuration: database.lineage().configuration.clone(),
             synced: BTreeMap::new(),
@@ -164,6 +174,7 @@ impl Proposer {
     /// other servers resend theirs to the next leader.
     pub fn stop(&mut self) {
         self.stopping = true;
+        self.expired.clear();
         let me = self.me;
         self.backlog.retain(|(origin, _)| *origin == me);
     }
@@ -229,17 +240,37 @@ impl Proposer {
         self.process_backlog(context);
     }
 
-    /// Proposes the deletion of expired container and TTL nodes.
+    /// Queues the deletion of expired container and TTL nodes.
     pub fn delete_expired(&mut self, paths: Vec<Arc<str>>, context: &mut StepContext<'_>) {
+        if self.stopping || paths.is_empty() {
+            return;
+        }
+        let tree = context.database.tree();
         for path in paths {
-            // A transaction in flight for the node or a child may keep the node alive. If not, the
+            let node = tree.get(&path).expect("the search has just found the node");
+            self.expired.insert(path, *node.stored());
+        }
+        self.process_backlog(context);
+    }
+
+    fn has_cleanup(&self) -> bool {
+        !self.closes.is_empty() || !self.expired.is_empty()
+    }
+
+    /// Proposes the next close of a session, or else the next deletion of an expired node.
+    fn clean_up(&mut self, context: &mut StepContext<'_>) {
+        let tree = context.database.tree();
+        if let Some(close) = self.closes.pop_front() {
+            self.write(self.me, &close, context);
+        } else if let Some((path, found)) = self.expired.pop_first() {
+            // A later transaction for the node or a child may keep the node alive. If not, the
             // next search finds it again.
-            let is_idle = !self.outstanding.contains(&path);
-            if !is_idle || self.stopping || !self.may_propose(context.database) {
-                continue;
+            let is_unchanged = tree.get(&path).is_some_and(|node| *node.stored() == found);
+            if !is_unchanged || self.outstanding.contains(&path) {
+                return;
             }
             let zxid = self.next_zxid();
-            let mut draft = self.outstanding.draft(context.database.tree(), zxid, 0);
+            let mut draft = self.outstanding.draft(tree, zxid, 0);
             prep::delete_container(&mut draft, &path);
             self.prepared_work = draft.work();
             draft.keep();
@@ -267,6 +298,14 @@ impl Proposer {
         match &request {
             ForwardedRequest::Write(write) => {
                 self.tracker.touch(write.session, now);
+            }
+            // Until its close is committed, the session would survive a failover. The client must
+            // not be told that it has expired, so it is disconnected and retries.
+            ForwardedRequest::AttachSession { id, session, .. }
+                if self.tracker.is_closing(*session) =>
+            {
+                let rejected = LeaderReply::Rejected { id: *id };
+                return context.replies.push((origin, rejected));
             }
             ForwardedRequest::AttachSession {
                 id,
@@ -300,22 +339,25 @@ impl Proposer {
         self.is_deferred = false;
         while self.may_propose(context.database) {
             if meter.is_exhausted() {
-                self.is_deferred = !self.backlog.is_empty() || !self.closes.is_empty();
+                self.is_deferred = !self.backlog.is_empty() || self.has_cleanup();
                 return;
             }
             meter.charge(work::CHANGE);
-            let is_close_due = self.requests_before_close == 0 || self.backlog.is_empty();
-            if let Some(close) = self.closes.pop_front_if(|_| is_close_due) {
-                self.write(self.me, &close, context);
-                if !self.may_propose(context.database) || meter.is_exhausted() {
-                    // Let the whole backlog precede the next close, including requests that arrive
-                    // before the leader can propose again. The branch below lowers this to the
-                    // length of the backlog.
-                    self.requests_before_close = usize::MAX;
+            if self.has_cleanup() && (self.requests_before_cleanup == 0 || self.backlog.is_empty())
+            {
+                let begun = meter.spent();
+                self.clean_up(context);
+                // The count includes requests that arrive before the leader can propose again. The
+                // branch below lowers it to the length of the backlog.
+                if self.waits_for_quota() {
+                    // This cleanup needs a commit of its own, so the whole backlog goes next.
+                    self.requests_before_cleanup = usize::MAX;
+                } else if !self.may_propose(context.database) || meter.is_exhausted() {
+                    self.requests_before_cleanup = 1 + (meter.spent() - begun) / WRITE_WORK;
                 }
             } else if let Some((origin, request)) = self.backlog.pop_front() {
-                let left = self.requests_before_close.saturating_sub(1);
-                self.requests_before_close = left.min(self.backlog.len());
+                let left = self.requests_before_cleanup.saturating_sub(1);
+                self.requests_before_cleanup = left.min(self.backlog.len());
                 self.process(origin, request, context);
             } else {
                 return;
@@ -573,8 +615,12 @@ impl Proposer {
             && self.outstanding_bytes < limits.proposal_bytes
             && proposed < limits.epoch_txns
             && !self.is_paused
-            // Writes are checked against the applied quotas, so wait while a quota is changing.
-            && !(self.enforces_quotas && self.outstanding.changes_quota())
+            && !self.waits_for_quota()
+    }
+
+    /// True while a quota is changing, because writes are checked against the applied quotas.
+    fn waits_for_quota(&self) -> bool {
+        self.enforces_quotas && self.outstanding.changes_quota()
     }
 
     /// Takes the oldest proposed transaction, which has just been committed.
@@ -604,6 +650,7 @@ impl Proposer {
         draft.countable = COUNTABLE_NODES_MAX.min(self.countable.1.saturating_add(more));
         draft.enforces_quotas = self.enforces_quotas;
         draft.rejects_growth = self.rejects_growth;
+        draft.is_audited = self.is_audited;
         draft.work_max = self.limits.request_work;
         let begun = tree.meter().spent();
         let prepared = prep::prepare(&mut draft, write);

@@ -150,16 +150,13 @@ fn read(
         }
         ReadRequest::GetChildren(r) | ReadRequest::GetChildren2(r) => {
             let node = readable(tree, &r.path, perms::READ, context.identities)?;
-            // Each name takes at least five bytes, so most oversized responses are detected without
-            // listing the children.
-            context.check_capacity(node.child_count() * 5)?;
-            let names = tree.child_names(node);
-            let bytes = names.iter().map(|name| 4 + name.len()).sum();
-            context.check_capacity(bytes)?;
+            let names = tree.child_names_within(node, context.response_bytes_max());
+            let names = names.ok_or(ReadError::NoCapacity)?;
+            let bytes: usize = names.iter().map(|name| 4 + name.len()).sum();
             context.watch(r, WatchKind::Child)?;
             (context.namespaces).count_read(&r.path, bytes - 4 * names.len());
             reply.reserve(bytes);
-            reply.strings(&names);
+            reply.vector(&names, |reply, name| reply.buffer(Some(name)));
             if matches!(request, ReadRequest::GetChildren2(_)) {
                 node.stat().write(reply);
             }
@@ -194,7 +191,8 @@ fn read(
             let end = tree.meter().spent() + context.work_max;
             for op in ops {
                 tree.meter().charge(work::FRAME);
-                let result = read_one(tree, op, context);
+                let result = read_one(tree, op, context, MULTI_READ_BYTES_MAX - bytes);
+                let result = result.ok_or(ErrorCode::MarshallingError)?;
                 bytes += size_of::<Stat>()
                     + match &result {
                         MultiResult::GetData { data, .. } => data.as_ref().map_or(0, Bytes::len),
@@ -256,11 +254,17 @@ fn found(exists: bool) -> Result<Response, ErrorCode> {
     }
 }
 
-/// One read of a multiRead. All of them see the same state.
-fn read_one(tree: &DataTree, op: &ReadOp, context: &ReadContext<'_>) -> MultiResult {
+/// One read of a multiRead. All of them see the same state. Returns `None` if a list of children
+/// exceeds `bytes_max`.
+fn read_one(
+    tree: &DataTree,
+    op: &ReadOp,
+    context: &ReadContext<'_>,
+    bytes_max: usize,
+) -> Option<MultiResult> {
     let identities = context.identities;
     let (ReadOp::GetData { path } | ReadOp::GetChildren { path }) = op;
-    match (readable(tree, path, perms::READ, identities), op) {
+    Some(match (readable(tree, path, perms::READ, identities), op) {
         (Err(code), _) => MultiResult::Error {
             err: code.to_wire(),
         },
@@ -273,12 +277,12 @@ fn read_one(tree: &DataTree, op: &ReadOp, context: &ReadContext<'_>) -> MultiRes
         }
         (Ok(node), ReadOp::GetChildren { .. }) => MultiResult::GetChildren {
             children: tree
-                .child_names(node)
+                .child_names_within(node, bytes_max)?
                 .into_iter()
-                .map(str::to_owned)
+                .map(|name| String::from_utf8_lossy(name).into_owned())
                 .collect(),
         },
-    }
+    })
 }
 
 /// What clients see of a node's data.
@@ -308,10 +312,14 @@ fn readable<'a>(
 }
 
 impl ReadContext<'_> {
+    fn response_bytes_max(&self) -> usize {
+        self.capacity.max(SMALL_RESPONSE_BYTES)
+    }
+
     /// Checks that the response fits. Call this before registering a watch, because the read is
     /// repeated once there is capacity.
     fn check_capacity(&self, bytes: usize) -> Result<(), ReadError> {
-        if bytes > self.capacity.max(SMALL_RESPONSE_BYTES) {
+        if bytes > self.response_bytes_max() {
             Err(ReadError::NoCapacity)
         } else {
             Ok(())

@@ -3,7 +3,7 @@
 use crate::server::{CLOSE, ONE};
 use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
-use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, IDENTITIES_MAX, Limits};
+use gamekeeper_core::base::limits::{FRAME_BYTES_MAX, GONE_CONNS_MAX, IDENTITIES_MAX, Limits};
 use gamekeeper_core::base::{ConnId, ServerId};
 use gamekeeper_core::proto::{
     Acl, AuthPacket, CheckRequest, CreateOp, CreateRequest, ErrorCode, Id, MultiOp, MultiResult,
@@ -377,6 +377,36 @@ fn identities_count_as_bytes_of_each_write() {
         c.run_until_idle();
     }
     assert!(is_paused(&c));
+}
+
+#[test]
+fn a_list_of_paths_counts_with_its_decoded_size() {
+    let (mut c, leader) = Cluster::with_leader(3);
+    let follower = c.others(leader)[0];
+    let (conn, ..) = c.connect(follower);
+    c.pause(leader);
+    c.send(follower, conn, 1, &create_node("/one"));
+    let lists = SetWatches {
+        child: vec!["".into(); 200_000],
+        ..SetWatches::default()
+    };
+    c.send(follower, conn, 2, &Request::SetWatches(lists));
+    c.run_until_idle();
+    assert!(c.server(follower).clients().conns().any(|conn| conn.paused));
+}
+
+#[test]
+fn an_address_cannot_accumulate_closed_connections() {
+    let (mut c, leader) = Cluster::with_leader(3);
+    let follower = c.others(leader)[0];
+    let conns = [(); 2 * GONE_CONNS_MAX].map(|()| c.connect(follower).0);
+    c.pause(leader);
+    for conn in conns {
+        c.send(follower, conn, 1, &create_node("/one"));
+        c.hang_up(follower, conn);
+    }
+    c.run_until_idle();
+    assert_eq!(c.server(follower).clients().conns().len(), GONE_CONNS_MAX);
 }
 
 /// However many writes one client sends, no request is rejected. Other clients wait for only a few

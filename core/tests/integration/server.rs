@@ -222,6 +222,23 @@ fn exactly_one_server_audits_the_deletion_of_an_ephemeral_node() {
 }
 
 #[test]
+fn a_write_is_audited_even_if_the_server_has_closed_its_connection() {
+    let (mut c, _) = Cluster::with_leader(3);
+    for server in (1..=3).map(ServerId) {
+        let (conn, ..) = c.connect(server);
+        c.events.clear();
+        c.send(server, conn, 1, &set("/", "first"));
+        c.send(server, conn, 2, &set("/", "second"));
+        c.send_raw(server, conn, 3, OpCode::Auth.to_wire(), b"?");
+        c.run_until_idle();
+        assert!(c.reply(conn).is_none());
+        let is_record =
+            |(_, event): &&(_, Event)| matches!(event, Event::Notice(Notice::Audited(_)));
+        assert_eq!(c.events.iter().filter(is_record).count(), 2, "{server}");
+    }
+}
+
+#[test]
 fn a_leader_sends_no_more_than_the_limit_before_it_is_acknowledged() {
     let mut c = Cluster::new(3);
     c.run(5_000);

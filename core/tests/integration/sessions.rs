@@ -3,12 +3,13 @@
 use crate::server::{CLOSE, ONE, create, create_node, get, set};
 use crate::testbed::{Cluster, reattach};
 use bytes::Bytes;
+use gamekeeper_core::base::limits::Limits;
 use gamekeeper_core::base::{ConnId, Epoch, Event, Mono, Now, Outbox, Output, ServerId, SessionId};
 use gamekeeper_core::committed_log::{Command, LeaderProspect, Update};
 use gamekeeper_core::jute::Record;
 use gamekeeper_core::members::Members;
 use gamekeeper_core::proto::{
-    ConnectRequest, ConnectResponse, ErrorCode, Password, Request, WriteRequest,
+    ConnectRequest, ConnectResponse, CreateOp, ErrorCode, Password, Request, WriteRequest,
 };
 use gamekeeper_core::server::ServerConfig;
 use gamekeeper_core::service::Service;
@@ -424,4 +425,169 @@ fn a_stopping_leader_expires_no_session() {
     c.run(1900);
     let is_expiry = |(_, event): &(ServerId, Event)| matches!(event, Event::SessionExpiring(_));
     assert!(!c.events.iter().any(is_expiry));
+}
+
+/// A leader that is saturated by one proposal, and whose proposals commit only when the test says so.
+struct SlowLeader {
+    service: Service,
+    now: Now,
+    out: Outbox,
+    conns: u64,
+}
+
+impl SlowLeader {
+    fn new() -> SlowLeader {
+        let mut config = ServerConfig::new(ONE, Members::default(), 1_000, 0);
+        config.service.expiry_check_ms = 500;
+        let limits = Limits {
+            proposals: 1,
+            backlog: 50,
+            ..Limits::default()
+        };
+        let mut leader = SlowLeader {
+            service: Service::new(ONE, 1_000, 20, limits, config.service),
+            now: Now::default(),
+            out: Outbox::new(),
+            conns: 0,
+        };
+        leader.update(Update::Lead {
+            epoch: Epoch(1),
+            elected_at: Mono::default(),
+            configuration: None,
+            synced: [].into(),
+        });
+        leader
+    }
+
+    fn update(&mut self, update: Update) {
+        self.service.begin_step(self.now, &mut self.out);
+        self.service
+            .update(self.now, update, &mut self.out)
+            .unwrap();
+    }
+
+    fn send(&mut self, conn: ConnId, frame: Bytes) {
+        (self.service).client_frame(self.now, conn, frame, self.now.mono, &mut self.out);
+    }
+
+    fn connect(&mut self, request: &ConnectRequest) -> ConnId {
+        self.conns += 1;
+        let (conn, addr) = (ConnId(self.conns), "127.0.0.1:5000".parse().unwrap());
+        self.service.client_opened(self.now, conn, addr);
+        self.send(conn, request.to_bytes());
+        conn
+    }
+
+    fn open_session(&mut self, timeout_ms: i32) -> ConnId {
+        let conn = self.connect(&ConnectRequest {
+            timeout_ms,
+            ..ConnectRequest::default()
+        });
+        self.commit(1);
+        conn
+    }
+
+    fn connect_response(&self, to: ConnId) -> Option<ConnectResponse> {
+        self.out.iter().find_map(|output| match output {
+            Output::ClientSend { conn, frame } if *conn == to => {
+                ConnectResponse::from_slice(frame).ok()
+            }
+            _ => None,
+        })
+    }
+
+    /// Completes the commands that are outstanding, this many times.
+    fn commit(&mut self, rounds: usize) {
+        for _ in 0..rounds {
+            for command in std::mem::take(&mut self.service.commands) {
+                let committed = self.service.database().last_zxid();
+                match command {
+                    Command::Propose(entry) => self.update(Update::Committed(entry)),
+                    Command::Confirm => self.update(Update::Confirmed { committed }),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Sends more writes than the server has credit for.
+    fn saturate(&mut self) {
+        let writer = self.open_session(20_000);
+        (1..500).for_each(|xid| self.send(writer, set("/", "x").frame(xid)));
+    }
+
+    fn wait(&mut self, ms: u64) {
+        for _ in 0..ms / 100 {
+            self.now.mono = self.now.mono.plus_ms(100);
+            self.update(Update::Pinged);
+            self.service.timer(self.now, &mut self.out);
+        }
+    }
+}
+
+#[test]
+fn a_saturated_leader_closes_expired_sessions() {
+    let mut leader = SlowLeader::new();
+    for _ in 0..20 {
+        leader.open_session(2_000);
+    }
+    leader.saturate();
+    leader.wait(4_000);
+    leader.commit(50);
+    assert_eq!(leader.service.database().sessions().iter().count(), 1);
+}
+
+#[test]
+fn a_saturated_leader_deletes_expired_nodes_unless_they_have_changed_since() {
+    let mut leader = SlowLeader::new();
+    let conn = leader.open_session(20_000);
+    for path in ["/expired", "/renewed"] {
+        let mut request = create(path, 5);
+        request.op = CreateOp::CreateTtl { ttl_ms: 100 };
+        leader.send(conn, Request::from(WriteRequest::Create(request)).frame(1));
+    }
+    leader.commit(2);
+    (1..100).for_each(|xid| leader.send(conn, set("/renewed", "x").frame(xid)));
+    leader.wait(2_000);
+    leader.commit(10);
+    let exists = |path| leader.service.database().tree().get(path).is_some();
+    assert_eq!(["/expired", "/renewed"].map(exists), [false, true]);
+}
+
+#[test]
+fn a_reconnect_that_waits_for_credit_renews_the_session_if_it_has_the_password() {
+    for has_password in [true, false] {
+        let mut leader = SlowLeader::new();
+        let conn = leader.open_session(2_000);
+        let opened = leader.connect_response(conn).unwrap();
+        let password = if has_password {
+            opened.password
+        } else {
+            Bytes::new()
+        };
+        leader.saturate();
+        for _ in 0..6 {
+            leader.connect(&attach_request(opened.session, &password));
+            leader.wait(1_000);
+        }
+        leader.commit(200);
+        let sessions = leader.service.database().sessions();
+        assert_eq!(sessions.contains(opened.session), has_password);
+    }
+}
+
+#[test]
+fn a_session_is_reported_as_expired_only_after_its_close_is_committed() {
+    let mut leader = SlowLeader::new();
+    let conn = leader.open_session(2_000);
+    let opened = leader.connect_response(conn).unwrap();
+    for is_paused in [true, false] {
+        leader.update(Update::Pause(is_paused));
+        leader.wait(4_000);
+        leader.commit(1);
+        let conn = leader.connect(&attach_request(opened.session, &opened.password));
+        leader.commit(1);
+        let timeout_ms = leader.connect_response(conn).map(|r| r.timeout_ms);
+        assert_eq!(timeout_ms, (!is_paused).then_some(0));
+    }
 }

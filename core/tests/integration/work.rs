@@ -21,7 +21,10 @@ fn cluster(servers: u8) -> Cluster {
         proposal_bytes: 64 << 10,
         ..Limits::default()
     };
-    let mut c = Cluster::with_limits(servers, limits);
+    let mut c = Cluster::configured(servers, |config| {
+        config.zab.limits = limits;
+        config.service.audit = None;
+    });
     c.run(2000);
     c
 }
@@ -219,6 +222,19 @@ fn a_multi_that_counts_its_own_nodes_repeatedly_is_rejected() {
     };
     assert!(is_rejected(&mut c, conn, &request(100)));
     assert!(!is_rejected(&mut c, conn, &request(1)));
+}
+
+#[test]
+fn a_multi_is_limited_by_its_audit_records() {
+    for is_audited in [false, true] {
+        let mut c = Cluster::configured(1, |config| {
+            config.service.audit = is_audited.then(|| "server".into());
+        });
+        c.run(2000);
+        let (conn, ..) = c.connect(ONE);
+        let request = multi(vec![set_op("/"); 30_000]);
+        assert_eq!(is_rejected(&mut c, conn, &request), is_audited);
+    }
 }
 
 #[test]

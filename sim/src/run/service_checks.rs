@@ -3,6 +3,7 @@
 //!
 //! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a
 //!   frame to its client, and the first such step closes the connection.
+//! * `FinalExpiry`: a server reports a session as expired only once the session's end is committed.
 //! * `BoundedHold`: a server without a leader serves a client for at most two thirds of the
 //!   session timeout.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
@@ -20,7 +21,7 @@ use gamekeeper_core::base::{
     ConnId, DiskLane, DiskOp, DiskToken, DiskValue, Event, LinkId, Mono, ServerId, SessionId, Zxid,
 };
 use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{ConnectResponse, OpCode};
+use gamekeeper_core::proto::{ConnectRequest, ConnectResponse, OpCode, Password};
 use gamekeeper_core::replication::zab::{message::Message, wire};
 use gamekeeper_core::server::{Input, Output, Server};
 use gamekeeper_core::service::conn::Conn;
@@ -43,6 +44,7 @@ pub struct OpenSession {
     pub timeout_ms: u64,
     /// When a server last received a message from the session's client.
     pub active_ns: u64,
+    password: Password,
 }
 
 /// The commit times and sessions, derived from the committed log.
@@ -67,11 +69,16 @@ impl Ledger {
         self.commits.push((header.zxid, now_ns));
         let session = header.session;
         match txn {
-            Txn::CreateSession { timeout_ms, .. } if *timeout_ms > 0 => {
+            Txn::CreateSession {
+                timeout_ms,
+                password,
+                ..
+            } if *timeout_ms > 0 => {
                 let (timeout_ms, active_ns) = (*timeout_ms as u64, now_ns);
                 let open = OpenSession {
                     timeout_ms,
                     active_ns,
+                    password: password.unwrap_or(Password::computed(session)),
                 };
                 self.sessions.insert(session, open);
             }
@@ -118,8 +125,11 @@ pub struct ServiceChecks {
     state: RunStateHandle,
     /// The connections that have received a connect response.
     conns: BTreeMap<ConnId, Granted>,
-    /// The connections on which the next frame is the connect response.
-    connecting: BTreeSet<ConnId>,
+    /// The connections on which the next frame is the connect response, each with its connect
+    /// request if that has arrived.
+    connecting: BTreeMap<ConnId, Option<ConnectRequest>>,
+    /// The connect requests that the last step has reported as expired.
+    denied: Vec<ConnectRequest>,
     /// Since when the server has had no leader, on its own clock.
     leaderless_since: Option<Mono>,
     /// How many entries of [`Ledger::expired`] this process has been checked against.
@@ -145,7 +155,8 @@ impl ServiceChecks {
             server,
             state,
             conns: BTreeMap::new(),
-            connecting: BTreeSet::new(),
+            connecting: BTreeMap::new(),
+            denied: Vec::new(),
             leaderless_since: None,
             expired_seen: 0,
             log_ops: VecDeque::new(),
@@ -163,13 +174,21 @@ impl ServiceChecks {
     /// Call this with each input before the server receives it.
     pub fn input(&mut self, now_ns: u64, input: &Input) {
         self.is_timer = *input == Input::Timer;
+        // The ledger has the last step's commits only now that its outputs have been executed.
+        while let Some(request) = self.denied.pop() {
+            self.check_denied(now_ns, &request);
+        }
         match input {
+            Input::ClientFrame { conn, frame, .. } if self.connecting.get(conn) == Some(&None) => {
+                let request = ConnectRequest::from_slice(frame).ok();
+                self.connecting.insert(*conn, request);
+            }
             Input::ClientFrame { conn, .. } | Input::ClientReads { conn, .. } => {
                 if let Some(granted) = self.conns.get(conn) {
                     self.state.lock().ledger.touch(granted.session, now_ns);
                 }
             }
-            Input::ClientOpened { conn, .. } => drop(self.connecting.insert(*conn)),
+            Input::ClientOpened { conn, .. } => drop(self.connecting.insert(*conn, None)),
             Input::ClientClosed { conn } => {
                 self.connecting.remove(conn);
                 self.conns.remove(conn);
@@ -233,7 +252,7 @@ impl ServiceChecks {
             let waiting = conns.filter_map(|c| Some((c.session, describe_wait(server, c, now)?)));
             state.status(self.server).waiting = waiting.collect();
         }
-        if state.invariants.is_suspended() || state.invariants.is_in_other_ensemble(self.server) {
+        if !self.is_checked(&state) {
             return;
         }
         let lease = must_close.first().map(|(conn, session)| {
@@ -267,9 +286,12 @@ impl ServiceChecks {
                     return Some(granted.session);
                 }
                 // Ignore replies that the server sends to a client that has already disconnected.
-                self.connecting.take(conn)?;
-                let response = ConnectResponse::from_slice(frame).ok();
-                let response = response.filter(|response| response.timeout_ms > 0)?;
+                let request = self.connecting.remove(conn)?;
+                let response = ConnectResponse::from_slice(frame).ok()?;
+                if response.timeout_ms <= 0 {
+                    self.denied.extend(request);
+                    return None;
+                }
                 let granted = Granted {
                     session: response.session,
                     timeout_ms: response.timeout_ms as u64,
@@ -315,6 +337,24 @@ impl ServiceChecks {
             let what = format!("sends entries on {link:?} with {bytes} bytes unacknowledged");
             ("BoundedWindow", what)
         })
+    }
+
+    fn check_denied(&self, now_ns: u64, request: &ConnectRequest) {
+        let state = self.state.lock();
+        let given = Password::given(request.password.as_deref());
+        let open = state.ledger.sessions.get(&request.session);
+        if self.is_checked(&state) && open.is_some_and(|open| open.password == given) {
+            drop(state);
+            let (id, time, session) = (self.server, seconds(now_ns), request.session.0);
+            let what = format!(
+                "server {id} has reported session {session:#x} as expired, but at {time} its end is not committed"
+            );
+            self.state.violated("FinalExpiry", vec![what]);
+        }
+    }
+
+    fn is_checked(&self, state: &RunState) -> bool {
+        !state.invariants.is_suspended() && !state.invariants.is_in_other_ensemble(self.server)
     }
 
     fn check_hold(&self, now: Mono) -> Option<(&'static str, String)> {

@@ -40,8 +40,8 @@ pub struct Zab {
     /// The lineage of a snapshot that is being installed.
     loaded: Lineage,
     role: Role,
-    /// The last [`Update::Prospect`].
-    prospect: LeaderProspect,
+    /// The last [`Update::Prospect`], or `None` if the prospect must be reported again.
+    prospect: Option<LeaderProspect>,
     /// The status that the peers were sent last.
     status: Arc<Status>,
     /// When the status is next resent, idle links are closed and problems are reported.
@@ -62,7 +62,7 @@ impl Zab {
             stepping_down: None,
             loaded: Lineage::default(),
             role: Role::Recovering,
-            prospect: LeaderProspect::None,
+            prospect: Some(LeaderProspect::None),
             reported: Vec::new(),
             halted: false,
         };
@@ -190,7 +190,7 @@ impl Zab {
                 LeaderProspect::Election
             }
         };
-        if replace(&mut self.prospect, prospect) != prospect {
+        if self.prospect.replace(prospect) != Some(prospect) {
             out.push(Update::Prospect(prospect).into());
         }
     }
@@ -341,6 +341,11 @@ impl Zab {
                 RoleState::Learning(Box::new(Learner::new(local, leader, now, out)))
             }
         };
+        // This server may follow another established leader before the step ends. The prospect is
+        // then unchanged, but the service needs it to start the deadline for catching up.
+        if self.role.serves() {
+            self.prospect = None;
+        }
         self.local.is_changed = true;
         self.report_role(out);
     }
@@ -643,6 +648,20 @@ impl Zab {
             RoleState::Leading(leader) => leader.has_quorum_contact(&self.local, within_ms, now),
             RoleState::Looking(_) | RoleState::Learning(_) => true,
         }
+    }
+
+    /// The voters that this server has reached but that have not connected to it. They could not
+    /// follow this server.
+    pub fn one_way_voters(&self) -> impl Iterator<Item = ServerId> {
+        let (links, configuration) = (&self.local.links, self.configuration());
+        let is_one_way = move |peer: &&Status| {
+            configuration.is_some_and(|last| last.is_voter(peer.replica))
+                && !links.is_dialled_by(peer)
+        };
+        links
+            .peers()
+            .filter(is_one_way)
+            .map(|peer| peer.replica.server)
     }
 
     pub fn role(&self) -> Role {

@@ -544,7 +544,13 @@ impl TestCluster {
         let server = self.server(id);
         let Some(zab) = &mut server.zab else { return };
         let mut out = Vec::new();
+        let has_served = zab.role().serves();
         zab.step(clock, input, &mut out);
+        let is_prospect = |o: &ZabOutput| matches!(o, ZabOutput::Service(Update::Prospect(_)));
+        assert!(
+            !has_served || zab.role().serves() || out.iter().any(is_prospect),
+            "server {id} stopped serving without reporting how long its clients should wait"
+        );
         send_entries(zab, clock, &mut out);
         if timer && let Some(deadline) = zab.deadline() {
             assert!(deadline > self.now, "s{id} has a deadline in the past");

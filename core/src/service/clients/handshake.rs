@@ -33,6 +33,12 @@ impl ClientConnections {
             return self.hold(out.now.mono);
         }
         if self.serving == Serving::Everything && !self.credit.is_available() {
+            // The session must not expire because its client waits here. Heartbeats need no credit.
+            let (sessions, session) = (out.database.sessions(), request.session);
+            let given = Password::given(request.password.as_deref());
+            if sessions.contains(session) && sessions.password(session) == given {
+                self.touched.insert(session);
+            }
             return self.join_fair_queue(conn);
         }
         if self.leads && !self.leader_serves {
@@ -110,9 +116,10 @@ impl ClientConnections {
         } else {
             Password::new(self.accounts.secret, c.session)
         };
-        // After a restart this server has only what is in its last snapshot.
-        if out.database.last_zxid() == Zxid::ZERO {
-            let reason = "this server has no leader and no snapshot";
+        // After a restart this server has only what is in its last snapshot. An import does not
+        // count, because its zxid comes from the clock and says nothing about the age of its data.
+        if out.database.configuration().is_none() {
+            let reason = "this server has no leader and no snapshot of an ensemble";
             self.reject(conn, reason, out.outbox);
             return;
         }

@@ -2,7 +2,7 @@
 
 use super::{ClientConnections, Serving};
 use crate::base::Output;
-use crate::base::limits::CREDENTIAL_BYTES_MAX;
+use crate::base::limits::{CREDENTIAL_BYTES_MAX, DECODED_PATH_BYTES};
 use crate::base::limits::{MULTI_OP_BYTES, REQUEST_OVERHEAD_BYTES, SMALL_RESPONSE_BYTES};
 use crate::base::{ConnId, Zxid};
 use crate::jute::Reader;
@@ -63,6 +63,7 @@ impl ClientConnections {
                 return;
             }
         };
+        let bytes = bytes + listed_paths(&request) * DECODED_PATH_BYTES;
         match request {
             Request::Auth(packet) => self.authenticate(conn, header.xid, &packet, out),
             Request::Read(read) => {
@@ -75,7 +76,12 @@ impl ClientConnections {
                 // A client resumes its watches from the last zxid that it has seen, so the reply
                 // must not be ahead of the notifications.
                 let notified = self.watches.notified_zxid(conn);
-                let zxid = notified.unwrap_or(out.database.last_zxid());
+                let mut zxid = notified.unwrap_or(out.database.last_zxid());
+                if let Some(first) = self.conns[&conn].queue.front()
+                    && let Waiting::SetWatches { lists, .. } = &first.waiting
+                {
+                    zxid = zxid.min(Zxid::from_wire(lists.relative_zxid.max(0)));
+                }
                 let pong = reply::header(xid::PING, zxid, ErrorCode::Ok);
                 self.send(conn, pong, out.outbox);
                 self.finish_ping(conn, zxid, out.now.mono);
@@ -332,5 +338,21 @@ impl ClientConnections {
             c.paused = true;
             out.outbox.push(Output::ClientPause { conn, pause: true });
         }
+    }
+}
+
+/// The number of paths in a `setWatches` or `multiRead`, and 0 for any other request.
+fn listed_paths(request: &Request) -> usize {
+    match request {
+        Request::SetWatches(lists) => {
+            let one_shot = lists.data.len() + lists.exist.len() + lists.child.len();
+            one_shot + lists.persistent.len() + lists.recursive.len()
+        }
+        Request::Read(ReadRequest::MultiRead(ops)) => ops.len(),
+        Request::Read(_)
+        | Request::Write(_)
+        | Request::Sync { .. }
+        | Request::Auth(_)
+        | Request::Ping => 0,
     }
 }

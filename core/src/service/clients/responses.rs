@@ -113,6 +113,9 @@ impl ClientConnections {
         {
             self.close(conn, out.outbox);
         }
+        if applied.owner.is_some() || applied.closed_session.is_some() {
+            self.audit.forget(applied.header.session);
+        }
         while let Some((upto, conn)) = self.syncing.first().copied()
             && upto <= zxid
         {
@@ -147,6 +150,8 @@ impl ClientConnections {
             Some((conn, addr, write))
         });
         let write = written.as_ref().map(|(_, addr, write)| (*addr, &**write));
+        let orphan = self.audit.take_orphan(header.session, is_match);
+        let write = write.or(orphan.as_ref().map(|orphan| (orphan.addr, &*orphan.write)));
         let tree = out.database.tree();
         self.audit
             .applied(write, self.leads, applied, tree, out.outbox);

@@ -176,6 +176,11 @@ impl SessionTracker {
         }
     }
 
+    /// True from a session's expiry or close request until its transaction is applied.
+    pub fn is_closing(&self, session: SessionId) -> bool {
+        self.sessions.get(&session).is_some_and(|s| s.closing)
+    }
+
     /// Marks a session as closing, so that its further requests are rejected.
     pub fn set_closing(&mut self, session: SessionId) {
         if let Some(tracked) = self.sessions.get_mut(&session) {

@@ -25,7 +25,7 @@ pub use node::{Node, Owner, StoredStat, next_version};
 pub use nodes::PathHasher;
 pub use point_in_time::{SnapshotId, TreeLoader};
 
-use crate::base::limits::SORTED_CHILDREN_MAX;
+use crate::base::limits::{SORTED_CHILDREN_MAX, SORTED_NAME_BYTES_MAX};
 use crate::base::work::{self, Meter};
 use crate::base::{SessionId, Zxid};
 use crate::proto::{Acl, CreateOp, ErrorCode, EventType, MultiResult, Response, Stat};
@@ -182,24 +182,42 @@ impl DataTree {
         nodes
     }
 
-    /// The names of a node's children. They are in ascending order, unless there are more than
-    /// [`SORTED_CHILDREN_MAX`].
-    pub fn child_names(&self, node: &Node) -> Vec<&str> {
+    /// The names of a node's children in UTF-8, or `None` if their encoding in a response would
+    /// exceed `bytes_max`. In that case no name is read. The names are in ascending order, unless
+    /// they exceed [`SORTED_CHILDREN_MAX`] or [`SORTED_NAME_BYTES_MAX`].
+    pub fn child_names_within(&self, node: &Node, bytes_max: usize) -> Option<Vec<&[u8]>> {
+        // Each name has a length prefix and at least one byte.
+        if node.child_count() * 5 > bytes_max {
+            return None;
+        }
         // The parent's path may be far longer than the names, so it is not read for each child.
         let start = match node.path_bytes().len() {
             1 => 1,
             len => len + 1,
         };
-        let names = self.nodes.children(node).map(|child| {
+        let (mut names, mut bytes) = (Vec::with_capacity(node.child_count()), 0);
+        for child in self.nodes.children(node) {
             let name = &child.path_bytes()[start..];
-            self.meter().charge(work::LOOKUP + work::scan(name.len()));
-            str::from_utf8(name).expect("paths are valid UTF-8")
-        });
-        let mut names: Vec<&str> = names.collect();
-        if names.len() <= SORTED_CHILDREN_MAX {
+            self.meter().charge(work::LOOKUP);
+            bytes += 4 + name.len();
+            if bytes > bytes_max {
+                return None;
+            }
+            names.push(name);
+        }
+        self.meter().charge(work::scan(bytes));
+        if names.len() <= SORTED_CHILDREN_MAX && bytes <= SORTED_NAME_BYTES_MAX {
             names.sort();
         }
-        names
+        Some(names)
+    }
+
+    /// The names of a node's children, in the order of [`DataTree::child_names_within`]. This
+    /// validates every name, so do not use it to serve a client.
+    pub fn child_names(&self, node: &Node) -> Vec<&str> {
+        let names = self.child_names_within(node, usize::MAX).into_iter();
+        let text = |name| str::from_utf8(name).expect("paths are valid UTF-8");
+        names.flatten().map(text).collect()
     }
 
     /// A session's ephemeral nodes, in order of their paths.
