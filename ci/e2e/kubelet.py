@@ -181,6 +181,7 @@ class Cluster:
     def __init__(self, directory, programs):
         self.directory, self.addresses = directory, itertools.count(2)
         self.pods, self.objects, self.statefulset = {}, [], None
+        self.is_dns_stale = False
         run("ip link set lo up", "ip link add pods up address 02:00:00:00:00:01 type bridge")
         run(f"ip address add {SERVICE_ADDRESS}/24 dev pods")
         for name in ("bin", "essential"):
@@ -268,7 +269,7 @@ class Cluster:
         lines = ["127.0.0.1 localhost"]
         for pod in self.pods.values():
             host = f"{pod.name}.{name}.{NAMESPACE}.svc.cluster.local"
-            address = pod.address if pod.is_started else old.get(host)
+            address = pod.address if pod.is_started and not self.is_dns_stale else old.get(host)
             is_selected = service["selector"].items() <= pod.template["metadata"]["labels"].items()
             if address and is_selected and (pod.is_ready or service.get("publishNotReadyAddresses")):
                 lines.append(f"{address} {host}")

@@ -154,6 +154,18 @@ def test_rolling_update_new_addresses_and_deleted_volume(cluster):
             writer.check(f"volume {ordinal} deleted", 3)
 
 
+def test_a_rolling_update_waits_while_dns_returns_old_addresses(cluster):
+    with installed(cluster, {}) as writer:
+        writer.check("first start", 3)
+        old = dict(cluster.pods)
+        cluster.is_dns_stale = True
+        cluster.helm({"config": {"jute.maxbuffer": 4_000_000}})
+        cluster.wait(lambda: old[1].is_terminating or "DNS cache" in cluster.pods[2].probe("readinessProbe")[1])
+        assert not old[1].is_terminating, "the second pod was stopped while its peers could not reach the first"
+        cluster.is_dns_stale = False
+        writer.check("rolling update", 3)
+
+
 @pytest.mark.parametrize("tls", [{}, QUORUM_TLS], ids=["plain", "tls"])
 @pytest.mark.parametrize("volumes", ["retained", "deleted"])
 def test_scaling(cluster, volumes, tls):

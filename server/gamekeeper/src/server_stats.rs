@@ -26,6 +26,11 @@ pub const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving 
 /// ZooKeeper's default trace mask. Gamekeeper has no trace mask.
 pub const TRACE_MASK: u32 = 306;
 
+/// How long after its start a follower delays its readiness for voters that cannot reach it, in ms.
+/// Without the delay, a rolling restart that changes IP addresses could leave a majority whose
+/// members cannot reach each other.
+const DNS_CACHE_MS_MAX: u64 = 90_000;
+
 /// Whether the server serves clients, possibly in read-only mode.
 pub fn is_serving(server: &Server) -> bool {
     server.role().serves() || server.clients().is_read_only()
@@ -98,6 +103,13 @@ pub fn readiness(server: &Server, now: Now) -> Result<(), String> {
         "this server is not in contact with a quorum"
     } else if mode(server) == "follower" && !votes(server) {
         "this server serves clients, but cannot vote until the leader admits its new incarnation"
+    } else if mode(server) == "follower"
+        && ms(now.mono.0) < DNS_CACHE_MS_MAX
+        && let Some(voter) = zab.and_then(|zab| zab.one_way_voters().next())
+    {
+        return Err(format!(
+            "server {voter} has not connected to this server yet: its DNS cache may have an old address"
+        ));
     } else {
         return Ok(());
     };

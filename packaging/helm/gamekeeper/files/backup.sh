@@ -14,7 +14,8 @@ fi
 cd /backup
 rm -rf incomplete
 mkdir incomplete
-gamekeeper export /etc/gamekeeper/export.cfg --to incomplete
+# The export cannot query the server from this pod, and would warn although the check above has passed.
+gamekeeper export /etc/gamekeeper/export.cfg --to incomplete 2>&1 | sed '/is not known to have a quorum/d'
 name=$(date -u +%Y-%m-%dT%H-%M-%SZ)
 mv -T incomplete "$name"
 sync .

@@ -22,8 +22,9 @@ spec:
       template:
         metadata:
           labels:
-            {{- include "gamekeeper.releaseLabels" . | nindent 12 }}
-            app.kubernetes.io/component: backup
+            {{- $labels := include "gamekeeper.releaseLabels" . | fromYaml }}
+            {{- merge (dict "app.kubernetes.io/component" "backup") $labels .Values.podLabels | toYaml | nindent 12 }}
+          annotations: {{ toJson .Values.podAnnotations }}
         spec:
           {{- include "gamekeeper.pod" . | nindent 10 }}
           restartPolicy: Never
