@@ -136,6 +136,8 @@ pub fn sweep(system: &impl System, options: &SweepOptions) -> Result<SweepSummar
         }
         done
     })?;
+    // Nothing polls the flag after the sweep, so the next signal must exit the process.
+    interrupted.store(true, Ordering::Relaxed);
     bar.finish_and_clear();
     let results = results.into_inner().expect("a worker does not panic");
     Ok(results.tally.summary())
