@@ -15,7 +15,7 @@ everything after the faults have healed, pass the servers' transaction logs (`zk
 DIR`, once per server), or check a prefix of the file (`head -n N FILE | zkcheck -`).";
 
 /// The reason given for a history without a completed request.
-const EMPTY: &str = "nothing was checked: no request received a response";
+const EMPTY: &str = "nothing was checked: every request failed or got no response";
 const EMPTY_HINT: &str =
     "Did the recorder reach the servers, and did clients send anything while it ran?";
 
