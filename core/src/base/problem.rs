@@ -50,8 +50,8 @@ pub enum Problem {
     TakeoverLacksFiles(Vec<ServerId>),
     #[error(
         "the takeover needs Apache ZooKeeper's transaction log on a majority of the voters, but servers {} have \
-         none. Correct their dataLogDir and mounts, and restart them. If ZooKeeper never logged a transaction, \
-         use `gamekeeper undo-takeover` and `gamekeeper import`",
+         none, or an outdated one. Correct their dataLogDir and mounts, and restart them. If those are correct, \
+         see \"If the takeover does not finish\" in MIGRATING.md",
         id_list(.0)
     )]
     TakeoverLacksLogs(Vec<ServerId>),

@@ -3,7 +3,7 @@
 use crate::data::{self, ServerData};
 use crate::zoo_cfg::ZooCfg;
 use crate::{host_config, print_line};
-use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId};
+use gamekeeper_core::base::{EnsembleId, Epoch, ReplicaId, ServerId, Zxid};
 use gamekeeper_core::members::Configuration;
 use gamekeeper_core::replication::log::StoreConfig;
 use gamekeeper_core::replication::zab::status::{PeerState, Position, Status};
@@ -142,6 +142,12 @@ fn is_more_recent(peer: Position, own: Position) -> bool {
     Position { current, ..peer } > own
 }
 
+/// The last zxid that a peer's imported data had in its old ensemble.
+fn last_imported(status: &Status) -> Option<Zxid> {
+    let last = status.origin.map(|origin| origin.last);
+    last.filter(|last| *last != Zxid::ZERO)
+}
+
 fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
     let (last, tree) = (data.database.last_zxid(), data.database.tree());
     let own = position(data);
@@ -159,7 +165,10 @@ fn report(data: &ServerData, old: &Configuration, survey: &Survey) {
             Err(error) => format!("unreachable ({})", error.reason),
             Ok((Some(other), _)) if other != old.ensemble => format!("belongs to ensemble {other}"),
             Ok((_, PeerState::Unavailable)) => "running, and waiting for its disk".into(),
-            Ok((None, _)) => "empty".into(),
+            Ok((None, _)) => match status.as_deref().ok().and_then(last_imported) {
+                Some(zxid) => format!("holds an import up to zxid {zxid}"),
+                None => "empty".into(),
+            },
             Ok((_, PeerState::Looking { position, .. })) if is_more_recent(position, own) => {
                 format!("has a MORE RECENT log, up to zxid {}", position.last)
             }
@@ -184,6 +193,15 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     if let Some(status) = statuses().find(|status| status.retired.contains(&old.ensemble)) {
         return Err(format!(
             "server {} has already been recovered: move this server's data away and start it, so that it joins",
+            status.replica.server
+        ));
+    }
+    // The zxids of different histories are not comparable, so any import may be the newer data.
+    if let Some(status) = statuses().find(|status| last_imported(status).is_some()) {
+        return Err(format!(
+            "server {} holds imported data, which a recovery would discard although it may be more recent. To keep \
+             that data, move this server's directory `gamekeeper` away, and import or take over here too. To \
+             discard it, stop that server and run the command again. Nothing was changed",
             status.replica.server
         ));
     }
@@ -250,7 +268,6 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use gamekeeper_core::base::Zxid;
 
     #[test]
     fn a_repaired_log_is_compared_by_its_last_zxid() {

@@ -58,6 +58,7 @@ mod tests;
 pub use inspect::{FileContent, read_epochs, read_file};
 pub use missing_files::{MissingFile, check_complete};
 pub use record::span as record_bytes;
+pub use space::import_bytes;
 pub use store::Store;
 
 use crate::base::FeatureLevel;

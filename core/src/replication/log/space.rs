@@ -32,6 +32,17 @@ const TIGHT_CHECKS: u32 = 60;
 /// The lower bound of the segment size on a disk that is nearly full, in bytes.
 const SEGMENT_BYTES_MIN: u64 = 4096;
 
+/// The margin of a volume that stores snapshots of this size, in bytes. It grows with the state,
+/// which bounds the cost of the snapshots.
+fn margin(reserve_bytes: u64, volume: Volume, snapshot_bytes: u64) -> u64 {
+    reserve_bytes.min(volume.total_bytes / VOLUME_PARTS) + snapshot_bytes / 8
+}
+
+/// The free space that a volume needs in order not to be low after an import, in bytes.
+pub fn import_bytes(reserve_bytes: u64, volume: Volume, size: SnapshotSize) -> u64 {
+    size.expected + size.most + margin(reserve_bytes, volume, size.expected)
+}
+
 /// The store's own writes, in bytes. They are used to estimate the free space between two
 /// measurements.
 #[derive(Clone, Copy, Debug, Default)]
@@ -139,8 +150,6 @@ impl SpaceMonitor {
     fn headroom(&self, usage: Usage) -> Option<[Headroom; 2]> {
         let (space, then) = self.measured?;
         let wide = i128::from;
-        let reserve =
-            |volume: Volume| wide(self.reserve_bytes.min(volume.total_bytes / VOLUME_PARTS));
         let (logged, queued) = (wide(usage.logged - then.logged), wide(usage.queued));
         let needed = self
             .state
@@ -151,8 +160,7 @@ impl SpaceMonitor {
             // A queued record may add its size to the state. It may also add more distinct ACLs
             // than a snapshot can deduplicate.
             pending: queued + wide(self.state.most - self.state.expected),
-            // The margin grows with the state, which bounds the cost of the snapshots.
-            margin: reserve(space.data) + wide(self.state.expected / 8),
+            margin: wide(margin(self.reserve_bytes, space.data, self.state.expected)),
         };
         let Some(log) = space.log else {
             data.bytes -= logged;
@@ -165,7 +173,7 @@ impl SpaceMonitor {
         let log = Headroom {
             bytes: wide(log.free_bytes) - logged,
             pending: queued,
-            margin: reserve(log),
+            margin: wide(margin(self.reserve_bytes, log, 0)),
         };
         Some([data, log])
     }

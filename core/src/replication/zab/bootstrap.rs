@@ -124,7 +124,8 @@ fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
         wanted.map(|voter| voter.replica.server).collect()
     };
     let without_files = ids(|voter| voter.origin.is_none());
-    let without_log = ids(|voter| voter.position.last == Zxid::ZERO);
+    let without_log =
+        ids(|voter| voter.position.last == Zxid::ZERO || voter.origin == Some(Position::default()));
     if !without_files.is_empty() {
         Err(Problem::TakeoverLacksFiles(without_files))
     } else if 2 * without_log.len() >= voters.len() {

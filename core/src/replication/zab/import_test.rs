@@ -49,7 +49,6 @@ fn must_serve(mut cluster: TestCluster) {
     cluster.start_all();
     cluster.run_until(5_000, "all serve", TestCluster::is_serving);
     cluster.commit_everywhere(100);
-    // A read-only client may have seen the zxid of any import.
     let mut servers = cluster.servers.values();
     assert!(servers.all(|server| Some(last_of(&server.state)) > highest));
 }
@@ -99,4 +98,14 @@ fn a_takeover_needs_files_on_every_voter_and_logs_on_a_majority() {
         let line = format!("s1 reports {problem}");
         assert!(cluster.transcript.contains(&line), "{line}");
     }
+}
+
+#[test]
+fn an_import_from_an_outdated_log_does_not_count_toward_the_majority() {
+    let mut cluster = takeover([Some((2, 2, 9)); 3], ServerId(1));
+    cluster.server(ServerId(3)).disk.origin = Some(Position::default());
+    cluster.server(ServerId(2)).disk.origin = Some(Position::default());
+    cluster.start_all();
+    cluster.wait(5_000);
+    assert_eq!(cluster.leader(), None);
 }

@@ -46,8 +46,12 @@ pub fn dump(path: &Path, out: &mut impl Write) -> Result<(), String> {
             sessions.chain(nodes).collect()
         }
         None => {
-            let txns = zookeeper::read_log(path).map_err(at)?;
-            txns.iter()
+            let log = zookeeper::read_log(path).map_err(at)?;
+            if let Some(error) = log.corruption {
+                return Err(at(error));
+            }
+            log.txns
+                .iter()
                 .map(|logged| txn_line(&logged.header, &logged.txn))
                 .collect()
         }

@@ -2,7 +2,7 @@
 //! missing.
 
 use super::replay::State;
-use super::zookeeper::{self, LoggedTxn, Snapshot};
+use super::zookeeper::{self, Log, LoggedTxn, Snapshot};
 use super::{ReadOptions, at};
 use gamekeeper_core::base::Zxid;
 use gamekeeper_core::service::database::Database;
@@ -23,6 +23,10 @@ pub struct History {
     /// The transactions that begin an epoch. The counter restarts with each epoch, so the zxids do
     /// not reveal whether the end of the previous epoch is missing.
     restarts: Vec<Zxid>,
+    /// The restarts that follow a [torn](Log::is_torn) file, which may have lost its end.
+    suspect_restarts: Vec<Zxid>,
+    /// The highest zxid in the logs that were read, or in their names.
+    log_end: Zxid,
     accept_loss: bool,
     is_incomplete: Cell<bool>,
 }
@@ -34,7 +38,7 @@ impl History {
         let headers = || {
             let mut headers = Vec::new();
             for (named, path) in &logs {
-                headers.extend(read_log(*named, path)?.iter().map(|txn| txn.header));
+                headers.extend(read_log(*named, path)?.txns.iter().map(|txn| txn.header));
             }
             Ok(headers)
         };
@@ -65,6 +69,8 @@ impl History {
             start,
             txns: Vec::new(),
             restarts: Vec::new(),
+            suspect_restarts: Vec::new(),
+            log_end: Zxid::ZERO,
             accept_loss: options.accept_loss,
             is_incomplete: Cell::new(false),
         };
@@ -112,7 +118,17 @@ impl History {
         self.is_incomplete.get()
     }
 
-    fn report_loss(&self, error: String) -> Result<(), String> {
+    /// True if the log ends before the snapshot begins. Either the log is an outdated copy, or the
+    /// snapshot came from a leader and nothing has been written since. `state` is the result of
+    /// [`History::replay`].
+    pub fn has_outdated_log(&self, state: &State<'_>) -> bool {
+        // No transaction has the zxid of the start of an epoch.
+        self.log_end < self.start
+            && (self.start.counter() > 0 || self.log_end < state.newest_change())
+    }
+
+    /// Fails with `error`, unless the operator has accepted the loss.
+    pub fn report_loss(&self, error: String) -> Result<(), String> {
         if !self.accept_loss {
             return Err(format!(
                 "{error}, or accept the loss with `gamekeeper import --accept-loss`"
@@ -133,9 +149,18 @@ impl History {
         // snapshot.
         let next = Zxid(self.start.0.saturating_add(1));
         let first = logs.iter().rposition(|(zxid, _)| *zxid <= next);
+        let mut is_suspect = false;
         for (named, path) in &logs[first.unwrap_or(0)..] {
-            for txn in read_log(*named, path)? {
+            let log = read_log(*named, path)?;
+            if let Some(error) = log.corruption {
+                let hint = "leave the file unchanged. Import the data of another server";
+                self.report_loss(at(path, format!("{error}: {hint}")))?;
+            }
+            let end = log.txns.last().map(|txn| txn.header.zxid);
+            self.log_end = self.log_end.max(end.unwrap_or(*named));
+            for txn in log.txns {
                 let (last, zxid) = (self.last(), txn.header.zxid);
+                let follows_suspect = std::mem::take(&mut is_suspect);
                 // The snapshot already has this transaction. Gaps up to the snapshot's zxid are
                 // normal on a server that received the snapshot from a leader.
                 if zxid <= last {
@@ -150,9 +175,12 @@ impl History {
                 }
                 if zxid.0 != last.0 + 1 {
                     self.restarts.push(zxid);
+                    self.suspect_restarts
+                        .extend(follows_suspect.then_some(zxid));
                 }
                 self.txns.push(txn);
             }
+            is_suspect |= log.is_torn;
         }
         Ok(self.last())
     }
@@ -179,6 +207,12 @@ impl History {
             state.apply(&txn.header, &txn.txn);
             if self.restarts.binary_search(&zxid).is_ok() {
                 restart = Some(zxid);
+            }
+            if self.suspect_restarts.contains(&zxid) && txn.digest != Some(state.digest()) {
+                self.report_loss(format!(
+                    "the log file before zxid {zxid} is incomplete, and no digest shows that nothing is missing: \
+                     {RESTORE_LOG}"
+                ))?;
             }
             let Some(digest) = txn.digest else { continue };
             let is_equal = digest == state.digest();
@@ -253,14 +287,14 @@ fn empty_start(logs: &Files) -> Option<(Zxid, Snapshot)> {
     })
 }
 
-fn read_log(named: Zxid, path: &Path) -> Result<Vec<LoggedTxn>, String> {
-    let txns = zookeeper::read_log(path).map_err(|error| at(path, error))?;
-    match txns.first().map(|txn| txn.header.zxid) {
+fn read_log(named: Zxid, path: &Path) -> Result<Log, String> {
+    let log = zookeeper::read_log(path).map_err(|error| at(path, error))?;
+    match log.txns.first().map(|txn| txn.header.zxid) {
         Some(zxid) if zxid != named => Err(at(
             path,
             format!("the log begins at zxid {zxid}, but its name says {named}: {RESTORE_LOG}"),
         )),
-        Some(_) | None => Ok(txns),
+        Some(_) | None => Ok(log),
     }
 }
 

@@ -19,14 +19,15 @@ pub use until::Until;
 
 use crate::takeover::origin;
 use crate::zoo_cfg::ZooCfg;
+use gamekeeper_core::base::disk::SnapshotSize;
 use gamekeeper_core::base::limits::{EPOCH_MAX, EPOCHS_AHEAD_MAX};
-use gamekeeper_core::base::{Epoch, Zxid};
-use gamekeeper_core::replication::log::{EpochRecord, StoreConfig};
+use gamekeeper_core::base::{Epoch, SessionId, Zxid};
+use gamekeeper_core::replication::log::{EpochRecord, StoreConfig, import_bytes};
 use gamekeeper_core::replication::zab::status::Position;
 use gamekeeper_core::server::recover::close_sessions;
 use gamekeeper_core::service::database::Database;
-use gamekeeper_core::service::tree::{DataTree, StoredStat, path};
-use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk};
+use gamekeeper_core::service::tree::{DataTree, Owner, StoredStat, path};
+use gamekeeper_tokio::disk::{DirectoryLock, TokioDisk, volume_of};
 use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
 use std::fmt::Display;
 use std::fs;
@@ -144,13 +145,24 @@ pub async fn import(
     } else if let Some(dirs) = find_store(from, from_logs)? {
         read_store(cfg, config, &dirs, options).await?
     } else {
-        read_apache(&apache_dir(from), &apache_dir(from_logs), options)?
+        read_apache(
+            &apache_dir(from),
+            &apache_dir(from_logs),
+            options,
+            counts_logs(cfg),
+        )?
     };
     // Clients may hold locks that they acquired after the restored point.
     if ends_sessions || options.until.is_some() {
         close_sessions(&mut database, 0);
     }
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
+    match check_space(cfg, &database) {
+        // A takeover can still be undone now, but not once the server rejects writes.
+        Err(error) if cfg.takes_over => return Err(error),
+        Err(error) => warn!(%error, "this server may reject writes or be unable to join"),
+        Ok(()) => {}
+    }
     become_owner(cfg)?;
     let disk = TokioDisk::open_for_import(&dir, log_dir.as_deref());
     let disk = disk.and_then(|disk| origin::write(&dir, position).map(|()| disk));
@@ -166,9 +178,36 @@ pub async fn import(
 }
 
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
-pub fn count_nodes(dir: &Path, log_dir: &Path) -> Result<usize, String> {
-    let (database, _) = read_apache(dir, log_dir, ReadOptions::default())?;
+pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, String> {
+    let (database, _) = read_apache(dir, log_dir, ReadOptions::default(), counts_logs(cfg))?;
+    check_space(cfg, &database)?;
     Ok(database.tree().node_count())
+}
+
+/// Checks that the disks have space for an import of `database` and for the disk reserve.
+fn check_space(cfg: &ZooCfg, database: &Database) -> Result<(), String> {
+    let log = cfg.log_dir.iter().map(|dir| (dir, SnapshotSize::default()));
+    for (dir, size) in log.chain([(&cfg.data_dir, database.snapshot_size())]) {
+        let own = own_dir(dir);
+        let Some(volume) = own
+            .ancestors()
+            .find_map(|dir| volume_of(&fs::File::open(dir).ok()?).ok())
+        else {
+            continue;
+        };
+        let needed = import_bytes(cfg.disk_reserve_bytes, volume, size);
+        if cfg.disk_reserve_bytes > 0 && volume.free_bytes < needed {
+            let (free, needed) = (volume.free_bytes >> 20, needed.div_ceil(1 << 20));
+            return Err(at(
+                dir,
+                format!(
+                    "{free} MiB are free, but the data and the disk reserve need {needed} MiB: move other files to \
+                 another file system, or enlarge this one"
+                ),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Replaces the data of a stopped server.
@@ -299,23 +338,60 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
     imported(state, last, file)
 }
 
-fn read_apache(dir: &Path, log_dir: &Path, options: ReadOptions) -> Result<Imported, String> {
+/// True if bootstrap verifies that a majority of several voters has a current log.
+fn counts_logs(cfg: &ZooCfg) -> bool {
+    cfg.takes_over && !cfg.is_standalone()
+}
+
+/// Reads Apache ZooKeeper's directories. An outdated log is an error unless bootstrap
+/// [counts logs](counts_logs).
+fn read_apache(
+    dir: &Path,
+    log_dir: &Path,
+    options: ReadOptions,
+    counts_logs: bool,
+) -> Result<Imported, String> {
     let history = History::read(dir, log_dir, options)?;
     let replayed = history.replay();
     let (state, last) = replayed.map_err(|error| at(log_dir, error))?;
     if options.until.is_some() {
         info!(zxid = %last, "read the last transaction");
     }
+    let has_outdated_log = history.has_outdated_log(&state);
+    if has_outdated_log && (options.accept_loss || !counts_logs) {
+        let hint = "specify the current log directory with dataLogDir or --from-logs, or import the data of another server";
+        history.report_loss(at(
+            log_dir,
+            format!("the log ends before the snapshot begins: {hint}"),
+        ))?;
+    }
     let (database, mut origin) = imported(state, last, dir)?;
     // Data with a gap may have a high last zxid and still lack writes. Epoch zero makes the
     // bootstrap prefer any complete import.
     if history.is_incomplete() {
         origin.current = Epoch::ZERO;
+    } else if has_outdated_log {
+        warn!(
+            dir = %log_dir.display(),
+            "the log ends before the snapshot begins, so this server counts as having no log; check that this is \
+             the current log directory"
+        );
+        origin = Position::default();
     }
     Ok((database, origin))
 }
 
 fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, String> {
+    let is_ambiguous = |(id, _): &(SessionId, _)| Owner::of_stored(id.0) != Owner::Session(*id);
+    if let Some((session, _)) = state.sessions.iter().find(is_ambiguous) {
+        return Err(at(
+            from,
+            format!(
+                "the ephemeral nodes of session {session} would look like TTL nodes, because ZooKeeper server 255 \
+             created that session: give that server another id, and restart the clients that it had"
+            ),
+        ));
+    }
     let nodes = state.end_lost_sessions(last);
     if nodes > 0 {
         warn!(nodes, "deleted ephemeral nodes whose sessions have ended");
@@ -327,8 +403,6 @@ fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, S
     let known = epoch("acceptedEpoch")
         .max(epoch("currentEpoch"))
         .max(last.epoch());
-    // Servers that import the same data within the same minute get the same zxid, so they need no
-    // snapshot transfer when they form an ensemble.
     let zxid = Zxid::new(epoch_of_import(known), last.counter());
     let database = database_of(state, zxid).map_err(|error| at(from, error))?;
     let current = epoch("currentEpoch").max(last.epoch());

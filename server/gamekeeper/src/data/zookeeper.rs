@@ -294,16 +294,30 @@ pub struct LoggedTxn {
     pub digest: Option<u64>,
 }
 
-/// The transactions of a log file, in order. The file may end with an incomplete record.
+/// The content of a log file.
+pub struct Log {
+    /// The transactions up to the first incomplete record, in order.
+    pub txns: Vec<LoggedTxn>,
+    /// True if there is an incomplete record or header, which a crash can leave.
+    pub is_torn: bool,
+    /// Describes the corruption, if intact records follow the incomplete one.
+    pub corruption: Option<String>,
+}
+
+/// Reads a log file.
 ///
 /// # Errors
-/// If a record is corrupt.
-pub fn read_log(path: &Path) -> Result<Vec<LoggedTxn>, String> {
+/// If a complete record is corrupt.
+pub fn read_log(path: &Path) -> Result<Log, String> {
     let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
     // A server that stopped while it created the file leaves no complete header (ZOOKEEPER-2332).
     let is_unwritten = bytes.len() < HEADER_BYTES && log_header().starts_with(&bytes);
     if is_unwritten || without_zeros(&bytes).is_empty() {
-        return Ok(Vec::new());
+        return Ok(Log {
+            txns: Vec::new(),
+            is_torn: true,
+            corruption: None,
+        });
     }
     let mut from = content(&bytes, LOG_MAGIC)?;
     let mut txns = Vec::new();
@@ -316,13 +330,13 @@ pub fn read_log(path: &Path) -> Result<Vec<LoggedTxn>, String> {
         let txn = decode(payload);
         txns.push(txn.map_err(|error| format!("the record that ends at byte {at}: {error}"))?);
     }
-    if contains_record(without_zeros(&bytes[at..])) {
-        return Err(format!(
-            "the log is corrupt at byte {at}, and continues afterwards: use the data of another server, or \
-             truncate the file to {at} bytes to accept the loss"
-        ));
-    }
-    Ok(txns)
+    let rest = without_zeros(&bytes[at..]);
+    let corruption = || format!("the log is corrupt at byte {at}, and continues afterwards");
+    Ok(Log {
+        txns,
+        is_torn: !rest.is_empty(),
+        corruption: contains_record(rest).then(corruption),
+    })
 }
 
 fn decode(payload: &[u8]) -> Result<LoggedTxn, TxnError> {

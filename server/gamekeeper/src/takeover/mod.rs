@@ -95,7 +95,7 @@ pub fn rehearse(cfg: &ZooCfg) -> Result<String, String> {
         let own = own_dir(&cfg.data_dir);
         return Ok(at(&own, "the takeover will keep this manual import"));
     }
-    let nodes = data::count_nodes(&apache::dir(cfg), &apache::log_dir(cfg))?;
+    let nodes = data::count_nodes(cfg, &apache::dir(cfg), &apache::log_dir(cfg))?;
     Ok(at(
         &apache::dir(cfg),
         format!("{nodes} nodes can be taken over"),
@@ -308,8 +308,8 @@ fn require_log(cfg: &ZooCfg) -> Result<(), String> {
 /// The error of an undo on a server whose ZooKeeper data may be outdated.
 fn cannot_undo(why: &str) -> String {
     format!(
-        "cannot undo the takeover: {why}. Leave {APACHE_DIR} in place, run this command on all other voters, and \
-         count those on which it succeeds without --majority-undone.\n\
+        "cannot undo the takeover: {why}. Leave {APACHE_DIR} in place. If the other voters that you can reach are \
+         a majority, run this command on them, and count those on which it succeeds without --majority-undone.\n\
          * More than half of the voters: Gamekeeper has committed no write. Repeat the command here with \
          --majority-undone.\n\
          * Otherwise: ZooKeeper's data may be outdated, so do not start ZooKeeper. Follow \"Rolling back\" in \

@@ -230,3 +230,23 @@ fn a_recovered_server_needs_a_quorum_port() {
     assert_eq!(all[0].wait_exit(), Some(1));
     all[0].wait_log(NEEDS_LINE);
 }
+
+#[test]
+fn recovery_does_not_discard_the_import_of_another_server() {
+    let all = hosts::<3>();
+    bootstrap(&all, "");
+    kill_all(&all);
+    let backup = tempfile::tempdir().expect("makes a directory");
+    let path = backup.path().to_str().expect("is UTF-8");
+    assert_eq!(all[1].run("export", &["--to", path]).0, Some(0));
+    all[1].wipe();
+    assert_eq!(all[1].run("import", &["--from", path]).0, Some(0));
+    all[1].start();
+    all[1].wait_unready("bootstrap needs every voter");
+    recover(
+        &all[0],
+        &["--accept-loss"],
+        2,
+        "server 2 holds imported data",
+    );
+}

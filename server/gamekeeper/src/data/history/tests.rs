@@ -48,7 +48,7 @@ fn error_of(snapshot: u64, corrupt: &[u64], logs: &[(u64, Vec<u8>)]) -> String {
     for (zxid, bytes) in logs {
         write("log", *zxid, bytes);
     }
-    read_apache(dir.path(), dir.path(), ReadOptions::default())
+    read_apache(dir.path(), dir.path(), ReadOptions::default(), false)
         .err()
         .unwrap_or_default()
 }
@@ -159,7 +159,8 @@ impl Apache {
     fn import(&self, until: Option<&str>, accept_loss: bool) -> Result<Database, String> {
         let until = until.map(|text| text.parse::<Until>().expect("is valid"));
         let dir = self.dir.path();
-        read_apache(dir, dir, ReadOptions { until, accept_loss }).map(|(database, _)| database)
+        read_apache(dir, dir, ReadOptions { until, accept_loss }, false)
+            .map(|(database, _)| database)
     }
 
     /// The imported nodes that the test has created, or the error.
@@ -284,7 +285,7 @@ fn extreme_zxids_are_rejected_or_usable() {
     };
     apache.log(1, &[open]);
     apache.snapshot(EPOCH - 1);
-    let mut database = apache.import(None, false).expect("imports");
+    let mut database = apache.import(None, true).expect("imports");
     close_sessions(&mut database, 0);
     assert!(database.sessions().is_empty());
 }
@@ -325,7 +326,7 @@ fn a_restore_does_not_skip_what_only_a_leaders_snapshot_contains() {
 fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
     let origin = |apache: &Apache| {
         let (dir, until, accept_loss) = (apache.dir.path(), None, true);
-        let imported = read_apache(dir, dir, ReadOptions { until, accept_loss });
+        let imported = read_apache(dir, dir, ReadOptions { until, accept_loss }, false);
         imported.expect("the loss is accepted").1
     };
     let mut apache = Apache::new();
@@ -337,4 +338,35 @@ fn an_import_with_a_gap_ranks_below_an_older_complete_one() {
     assert!(origin(&apache) > older);
     fs::remove_file(apache.file("log", EPOCH + 2)).expect("deletes");
     assert!(origin(&apache) < older);
+}
+
+#[test]
+fn a_torn_log_before_a_new_epoch_needs_a_matching_digest() {
+    let (whole, next) = (log(&[1, 2]), (EPOCH + 1, log(&[EPOCH + 1])));
+    for length in [0, whole.len() - 70] {
+        let error = error_of(0, &[], &[(1, whole[..length].to_vec()), next.clone()]);
+        assert!(error.contains("no digest shows"), "{error}");
+    }
+    let mut apache = Apache::new();
+    apache.log(1, &[create("/a")]);
+    apache.log(EPOCH + 1, &[create("/b")]);
+    let first = fs::read(apache.file("log", 1)).expect("reads");
+    fs::write(apache.file("log", 1), [&first[..], b"torn"].concat()).expect("writes");
+    assert_eq!(apache.names(None, false), "ab");
+}
+
+#[test]
+fn a_log_that_ends_before_the_snapshot_is_rejected_or_ranks_last() {
+    for named in [2, EPOCH] {
+        let mut apache = Apache::new();
+        apache.log(1, &[create("/a")]);
+        apache.log(2, &[create("/b")]);
+        apache.snapshot(named);
+        assert_eq!(apache.names(None, false), "ab");
+        fs::remove_file(apache.file("log", 2)).expect("deletes");
+        assert!(apache.names(None, false).contains("before the snapshot"));
+        let dir = apache.dir.path();
+        let (_, origin) = read_apache(dir, dir, ReadOptions::default(), true).expect("imports");
+        assert_eq!(origin, Default::default());
+    }
 }
