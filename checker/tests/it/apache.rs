@@ -92,8 +92,8 @@ fn names(from: u32, to: u32) -> Vec<String> {
 }
 
 /// Sixty sessions expire one by one, and only the reads of another client show the order. The
-/// search tries only a few zxids, because each read that shows or misses an ephemeral node limits
-/// the end of its session.
+/// search tries only a few zxids, because each read shows whether an ephemeral node still exists,
+/// and so bounds the zxid at which the node's session ended.
 #[test]
 fn mass_session_expiry_is_ordered_by_reads_of_ephemeral_nodes() {
     const MANY: u32 = 60;
@@ -334,15 +334,15 @@ fn known(builder: &mut Builder, property: Property) {
     assert_eq!(verdict.property(), Some(property), "{verdict}");
 }
 
-/// The leader checks a write against the ACL from before a setACL that it has not applied yet.
+/// Until the leader has applied a setACL, it checks later writes against the old ACL.
 #[test]
 fn check_against_a_just_replaced_acl_is_a_known_bug() {
     let ann = || vec![Acl::new(31, "digest", "ann:x")];
     let builder = |before: Vec<Acl>, after: Vec<Acl>, pause_ms: u64| {
         let mut builder = Builder::new(start(before));
         builder.open(1);
-        // An ephemeral node makes the end of the session a candidate, so that the search is
-        // exercised too.
+        // With an ephemeral node, the checker must consider whether and when the session ended, so
+        // this test also exercises the search.
         builder.create(1, "/e", EPHEMERAL, 8);
 
         let mut stat = run_stat();

@@ -20,7 +20,7 @@ async fn expect(watcher: OneshotWatcher, event: EventType, path: &str) {
     assert_eq!((got.event_type, &*got.path), (event, path));
 }
 
-/// The next event of a node; what happens to the connection is reported too.
+/// Returns the next node event, skipping the session events that the watcher also reports.
 async fn next(watcher: &mut PersistentWatcher) -> (EventType, String) {
     loop {
         let got = watcher.changed().await;

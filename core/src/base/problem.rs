@@ -138,6 +138,7 @@ fn remedy(file: &Roles, ensemble: &Roles) -> &'static str {
         "That removes half of the voters or more. Shrink in smaller steps, or run `gamekeeper recover` if the \
          other servers are gone"
     } else {
-        "The membership changes when a majority of the current and of the listed voters run with the same list"
+        "The membership changes when a majority of the current voters and a majority of the listed \
+         voters run with the same server list"
     }
 }

@@ -14,8 +14,8 @@
 //! * A connection receives its notifications in the order of the events, one for each event.
 //! * Publishing an event costs one pass over its path. Marking costs an amortised constant for each
 //!   connection that becomes behind.
-//! * A connection passes the events that do not concern it at the cost of its own watches, or of
-//!   the paths in the log if those are fewer.
+//! * Skipping a run of events that do not concern a connection takes time proportional to the
+//!   number of paths that it watches or the number of paths in the log, whichever is smaller.
 
 use super::{Modes, PathId, WatchTable};
 use crate::base::limits::EVENT_LOG_BYTES_MAX;
