@@ -25,7 +25,7 @@ pub struct Limits {
     /// connection is closed. See [`unread_bytes`] and [`immediate_response_bytes`].
     pub client_backlog_bytes: usize,
     /// Maximum size of the response to a read, in bytes. A read that exceeds it fails with an
-    /// error.
+    /// error. A server scales the value with `jute.maxbuffer`.
     pub response_bytes_max: usize,
     /// The budget of a step, in [units of work](super::work). Once it is spent, everything that can
     /// wait is deferred to a later step.
@@ -57,7 +57,7 @@ impl Default for Limits {
             conn_bytes: 4 << 20,
             request_bytes: 128 << 20,
             client_backlog_bytes: CLIENT_BACKLOG_BYTES_MAX,
-            response_bytes_max: FRAME_BYTES_CEILING,
+            response_bytes_max: 32 << 20,
             step_work: 4 << 20,
             request_work: 128 << 20,
             window_bytes: 16 << 20,

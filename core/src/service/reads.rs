@@ -155,7 +155,7 @@ fn read(
             let bytes: usize = names.iter().map(|name| 4 + name.len()).sum();
             context.watch(r, WatchKind::Child)?;
             (context.namespaces).count_read(&r.path, bytes - 4 * names.len());
-            reply.reserve(bytes);
+            reply.reserve(bytes + SMALL_RESPONSE_BYTES);
             reply.vector(&names, |reply, name| reply.buffer(Some(name)));
             if matches!(request, ReadRequest::GetChildren2(_)) {
                 node.stat().write(reply);
