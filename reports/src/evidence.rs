@@ -70,7 +70,7 @@ mod tests {
         let evidence = Evidence::of(run.outcome.records(), &run.history);
         assert_eq!(evidence.records, BTreeSet::from([7]));
         assert_eq!(evidence.times, Some((2_500_000_000, 2_500_000_000)));
-        let text = "at 1.000002 s server 3 (process 2) delivered 0x1".to_string();
+        let text = "at 1.000002 s server 3 (start 2) delivered 0x1".to_string();
         let evidence = Evidence::of(&[text], &[]);
         assert_eq!(evidence.moments, BTreeSet::from([(3, 1_000_002_000)]));
     }

@@ -717,7 +717,7 @@ mod tests {
     #[test]
     fn message_received_at_the_violation_is_marked() {
         let dir = Directory::new();
-        let outcome = r#"{"seed":5,"verdict":"invalid","property":"Protocol","records":["at 0.003000 s server 2 (process 1) steps down"],"fingerprint":"abc","commits":0,"events":4,"virtual_ns":4000000,"chaos_ns":1,"elections":0,"crashes":0,"recoveries":0,"faults":{},"skipped":{},"ops":{"ok":0,"failed":0,"unknown":0},"probes":{}}"#;
+        let outcome = r#"{"seed":5,"verdict":"invalid","property":"Protocol","records":["at 0.003000 s server 2 (start 1) steps down"],"fingerprint":"abc","commits":0,"events":4,"virtual_ns":4000000,"chaos_ns":1,"elections":0,"crashes":0,"recoveries":0,"faults":{},"skipped":{},"ops":{"ok":0,"failed":0,"unknown":0},"probes":{}}"#;
         dir.put("outcome.json", outcome);
         let event = |rest| format!(r#"{{"time":3000000,"server":2,"process":1,"event":{rest}}}"#);
         let events = [

@@ -49,7 +49,7 @@ pub(crate) async fn clients<R: Runtime>(shared: Arc<Shared<R>>, mut port: Port<R
                 continue;
             }
         };
-        let (control, permit) = permit();
+        let (control, permit) = permit(shared.config.read_ahead_bytes);
         let opened = IoEvent::ClientOpened {
             conn,
             addr,
@@ -128,7 +128,7 @@ async fn handle_link<R: Runtime>(
     let Ok(_slot) = free_slots.try_acquire() else {
         return rejected(&"too many peer connections are open");
     };
-    let (peer, (control, permit)) = (hello.from, permit());
+    let (peer, (control, permit)) = (hello.from, permit(shared.config.read_ahead_bytes));
     let up = IoEvent::LinkUp {
         link,
         peer,

@@ -111,6 +111,11 @@ impl ClientSlots {
         if is_reserve && (count(host) * FREE_PER_TAKEN >= free || count(site) >= free) {
             return Err(NoSlot::Reserved(max));
         }
+        let idle = self.groups.get(&host).filter(|slots| taken(slots) == 0);
+        assert!(
+            idle.is_none_or(|unread| unread.load(Relaxed) == 0),
+            "a host without connections has unread bytes"
+        );
         let mut join = |group| self.groups.entry(group).or_default().clone();
         Ok(Arc::new(ClientSlot {
             unread_max: config.clients_backlog_bytes_max,

@@ -29,6 +29,8 @@ pub struct HostConfig {
     pub peer_frame_bytes_max: usize,
     /// Smallest and largest read, bytes. The size doubles while reads fill the buffer.
     pub read_buffer_bytes: (usize, usize),
+    /// A connection is not read while this many of its bytes are unhandled; at least 1.
+    pub read_ahead_bytes: usize,
     /// A client is disconnected if its unread bytes, excluding its largest response, exceed this.
     pub client_backlog_bytes_max: usize,
     /// Limit on the unread bytes of all clients. A single address can use at most half of it. At
@@ -77,6 +79,7 @@ impl HostConfig {
             client_frame_bytes_max: limits::FRAME_BYTES_MAX,
             peer_frame_bytes_max: limits::PEER_FRAME_BYTES_MAX,
             read_buffer_bytes: (4096, 64 << 10),
+            read_ahead_bytes: crate::read_control::READ_AHEAD_BYTES,
             client_backlog_bytes_max: limits::CLIENT_BACKLOG_BYTES_MAX,
             clients_backlog_bytes_max: limits::CLIENTS_BACKLOG_BYTES_MAX,
             link_backlog_bytes_max: limits::LINK_BACKLOG_BYTES_MAX,

@@ -724,7 +724,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             link.is_dialled(),
             "accepted and dialled link ids must not overlap"
         );
-        let (hello, (control, permit)) = (self.shared.config.hello(to, kind), permit());
+        let hello = self.shared.config.hello(to, kind);
+        let (control, permit) = permit(self.shared.config.read_ahead_bytes);
         assert!(
             self.dialling.insert(link, control).is_none() && !self.links.contains_key(&link),
             "{link:?} dialled twice"

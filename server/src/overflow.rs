@@ -73,7 +73,7 @@ impl Overflow {
             let Ok(_in_flight) = commands.try_acquire() else {
                 return;
             };
-            let (control, permit) = permit();
+            let (control, permit) = permit(shared.config.read_ahead_bytes);
             let slot = None;
             let opened = IoEvent::ClientOpened {
                 conn,

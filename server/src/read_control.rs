@@ -8,13 +8,15 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// Read-ahead limit: a connection is not read while this many of its bytes are unhandled.
-const READ_AHEAD_BYTES: usize = 128 << 10;
+/// The default read-ahead limit.
+pub(crate) const READ_AHEAD_BYTES: usize = 128 << 10;
 
 #[derive(Default)]
 struct ReadState {
     /// Bytes read but not yet handled.
     ahead: usize,
+    /// The read-ahead limit: the connection is not read while this many bytes are unhandled.
+    ahead_max: usize,
     closed: bool,
     waker: Option<Waker>,
 }
@@ -26,8 +28,9 @@ pub(crate) struct ReadControl(SharedReadState);
 pub(crate) struct ReadPermit(SharedReadState);
 
 /// Creates a control and its permit. The reader may read immediately.
-pub(crate) fn permit() -> (ReadControl, ReadPermit) {
+pub(crate) fn permit(ahead_max: usize) -> (ReadControl, ReadPermit) {
     let shared = SharedReadState::default();
+    lock(&shared).ahead_max = ahead_max;
     (ReadControl(shared.clone()), ReadPermit(shared))
 }
 
@@ -35,9 +38,9 @@ impl ReadControl {
     /// Records that the driver has handled a batch of this length.
     pub(crate) fn handled(&self, bytes: usize) {
         let mut state = lock(&self.0);
-        let was_full = state.ahead >= READ_AHEAD_BYTES;
+        let was_full = state.ahead >= state.ahead_max;
         state.ahead -= bytes;
-        let waker = (was_full && state.ahead < READ_AHEAD_BYTES).then(|| state.waker.take());
+        let waker = (was_full && state.ahead < state.ahead_max).then(|| state.waker.take());
         drop(state);
         wake(waker.flatten());
     }
@@ -64,7 +67,7 @@ impl ReadPermit {
     pub(crate) fn poll_may_read(&self, cx: &mut Context<'_>) -> Poll<bool> {
         let mut state = lock(&self.0);
         register(&mut state, cx);
-        if !state.closed && state.ahead >= READ_AHEAD_BYTES {
+        if !state.closed && state.ahead >= state.ahead_max {
             Poll::Pending
         } else {
             Poll::Ready(!state.closed)
@@ -114,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_reader_waits_for_the_driver_and_ends_with_its_connection() {
-        let (control, permit) = permit();
+        let (control, permit) = permit(READ_AHEAD_BYTES);
         permit.read(READ_AHEAD_BYTES - 1);
         assert_eq!(pass(&permit), Poll::Ready(true));
         permit.read(1);

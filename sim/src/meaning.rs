@@ -6,7 +6,7 @@ use gamekeeper_reports::system::Meaning;
 /// Name in a verdict, requirement and usual cause for each invariant. Many are named after the
 /// property in Zab's TLA+ specification.
 #[rustfmt::skip]
-const INVARIANTS: [(&str, &str, &str); 47] = [
+const INVARIANTS: [(&str, &str, &str); 53] = [
     ("Leadership1", "an epoch has at most one established leader", "a forgotten epoch, or two quorums that do not overlap"),
     ("PrefixConsistency", "of the transactions that two servers delivered, one sequence is a prefix of the other", "a DIFF that omits a record, or a log that was not truncated"),
     ("Agreement", "all servers deliver the same transaction at a zxid", "an epoch that was used twice, or a log that was not truncated"),
@@ -42,6 +42,12 @@ const INVARIANTS: [(&str, &str, &str); 47] = [
     ("BoundedStep", "the work of one step is bounded, whatever clients send", "a loop whose cost is the product of two sizes that a client chooses"),
     ("SessionLease", "no server serves a session after its expiry is committed", "a lease that was renewed without a quorum"),
     ("FinalExpiry", "a session is reported as expired only once its end is committed", "a leader that trusts its own session tracker, whose decisions a failover can undo"),
+    ("SessionPassword", "a session is attached only for a client that has its password", "a path through the handshake that skips the comparison"),
+    ("ReadOnlyEnds", "the connections of read-only mode are closed once there is a leader", "a connection that outlives the mode without a session lease"),
+    ("RestoredWatchAccess", "setWatches reports only changes of znodes that the client may read", "a missing ACL check"),
+    ("EarlyTtl", "a TTL node lives for its TTL after each write", "a deletion that ignores a recent or outstanding write"),
+    ("PromisedOnce", "a server promises each epoch to at most one leader", "a comparison that accepts an equal epoch as new"),
+    ("EpochIsDurable", "both copies of the epoch record are durable before a server acts on it", "a missing fsync"),
     ("BoundedHold", "a server without a leader disconnects its clients in time for them to move their sessions", "a server that responds to pings while it cannot report them to a leader"),
     ("BoundedStaleness", "a server that serves clients is at most syncLimit behind", "a server that keeps serving without a leader, or with a hung disk"),
     ("StuckDiskServes", "a server whose disk hangs stops serving after syncLimit", "a disk timeout that another event restarts"),

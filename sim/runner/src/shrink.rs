@@ -294,7 +294,7 @@ mod tests {
             "liveness",
             vec![
                 "no write was committed within 60000 ms".into(),
-                format!("server 1 (process 9): not running{HALTED}no space"),
+                format!("server 1 (start 9): not running{HALTED}no space"),
             ],
         );
         assert_ne!(FailureMode::of(&no_write), FailureMode::of(&halted));

@@ -53,7 +53,7 @@ pub struct EventSource {
 impl fmt::Display for EventSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (time, server, process) = (seconds(self.at_ns), self.server, self.process);
-        write!(f, "at {time} s server {server} (process {process})")
+        write!(f, "at {time} s server {server} (start {process})")
     }
 }
 

@@ -182,7 +182,11 @@ impl Invariant for Quorums {
             return Ok(());
         }
         self.committed = zxid;
-        let holds = |replica: &Replica| self.durable.get(replica) >= Some(&zxid);
+        // A replica with an older current epoch could lose an election to a log without the entry.
+        let holds = |replica: &Replica| {
+            self.durable.get(replica) >= Some(&zxid)
+                && self.current.get(replica) >= Some(&zxid.epoch())
+        };
         // Accept a quorum of any configuration from this zxid on, because the leader may have
         // logged a later configuration either before or after committing the transaction.
         let candidates = || self.since(zxid, zxid);

@@ -212,6 +212,10 @@ pub fn host_config(scenario: &Scenario, me: ServerId, file: &ServerFile, ip: IpA
     );
     let sizes = &scenario.settings.sizes;
     config.drain_max = sizes.drain_limit as usize;
+    if !scenario.settings.has(Feature::Production) {
+        let default = config.read_ahead_bytes as u64;
+        config.read_ahead_bytes = narrow(fork(scenario.seed, "read-ahead").log_range(64, default));
+    }
     config.link_backlog_bytes_max = sizes.link_backlog_bytes_max as usize;
     config.client_backlog_bytes_max = sizes.client_backlog_bytes_max as usize;
     let tick_ms = scenario.settings.timing.tick_ms;

@@ -1,4 +1,5 @@
-//! `BoundedDisk`: the disk usage of a server does not grow without bound.
+//! `BoundedDisk`: the disk usage of a server does not grow without bound, and its log reaches back
+//! to the oldest snapshot that it must retain.
 //!
 //! Checked once at the end of a run, when the servers have recovered from all faults.
 
@@ -41,10 +42,19 @@ pub fn check(scenario: &Scenario, server: ServerId, disk: &DiskControl) -> Resul
     let Some(oldest) = newest_first.nth(sizes.snapshots_kept as usize - 1) else {
         return Ok(());
     };
-    let is_obsolete = |name: &&String| {
-        let zxids = disk.inspect_visible(name, |bytes| Segment::read(bytes).zxids());
-        zxids.flatten().is_some_and(|(_, last)| last < oldest)
-    };
+    let zxids_in = |name: &str| disk.inspect_visible(name, |bytes| Segment::read(bytes).zxids())?;
+    let first_segment = names.clone().find(|name| name.starts_with(LOG_PREFIX));
+    // The zxid that precedes the first one of an epoch is unknown.
+    if let Some((first, _)) = first_segment.and_then(|name| zxids_in(name))
+        && first.counter() > 1
+        && first.0 - 1 > oldest.0
+    {
+        return Err(grew(
+            server,
+            format!("snapshot {oldest}, but its log only from {first}"),
+        ));
+    }
+    let is_obsolete = |name: &&String| zxids_in(name).is_some_and(|(_, last)| last < oldest);
     let obsolete = names
         .filter(|name| name.starts_with(LOG_PREFIX))
         .filter(is_obsolete)

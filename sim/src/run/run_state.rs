@@ -75,7 +75,7 @@ pub struct ServerStatus {
 impl ServerStatus {
     /// Formats the status as a line of a report.
     pub fn line((server, status): (&ServerId, &ServerStatus)) -> String {
-        format!("server {server} (process {}): {status}", status.process)
+        format!("server {server} (start {}): {status}", status.process)
     }
 }
 
@@ -341,7 +341,13 @@ impl RunState {
                 );
             }
         }
-        lines.extend(self.statuses.iter().map(ServerStatus::line));
+        for (id, status) in &self.statuses {
+            lines.push(if self.invariants.is_in_other_ensemble(*id) {
+                format!("server {id}: holds the data of another ensemble")
+            } else {
+                ServerStatus::line((id, status))
+            });
+        }
         if self.delivered < self.proposed {
             let (proposed, delivered) = (self.proposed, self.delivered);
             lines.push(format!(

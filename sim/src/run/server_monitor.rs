@@ -30,6 +30,8 @@ const SNAPSHOT_WRITES_BEFORE_CRASH: u32 = 2;
 const OPERATIONS_BEFORE_CRASH: u64 = 24;
 
 /// Type bytes on the wire of the messages that the monitor reads.
+pub(super) const STATUS: u8 = 1;
+const ACK_EPOCH: u8 = 4;
 pub(super) const PROPOSE: u8 = 11;
 pub(super) const ACK: u8 = 15;
 
@@ -103,6 +105,8 @@ pub struct ServerMonitor {
     progress: CrashProgress,
     /// The server is elected but not yet established.
     is_candidate: bool,
+    /// The server has accepted an epoch, and has not promised it to a leader yet.
+    may_promise: bool,
     /// The membership that the server has asked to write to its `zoo.cfg`, until that is done.
     rewritten: Option<Members>,
     waker: Option<Waker>,
@@ -127,6 +131,7 @@ impl ServerMonitor {
             trigger,
             progress: CrashProgress::default(),
             is_candidate: false,
+            may_promise: false,
             rewritten: None,
             waker: None,
             log_writes: LogWrites::default(),
@@ -139,7 +144,7 @@ impl ServerMonitor {
         self.process
     }
 
-    /// Checks `EpochHasHistory` against the disk.
+    /// Checks `EpochIsDurable` and `EpochHasHistory` against the disk.
     fn check_epoch(&mut self, event: &Event) {
         let epoch = match *event {
             Event::Role(role) => {
@@ -150,6 +155,18 @@ impl ServerMonitor {
             Event::EpochAccepted(epoch) | Event::EpochCurrent(epoch) => epoch,
             _ => return,
         };
+        self.may_promise |= *event == Event::EpochAccepted(epoch);
+        for copy in ["epoch.a", "epoch.b"] {
+            if let Some(disk) = self.context.disk()
+                && disk.durable_bytes(copy) != disk.visible_bytes(copy)
+            {
+                let what = format!(
+                    "{} acts on epoch {epoch}, but {copy} is not durable",
+                    self.source()
+                );
+                self.state.violated("EpochIsDurable", vec![what]);
+            }
+        }
         let mut state = self.state.lock();
         let is_checked = !state.invariants.is_suspended();
         let Some(invariants) = state.invariants.of(self.server).filter(|_| is_checked) else {
@@ -198,7 +215,7 @@ impl ServerMonitor {
 
     /// Inspects an outgoing message. Most messages need not be decoded.
     fn sent(&mut self, message: &Bytes) {
-        if !matches!(message.first(), Some(&(PROPOSE | ACK))) {
+        if !matches!(message.first(), Some(&(PROPOSE | ACK | ACK_EPOCH))) {
             return;
         }
         match wire::decode(message) {
@@ -206,6 +223,15 @@ impl ServerMonitor {
             Ok(Message::Ack { zxid }) => {
                 self.check_log(&Event::Acked { zxid });
                 self.state.sent_ack(self.source(), zxid);
+            }
+            Ok(Message::AckEpoch { promised: true, .. }) => {
+                if !std::mem::take(&mut self.may_promise) {
+                    let what = format!(
+                        "{} promised an epoch without having newly accepted it",
+                        self.source()
+                    );
+                    self.state.violated("PromisedOnce", vec![what]);
+                }
             }
             Ok(Message::Propose(entries)) => {
                 for Entry { zxid, payload } in entries {
@@ -292,7 +318,7 @@ fn numbers_of(event: &Event) -> Option<[u64; 3]> {
     }
 }
 
-fn file_of(op: &DiskOp) -> &str {
+pub(super) fn file_of(op: &DiskOp) -> &str {
     match op {
         DiskOp::Create { file }
         | DiskOp::Write { file, .. }
@@ -321,6 +347,11 @@ impl Monitor for ServerMonitor {
             && let Some((header, txn)) = self.server_log.deliver(*zxid, *hash)
         {
             self.state.lock().ledger.committed(by.at_ns, &header, &txn);
+            let checked = self.state.lock().ledger.check_ttl(by.at_ns, &txn);
+            if let Err(what) = checked {
+                self.state
+                    .violated("EarlyTtl", vec![format!("{by} {what}")]);
+            }
         }
         self.state.event(by, event);
         self.check_log(event);

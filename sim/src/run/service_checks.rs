@@ -4,26 +4,34 @@
 //! * `SessionLease`: once a session's expiry is committed, no later step of any server sends a
 //!   frame to its client, and the first such step closes the connection.
 //! * `FinalExpiry`: a server reports a session as expired only once the session's end is committed.
+//! * `SessionPassword`: a server attaches a session only for a client that has its password.
+//! * `ReadOnlyEnds`: a server that has a leader has no connection of read-only mode.
+//! * `RestoredWatchAccess`: `setWatches` reports no change of a znode that the client may not read.
+//! * `EarlyTtl`: a TTL node is deleted no earlier than its TTL after the last write to it.
 //! * `BoundedHold`: a server without a leader serves a client for at most two thirds of the
 //!   session timeout.
 //! * `BoundedStaleness`: a server that sends a client a frame has applied everything that was
 //!   committed more than `syncLimit` ago.
 //! * `StuckDiskServes`: a server whose log has not completed a write for `syncLimit` does not
-//!   serve.
+//!   serve, and a server does not take part in an election before its epoch record is durable.
 //! * `BoundedLog`: a snapshot begins after at most ten times `snapCount` transactions, unless the
 //!   snapshot would not fit on the disk.
 //! * `DiskReserve`: a server considers its disk low only while its disk reports little free space.
 //! * `BoundedWindow`: a leader sends a learner no entries while that learner's window is full.
 
 use super::run_state::{RunState, RunStateHandle};
-use super::server_monitor::{ACK, PROPOSE};
+use super::server_monitor::{ACK, PROPOSE, STATUS, file_of};
 use gamekeeper_core::base::{
     ConnId, DiskLane, DiskOp, DiskToken, DiskValue, Event, LinkId, Mono, ServerId, SessionId, Zxid,
 };
+use gamekeeper_core::base::{event::Role, work::Meter};
 use gamekeeper_core::jute::Record;
-use gamekeeper_core::proto::{ConnectRequest, ConnectResponse, OpCode, Password};
-use gamekeeper_core::replication::zab::{message::Message, wire};
+use gamekeeper_core::proto::{
+    ConnectRequest, ConnectResponse, CreateOp, EventType, OpCode, Password, WatcherEvent, perms,
+};
+use gamekeeper_core::replication::zab::{message::Message, status::PeerState, wire};
 use gamekeeper_core::server::{Input, Output, Server};
+use gamekeeper_core::service::auth;
 use gamekeeper_core::service::conn::Conn;
 use gamekeeper_core::service::request_queue::Waiting;
 use gamekeeper_core::txn::{Txn, TxnHeader};
@@ -57,9 +65,52 @@ pub struct Ledger {
     expiring: BTreeSet<SessionId>,
     /// Sessions whose expiry is committed, in that order.
     expired: Vec<SessionId>,
+    ttl_nodes: BTreeMap<Arc<str>, TtlNode>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct TtlNode {
+    ttl_ms: u64,
+    /// When the last write to the node was committed.
+    written_ns: u64,
 }
 
 impl Ledger {
+    /// Checks `EarlyTtl` at the first delivery of a transaction.
+    pub fn check_ttl(&mut self, now_ns: u64, txn: &Txn) -> Result<(), String> {
+        match txn {
+            Txn::Multi(parts) => {
+                return parts.iter().try_for_each(|txn| self.check_ttl(now_ns, txn));
+            }
+            Txn::Create(create) => {
+                if let CreateOp::CreateTtl { ttl_ms } = create.op {
+                    let (ttl_ms, written_ns) = (ttl_ms as u64, now_ns);
+                    let node = TtlNode { ttl_ms, written_ns };
+                    self.ttl_nodes.insert(create.path.clone(), node);
+                }
+            }
+            Txn::SetData { path, .. } => {
+                if let Some(node) = self.ttl_nodes.get_mut(path) {
+                    node.written_ns = now_ns;
+                }
+            }
+            Txn::Delete { path } => drop(self.ttl_nodes.remove(path)),
+            Txn::DeleteContainer { path } => {
+                // The leader's clock may run fast by the tolerated drift.
+                if let Some(TtlNode { ttl_ms, written_ns }) = self.ttl_nodes.remove(path)
+                    && let age_ms = (now_ns - written_ns) / NS_PER_MS
+                    && age_ms < ttl_ms * 99 / 100
+                {
+                    return Err(format!(
+                        "deleted {path}, whose TTL is {ttl_ms} ms, {age_ms} ms after a write"
+                    ));
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     pub fn expiring(&mut self, session: SessionId) {
         self.expiring.insert(session);
     }
@@ -117,6 +168,8 @@ struct Granted {
     session: SessionId,
     timeout_ms: u64,
     is_read_only: bool,
+    /// The session is new, or the client has sent its password.
+    is_authorised: bool,
 }
 
 /// The checks of one process.
@@ -138,6 +191,8 @@ pub struct ServiceChecks {
     /// began.
     log_ops: VecDeque<DiskToken>,
     log_progress_ns: u64,
+    /// The last outstanding operation on an epoch record.
+    epoch_op: Option<DiskToken>,
     snapshot_ops: VecDeque<DiskToken>,
     txns_since_snapshot: u64,
     /// The free space that the disk reported last.
@@ -161,6 +216,7 @@ impl ServiceChecks {
             expired_seen: 0,
             log_ops: VecDeque::new(),
             log_progress_ns: 0,
+            epoch_op: None,
             snapshot_ops: VecDeque::new(),
             txns_since_snapshot: 0,
             free_bytes: u64::MAX,
@@ -197,6 +253,7 @@ impl ServiceChecks {
                 if let Ok(DiskValue::Space(space)) = done.result {
                     self.free_bytes = space.data.free_bytes;
                 }
+                self.epoch_op.take_if(|token| *token == done.token);
                 self.snapshot_ops.pop_front_if(|token| *token == done.token);
                 if self.log_ops.pop_front_if(|t| *t == done.token).is_some() {
                     self.log_progress_ns = now_ns;
@@ -264,6 +321,9 @@ impl ServiceChecks {
         });
         let violation = lease
             .or_else(|| self.check_hold(now))
+            .or_else(|| self.check_grants(server))
+            .or_else(|| self.check_candidacy(server, outputs))
+            .or_else(|| self.check_restored_watches(server, outputs))
             .or_else(|| check_staleness(now_ns, &state, server, served?))
             .or_else(|| self.check_disk(now_ns, server))
             .or_else(|| {
@@ -296,6 +356,10 @@ impl ServiceChecks {
                     session: response.session,
                     timeout_ms: response.timeout_ms as u64,
                     is_read_only: response.read_only == Some(true),
+                    is_authorised: request.is_some_and(|request| {
+                        request.session == SessionId::NONE
+                            || request.password == Some(response.password)
+                    }),
                 };
                 self.conns.insert(*conn, granted);
                 return Some(response.session);
@@ -306,6 +370,9 @@ impl ServiceChecks {
                     self.log_progress_ns = now_ns;
                 }
                 self.log_ops.push_back(request.token);
+                if file_of(&request.op).starts_with("epoch.") {
+                    self.epoch_op = Some(request.token);
+                }
             }
             Output::Disk(request) if request.lane == DiskLane::Snapshot => {
                 if matches!(request.op, DiskOp::Create { .. }) {
@@ -355,6 +422,82 @@ impl ServiceChecks {
 
     fn is_checked(&self, state: &RunState) -> bool {
         !state.invariants.is_suspended() && !state.invariants.is_in_other_ensemble(self.server)
+    }
+
+    fn check_grants(&self, server: &Server) -> Option<(&'static str, String)> {
+        self.conns.values().find_map(|granted| {
+            let (invariant, how) = if !granted.is_authorised {
+                ("SessionPassword", "for a client without its password")
+            } else if granted.is_read_only && server.role().serves() {
+                (
+                    "ReadOnlyEnds",
+                    "in read-only mode, although there is a leader",
+                )
+            } else {
+                return None;
+            };
+            Some((
+                invariant,
+                format!("serves session {:#x} {how}", granted.session.0),
+            ))
+        })
+    }
+
+    /// Checks the last status that a step has sent.
+    fn check_candidacy(
+        &self,
+        server: &Server,
+        outputs: &[Output],
+    ) -> Option<(&'static str, String)> {
+        self.epoch_op.filter(|_| server.role() == Role::Looking)?;
+        let last = outputs.iter().rev().find_map(|output| match output {
+            Output::LinkSend { message, .. } if message.first() == Some(&STATUS) => {
+                wire::decode(message).ok()
+            }
+            _ => None,
+        });
+        let what = "takes part in an election while its epoch record is not durable";
+        matches!(last?, Message::Status(status) if status.state != PeerState::Unavailable)
+            .then(|| ("StuckDiskServes", what.into()))
+    }
+
+    fn check_restored_watches(
+        &self,
+        server: &Server,
+        outputs: &[Output],
+    ) -> Option<(&'static str, String)> {
+        /// The xid, zxid and error code of a notification that `setWatches` causes.
+        const HEADER: &[u8] = &(-1_i128 << 32).to_be_bytes();
+        // Only the outputs after the step's last transaction reflect the current ACLs.
+        let is_current = |output: &&Output| {
+            !matches!(
+                output,
+                Output::Event(Event::Delivered { .. } | Event::Applied { .. })
+            )
+        };
+        outputs
+            .iter()
+            .rev()
+            .take_while(is_current)
+            .find_map(|output| {
+                let Output::ClientSend { conn, frame } = output else {
+                    return None;
+                };
+                let event = WatcherEvent::from_slice(frame.strip_prefix(HEADER)?).ok()?;
+                let session = self.conns.get(conn)?.session;
+                let acl = server.database().tree().get(&event.path)?.acl();
+                let may_read = |c: &Conn| {
+                    auth::check(acl, perms::READ, &c.identities, &Meter::default()).is_ok()
+                };
+                let mut conns = server.clients().conns().filter(|c| c.session == session);
+                (event.kind != EventType::NodeDeleted && !conns.any(may_read)).then(|| {
+                    let what = format!(
+                        "notifies session {:#x} of {}, which it may not read",
+                        session.0, event.path
+                    );
+                    ("RestoredWatchAccess", what)
+                })
+            })
     }
 
     fn check_hold(&self, now: Mono) -> Option<(&'static str, String)> {

@@ -356,6 +356,9 @@ fn add_clients(scenario: &mut Scenario, rng: &mut RandomStream) {
     } else if settings.has(Feature::Stalls) {
         let sessions = one(WorkloadKind::Sessions, chaos_ms / 60, 8, 1);
         settings.workloads.extend([sessions.clone(), sessions]);
+    } else if settings.has(Feature::Handovers) {
+        // Sessions are opened and closed while the leader changes.
+        (settings.workloads).push(one(WorkloadKind::Sessions, chaos_ms / 300, 8, 1));
     } else if settings.has(Feature::Costly) {
         // Remove the hostile clients, whose requests could exceed this profile's limit on work.
         (settings.workloads).retain(|workload| workload.kind != WorkloadKind::Hostile);

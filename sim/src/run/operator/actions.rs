@@ -391,6 +391,11 @@ impl Situation<'_> {
         // This is a documented limitation.
         let has_data = |id: &ServerId| self.state.statuses[id].has_served;
         let wipe = wipe && self.can_lose(&[server]) && self.current.voters.iter().all(has_data);
+        // The same applies if the server is already empty.
+        let is_other_empty = |id: ServerId| id != server && !has_data(&id);
+        if !has_data(&server) && self.current.members().any(is_other_empty) {
+            return Err(Obstacle::Temporary("several members are empty"));
+        }
         let mistake = ServerFile {
             standalone_enabled: true,
             is_hidden: true,

@@ -228,7 +228,7 @@ async fn move_session<R: Runtime>(
 
 /// Connects to one of the servers and sends the first frame. Returns `None` if the server does not
 /// respond or rejects the session.
-async fn connect<R: Runtime>(
+pub(super) async fn connect<R: Runtime>(
     actor: &mut Actor<R>,
     limit: &mut TimeLimit<R>,
     first: &[u8],

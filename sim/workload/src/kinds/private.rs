@@ -21,6 +21,8 @@ const BYTES_MAX: usize = 60;
 struct Nodes {
     /// The client's session count when the model was read. A new session invalidates the model.
     sessions: u64,
+    /// The number of nodes above the children that count toward the quota.
+    ancestors: usize,
     /// For each node, the size of its data and whether it is ephemeral.
     children: BTreeMap<String, (usize, bool)>,
     /// The hard limits on nodes and bytes, once this client has set them.
@@ -28,10 +30,10 @@ struct Nodes {
 }
 
 impl Nodes {
-    /// The node count and the data size. The count includes the parent node.
+    /// The node count and the data size.
     fn usage(&self) -> (usize, usize) {
         let bytes = self.children.values().map(|(bytes, _)| bytes).sum();
-        (1 + self.children.len(), bytes)
+        (self.ancestors + self.children.len(), bytes)
     }
 
     /// Applies a write to the model, unless the write exceeds the quota and must be rejected.
@@ -60,13 +62,24 @@ enum Expected {
 }
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
-    let (root, quota) = (
+    let (mut root, quota) = (
         format!("{ROOT}/{}", actor.index),
         format!("{QUOTAS}/{}", actor.index),
     );
     let [limits, usage] = ["limits", "stats"].map(|name| format!("{quota}/zookeeper_{name}"));
     let all = [ROOT, &root, QUOTAS, &quota, &limits, &usage].map(String::from);
     actor.ensure_exist(&all).await;
+    if has_inner_quota(actor) {
+        root += "/inner";
+        let inner = |name| format!("{quota}/inner{name}");
+        let all = [
+            root.clone(),
+            inner(""),
+            inner("/zookeeper_limits"),
+            inner("/zookeeper_stats"),
+        ];
+        actor.ensure_exist(&all).await;
+    }
     let mut known = None;
     'steps: while actor.should_continue() {
         actor.think().await;
@@ -101,6 +114,12 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
         }
         known = (replies.len() == pipeline.len()).then_some(nodes);
     }
+}
+
+/// True if the client's nodes are below a second quota without limits, which must not override the
+/// outer one.
+fn has_inner_quota<R: Runtime>(actor: &Actor<R>) -> bool {
+    actor.index % 2 == 1
 }
 
 fn reply_of(outcome: Outcome) -> Option<Result<Response, ErrorCode>> {
@@ -140,6 +159,7 @@ async fn read_nodes<R: Runtime>(actor: &mut Actor<R>, root: &str) -> Option<Node
     };
     let mut nodes = Nodes {
         sessions,
+        ancestors: 1 + usize::from(has_inner_quota(actor)),
         children: BTreeMap::new(),
         limits: None,
     };

@@ -5,11 +5,14 @@
 //! the root never loses a change that the client has seen, and a write is either decided by a
 //! leader or rejected with `NotReadOnly`.
 
+use super::hostile;
 use crate::actor::Actor;
 use crate::requests;
-use gamekeeper_client::{Client, ClientConfig, ClientError};
+use crate::time_limit::TimeLimit;
+use gamekeeper_client::{Client, ClientConfig, ClientError, State};
 use gamekeeper_protocol::ids::Zxid;
-use gamekeeper_protocol::{ErrorCode, Request, Response};
+use gamekeeper_protocol::jute::Record;
+use gamekeeper_protocol::{ConnectRequest, ErrorCode, Request, Response};
 use gamekeeper_runtime::Runtime;
 
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
@@ -51,6 +54,9 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
             .submit(Request::delete("/absent", requests::ANY))
             .await
         {
+            Err(ClientError::Server(ErrorCode::NotReadOnly)) if actor.chance(30) => {
+                attach_without_password(actor, client).await?;
+            }
             Err(ClientError::Server(ErrorCode::NoNode | ErrorCode::NotReadOnly)) => {}
             other @ (Ok(_) | Err(ClientError::Server(_))) => {
                 return Err(format!(
@@ -59,6 +65,23 @@ async fn use_session<R: Runtime>(actor: &mut Actor<R>, client: &Client) -> Resul
             }
             Err(_) => {}
         }
+    }
+    Ok(())
+}
+
+/// Tries to take over the client's session. The invariant `SessionPassword` checks the outcome.
+async fn attach_without_password<R: Runtime>(
+    actor: &mut Actor<R>,
+    client: &Client,
+) -> Result<(), String> {
+    if let State::Connected { session, .. } = client.state() {
+        let request = ConnectRequest {
+            session,
+            read_only: Some(true),
+            ..ConnectRequest::default()
+        };
+        let mut limit = TimeLimit::new(actor.rt.clone());
+        hostile::connect(actor, &mut limit, &request.to_bytes()).await?;
     }
     Ok(())
 }

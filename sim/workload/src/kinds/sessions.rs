@@ -18,6 +18,7 @@ const REMEMBERED_MAX: usize = 8;
 pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
     actor.ensure_exist(&[ROOT.into()]).await;
     let mut remembered: Vec<String> = Vec::new();
+    let ttl_ms = actor.chance(30).then(|| actor.rng.random_range(20..200));
     while actor.should_continue() {
         if actor.chance(50) {
             // Open the session early, so that it may move before it has seen any zxid.
@@ -29,6 +30,9 @@ pub(super) async fn work<R: Runtime>(actor: &mut Actor<R>) {
             remembered.extend(paths);
             actor.end_behind(requests, Ending::Abandon).await;
             continue;
+        }
+        if let Some(ttl_ms) = ttl_ms {
+            requests.extend(renew_ttl_node(actor, ttl_ms));
         }
         requests.push(Request::get_children2(ROOT, false));
         requests.extend(remembered.iter().map(|path| Request::exists(path, false)));
@@ -58,6 +62,16 @@ fn ephemerals<R: Runtime>(actor: &mut Actor<R>) -> (Vec<Request>, Vec<String>) {
         }
     }
     (requests, paths)
+}
+
+/// Renews a node whose TTL is about the time between two steps, so that the write races with the
+/// node's deletion.
+fn renew_ttl_node<R: Runtime>(actor: &mut Actor<R>, ttl_ms: i64) -> [Request; 2] {
+    let path = format!("{ROOT}/ttl{}", actor.index);
+    [
+        Request::set_data(&path, actor.value(), requests::ANY),
+        requests::create_ttl(&path, actor.value(), ttl_ms),
+    ]
 }
 
 /// Closes or abandons the session, or keeps it.
