@@ -8,7 +8,8 @@
 //!
 //! Clients with queued requests are served in time slices of at most [`TIME_SLICE_NS`], with fair
 //! queueing per address. One address therefore delays another by at most one time slice, or by one
-//! request if that takes longer.
+//! request if that takes longer. After such a request, clients wait while the links catch up
+//! ([`LinkPriority`]).
 //!
 //! Invariants:
 //!
@@ -61,6 +62,25 @@ const LINK_EVENTS_PER_ROUND: usize = 256;
 
 /// Maximum number of rounds in one poll before yielding to other tasks.
 const ROUNDS_MAX: usize = 16;
+
+/// [`LinkPriority`] ends once no link has made progress for this long, in ms.
+const LINK_IDLE_MS: u64 = 2;
+
+/// A period in which no client is served, because clients have far exceeded their time in a round.
+/// A link transfers little per round, so a series of long rounds would delay lease renewals.
+#[derive(Clone, Copy)]
+struct LinkPriority {
+    /// The period lasts at most as long as the clients' work did.
+    limit: Mono,
+    /// When a link last sent or received bytes.
+    progress_at: Mono,
+}
+
+impl LinkPriority {
+    fn end(self) -> Mono {
+        self.limit.min(self.progress_at.plus_ms(LINK_IDLE_MS))
+    }
+}
 
 /// A connection with a client or with another server.
 #[derive(Clone, Copy, Debug)]
@@ -125,6 +145,7 @@ pub(crate) struct Driver<R: Runtime, M, H> {
     ready_clients: FairQueue,
     /// An upper bound on the link events handled since clients were last served.
     link_events_taken: usize,
+    link_priority: Option<LinkPriority>,
     /// Clients that wait for memory for a large response, or for a new step because the work budget
     /// of the last one was spent.
     awaiting_capacity: FairQueue,
@@ -172,6 +193,7 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             blocked: Vec::new(),
             ready_clients: FairQueue::default(),
             link_events_taken: 0,
+            link_priority: None,
             awaiting_capacity: FairQueue::default(),
             resumed: Vec::new(),
             reports: Vec::new(),
@@ -215,17 +237,28 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             more |= self.check_timer(cx);
             more |= self.take_client_events(cx);
             self.link_events_taken += self.shared.config.drain_max;
-            if !has_link_events || self.link_events_taken >= LINK_EVENTS_PER_ROUND {
-                self.link_events_taken = 0;
-                more |= self.serve_clients(self.shared.runtime.now());
+            let begun = self.shared.runtime.now();
+            self.link_priority.take_if(|it| it.end() <= begun.mono);
+            let serves_clients = self.link_priority.is_none();
+            if serves_clients {
+                if !has_link_events || self.link_events_taken >= LINK_EVENTS_PER_ROUND {
+                    self.link_events_taken = 0;
+                    more |= self.serve_clients(begun);
+                }
+                more |= self.grant_capacity();
             }
-            more |= self.grant_capacity();
-            more |= self.run_query(self.shared.runtime.now(), cx);
+            now = self.shared.runtime.now();
+            let client_ms = now.mono.ms_since(begun.mono);
+            more |= self.run_query(now, cx);
             self.flush(cx);
             if self.end.is_some() {
                 return;
             }
             now = self.shared.runtime.now();
+            if serves_clients && client_ms >= 2 * CLIENT_MS_PER_ROUND {
+                let (limit, progress_at) = (now.mono.plus_ms(client_ms), now.mono);
+                self.link_priority = Some(LinkPriority { limit, progress_at });
+            }
             more |=
                 (self.machine.server()).is_some_and(|server| self.lingering.refill(server, now));
             if more || now.mono >= ends {
@@ -234,8 +267,8 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             // A channel registers the waker only when it is polled while empty, so the driver may
             // sleep only after a round without any event.
             let was_idle = before == (self.steps, self.io_events);
-            let waiting = self.ready_clients.len() + self.resumed.len() + self.reports.len();
-            if was_idle && waiting == 0 {
+            let has_ready = serves_clients && !self.ready_clients.is_empty();
+            if was_idle && !has_ready && self.resumed.is_empty() && self.reports.is_empty() {
                 return;
             }
         }
@@ -443,7 +476,11 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         if mem::take(&mut self.stepped) {
             self.deadline = self.machine.deadline();
         }
-        if let Some(at) = earlier(self.deadline, self.lingering.deadline()) {
+        let own = earlier(
+            self.lingering.deadline(),
+            self.link_priority.map(LinkPriority::end),
+        );
+        if let Some(at) = earlier(self.deadline, own) {
             self.timer.arm(at);
         }
     }
@@ -511,7 +548,10 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
                 };
                 self.step(now, input);
             }
-            IoEvent::LinkFrames { link, frames } => self.link_frames(now, link, frames),
+            IoEvent::LinkFrames { link, frames } => {
+                self.link_frames(now, link, frames);
+                self.record_link_progress();
+            }
             IoEvent::LinkGone { link } => {
                 let known = self.links.remove(&link).is_some();
                 if self.dialling.remove(&link).is_some() || known {
@@ -570,6 +610,12 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
             self.step(now, Input::ClientCertified { conn, subject });
         }
         self.schedule_client(conn);
+    }
+
+    fn record_link_progress(&mut self) {
+        if let Some(priority) = &mut self.link_priority {
+            priority.progress_at = self.shared.runtime.now().mono;
+        }
     }
 
     fn link_frames(&mut self, now: Now, link: LinkId, mut batch: Bytes) {
@@ -783,6 +829,9 @@ impl<R: Runtime, M: Machine, H: Monitor> Driver<R, M, H> {
         let before = buffer.backlog();
         let written = buffer.poll_write(cx);
         let read = before - buffer.backlog();
+        if read > 0 && matches!(id, SocketId::Link(_)) {
+            self.record_link_progress();
+        }
         match written {
             Poll::Ready(Ok(())) => {}
             Poll::Ready(Err(error)) => return self.abort_connection(id, &error),
