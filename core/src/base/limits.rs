@@ -68,6 +68,15 @@ impl Default for Limits {
     }
 }
 
+impl Limits {
+    /// True if [`Limits::request_bytes`] applies to a connection, given the size of all pending
+    /// requests and of its own. Short pipelines are exempt, so that one client cannot slow down all
+    /// others.
+    pub fn stops_pipeline(&self, total_bytes: usize, own_bytes: usize) -> bool {
+        total_bytes >= self.request_bytes && own_bytes >= self.request_bytes / 2048
+    }
+}
+
 /// Memory limits for watches, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WatchLimits {

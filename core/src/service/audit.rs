@@ -23,8 +23,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// Maximum length of the user list, which is repeated in every line of a multi.
-const USERS_BYTES_MAX: usize = 256;
+/// Maximum length of a digest user name, which any client can choose, and of any other name. The
+/// names are repeated in every line of a multi. Each has its own limit, so that it cannot displace
+/// the others.
+const DIGEST_NAME_BYTES_MAX: usize = 48;
+const NAME_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Audit {
@@ -163,15 +166,17 @@ impl Users<'_> {
         let is_listed = |id| acl.is_some_and(|acl| acl.perms_of(id, tree.meter()).is_some());
         let mut text = String::new();
         for (at, (id, name)) in self.names.iter().enumerate() {
-            if text.len() >= USERS_BYTES_MAX {
-                break;
-            }
             let is_claimed = id.scheme == "digest" && !self.is_super && !is_listed(id);
             text.extend((at > 0).then_some(','));
             text.extend(is_claimed.then_some('?'));
-            text.push_str(&name[..name.ceil_char_boundary(USERS_BYTES_MAX)]);
+            let bytes_max = if id.scheme == "digest" {
+                DIGEST_NAME_BYTES_MAX
+            } else {
+                NAME_BYTES_MAX
+            };
+            text.push_str(&name[..name.floor_char_boundary(bytes_max)]);
+            text.extend((name.len() > bytes_max).then_some("..."));
         }
-        text.truncate(text.floor_char_boundary(USERS_BYTES_MAX));
         text
     }
 }

@@ -389,8 +389,10 @@ impl ClientConnections {
         };
         let key = client_key(c.addr.ip());
         let gone = self.gone.range((key, ConnId(0))..=(key, ConnId(u64::MAX)));
-        let is_over_limit =
-            self.queued_bytes >= self.limits.request_bytes || gone.count() >= GONE_CONNS_MAX;
+        let is_over_limit = self
+            .limits
+            .stops_pipeline(self.queued_bytes, c.queue.bytes())
+            || gone.count() >= GONE_CONNS_MAX;
         self.gone.insert((key, conn));
         self.queued_bytes -= c.queue.bytes();
         c.stage = ConnectionStage::Gone;

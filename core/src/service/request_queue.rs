@@ -433,6 +433,11 @@ impl RequestQueue {
         }
     }
 
+    /// The work that is reserved for the reads that writes have overtaken.
+    pub fn reserved_work(&self) -> usize {
+        self.reserved_work.min(self.reserved_work_max)
+    }
+
     /// The requests that were forwarded or need no forwarding, oldest first.
     pub fn passed(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
         self.requests.iter_mut().take(self.passed)

@@ -380,6 +380,37 @@ fn identities_count_as_bytes_of_each_write() {
 }
 
 #[test]
+fn a_long_user_name_hides_no_other_name_in_the_audit_log() {
+    let mut c = ensemble();
+    let (conn, ..) = c.connect(ONE);
+    add_identity(&mut c, ONE, conn, format!("{}:p", "a".repeat(300)));
+    add_identity(&mut c, ONE, conn, "bob:p".into());
+    c.send(ONE, conn, 1, &create_node("/one"));
+    c.run_until_idle();
+    assert!(format!("{:?}", c.events).contains("aaa...,?bob"));
+}
+
+#[test]
+fn a_short_pipeline_continues_while_other_clients_use_all_request_memory() {
+    let limits = Limits {
+        request_bytes: 100_000,
+        ..Limits::default()
+    };
+    let mut c = Cluster::with_limits(3, limits);
+    c.run(2000);
+    let leader = c.leader().expect("a leader");
+    let follower = c.others(leader)[0];
+    let conns = [(); 2].map(|()| c.connect(follower).0);
+    c.pause(leader);
+    for (conn, bytes) in conns.into_iter().zip([200_000, 10]) {
+        c.send(follower, conn, 1, &create_node(&"/n".repeat(bytes)));
+    }
+    c.run_until_idle();
+    let paused = c.server(follower).clients().conns().map(|conn| conn.paused);
+    assert_eq!(paused.collect::<Vec<_>>(), [true, false]);
+}
+
+#[test]
 fn a_list_of_paths_counts_with_its_decoded_size() {
     let (mut c, leader) = Cluster::with_leader(3);
     let follower = c.others(leader)[0];

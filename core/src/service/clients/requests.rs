@@ -333,7 +333,7 @@ impl ClientConnections {
         let limits = &self.limits;
         let full = c.queue.len() >= limits.conn_requests
             || c.queue.bytes() >= limits.conn_bytes
-            || self.queued_bytes >= limits.request_bytes;
+            || limits.stops_pipeline(self.queued_bytes, c.queue.bytes());
         if full && !c.paused {
             c.paused = true;
             out.outbox.push(Output::ClientPause { conn, pause: true });

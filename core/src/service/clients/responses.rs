@@ -227,10 +227,10 @@ impl ClientConnections {
     ///
     /// Responses are *urgent* if they cannot wait for a later step, because a later write of the
     /// connection is in flight or its session has just been closed. Urgent responses may exceed the
-    /// budget, up to `request_work` for all connections together. A connection that exceeds this
-    /// limit is closed. The queues reserve only half of the limit, so that happens only if reads
-    /// have become far more expensive since they were queued, or if they set watches and follow a
-    /// flood of notifications.
+    /// budget, up to `request_work` for all connections together, and each connection may use what
+    /// its queue has reserved. A connection that needs more is closed, which happens only if its
+    /// reads have become far more expensive since they were queued, or if they set watches and
+    /// follow a flood of notifications.
     pub(super) fn respond_within(
         &mut self,
         conn: ConnId,
@@ -255,7 +255,7 @@ impl ClientConnections {
         let begun = self.meter.spent();
         let end = begun
             + if is_urgent {
-                budget.max(shared)
+                budget.max(shared).max(c.queue.reserved_work())
             } else {
                 budget
             };
@@ -561,7 +561,7 @@ impl ClientConnections {
         let has_capacity = c.queue.is_empty()
             || c.queue.len() < limits.conn_requests / 2
                 && c.queue.bytes() < limits.conn_bytes / 2
-                && self.queued_bytes < limits.request_bytes;
+                && !limits.stops_pipeline(self.queued_bytes, c.queue.bytes());
         if (self.stopping || c.stage == ConnectionStage::Gone) && c.queue.is_empty() {
             self.close(conn, outbox);
         } else if c.paused
