@@ -267,13 +267,23 @@ impl Trial {
         let bytes = encode(&attack);
         for connection in &mut connections[1..attackers] {
             let write = connection.write.write_all(&bytes);
-            limit.run(actor.spec.timeout_ms.into(), write).await;
+            if limit
+                .run(actor.spec.timeout_ms.into(), write)
+                .await
+                .is_none()
+            {
+                return Ok(());
+            }
         }
         send(actor, &mut limit, &mut connections[0], &attack).await?;
         // The first close deletes the children, while the other connections still watch them.
         let close = [WriteRequest::CloseSession.into()];
         for connection in &mut connections {
             send(actor, &mut limit, connection, &close).await?;
+            // If the server has lost power, each further connection would take a full timeout.
+            if !actor.should_continue() {
+                break;
+            }
         }
         Ok(())
     }
@@ -347,7 +357,12 @@ impl Trial {
         let multi_read = |op| vec![ReadRequest::MultiRead(vec![op; count]).into()];
         let between_writes = |read| {
             let write = requests::multi(vec![set(&self.child(0))]);
-            [vec![write.clone()], vec![read; count], vec![write]].concat()
+            [
+                vec![write.clone()],
+                vec![read; count],
+                vec![Request::Ping, write],
+            ]
+            .concat()
         };
         let path = parent.into();
         let requests = match self.shape.attack {
