@@ -127,6 +127,9 @@ securityContext:
   capabilities:
     drop: [ALL]
 
+# The pause after each pod of a rolling update. Older Kubernetes versions ignore it (kubernetes#119234).
+minReadySeconds: 0
+
 podAnnotations: {}
 podLabels: {}
 # Additions to the server's container, for example for a keytab or for JVMFLAGS from a Secret.

@@ -10,6 +10,7 @@ spec:
   serviceName: {{ $name }}-headless
   # No server is ready without a quorum, so a pod must not wait for the previous one.
   podManagementPolicy: Parallel
+  minReadySeconds: {{ int .Values.minReadySeconds }}
   updateStrategy:
     type: RollingUpdate
     # Without an explicit partition, Kubernetes may recreate a pod from the old template.
