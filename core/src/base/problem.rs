@@ -50,8 +50,8 @@ pub enum Problem {
     TakeoverLacksFiles(Vec<ServerId>),
     #[error(
         "the takeover needs Apache ZooKeeper's transaction log on a majority of the voters, but servers {} have \
-         none, or an outdated one. Correct their dataLogDir and mounts, and restart them. If those are correct, \
-         see \"If the takeover does not finish\" in MIGRATING.md",
+         none, or an outdated or incomplete one. Correct their dataLogDir and mounts, and restart them. If those \
+         are correct, see \"If the takeover does not finish\" in MIGRATING.md",
         id_list(.0)
     )]
     TakeoverLacksLogs(Vec<ServerId>),

@@ -231,7 +231,10 @@ async fn execute(command: &Command) -> Result<ExitCode, String> {
             let from_logs = from_logs.as_ref().or(own_logs).unwrap_or(from);
             let (until, accept_loss) = (*until, *accept_loss);
             let options = ReadOptions { until, accept_loss };
-            let import = data::import(&cfg, store(&cfg), from, from_logs, *end_sessions, options);
+            let purpose = data::Purpose::Manual {
+                ends_sessions: *end_sessions,
+            };
+            let import = data::import(&cfg, store(&cfg), from, from_logs, purpose, options);
             print_line(&takeover::import_manually(&cfg, import).await?);
         }
         Command::UndoTakeover {

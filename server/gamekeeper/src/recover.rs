@@ -199,9 +199,10 @@ fn check(me: ReplicaId, own: Position, old: &Configuration, survey: &Survey) -> 
     // The zxids of different histories are not comparable, so any import may be the newer data.
     if let Some(status) = statuses().find(|status| last_imported(status).is_some()) {
         return Err(format!(
-            "server {} holds imported data, which a recovery would discard although it may be more recent. To keep \
-             that data, move this server's directory `gamekeeper` away, and import or take over here too. To \
-             discard it, stop that server and run the command again. Nothing was changed",
+            "server {} holds imported data, which a recovery would discard. If that data is older than this \
+             server's, stop that server and run the command again. If it is newer, for example because Apache \
+             ZooKeeper has run since this server last served clients, move this server's directory `gamekeeper` \
+             aside and run `gamekeeper import --from` with a copy of the same files. Nothing was changed",
             status.replica.server
         ));
     }

@@ -38,9 +38,10 @@ fn margin(reserve_bytes: u64, volume: Volume, snapshot_bytes: u64) -> u64 {
     reserve_bytes.min(volume.total_bytes / VOLUME_PARTS) + snapshot_bytes / 8
 }
 
-/// The free space that a volume needs in order not to be low after an import, in bytes.
+/// The free space that a volume needs in order not to be low after an import, in bytes. It
+/// includes the hysteresis, because a follower's disk may be low while it receives a snapshot.
 pub fn import_bytes(reserve_bytes: u64, volume: Volume, size: SnapshotSize) -> u64 {
-    size.expected + size.most + margin(reserve_bytes, volume, size.expected)
+    size.expected + size.most + margin(reserve_bytes, volume, size.expected) * 3 / 2
 }
 
 /// The store's own writes, in bytes. They are used to estimate the free space between two

@@ -115,17 +115,27 @@ pub(super) fn initial_voters(local: &LocalState, now: Mono) -> Result<Vec<Initia
     }
 }
 
+/// True for the origin of an import that may lack transactions. The import reports that by setting
+/// the current epoch, or the whole origin, to zero.
+fn is_incomplete(origin: Position) -> bool {
+    origin.current < origin.last.epoch() || origin == Position::default()
+}
+
 /// Checks that every voter has fenced a server of the old ensemble. A voter that has mounted the
-/// wrong disk fails this check. A majority must also have imported data, so that every old quorum
-/// is represented.
+/// wrong disk fails this check. A majority must also have complete imports, so that every old
+/// quorum is represented.
 fn check_takeover(voters: &[InitialVoter]) -> Result<(), Problem> {
     let ids = |is_wanted: fn(&InitialVoter) -> bool| -> Vec<ServerId> {
         let wanted = voters.iter().filter(|voter| is_wanted(voter));
         wanted.map(|voter| voter.replica.server).collect()
     };
     let without_files = ids(|voter| voter.origin.is_none());
-    let without_log =
-        ids(|voter| voter.position.last == Zxid::ZERO || voter.origin == Some(Position::default()));
+    // A sole voter has no alternative to an incomplete import, whose loss the operator has accepted.
+    let without_log = if voters.len() == 1 {
+        ids(|voter| voter.position.last == Zxid::ZERO)
+    } else {
+        ids(|voter| voter.position.last == Zxid::ZERO || voter.origin.is_some_and(is_incomplete))
+    };
     if !without_files.is_empty() {
         Err(Problem::TakeoverLacksFiles(without_files))
     } else if 2 * without_log.len() >= voters.len() {

@@ -88,6 +88,10 @@ fn a_takeover_needs_files_on_every_voter_and_logs_on_a_majority() {
     for (origins, problem) in [
         ([None; 3], "TakeoverLacksFiles([s1, s2, s3])"),
         ([data, data, None], "TakeoverLacksFiles([s3])"),
+        (
+            [data, Some((0, 2, 20)), NO_LOG],
+            "TakeoverLacksLogs([s2, s3])",
+        ),
         ([data, NO_LOG, NO_LOG], "TakeoverLacksLogs([s2, s3])"),
     ] {
         let mut cluster = takeover(origins, ServerId(1));

@@ -201,18 +201,15 @@ impl History {
             Some(_) => None,
             None => (self.start == Zxid::ZERO).then_some(true),
         };
-        let mut restart = None;
+        let (mut restart, mut unconfirmed) = (None, None);
         for txn in &self.txns {
             let zxid = txn.header.zxid;
             state.apply(&txn.header, &txn.txn);
             if self.restarts.binary_search(&zxid).is_ok() {
                 restart = Some(zxid);
             }
-            if self.suspect_restarts.contains(&zxid) && txn.digest != Some(state.digest()) {
-                self.report_loss(format!(
-                    "the log file before zxid {zxid} is incomplete, and no digest shows that nothing is missing: \
-                     {RESTORE_LOG}"
-                ))?;
+            if self.suspect_restarts.contains(&zxid) {
+                unconfirmed.get_or_insert(zxid);
             }
             let Some(digest) = txn.digest else { continue };
             let is_equal = digest == state.digest();
@@ -225,6 +222,13 @@ impl History {
                 ))?;
             }
             is_verified = Some(is_equal);
+            unconfirmed.take_if(|_| is_equal);
+        }
+        if let Some(zxid) = unconfirmed {
+            self.report_loss(format!(
+                "the log file before zxid {zxid} is incomplete, and no digest shows that nothing is missing: run \
+                 ZooKeeper until it has written a newer snapshot"
+            ))?;
         }
         // A fuzzy snapshot may contain some of the transactions applied while it was written. The
         // log must contain the rest.

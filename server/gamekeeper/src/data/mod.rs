@@ -58,6 +58,16 @@ pub struct ReadOptions {
     pub accept_loss: bool,
 }
 
+/// Why data is imported.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    Takeover,
+    /// The operator has run `gamekeeper import`.
+    Manual {
+        ends_sessions: bool,
+    },
+}
+
 /// The directory of this server's files within `dataDir` or `dataLogDir`; `myid` is next to it.
 pub fn own_dir(dir: &Path) -> PathBuf {
     dir.join("gamekeeper")
@@ -132,7 +142,7 @@ pub async fn import(
     config: StoreConfig,
     from: &Path,
     from_logs: &Path,
-    ends_sessions: bool,
+    purpose: Purpose,
     options: ReadOptions,
 ) -> Result<String, String> {
     let (dir, log_dir) = (own_dir(&cfg.data_dir), cfg.log_dir.as_deref().map(own_dir));
@@ -149,17 +159,27 @@ pub async fn import(
             &apache_dir(from),
             &apache_dir(from_logs),
             options,
-            counts_logs(cfg),
+            purpose == Purpose::Takeover && !cfg.is_standalone(),
         )?
     };
     // Clients may hold locks that they acquired after the restored point.
-    if ends_sessions || options.until.is_some() {
+    if matches!(
+        purpose,
+        Purpose::Manual {
+            ends_sessions: true
+        }
+    ) || options.until.is_some()
+    {
+        if let Err(error) = check_sessions(&database) {
+            warn!(%error, "delete the ephemeral nodes of server 255's sessions by hand");
+        }
         close_sessions(&mut database, 0);
     }
+    check_sessions(&database)?;
     let (nodes, sessions) = (database.tree().node_count(), database.sessions().len());
     match check_space(cfg, &database) {
         // A takeover can still be undone now, but not once the server rejects writes.
-        Err(error) if cfg.takes_over => return Err(error),
+        Err(error) if purpose == Purpose::Takeover => return Err(error),
         Err(error) => warn!(%error, "this server may reject writes or be unable to join"),
         Ok(()) => {}
     }
@@ -179,9 +199,39 @@ pub async fn import(
 
 /// Reads Apache ZooKeeper's directories like [`import`], but only counts the nodes.
 pub fn count_nodes(cfg: &ZooCfg, dir: &Path, log_dir: &Path) -> Result<usize, String> {
-    let (database, _) = read_apache(dir, log_dir, ReadOptions::default(), counts_logs(cfg))?;
+    let (database, _) = read_apache(dir, log_dir, ReadOptions::default(), !cfg.is_standalone())?;
+    check_sessions(&database)?;
     check_space(cfg, &database)?;
     Ok(database.tree().node_count())
+}
+
+/// True if Apache ZooKeeper's log in `log_dir` is known to end at `zxid` or earlier.
+pub fn has_log_within(log_dir: &Path, zxid: Zxid) -> bool {
+    let Ok(logs) = zookeeper::files(log_dir, "log") else {
+        return false;
+    };
+    for (_, path) in logs.iter().rev() {
+        let log = zookeeper::read_log(path).ok();
+        let Some(log) = log.filter(|log| log.corruption.is_none()) else {
+            return false;
+        };
+        if let Some(last) = log.txns.last() {
+            return last.header.zxid <= zxid;
+        }
+    }
+    true
+}
+
+/// Rejects a session whose id is also a valid encoding of a TTL.
+fn check_sessions(database: &Database) -> Result<(), String> {
+    let is_ambiguous = |(id, _): &(SessionId, _)| Owner::of_stored(id.0) != Owner::Session(*id);
+    match database.sessions().iter().find(is_ambiguous) {
+        Some((session, _)) => Err(format!(
+            "the ephemeral nodes of session {session} look like TTL nodes, because ZooKeeper server 255 created that \
+             session: give that server another id and restart its clients, or import with --end-sessions"
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Checks that the disks have space for an import of `database` and for the disk reserve.
@@ -338,13 +388,8 @@ fn read_single(file: &Path, options: ReadOptions) -> Result<Imported, String> {
     imported(state, last, file)
 }
 
-/// True if bootstrap verifies that a majority of several voters has a current log.
-fn counts_logs(cfg: &ZooCfg) -> bool {
-    cfg.takes_over && !cfg.is_standalone()
-}
-
-/// Reads Apache ZooKeeper's directories. An outdated log is an error unless bootstrap
-/// [counts logs](counts_logs).
+/// Reads Apache ZooKeeper's directories. An outdated log is an error unless `counts_logs` is set,
+/// which means that bootstrap will require a current log on a majority of several voters.
 fn read_apache(
     dir: &Path,
     log_dir: &Path,
@@ -382,16 +427,6 @@ fn read_apache(
 }
 
 fn imported(mut state: State<'_>, last: Zxid, from: &Path) -> Result<Imported, String> {
-    let is_ambiguous = |(id, _): &(SessionId, _)| Owner::of_stored(id.0) != Owner::Session(*id);
-    if let Some((session, _)) = state.sessions.iter().find(is_ambiguous) {
-        return Err(at(
-            from,
-            format!(
-                "the ephemeral nodes of session {session} would look like TTL nodes, because ZooKeeper server 255 \
-             created that session: give that server another id, and restart the clients that it had"
-            ),
-        ));
-    }
     let nodes = state.end_lost_sessions(last);
     if nodes > 0 {
         warn!(nodes, "deleted ephemeral nodes whose sessions have ended");

@@ -150,6 +150,7 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     if let Some(fingerprint) = manual_import(cfg)? {
         let _lock = lock(cfg)?;
         fence::write(cfg, Stage::Fenced)?;
+        demote_if_behind(cfg)?;
         finish(cfg, &fingerprint)?;
         info!("fenced Apache ZooKeeper's data, and kept the manual import");
         return Ok(());
@@ -163,6 +164,19 @@ pub async fn take_over(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
              server's log.* files out of {APACHE_DIR}"
         )
     })
+}
+
+/// Marks a manual import as incomplete if it may lack writes that this server has acknowledged, for
+/// example because it came from a lagging server.
+fn demote_if_behind(cfg: &ZooCfg) -> Result<(), String> {
+    let is_behind = |origin: &Position| !data::has_log_within(&apache::log_dir(cfg), origin.last);
+    let Some(mut origin) = origin::read(cfg)?.filter(is_behind) else {
+        return Ok(());
+    };
+    warn!(zxid = %origin.last, "the manual import may lack writes that Apache ZooKeeper has logged here");
+    origin.current = Epoch::ZERO;
+    let own = own_dir(&cfg.data_dir);
+    origin::write(&own, origin).map_err(|error| at(&own, error))
 }
 
 /// Runs the operator's `import`, and marks its result so that a takeover does not replace it.
@@ -219,7 +233,15 @@ async fn import(cfg: &ZooCfg, store: StoreConfig) -> Result<(), String> {
     let fingerprint = apache::fingerprint(cfg)?;
     let logs = cfg.log_dir.as_ref().unwrap_or(&cfg.data_dir);
     let options = data::ReadOptions::default();
-    let result = data::import(cfg, store, &cfg.data_dir, logs, false, options).await?;
+    let result = data::import(
+        cfg,
+        store,
+        &cfg.data_dir,
+        logs,
+        data::Purpose::Takeover,
+        options,
+    )
+    .await?;
     if apache::fingerprint(cfg)? != fingerprint {
         let why = "the files changed during the import, so Apache ZooKeeper is still running";
         return Err(at(&apache::log_dir(cfg), why));

@@ -353,6 +353,15 @@ fn a_torn_log_before_a_new_epoch_needs_a_matching_digest() {
     let first = fs::read(apache.file("log", 1)).expect("reads");
     fs::write(apache.file("log", 1), [&first[..], b"torn"].concat()).expect("writes");
     assert_eq!(apache.names(None, false), "ab");
+    // ZooKeeper logs no digest with a rejected write.
+    let first = 2 * EPOCH + 1;
+    apache.log(first, &[Txn::Error { code: -101 }]);
+    apache.log(first + 1, &[create("/c")]);
+    fs::write(apache.file("log", EPOCH + 2), b"ZKL").expect("writes");
+    fs::write(apache.file("log", first), log(&[first])).expect("writes");
+    assert_eq!(apache.names(None, false), "abc");
+    let is_within = |zxid| crate::data::has_log_within(apache.dir.path(), Zxid(zxid));
+    assert_eq!([first, first + 1].map(is_within), [false, true]);
 }
 
 #[test]
